@@ -176,6 +176,8 @@ int call_submit_question(struct core *core, const struct core_question *question
                                      .key_size = question->key.size,
                                      .value = question->value.data,
                                      .value_size = question->value.size,
+                                     .consistency = question->is_stale_read ? CAIRN_STALE
+                                                                            : CAIRN_LINEARIZABLE,
                                      .timeout_ms = question->timeout_ms };
     struct call *call;
     int status = call_make(core, &request, 1, &call);
@@ -183,9 +185,6 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].is_patient = question->is_patient;
         call->operations[0].is_staged = question->is_staged;
         call->operations[0].space = (uint8_t)question->space;
-        if (question->is_stale_read) {
-            call->operations[0].consistency = CAIRN_STALE;
-        }
         call->done_one = done;
         call->arg = arg;
         if (id) {

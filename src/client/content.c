@@ -12,8 +12,9 @@
  *
  * Invariants
  *   C1  A chunk is written once: a cell that changes again gets another number.
- *   C2  ERR_BUSY means that something is under way whose end calls `moved`.
- *   C3  Whoever is called back may close the content: nothing is touched after that. */
+ *   C2  ERR_BUSY means that something is under way whose end calls `moved`, and nothing else.
+ *   C3  Whoever is called back may close the content: nothing is touched after that.
+ *   C4  A cell's bytes are right whenever it has any: one that is loaded gets its memory when they have come. */
 #include "client/content.h"
 
 #include <stdlib.h>
@@ -327,6 +328,7 @@ static bool is_chunked(const struct core_content *content)
 
 static void fail(struct core_content *content, int status)
 {
+    status = status == ERR_BUSY ? ERR_TIMEOUT : status; /* C2: nodes were busy to the deadline */
     content->error = content->error ? content->error : status;
 }
 
@@ -349,7 +351,8 @@ static void end_transfer(struct transfer *transfer)
     mem_free(transfer);
 }
 
-static void submit(struct transfer *transfer, struct core_question *question, cairn_done done)
+/* False: it has failed, and is gone. */
+static bool submit(struct transfer *transfer, struct core_question *question, cairn_done done)
 {
     struct core_content *content = transfer->content;
     question->timeout_ms = content->core->timeout_ms * PATIENCE;
@@ -358,6 +361,7 @@ static void submit(struct transfer *transfer, struct core_question *question, ca
         fail(content, status);
         end_transfer(transfer);
     }
+    return status == 0;
 }
 
 /* What failed is told once; who tries again begins where it stopped. */
@@ -404,6 +408,9 @@ static void loaded(void *arg, struct cairn_result *result)
     cell->state = CELL_IDLE;
     if (result->status == ERR_NOT_FOUND && is_stale) { /* that replica hasn't got it yet */
         load(content, index, false);
+        if (cell->state != CELL_LOADING) {
+            tell(content);
+        }
         return;
     }
     bool is_whole = result->status == 0 && result->value_size >= cell->stored &&
@@ -412,7 +419,9 @@ static void loaded(void *arg, struct cairn_result *result)
         fail(content, result->status == 0               ? ERR_CORRUPT
                       : result->status == ERR_NOT_FOUND ? ERR_SNAPSHOT_LOST
                                                         : result->status);
-    } else if (cell->bytes) {
+    } else if (!make_resident(content, index)) {
+        fail(content, ERR_NO_MEMORY);
+    } else {
         memcpy(cell->bytes, result->value, cell->stored);
         if (is_last(content, index) && content->tail.size > 0) {
             memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
@@ -425,21 +434,17 @@ static void loaded(void *arg, struct cairn_result *result)
 static void load(struct core_content *content, uint32_t index, bool is_stale)
 {
     struct cell *cell = &content->cells[index];
-    struct transfer *transfer = NULL;
-    if (cell->bytes || make_resident(content, index)) {
-        transfer = begin_transfer(content, index);
-    }
+    CHECK(!cell->bytes && cell->state == CELL_IDLE);
+    struct transfer *transfer = begin_transfer(content, index);
     if (!transfer) {
-        fail(content, ERR_NO_MEMORY);
         return;
     }
-    cell->state = CELL_LOADING;
     transfer->is_stale_read = is_stale;
     struct core_question question = { .verb = CAIRN_GET,
                                       .space = CAIRN__V1__SPACE__CHUNKS,
                                       .is_stale_read = is_stale,
                                       .key = span_of(cell->key, sizeof cell->key) };
-    submit(transfer, &question, loaded);
+    cell->state = submit(transfer, &question, loaded) ? CELL_LOADING : CELL_IDLE;
 }
 
 /* --- Sending */
@@ -527,8 +532,7 @@ static void ask_for_numbers(struct core_content *content)
                                       .space = CAIRN__V1__SPACE__UPLOADS,
                                       .key = target(content),
                                       .value = span_of(value, sizeof value) };
-    content->is_asking = true;
-    submit(transfer, &question, granted);
+    content->is_asking = submit(transfer, &question, granted);
 }
 
 static void sent(void *arg, struct cairn_result *result)
@@ -568,14 +572,15 @@ static void send(struct core_content *content, uint32_t index)
     put_u32(key + REFERENCE_UPLOAD_BYTES, transfer->number);
     transfer->size = cell->size;
     transfer->checksum = hash_crc32c(0, cell->bytes, cell->size);
-    cell->state = CELL_SENDING;
-    cell->is_dirty = false;
-    content->sending++;
     struct core_question question = { .verb = CAIRN_PUT,
                                       .space = CAIRN__V1__SPACE__CHUNKS,
                                       .key = span_of(key, sizeof key),
                                       .value = span_of(cell->bytes, cell->size) };
-    submit(transfer, &question, sent);
+    if (submit(transfer, &question, sent)) {
+        cell->state = CELL_SENDING;
+        cell->is_dirty = false;
+        content->sending++;
+    }
 }
 
 /* A cell that may leave now: full, and not the one that is being written; all of them when it is stored. */
@@ -827,7 +832,8 @@ static void load_ahead(struct core_content *content, uint32_t index, bool is_in_
 {
     uint32_t end = index + (is_in_order ? AHEAD_CELLS : 1);
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
-        if (!content->cells[i].bytes && content->cells[i].stored > 0) {
+        const struct cell *cell = &content->cells[i];
+        if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE) {
             load(content, i, true);
         }
     }
@@ -871,7 +877,7 @@ int64_t core_content_read(struct core_content *content, uint64_t offset, void *o
     if (content->error) {
         return take_error(content);
     }
-    if (needs_chunk && (cell->state == CELL_LOADING || !cell->bytes)) {
+    if (needs_chunk && !cell->bytes) {
         return busy(content);
     }
     copy_out(content, index, from, out, most);
