@@ -832,7 +832,8 @@ static void load_ahead(struct core_content *content, uint32_t index, bool is_in_
 {
     uint32_t end = index + (is_in_order ? AHEAD_CELLS : 1);
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
-        const struct cell *cell = &content->cells[i];
+        struct cell *cell = &content->cells[i];
+        cell->used = ++content->uses; /* else what has been read outlives what is still to be */
         if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE) {
             load(content, i, true);
         }

@@ -175,6 +175,32 @@ static void an_overloaded_cluster_is_not_waited_for_without_end(void **state)
     fake_free(fake);
 }
 
+static void count_read(struct fake *fake, struct span key, bool is_write)
+{
+    fake->rule_later += !is_write;
+}
+
+static void a_slow_reader_fetches_each_chunk_once(void **state)
+{
+    enum { CELLS = 40 };
+    struct fake *fake = begin();
+    struct core_content *content = open_new(fake);
+    size_t at = 0;
+    bool never = false;
+    assert_int_equal(write_up_to(fake, content, &at, (size_t)CELLS * CELL), 0);
+    store(fake, content);
+    core_content_close(content);
+    content = open_stored(fake);
+    fake->on_operation = count_read;
+    for (size_t i = 0; i < at; i++) {
+        assert_int_equal(read_byte(fake, content, i), byte_at(i));
+        fake_run(fake, &never, 1);
+    }
+    assert_in_range(fake->rule_later, CELLS - 1, CELLS); /* the last may be a tail */
+    core_content_close(content);
+    fake_free(fake);
+}
+
 /* Else all later gets would count as one of many, and not go to their primary. */
 static void chunks_that_were_read_are_no_open_gets(void **state)
 {
@@ -193,6 +219,7 @@ int main(void)
         cmocka_unit_test(a_write_that_failed_keeps_the_bytes_around_it),
         cmocka_unit_test(the_tail_is_read_while_its_chunk_is_on_its_way),
         cmocka_unit_test(an_overloaded_cluster_is_not_waited_for_without_end),
+        cmocka_unit_test(a_slow_reader_fetches_each_chunk_once),
         cmocka_unit_test(chunks_that_were_read_are_no_open_gets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
