@@ -288,9 +288,14 @@ void env_sim_heal_disk(struct env_sim *env)
     env->slow_factor = env->flush_factor = 1;
     env->hangs_until_us = 0;
     for (int i = 0; i < ENV_JOB_CLASSES; i++) {
-        if (schedule_is_waiting(&env->jobs[i].work)) {
-            schedule_add(env->schedule, &env->jobs[i].work,
-                         env->schedule->now_us + draw_job_delay(env, i));
+        struct schedule_event *work = &env->jobs[i].work;
+        if (!schedule_is_waiting(work)) {
+            continue;
+        }
+        /* Never later: healed again and again, it would not end. */
+        uint64_t at_us = env->schedule->now_us + draw_job_delay(env, i);
+        if (at_us < env->schedule->heap[work->slot - 1].at_us) {
+            schedule_add(env->schedule, work, at_us);
         }
     }
 }

@@ -352,6 +352,9 @@ static bool locks_rest(struct session *session)
     host->state = FREE;
     if (host->held) {
         give_back(session);
+        if (session->caller->core) {
+            caller_rouse(session->caller); /* this is no event of its process */
+        }
     }
     return !host->is_releasing;
 }
