@@ -16,7 +16,7 @@
  * come here, as after a node that came and went again, that waits for a while, but not longer: a group may lack a member meanwhile. Log and store forget
  * the former one after that, in one go: a crash before leaves a replica that the topology doesn't name, as if it had not left yet.
  *
- * While a node runs this is done by the tick, where nobody else is at work with links or replicas. It waits for a flush that is under way, since
+ * While a node runs this is done by the tick, where nobody else is at work with links or replicas. It waits until no flush is at work, since
  * opening a replica would wait for LMDB's lock. */
 #include "base/check.h"
 #include "node/node_private.h"
@@ -450,7 +450,7 @@ void node_follow_tick(struct node *node)
     }
     bool is_behind = node->followed != node->groups.topology ||
                      (node->lacks_replicas && node->retired_count == 0);
-    if (is_behind && !store_is_flushing(node->store) && node_follow_topology(node, &err) != 0) {
+    if (is_behind && !store_is_writing(node->store) && node_follow_topology(node, &err) != 0) {
         node_fail(node, &err);
         return;
     }

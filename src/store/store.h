@@ -292,6 +292,7 @@ enum store_pinned {
 };
 enum store_pinned store_pinned(const struct store *store);
 bool store_is_flushing(const struct store *store); /* a frozen generation exists, or a swap is under way */
+bool store_is_writing(const struct store *store);  /* the same, but not while the flush pauses */
 /* A flush is due, or is not any more: swaps that wait let it go first, else a queue of images would keep it off for as long as more of
  * them come. To be said again with each look. While a flush is under way it says nothing: behind it goes a swap, if one waits. */
 void store_prefer_flush(struct store *store, bool is_due);
@@ -302,7 +303,8 @@ bool store_freeze(struct store *store);
 uint64_t store_replica_frozen(const struct store_replica *replica);
 bool store_flush_start(struct store *store);
 /* A flush pauses behind a transaction with which it has written so many bytes of the frozen generation, about, until more are allowed.
- * Each freeze sets it to UINT64_MAX: no pause. Nor does it pause while an image arrives or the overlay is nearly full. */
+ * Each freeze sets it to UINT64_MAX: no pause. Nor does it pause while a swap waits for its end, the overlay is nearly full, or the
+ * store is and an image arrives. To be called again and again: a swap may prolong a pause. */
 void store_flush_pace(struct store *store, uint64_t bytes);
 /* How long all flushes since store_open have paused so. */
 uint64_t store_flush_paused_us(const struct store *store);

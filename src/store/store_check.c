@@ -11,7 +11,7 @@ void store_check(const struct store *store)
     CHECK(!is_writing || !store->is_reading);              /* I2 */
     CHECK(!store->is_committed && !store->is_swapped);     /* I2 */
     CHECK(store->retired_count == 0);                      /* I4 */
-    CHECK(store->frozen == NULL || !store->is_installing); /* I8 */
+    CHECK(!store->is_installing || !store_install_awaits_flush(store)); /* I8 */
     CHECK(lines.stages <= lines.brim);                     /* I10 */
 }
 

@@ -44,7 +44,7 @@ struct flush {
     size_t count;
     size_t at;         /* the first item that the next transaction writes */
     bool is_piecewise; /* one transaction per replica, all in one job: it failed before */
-    bool is_whole;     /* all in one job: with stages, half a flush would be counted twice */
+    bool is_whole;     /* all in one job: see are_stages_cramped */
     bool is_repeated;  /* there was no room */
     bool is_complete;  /* all is written */
     bool is_paused;    /* no job is under way: the pace doesn't allow the next transaction yet, */
@@ -446,30 +446,48 @@ static void flush_free(struct store_job *job)
     free_flush(container_of(job, struct flush, job));
 }
 
+/* A stage measures the store behind each piece, so beside it half a flush is counted twice. That matters where the store is nearly full. */
+static bool are_stages_cramped(const struct store *store)
+{
+    return store_has_stages(store) &&
+           store_total_bytes(store) + 2 * store->flush->bytes > store_lines(store).quota;
+}
+
 static void flush_queue(struct flush *flush)
 {
     flush->status = 0;
     flush->identity = flush->job.store->identity; /* the newest: see store_identity_write */
     flush->pinned_from = store_pinned_from(flush->job.store);
-    flush->is_whole = store_has_stages(flush->job.store);
+    flush->is_whole = are_stages_cramped(flush->job.store);
     flush->err = (struct err){ 0 };
     store_job_start(&flush->job, ENV_JOB_FLUSH);
 }
 
-/* Stages and their swaps wait for the flush's end (I8), and so do writers where the overlay is nearly full: for them it doesn't pause. */
+/* It doesn't pause for those who wait for its end: a swap (I8), or writers where the overlay is nearly full. */
 static bool should_pause(const struct store *store)
 {
     const struct flush *flush = store->flush;
     uint64_t written = flush->bytes * flush->at / flush->count;
-    return written >= store->flush_pace && !store_has_stages(store) &&
+    return written >= store->flush_pace && !are_stages_cramped(store) &&
+           !store_install_awaits_flush(store) &&
            store_unflushed_bytes(store) < store->config.overlay_bytes_max / 4 * 3;
+}
+
+bool store_flush_rests(const struct store *store)
+{
+    return store->flush && store->flush->is_paused && should_pause(store);
+}
+
+bool store_is_writing(const struct store *store)
+{
+    return store->is_installing || (store->frozen && !(store->flush && store->flush->is_paused));
 }
 
 void store_flush_pace(struct store *store, uint64_t bytes)
 {
     struct flush *flush = store->flush;
     store->flush_pace = bytes;
-    if (flush && flush->is_paused && !should_pause(store)) {
+    if (flush && flush->is_paused && !store->is_installing && !should_pause(store)) {
         store->flush_paused_us = store_flush_paused_us(store);
         flush->is_paused = false;
         flush_queue(flush);
@@ -490,7 +508,9 @@ static void flush_more(struct store *store)
     struct flush *flush = store->flush;
     flush->is_paused = should_pause(store);
     flush->paused_at_us = env_now_us(store->config.env);
-    if (!flush->is_paused) {
+    if (flush->is_paused) {
+        store_install_next(store);
+    } else {
         flush_queue(flush);
     }
 }

@@ -53,7 +53,8 @@
  *       a trace of them is left.
  *   I8  Flush and swap exclude one another: while one of them is on its way, store_is_flushing. Where
  *       both are wanted again and again they take turns: behind a flush comes a swap, behind a swap
- *       the flush that is due.
+ *       the flush that is due. But in a flush's pause a replica that has no part in it may be swapped,
+ *       as one is that moves here; the pause lasts until that is done.
  *   I9  Images and scrubs pin all pages that flushes replace meanwhile. What they keep is known from
  *       each flush (stats.pinned_bytes): store_pinned says when they must end, before or when a
  *       flush finds no room, so that they never make the store refuse writes.
@@ -511,6 +512,8 @@ void store_release_more(struct env_timer *timer);
 void store_flush_again(struct env_timer *timer);
 /* The frozen generation is in LMDB: drops it. Nobody may hold what was lent (I2). */
 void store_flush_drop(struct store *store);
+/* The flush pauses, and has no reason to go on. */
+bool store_flush_rests(const struct store *store);
 /* Frees a flush whose job is not under way; one that is frees itself. After store_jobs_detach. */
 void store_flush_close(struct store *store);
 
@@ -634,6 +637,8 @@ void store_scrub_detach(struct store *store);
 
 /* Starts the next swap, if there is one and its time has come. */
 void store_install_next(struct store *store);
+/* The next swap is of a replica that the flush under way writes (I8). */
+bool store_install_awaits_flush(const struct store *store);
 /* The swap is written: puts it into effect. Nobody may hold what was lent. */
 void store_install_end(struct store *store);
 void store_stages_free(struct store *store);

@@ -6,7 +6,7 @@
  * which then names the stage's generation.
  *
  *   empty --write--> filling --last chunk--> complete --store_stage_install--> waiting (no flush
- *     under way: I8) --> being written --commit--> swapped --turn's end--> gone
+ *     at work: I8) --> being written --commit--> swapped --turn's end--> gone
  *                                         +--> no room: complete again; totals differ: gone
  *
  * Invariants
@@ -586,7 +586,7 @@ static void install_work(struct store_job *job)
     }
 }
 
-static struct store_stage *first_install(struct store *store)
+static struct store_stage *first_install(const struct store *store)
 {
     return container_of(store->installs.next, struct store_stage, install_link);
 }
@@ -697,10 +697,19 @@ void store_install_end(struct store *store)
     tell(&told, 0);
 }
 
+bool store_install_awaits_flush(const struct store *store)
+{
+    if (list_is_empty(&store->installs)) {
+        return false;
+    }
+    const struct store_replica *replica = first_install(store)->replica;
+    return replica->frozen || replica->frozen_state || replica->frozen_applied > replica->flushed;
+}
+
 void store_install_next(struct store *store)
 {
-    if (store->frozen || store->is_installing || store->is_flush_preferred ||
-        list_is_empty(&store->installs)) {
+    if ((store->frozen && !store_flush_rests(store)) || store->is_installing ||
+        store->is_flush_preferred || list_is_empty(&store->installs)) {
         return;
     }
     struct store_stage *stage = first_install(store);

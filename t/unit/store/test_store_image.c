@@ -273,6 +273,78 @@ static void a_swap_takes_its_turn(void **state)
     end(pair);
 }
 
+/* The receiver has two more replicas, and a flush of them pauses behind the first; with_own: the pair's replica has changed, too. */
+static void pause_a_flush(struct pair *pair, bool with_own)
+{
+    fixture_close(&pair->to);
+    pair->to.config.flush_transaction_bytes = 1;
+    fixture_open(&pair->to);
+    fixture_put(&pair->from, "a", "new");
+    fixture_flush(&pair->from);
+    begin(pair);
+    transfer(pair, 100);
+    struct store_replica *own = pair->to.replica;
+    for (uint32_t group = 2; group <= 3; group++) {
+        assert_int_equal(
+            store_replica_open(pair->to.store, group, group, 0, 0, 0, &pair->to.replica, NULL), 0);
+        fixture_put(&pair->to, "b", "other");
+    }
+    pair->to.replica = own;
+    if (with_own) {
+        fixture_put(&pair->to, "a", "old");
+    }
+    store_freeze(pair->to.store);
+    store_flush_start(pair->to.store);
+    store_flush_pace(pair->to.store, 1);
+    fake_env_settle(&pair->to.env);
+    store_turn_end(pair->to.store);
+    assert_true(store_is_flushing(pair->to.store) && !store_is_writing(pair->to.store));
+}
+
+static void expect_new_after_a_restart(struct pair *pair)
+{
+    struct record record;
+    end(pair);
+    fixture_reopen(&pair->to);
+    assert_int_equal(store_get(pair->to.replica, span_of_string("a"), &record, NULL), 0);
+    assert_memory_equal(record.value.data, "new", 3);
+    store_turn_end(pair->to.store);
+}
+
+/* As one that moves here does: it neither waits for the flush nor makes it hurry. */
+static void a_new_replica_is_swapped_in_a_flushs_pause(void **state)
+{
+    struct pair *pair = *state;
+    pause_a_flush(pair, false);
+    unsigned told = pair->told, flushed = pair->to.flushed;
+    store_stage_install(pair->stage, on_done, pair);
+    store_flush_pace(pair->to.store, UINT64_MAX); /* not before the swap has ended */
+    fake_env_settle(&pair->to.env);
+    store_turn_end(pair->to.store);
+    assert_true(pair->told == told + 1 && pair->status == 0 && pair->to.flushed == flushed);
+    store_flush_pace(pair->to.store, UINT64_MAX);
+    fake_env_settle(&pair->to.env);
+    store_turn_end(pair->to.store);
+    assert_int_equal(pair->to.flushed, flushed + 1);
+    expect_new_after_a_restart(pair);
+}
+
+static void a_flush_hurries_for_the_swap_of_one_that_it_writes(void **state)
+{
+    struct pair *pair = *state;
+    pause_a_flush(pair, true);
+    unsigned told = pair->told, flushed = pair->to.flushed;
+    store_stage_install(pair->stage, on_done, pair);
+    assert_false(fake_env_work(&pair->to.env));
+    store_flush_pace(pair->to.store, 1);
+    for (int i = 0; i < 2; i++) {
+        fake_env_settle(&pair->to.env);
+        store_turn_end(pair->to.store);
+    }
+    assert_true(pair->told == told + 1 && pair->status == 0 && pair->to.flushed == flushed + 1);
+    expect_new_after_a_restart(pair);
+}
+
 /* A complete stage for a replica of group 2 on either side; the pair's own is put aside. */
 static struct store_stage *stage_another(struct pair *pair)
 {
@@ -971,6 +1043,8 @@ int main(void)
         STORY(a_replica_becomes_the_senders),
         STORY(an_older_image_takes_a_replica_back),
         STORY(a_swap_takes_its_turn),
+        STORY(a_new_replica_is_swapped_in_a_flushs_pause),
+        STORY(a_flush_hurries_for_the_swap_of_one_that_it_writes),
         STORY(flushes_and_swaps_take_turns),
         STORY(a_swap_goes_on_when_no_flush_is_due),
         STORY(a_stage_leaves_room_for_flushes),
