@@ -9,6 +9,8 @@
 enum {
     /* The log keeps files for reuse while the disk has room for so many logs more. */
     LOG_KEEP_ROOM = 4,
+    /* See log_wants_flush. */
+    LOG_NEW_PART = 4,
     /* See mark_wants_flush. */
     MARK_FLUSHES = 16,
     /* What a load has left behind, in the log's memory, in requests kept for reuse and in the allocator,
@@ -19,6 +21,7 @@ enum {
     /* See pace_flush. */
     FLUSH_BYTES_PER_US = 24,
     FLUSH_IN_PART = 2,
+    FLUSH_IN_LOG_PART = 5,
 };
 
 /* --- Flushes */
@@ -88,20 +91,30 @@ static bool mark_wants_flush(struct node *node)
     return node->marked_us != 0 && now_us - node->marked_us > patience_ms * 1000;
 }
 
+/* A log may stay long after a flush: it is kept for replicas that lag, or are being filled. Another flush at once would free next to nothing, and
+ * write a page for each key. So some part of the log must be new, unless writers feel its length. */
+static bool log_wants_flush(const struct node *node)
+{
+    uint64_t new_bytes = log_stats(node->log)->bytes - node->frozen_log_bytes;
+    return log_live_bytes(node->log) >= node->config.log_bytes &&
+           (new_bytes >= node->config.log_bytes / LOG_NEW_PART || node_log_is_full(node) ||
+            node->frozen_log_bytes == 0);
+}
+
 static bool is_flush_due(struct node *node)
 {
     bool is_idle = env_now_us(node->env) - node->last_write_us > node->config.flush_idle_ms * 1000;
     return store_active_operations(node->store) > 0 &&
            (store_active_bytes(node->store) >= node->config.flush_bytes || is_idle ||
-            node->flush_is_wanted || mark_wants_flush(node) ||
-            log_live_bytes(node->log) >= node->config.log_bytes ||
+            node->flush_is_wanted || mark_wants_flush(node) || log_wants_flush(node) ||
             disk_reserve_wants_flush(node->reserve));
 }
 
 /* Flushes as quick as they can be come in bursts, and as all nodes get about the same, all nodes' at a time: hundreds of MB
  * of scattered pages, behind which the logs' syncs waited for up to 0.7 s. So a flush is spread. It goes on at a gentle rate, or so
  * quickly that it ends when the generation that fills meanwhile is half full: then a disk that becomes slower leaves as much time
- * again before anybody has to wait for it. Where its end is waited for, it doesn't pause: `is_urgent`. */
+ * again before anybody has to wait for it. Likewise it ends when the log is a fifth above its budget: at a moderate load, whose batches leave
+ * their blocks half empty, it is the log that begins each flush. Where its end is waited for, it doesn't pause: `is_urgent`. */
 static void pace_flush(struct node *node, bool is_urgent)
 {
     uint64_t active = store_active_bytes(node->store);
@@ -109,7 +122,11 @@ static void pace_flush(struct node *node, bool is_urgent)
     uint64_t by_time = (env_now_us(node->env) - node->flush_began_us) * FLUSH_BYTES_PER_US;
     uint64_t filled_percent = active / (node->config.flush_bytes / 100 + 1);
     uint64_t by_fill = frozen / 100 * FLUSH_IN_PART * filled_percent;
+    uint64_t log_percent = log_live_bytes(node->log) / (node_log_budget(node) / 100 + 1);
+    uint64_t by_log = log_percent > 100 ? frozen / 100 * FLUSH_IN_LOG_PART * (log_percent - 100) : 0;
     uint64_t pace = by_time > by_fill ? by_time : by_fill;
+    pace = by_log > pace ? by_log : pace;
+    is_urgent |= log_percent >= 100 + 100 / FLUSH_IN_LOG_PART;
     store_flush_pace(node->store, is_urgent ? UINT64_MAX : pace);
 }
 
@@ -120,6 +137,7 @@ static void begin_flush(struct node *node)
         return; /* no memory now: at the next tick */
     }
     node->untrimmed_bytes += bytes;
+    node->frozen_log_bytes = log_stats(node->log)->bytes;
     node->flush_is_waiting = true;
     node->flush_is_wanted = false;
     node->marked_us = 0;
@@ -136,8 +154,7 @@ static void consider_flush(struct node *node)
         is_due = false; /* it was this one */
     }
     if (node->flush_began_us != 0) {
-        bool is_long = log_live_bytes(node->log) >= node_log_budget(node);
-        pace_flush(node, is_due || is_long || node->is_tight);
+        pace_flush(node, is_due || node->is_tight);
     }
 }
 

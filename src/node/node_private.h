@@ -107,6 +107,7 @@ struct node {
     uint64_t flush_pauses_us;      /* store_flush_paused_us at that time */
     uint64_t flush_took_us;        /* the last one, without its pauses; 0: there was none */
     uint64_t flushed_us;           /* when the last flush ended */
+    uint64_t frozen_log_bytes;     /* what the log had written in all when the last flush began */
     uint64_t untrimmed_bytes;      /* that went through the overlay since memory was last given back */
     struct images *images;
     struct scrub *scrub;
