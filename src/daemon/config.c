@@ -287,6 +287,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .overlay_bytes = config->overlay_bytes,
         .map_bytes = config->map_bytes,
         .image_bytes_per_second = config->image_bytes_per_second,
+        .move_bytes_per_second = config->move_bytes_per_second,
         .watch_bytes = config->watch_bytes,
         .value_bytes = config->value_bytes,
         .keep_replaced_ms = config->keep_replaced_ms,

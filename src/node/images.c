@@ -5,7 +5,7 @@
  * flush is asked for, and the follower's next call finds a newer one. A question is answered by a
  * read job, when the bucket has tokens. An image is closed when the core has it no longer on offer,
  * when nobody asked for a while, or when it is old: it pins pages of LMDB, and of the log what
- * follows it.
+ * follows it. One of a move keeps to the pace of those, too (replica/move_pace.h).
  *
  * Receiving: a state per group.
  *
@@ -49,6 +49,8 @@ enum {
     /* Pages of LMDB that an image pins can't be used again: the file grows with what is written
        meanwhile. */
     AGE_US_MAX = 15 * 60 * 1000 * 1000,
+    /* The image of a move keeps to their pace for so long at most, which leaves it time to end. */
+    PACED_US_MAX = AGE_US_MAX / 3,
     /* An answer that is so late is asked for again. Longer than the throttle may hold one back. */
     ANSWER_US = 15 * 1000 * 1000,
     /* The bucket holds what may be read in such a time: the largest burst. */
@@ -75,6 +77,7 @@ struct sending {
     struct store_image *image;
     uint64_t opened_us, asked_us;
     bool is_reading, is_over;
+    bool is_paced;     /* the piece that is read counts for the pace of moves */
     bool has_question; /* it waits for tokens or a read in flight */
     uint64_t request_id;
     struct buf position;
@@ -333,6 +336,9 @@ static void read_done(struct env_job *job)
     }
     struct node *node = images->node;
     images->tokens -= (int64_t)sending->chunk.size;
+    if (sending->is_paced) {
+        move_pace_spend(&node->move_pace, (int64_t)sending->chunk.size - sending->chunk_bytes);
+    }
     node->counters.image_bytes_sent += sending->chunk.size;
     if (sending->status != 0) {
         LOG_WARN(node->logger, "part=%u image=%lu cannot be read: %s", sending->group, sending->id,
@@ -347,16 +353,34 @@ static void read_done(struct env_job *job)
     }
 }
 
+/* Where images were given up lately for the pages that they keep, a slow one would never arrive. */
+static bool is_paced(const struct sending *sending)
+{
+    const struct images *images = sending->images;
+    uint64_t now_us = env_now_us(images->node->env);
+    return now_us - sending->opened_us < PACED_US_MAX &&
+           (images->given_up_us == 0 || now_us - images->given_up_us > AGE_US_MAX) &&
+           replica_is_moving_to(node_find_replica(images->node, sending->group), sending->to);
+}
+
 static void read_if_due(struct sending *sending)
 {
-    struct images *images = sending->images;
-    if (sending->has_question && !sending->is_reading && images->tokens > 0) {
-        sending->has_question = false;
-        sending->is_reading = true;
-        sending->job.work = read_work;
-        sending->job.done = read_done;
-        env_job_start(images->node->env, ENV_JOB_READ, &sending->job);
+    struct node *node = sending->images->node;
+    if (!sending->has_question || sending->is_reading || sending->images->tokens <= 0) {
+        return;
     }
+    sending->is_paced = is_paced(sending);
+    if (sending->is_paced) {
+        if (!move_pace_admits(&node->move_pace, MOVE_IMAGE)) {
+            return;
+        }
+        move_pace_spend(&node->move_pace, sending->chunk_bytes);
+    }
+    sending->has_question = false;
+    sending->is_reading = true;
+    sending->job.work = read_work;
+    sending->job.done = read_done;
+    env_job_start(node->env, ENV_JOB_READ, &sending->job);
 }
 
 void images_question(struct images *images, struct peer_link *link, const struct frame *frame)

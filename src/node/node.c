@@ -478,6 +478,20 @@ static void expire_keys(struct node *node)
     }
 }
 
+static void look_at_moves(struct node *node)
+{
+    const struct counters *counters = &node->counters;
+    struct move_pace_view view = {
+        .now_us = env_now_us(node->env),
+        .operations = counters->gets + counters->puts + counters->deletes + counters->scans +
+                      counters->looks + counters->txns,
+        .bytes_per_second = node->config.move_bytes_per_second,
+        .log_bytes = log_live_bytes(node->log),
+        .log_budget = node_log_budget(node),
+    };
+    move_pace_look(&node->move_pace, &view);
+}
+
 static void node_tick(struct env_timer *timer)
 {
     struct node *node = container_of(timer, struct node, tick);
@@ -503,6 +517,7 @@ static void node_tick(struct env_timer *timer)
         if (!rollback_is_asleep(node->recall)) {
             tick_partitions(node);
         }
+        look_at_moves(node);
         images_tick(node->images);
         scrub_tick(node->scrub);
         node_flush_tick(node);

@@ -127,6 +127,7 @@ static void make_host(struct node *node)
         .store = node->store,
         .reserve = node->reserve,
         .budget = &node->budget,
+        .move_pace = &node->move_pace,
         .promises = &node->promises,
         .scratch = node->scratch,
         .hash_seed = node->groups.topology->hash_seed,
@@ -269,6 +270,8 @@ static void copy_config(struct node *node, const struct node_config *config)
         config->scrub_interval_ms ? config->scrub_interval_ms : 24 * 3600 * 1000;
     own->image_bytes_per_second =
         config->image_bytes_per_second ? config->image_bytes_per_second : 64 << 20;
+    own->move_bytes_per_second =
+        config->move_bytes_per_second ? config->move_bytes_per_second : 4 << 20;
     own->log_bytes = config->log_bytes ? config->log_bytes : 512 << 20;
 }
 

@@ -113,6 +113,7 @@ struct node {
     struct scrub *scrub;
     enum raft_cut cut_level;
     struct log_budget budget;
+    struct move_pace move_pace;
     struct slow_disk disks;
     struct clock_health clocks;
     uint64_t clock_told_ms; /* the others were told what the wall clock shows */

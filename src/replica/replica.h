@@ -16,6 +16,7 @@
 #include "cluster/topology.h"
 #include "replica/log_budget.h"
 #include "replica/disk_reserve.h"
+#include "replica/move_pace.h"
 #include "replica/promises.h"
 #include "log/log.h"
 #include "raft/raft.h"
@@ -65,6 +66,7 @@ struct replica_host {
     struct store *store;
     struct disk_reserve *reserve;
     struct log_budget *budget; /* of the log; the partition counts what it takes and proposes */
+    struct move_pace *move_pace;
     struct promises *promises; /* who must have dropped what before an entry counts here */
     uint64_t hash_seed;
     uint32_t feature_level;
@@ -133,6 +135,8 @@ bool replica_forget(struct replica *replica);
 void replica_follow_target(struct replica *replica, const struct topology_partition *group, uint64_t epoch);
 /* Now and then, where the group is led here: goes one step towards that. True: one began. */
 bool replica_steer(struct replica *replica);
+/* Primary: whether that replica is only to take the place of a member, while all of them are well: see move_pace.h. */
+bool replica_is_moving_to(const struct replica *replica, uint64_t id);
 /* Whether the topology names this replica. If not: asks the group now and then whether it may end; then it is dismissed, and to be retired. */
 bool replica_is_wanted(const struct replica *replica);
 void replica_ask_to_leave(struct replica *replica, uint64_t now_ms);

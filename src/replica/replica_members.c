@@ -136,6 +136,20 @@ static bool is_surplus(const struct replica *replica, const struct topology_repl
             !is_heard(replica, peer, DEAD_TIMEOUTS * timeout_ms));
 }
 
+bool replica_is_moving_to(const struct replica *replica, uint64_t id)
+{
+    const struct topology_partition *group = &replica->group;
+    bool is_moving = group->replica_count >= replica->target.replica_count;
+    for (int i = 0; is_moving && i < group->replica_count; i++) {
+        uint64_t member = group->replicas[i].id;
+        const struct raft_progress *peer = replica_find_progress(&replica->raft, member);
+        is_moving = member == replica->self ||
+                    (member != id && is_heard(replica, peer, replica->host->election_timeout_ms) &&
+                     !peer->is_damaged && !peer->episode);
+    }
+    return is_moving;
+}
+
 /* A member that stays is on the node. */
 static bool is_taken(const struct replica *replica, uint64_t node_id)
 {

@@ -11,6 +11,7 @@ struct replica_fetch {
     struct replica *replica;
     uint64_t to;
     bool is_active;
+    bool is_paced; /* it is of a move */
 };
 
 /* What every event looks at stands together; the large and the seldom used is behind. */

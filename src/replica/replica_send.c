@@ -59,6 +59,9 @@ static void fetch_done(void *ctx, int status, uint64_t first, struct blob **payl
         bytes += payloads[i]->size;
     }
     fetch->is_active = false;
+    if (fetch->is_paced) {
+        move_pace_spend(replica->host->move_pace, (int64_t)bytes - LIMIT_RAFT_APPEND_BYTES);
+    }
     if (status != 0) {
         LOG_WARN(replica->host->logger, "part=%u index=%lu cannot read the log for a replica: %s",
                  replica->group.group, first, err_info(status)->name);
@@ -106,7 +109,7 @@ void replica_start_fills(struct replica *replica)
         if (!fetch) {
             break;
         }
-        *fetch = (struct replica_fetch){ replica, out->fills[i].to, true };
+        *fetch = (struct replica_fetch){ .replica = replica, .to = out->fills[i].to };
         fetch->is_active = log_read(replica->host->log, replica->group.group, index, 1,
                                     LIMIT_RAFT_APPEND_BYTES, fill_done, fetch) == 0;
     }
@@ -118,16 +121,19 @@ void replica_start_fetches(struct replica *replica)
     struct raft_effects *out = &replica->raft.out;
     for (int i = 0; i < out->fetch_count; i++) {
         struct replica_fetch *fetch = free_fetch(replica);
-        if (!fetch) {
+        bool is_paced = replica_is_moving_to(replica, out->fetches[i].to);
+        if (!fetch || (is_paced && !move_pace_admits(replica->host->move_pace, MOVE_ENTRIES))) {
             raft_fetched(&replica->raft, out->fetches[i].to, out->fetches[i].first, 0, 0);
             continue;
         }
-        *fetch = (struct replica_fetch){ replica, out->fetches[i].to, true };
+        *fetch = (struct replica_fetch){ replica, out->fetches[i].to, .is_paced = is_paced };
         fetch->is_active =
             log_read(replica->host->log, replica->group.group, out->fetches[i].first,
                      LIMIT_RAFT_APPEND_ENTRIES, LIMIT_RAFT_APPEND_BYTES, fetch_done, fetch) == 0;
         if (!fetch->is_active) {
             raft_fetched(&replica->raft, out->fetches[i].to, out->fetches[i].first, 0, 0);
+        } else if (is_paced) {
+            move_pace_spend(replica->host->move_pace, LIMIT_RAFT_APPEND_BYTES);
         }
     }
     out->fetch_count = 0;

@@ -31,6 +31,7 @@ struct replica {
     int offer_status; /* what the core answers to an offer */
     uint64_t offered_to, offered_id, offered_index; /* offered_id 0: none */
     unsigned withdrawn;
+    bool is_moving;
     /* The follower's: */
     bool may_not_install, is_installing;
     uint64_t installed_index, installed_term;
@@ -91,6 +92,11 @@ bool raft_needs_no_image(const struct raft *raft)
 uint64_t replica_node_of(const struct replica *replica, uint64_t member)
 {
     return member - REPLICA;
+}
+
+bool replica_is_moving_to(const struct replica *replica, uint64_t id)
+{
+    return replica->is_moving;
 }
 
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id)

@@ -445,6 +445,28 @@ static void pieces_leave_no_faster_than_the_rate(void **state)
     assert_true(side->node.counters.image_bytes_sent >= pieces * VALUE);
 }
 
+static void a_move_waits_for_its_pace_and_a_repair_does_not(void **state)
+{
+    struct side *side = *state;
+    side->node.move_pace.is_gentle = true;
+    side->partitions[1].is_moving = true;
+    side_want(side, 1);
+    side_want(side, 2);
+    side_pass(side, HEARTBEAT_US);
+    ask(side, 1);
+    side_work(side);
+    assert_int_equal(side->conn.count, 0);
+    ask(side, 2);
+    side_work(side);
+    assert_int_equal(answered_status(side), 0);
+    uint64_t before = side->node.counters.image_bytes_sent;
+    side->node.move_pace.tokens = 1;
+    side_pass(side, HEARTBEAT_US);
+    side_work(side);
+    assert_int_equal(answered_status(side), 0);
+    assert_int_equal(1 - side->node.move_pace.tokens, side->node.counters.image_bytes_sent - before);
+}
+
 /* Its read ends without it. */
 static void a_node_ends_while_a_piece_is_read(void **state)
 {
@@ -495,6 +517,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_oldest_gives_way_to_flushes, setup_small, teardown),
         TEST(questions_must_fit_an_image),
         TEST(pieces_leave_no_faster_than_the_rate),
+        TEST(a_move_waits_for_its_pace_and_a_repair_does_not),
         TEST(a_node_ends_while_a_piece_is_read),
         TEST(one_that_is_read_ends_later),
     };

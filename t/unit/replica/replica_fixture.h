@@ -41,6 +41,7 @@ struct world {
     struct replica_host host; /* with what the test adds to it */
     struct replica_scratch scratch;
     struct log_budget budget;
+    struct move_pace move_pace;
     struct hlc hlc;
     uint64_t changes, now_ms, quiet_until_ms[GROUP + 1];
     uint32_t behind;
@@ -194,6 +195,7 @@ static inline void world_init(struct world *world, int entries, const struct top
                                            .log = world->log,
                                            .store = world->store,
                                            .budget = &world->budget,
+                                           .move_pace = &world->move_pace,
                                            .promises = &world->promises,
                                            .election_timeout_ms = ELECTION_MS,
                                            .heartbeat_ms = HEARTBEAT_MS,

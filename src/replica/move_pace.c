@@ -1,0 +1,51 @@
+/* See move_pace.h. */
+#include "replica/move_pace.h"
+
+enum {
+    SECOND_US = 1000 * 1000,
+    /* So many operations within a second make a node busy, for two seconds: somebody at a shell doesn't. */
+    BUSY_OPERATIONS = 100,
+    BUSY_US = 2 * SECOND_US,
+    /* The bucket holds what may be sent in such a time. Entries are asked for again with each heartbeat only. */
+    BURST_US = 100 * 1000,
+    /* Entries may owe so much: more than a piece of an image, so that they never wait behind those. */
+    ENTRIES_CREDIT_BYTES = 1 << 20,
+    /* Half way to where the log is no longer kept for living replicas (cut_level_of in node/node_flush.c). */
+    HURRY_LOG_PERCENT = 125,
+};
+
+static void note_operations(struct move_pace *pace, const struct move_pace_view *view)
+{
+    bool is_busy = view->operations - pace->counted >= BUSY_OPERATIONS;
+    if (is_busy) {
+        pace->busy_until_us = view->now_us + BUSY_US;
+    }
+    if (is_busy || view->now_us - pace->counted_us >= SECOND_US) {
+        pace->counted = view->operations;
+        pace->counted_us = view->now_us;
+    }
+}
+
+void move_pace_look(struct move_pace *pace, const struct move_pace_view *view)
+{
+    note_operations(pace, view);
+    pace->is_gentle = view->now_us < pace->busy_until_us &&
+                      view->log_bytes <= view->log_budget / 100 * HURRY_LOG_PERCENT;
+    uint64_t passed_us = view->now_us - pace->looked_us;
+    passed_us = passed_us < SECOND_US ? passed_us : SECOND_US;
+    int64_t full = (int64_t)(view->bytes_per_second * BURST_US / SECOND_US) + 1;
+    pace->tokens += (int64_t)(view->bytes_per_second * passed_us / SECOND_US);
+    /* What went while nothing was held back isn't owed afterwards. */
+    pace->tokens = pace->is_gentle && pace->tokens < full ? pace->tokens : full;
+    pace->looked_us = view->now_us;
+}
+
+bool move_pace_admits(const struct move_pace *pace, enum move_part part)
+{
+    return !pace->is_gentle || pace->tokens > (part == MOVE_ENTRIES ? -ENTRIES_CREDIT_BYTES : 0);
+}
+
+void move_pace_spend(struct move_pace *pace, int64_t bytes)
+{
+    pace->tokens -= bytes;
+}
