@@ -312,10 +312,17 @@ static struct span value_of(const struct changes *changes, const struct slot *sl
                    slot->value_size);
 }
 
+/* A filler, or of a group's earlier life: that would come before its time, or twice. */
+static bool is_void(const struct changes *changes, uint64_t at)
+{
+    uint32_t group = slot_at(changes, at)->group;
+    return group == FILLER || at < changes->groups[group].first;
+}
+
 bool changes_next(const struct changes *changes, uint64_t *at, struct change *out)
 {
     uint64_t from = *at > changes->tail ? *at : changes->tail;
-    while (from < changes->head && slot_at(changes, from)->group == FILLER) {
+    while (from < changes->head && is_void(changes, from)) {
         from += slot_at(changes, from)->size;
     }
     *at = from;

@@ -136,10 +136,31 @@ static void a_group_that_never_began_is_unknown(void **state)
     changes_free(changes);
 }
 
+/* Who reads for several groups begins where the earliest of them does. */
+static void what_a_group_noted_before_it_began_anew_is_not_told(void **state)
+{
+    struct noted noted[3];
+    struct model model = { .changes = changes_new(RING_BYTES), .noted = noted };
+    struct change change;
+    uint64_t at;
+    changes_begin(model.changes, 1, 0);
+    changes_begin(model.changes, 2, 0);
+    note(&model, 1, 1, 0);
+    note(&model, 2, 9, 0);
+    changes_begin(model.changes, 2, 5); /* an image took it back */
+    note(&model, 2, 6, 0);
+    assert_true(changes_seek(model.changes, 1, 1, 0, &at));
+    assert_true(changes_next(model.changes, &at, &change) && change.group == 1);
+    assert_true(changes_next(model.changes, &at, &change));
+    assert_int_equal(change.index, 6);
+    changes_free(model.changes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_remembered_is_whole),
+        cmocka_unit_test(what_a_group_noted_before_it_began_anew_is_not_told),
         cmocka_unit_test(a_group_that_never_began_is_unknown),
     };
     return cmocka_run_group_tests_name("changes", tests, NULL, NULL);
