@@ -170,10 +170,25 @@ static void enter(struct world *world)
     world_boot_later(node, 0);
 }
 
+/* A group that puts another in the place of a member that is away has two for a moment: to lose one of them for good is a second failure. */
+static bool is_guest_needed(const struct world *world, const struct replica *replica)
+{
+    const struct topology_partition *members = replica_topology(replica);
+    return members->replica_count == 2 && holds(members, world->guest.id);
+}
+
 /* Where a disk may lose what it held, the groups need the others. */
 static bool may_die(const struct world *world)
 {
     const bool *may = world->may_strike;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        const struct node *node = world->nodes[i].server ? server_node(world->nodes[i].server) : NULL;
+        for (size_t j = 0; node && j < node->groups.count; j++) {
+            if (node->groups.replicas[j] && is_guest_needed(world, node->groups.replicas[j])) {
+                return false;
+            }
+        }
+    }
     return world->node_count >= 3 && !may[FAULT_FLIP_LOG] && !may[FAULT_FLIP_RECORD] &&
            !may[FAULT_MISDIRECTED] && !may[FAULT_OLD_IMAGE];
 }
