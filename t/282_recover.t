@@ -31,7 +31,9 @@ sub count_keys {
     my ($exit, $out, $err) = recover($cluster->folder(1));
     is($exit, 1, 'a folder in use is refused');
     like($err, qr/\bn1\b.*(use|runs|lock)/i, 'and the error says so');
-    $cluster->kill9($_) for 1 .. 3;
+    $cluster->kill9(1);
+    my ($lost_version) = map { ($cluster->cairn('put', 'versioned', $_))[1] } reverse 1 .. 3;
+    $cluster->kill9($_) for 2, 3;
 
     ($exit, $out, $err) = recover($cluster->folder(1));
     is($exit, 0, 'it says what is lost') or diag $err;
@@ -46,6 +48,7 @@ sub count_keys {
     $cluster->start(1);
     $cluster->wait_ready;
     is(count_keys($cluster, 'kept'), 501, 'all keys are there');
+    cmp_ok(($cluster->cairn('put', 'versioned', 'new'))[1], '>', $lost_version + 1000, 'no version of a lost write is given out again');
     put_keys($cluster, 'new');
     $cluster->kill9(1);
     $cluster->start(1);

@@ -37,10 +37,13 @@ my ($planned) = $out =~ /([\d.]+) MiB in all$/m;
 is(($cluster->cairn('mput', { input => join '', map { "small/$_\t" . 'x' x 100_000 . "\n" } 1 .. 60 }))[0], 0, '6 MB more come');
 ok(eval { wait_until('them to be known', sub { ($cluster->cairn('topology', 'plan', 'n4=1'))[1] =~ /([\d.]+) MiB in all$/m && $1 > $planned + 2 }, 30) },
     'which soon stands in the plan');
+my $plan = decode_json(($cluster->cairn(qw(topology plan n4=1 -o json)))[1]);
+is(scalar(grep { $_->{to} eq 'n4' } @{ $plan->{moves} }), $plan->{copies}, 'programs get the plan as JSON');
 is(count_on('n4'), 0, 'nothing has moved');
 is(($cluster->cairn('topology', 'plan'))[1], "nothing has to move\n", 'without weights nothing has to');
-($exit, $out, $err) = $cluster->cairn('topology', 'apply', 'n4=1');
+($exit, $out, $err) = $cluster->cairn('topology', 'apply', 'n4=1', '--wait');
 is($exit, 0, 'it is applied') or diag $err;
+unlike(($cluster->cairn('partition', 'list'))[1] =~ s/^ +0 .*//mr, qr/coming|going/, 'and waited for');
 ok(eval { wait_until('n4 to hold its share', sub { count_on('n4') >= 10 && filled(4) }, 60) }, 'n4 takes its share');
 
 # --- By hand
@@ -74,5 +77,8 @@ is(($cluster->cairn('topology', 'pause', '--undo'))[0], 0, 'partitions move by t
 $cluster->stop($_), $cluster->start($_, '--zone', $_ < 3 ? 'a' : $_ == 3 ? 'b' : 'c'), $cluster->wait_ready for 1 .. 4;
 ok(eval { wait_until('copies to lie in three zones', sub { my %at = partitions(); 16 == grep { /n3 n4/ } values %at }, 60) }, 'n3 and n4, alone in their zones, have a copy of everything')
   or diag explain { partitions() };
+my ($in_a) = +{ partitions() }->{1} =~ /(n[12])/;
+($exit, $out, $err) = $cluster->cairn('partition', 'move', 1, 'n3', $in_a eq 'n1' ? 'n2' : 'n1');
+like($err, qr/another copy in the zone/, 'no copy is moved into the zone of another');
 is(($cluster->cairn('get', 'large/7'))[1], $value, 'the values are there');
 done_testing;

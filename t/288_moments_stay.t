@@ -91,7 +91,7 @@ like(slurp("$folder/bank"), qr/^done [1-9]/, 'while money was moved');
 my $pid = open my $idle, '-|', qw(sh -c), 'exec "$@" 2>/dev/null', 'sh', @scan or die;
 readline $idle;
 kill 'STOP', $pid;
-cmp_ok(change(qw(node remove n3)), '<', 60, 'a reader that stands still is not waited for');
+cmp_ok(change(qw(node remove --force n3)), '<', 60, 'a reader that stands still is not waited for');
 kill 'CONT', $pid;
 1 while readline $idle;
 close $idle;

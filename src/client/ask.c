@@ -234,7 +234,9 @@ int core_order(struct core *core, const char *node, const char *subject, uint32_
     Cairn__V1__NodeRequest order = CAIRN__V1__NODE_REQUEST__INIT;
     struct buf packed = { 0 };
     order.node = (char *)(uintptr_t)subject;
-    order.change = (Cairn__V1__NodeChange)change;
+    order.change = (Cairn__V1__NodeChange)(change & (CAIRN_CHANGE_FORCED - 1));
+    order.is_forced = (change & CAIRN_CHANGE_FORCED) != 0;
+    order.wants_json = (change & CAIRN_CHANGE_JSON) != 0;
     if (!buf_try_reserve(&packed, core->gate, cairn__v1__node_request__get_packed_size(&order))) {
         core_set_error(core, ERR_NO_MEMORY, NULL);
         return ERR_NO_MEMORY;

@@ -646,7 +646,7 @@ void cairn_keep_dropped(struct cairn_keep *keep, uint64_t ticket);
 int cairn_status_json(struct cairn *cairn, const char *node, char **out);
 
 /* What is to become of a node (its name), or of all: whether partitions move by themselves. *text says what will happen; free(3) it. Blocking, but
- * not for the moves. CAIRN_USAGE: no such node, or it can't be; cairn_last_error says why.
+ * not for the moves. CAIRN_USAGE: no such node; CAIRN_FAILED: partitions would lose copies or their majority; cairn_last_error says why.
  *
  *   PLAN, APPLY  in place of a name "NODE=WEIGHT,…", or "": what moves if these nodes had these shares; the second makes it so
  *   MOVE         "PARTITION FROM TO": the copy on one node goes to another */
@@ -658,7 +658,9 @@ enum cairn_node_change {
     CAIRN_BALANCE_RESUME,
     CAIRN_TOPOLOGY_PLAN,
     CAIRN_TOPOLOGY_APPLY,
-    CAIRN_PARTITION_MOVE
+    CAIRN_PARTITION_MOVE,
+    CAIRN_CHANGE_FORCED = 1 << 8, /* added to one of these: whatever partitions lose by it; the text says what */
+    CAIRN_CHANGE_JSON = 1 << 9    /* added to PLAN, APPLY or MOVE: the text is a JSON object */
 };
 int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_change change, char **text);
 

@@ -35,6 +35,19 @@ static void json_hex(struct buf *out, const uint8_t *bytes, size_t size)
     buf_append(out, "\"", 1);
 }
 
+/* One more member of an object, unless there are none. */
+static void json_node_ids(struct buf *out, const char *name, ProtobufCBinaryData ids)
+{
+    size_t count = ids.len / 8;
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0) {
+            buf_printf(out, ",\"%s\":[", name);
+        }
+        buf_printf(out, "\"%016llx\"%s", (unsigned long long)get_u64(ids.data + 8 * i),
+                   i + 1 < count ? "," : "]");
+    }
+}
+
 int status_node_json(struct span message, struct buf *out)
 {
     Cairn__V1__StatusResponse *status =
@@ -69,7 +82,7 @@ int status_node_json(struct span message, struct buf *out)
                    ",\"term\":%llu,\"last_index\":%llu,\"durable_index\":%llu,\"commit_index\":%"
                    "llu,\"applied_index\":%llu,"
                    "\"flushed_index\":%llu,\"log_start\":%llu,\"leader_node_id\":\"%016llx\","
-                   "\"keys\":%llu,\"bytes\":%llu,\"damaged\":%s,\"suspect\":%s,\"hole\":%llu}",
+                   "\"keys\":%llu,\"bytes\":%llu,\"damaged\":%s,\"suspect\":%s,\"hole\":%llu",
                    (unsigned long long)group->term, (unsigned long long)group->last_index,
                    (unsigned long long)group->durable_index,
                    (unsigned long long)group->commit_index,
@@ -78,6 +91,9 @@ int status_node_json(struct span message, struct buf *out)
                    (unsigned long long)group->leader_node_id, (unsigned long long)group->keys,
                    (unsigned long long)group->bytes, group->damaged ? "true" : "false",
                    group->suspect ? "true" : "false", (unsigned long long)group->hole);
+        json_node_ids(out, "members", group->members);
+        json_node_ids(out, "behind", group->behind);
+        buf_printf(out, "}");
     }
     buf_append(out, "]}", 3);
     cairn__v1__status_response__free_unpacked(status, NULL);

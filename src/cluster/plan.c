@@ -19,6 +19,7 @@ enum {
     PRIMARIES_UNEVEN = 2,
     ROUNDS_MAX = 8,
     SAME_ZONE = 16, /* is so much worse than the same host */
+    AWAY = 1 << 10, /* and a node that is away worse than any crowd: a copy there is none */
 };
 
 _Static_assert(LIMIT_NODES <= 64, "sets of nodes are words");
@@ -38,6 +39,7 @@ struct plan {
     /* Of two nodes between which nothing could be evened out: how often both had changed, and one. They needn't be looked at before one changes. */
     uint32_t settled[LIMIT_NODES][LIMIT_NODES];
     size_t usable;
+    uint64_t away; /* nodes */
     bool is_changed;
 };
 
@@ -69,6 +71,11 @@ static int place_of(const struct topology *topology, size_t partition, size_t no
 static bool holds(const struct plan *plan, size_t partition, size_t node)
 {
     return plan->on[partition] >> node & 1;
+}
+
+static bool is_away(const struct plan *plan, size_t node)
+{
+    return plan->away >> node & 1;
 }
 
 /* Nodes without a host of their own are told apart by their addresses'. */
@@ -182,7 +189,7 @@ static size_t find_taker(const struct plan *plan, size_t partition, size_t but)
         if (plan->nodes[i].weight == 0 || holds(plan, partition, i)) {
             continue;
         }
-        int crowded = crowd(plan, partition, i, but);
+        int crowded = crowd(plan, partition, i, but) + (is_away(plan, i) ? AWAY : 0);
         if (best == SIZE_MAX || crowded < least ||
             (crowded == least && is_emptier(&plan->nodes[i], &plan->nodes[best]))) {
             best = i;
@@ -242,7 +249,7 @@ static void spread(struct plan *plan, size_t partition)
     for (int i = 0; i < of->replica_count; i++) {
         size_t node = position(plan->topology, of->replicas[i].node_id);
         size_t taker = find_taker(plan, partition, node);
-        if (taker != SIZE_MAX &&
+        if (taker != SIZE_MAX && !is_away(plan, taker) &&
             crowd(plan, partition, taker, node) < crowd(plan, partition, node, SIZE_MAX)) {
             move(plan, partition, node, taker);
         }
@@ -305,13 +312,13 @@ static bool even_two(struct plan *plan, size_t from, size_t to)
     return true;
 }
 
-/* All nodes that may hold something, the fullest first. */
+/* All nodes that may hold something and are there, the fullest first. */
 static size_t sort_nodes(const struct plan *plan, size_t *order)
 {
     size_t count = 0;
     for (size_t i = 0; i < plan->topology->node_count; i++) {
         size_t at = count;
-        if (plan->nodes[i].weight == 0) {
+        if (plan->nodes[i].weight == 0 || is_away(plan, i)) {
             continue;
         }
         for (; at > 0 && is_emptier(&plan->nodes[order[at - 1]], &plan->nodes[i]); at--) {
@@ -345,7 +352,9 @@ static bool are_uneven(const struct plan *plan)
 {
     size_t order[LIMIT_NODES];
     size_t count = sort_nodes(plan, order);
-    CHECK(count > 0);
+    if (count == 0) {
+        return false;
+    }
     uint64_t bytes = 0;
     for (size_t i = 1; i < plan->topology->partition_count && plan->bytes; i++) {
         bytes += plan->bytes[i] * (uint64_t)plan->topology->partitions[i].replica_count;
@@ -386,9 +395,9 @@ static bool even_primaries(struct plan *plan)
 
 /* --- */
 
-bool plan_make(struct topology *topology, const uint64_t *bytes)
+bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away)
 {
-    struct plan plan = { .topology = topology, .bytes = bytes };
+    struct plan plan = { .topology = topology, .bytes = bytes, .away = away };
     begin(&plan);
     for (size_t i = 0; i < topology->partition_count && plan.usable > 0; i++) {
         fit_copies(&plan, i);
@@ -413,14 +422,18 @@ bool plan_make(struct topology *topology, const uint64_t *bytes)
     return plan.is_changed;
 }
 
-bool plan_move(struct topology *topology, size_t partition, size_t from, size_t to)
+enum plan_move plan_move(struct topology *topology, size_t partition, size_t from, size_t to)
 {
     struct plan plan = { .topology = topology };
     begin(&plan);
-    bool may_move = holds(&plan, partition, from) && !holds(&plan, partition, to);
-    if (may_move) {
+    enum plan_move result =
+        !holds(&plan, partition, from)                                              ? PLAN_HAS_NONE
+        : holds(&plan, partition, to)                                               ? PLAN_HAS_ONE
+        : crowd(&plan, partition, to, from) > crowd(&plan, partition, from, SIZE_MAX) ? PLAN_IS_CROWDED
+                                                                                    : PLAN_MOVED;
+    if (result == PLAN_MOVED) {
         move(&plan, partition, from, to);
     }
     mem_free(plan.on);
-    return may_move;
+    return result;
 }

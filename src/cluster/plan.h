@@ -10,12 +10,13 @@
  *   its copies in different zones, and then on different hosts, as far as there are such
  *   on each node as much as its weight says: of partitions, where these are small, else of bytes
  *   preferred primaries alike, within two
+ *   nodes that are away (bits, by position) keep what they have, and get only the copies that nobody else can take
  * bytes: what each partition takes, by its position; NULL: not known. False: nothing is to be changed. Deterministic; a second call changes
  * nothing. */
-bool plan_make(struct topology *topology, const uint64_t *bytes);
+bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away);
 
-/* Moves the copy of a partition, by its position, from one node to another, both by position: for who knows better. False: `from` has none, or `to`
- * has one. */
-bool plan_move(struct topology *topology, size_t partition, size_t from, size_t to);
+/* Moves the copy of a partition, by its position, from one node to another, both by position: for who knows better. Else says why not. */
+enum plan_move { PLAN_MOVED, PLAN_HAS_NONE, PLAN_HAS_ONE, PLAN_IS_CROWDED /* two copies would share a zone or a host */ };
+enum plan_move plan_move(struct topology *topology, size_t partition, size_t from, size_t to);
 
 #endif

@@ -69,6 +69,7 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         node->host = mem_strdup(from->host);
         node->zone = mem_strdup(from->zone);
         node->weight = from->weight;
+        node->former_weight = from->former_weight;
         node->is_leaving = from->leaving;
         node->is_replaced = from->replaced;
         topology->node_count++;
@@ -178,6 +179,8 @@ int topology_unpack(struct span packed, struct topology **out, struct err *err)
     topology->feature_level = message->feature_level;
     topology->has_users = message->has_users;
     topology->is_paused = message->paused;
+    topology->held_below = message->held_below;
+    topology->versions_above = message->versions_above;
     topology->next_replica_id = message->next_replica_id;
     int status = unpack_nodes(message, topology, err);
     if (status == 0) {
@@ -209,6 +212,7 @@ static void pack_nodes(const struct topology *topology, Cairn__Control__Topology
         to->weight = node->weight;
         to->leaving = node->is_leaving;
         to->replaced = node->is_replaced;
+        to->former_weight = node->former_weight;
         message->nodes[i] = to;
     }
 }
@@ -246,6 +250,8 @@ void topology_pack(const struct topology *topology, struct buf *out)
     message.feature_level = topology->feature_level;
     message.has_users = topology->has_users;
     message.paused = topology->is_paused;
+    message.held_below = topology->held_below;
+    message.versions_above = topology->versions_above;
     pack_nodes(topology, &message, &arena);
     message.n_partitions = topology->partition_count;
     message.partitions =

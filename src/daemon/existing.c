@@ -39,7 +39,8 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
         return 0;
     }
     bool is_named = config->sources[CONFIG_name] != CONFIG_DEFAULT || config->bootstrap;
-    if (config->standalone && folder.node_count > 1) {
+    /* One that others have joined since goes on with the command that it always had. */
+    if (config->standalone && folder.node_count > 1 && !folder.began_alone) {
         status = refuse_standalone(config, &folder, err);
     } else if (!is_named) {
         status = config_set(config, CONFIG_name, folder.name, CONFIG_DEFAULT, "--", err);

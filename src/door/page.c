@@ -138,6 +138,7 @@ static json_t *page_of(const json_t *cluster)
             json_array_append_new(partitions, partition_of(item));
         }
     }
+    is_down |= cluster_count_stalled(cluster) > 0;
     const char *state = is_down || orphans ? "down" : has_trouble ? "degraded" : "ok";
     return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o, s:o}", "status", state, "cluster_name",
                      cluster_text(cluster, "cluster_name"), "cluster_id",

@@ -85,6 +85,67 @@ static void note_primary(json_t *partitions, long long group, const char *name, 
     }
 }
 
+static void note_names(const json_t *cluster, json_t *partition, const json_t *group,
+                       const char *list)
+{
+    size_t i;
+    json_t *id, *names = json_array();
+    json_array_foreach(json_object_get(group, list), i, id)
+    {
+        const char *name = json_is_string(id) ? name_of(cluster, json_string_value(id)) : NULL;
+        if (name) {
+            json_array_append_new(names, json_string(name));
+        }
+    }
+    json_object_set_new(partition, list, names);
+}
+
+bool cluster_names(const json_t *partition, const char *list, const char *name)
+{
+    size_t i;
+    json_t *item;
+    json_array_foreach(json_object_get(partition, list), i, item)
+    {
+        if (strcmp(json_string_value(item), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool cluster_is_wanted_on(const json_t *partition, const char *name)
+{
+    size_t i;
+    json_t *replica;
+    json_array_foreach(json_object_get(partition, "replicas"), i, replica)
+    {
+        if (strcmp(cluster_text(replica, "node"), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* From its primary's word, unless that is of a version which doesn't tell. */
+static void note_members(const json_t *cluster, json_t *partition, const json_t *group)
+{
+    size_t i;
+    json_t *name;
+    if (!partition || !json_object_get(group, "members")) {
+        return;
+    }
+    note_names(cluster, partition, group, "members");
+    note_names(cluster, partition, group, "behind");
+    const json_t *members = json_object_get(partition, "members");
+    bool is_moving =
+        json_array_size(members) != json_array_size(json_object_get(partition, "replicas"));
+    json_array_foreach(members, i, name)
+    {
+        is_moving |= !cluster_is_wanted_on(partition, json_string_value(name));
+    }
+    json_object_set_new(partition, "moving", json_boolean(is_moving));
+}
+
 /* Of two that say they lead, the one with the later term does. */
 static void note_leaders(const json_t *cluster, json_t *partitions, bool by_followers)
 {
@@ -99,6 +160,10 @@ static void note_leaders(const json_t *cluster, json_t *partitions, bool by_foll
                                      : name_of(cluster, cluster_text(group, "leader_node_id"));
             if (leads != by_followers) {
                 note_primary(partitions, cluster_number(group, "group"), name, leads);
+            }
+            if (leads && !by_followers) {
+                note_members(cluster, find_partition(partitions, cluster_number(group, "group")),
+                             group);
             }
         }
     }
@@ -143,6 +208,42 @@ size_t cluster_count_orphans(const json_t *cluster, size_t *lost)
     return count;
 }
 
+static bool is_stalled(const json_t *cluster, const json_t *partition)
+{
+    size_t i, fit = 0;
+    json_t *name;
+    const json_t *members = json_object_get(partition, "members");
+    json_array_foreach(members, i, name)
+    {
+        fit += cluster_node(cluster, json_string_value(name)) &&
+               !cluster_names(partition, "behind", json_string_value(name));
+    }
+    return json_array_size(json_object_get(partition, "behind")) > 0 &&
+           fit * 2 <= json_array_size(members);
+}
+
+size_t cluster_count_stalled(const json_t *cluster)
+{
+    size_t i, count = 0;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
+    {
+        count += i > 0 && is_stalled(cluster, partition);
+    }
+    return count;
+}
+
+size_t cluster_count_moving(const json_t *cluster)
+{
+    size_t i, count = 0;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
+    {
+        count += i > 0 && json_is_true(json_object_get(partition, "moving"));
+    }
+    return count;
+}
+
 bool cluster_is_settled(const json_t *cluster)
 {
     size_t i;
@@ -150,7 +251,8 @@ bool cluster_is_settled(const json_t *cluster)
     json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
     {
         bool has_primary = json_is_string(json_object_get(partition, "primary"));
-        if (i > 0 && has_primary != has_majority(cluster, partition)) {
+        bool is_one_behind = json_array_size(json_object_get(partition, "behind")) > 0;
+        if (i > 0 && (has_primary != has_majority(cluster, partition) || is_one_behind)) {
             return false;
         }
     }
@@ -201,6 +303,22 @@ static size_t add(struct cluster_trouble *out, size_t count, const char *text, b
     out[count].advice = advice;
     out[count].is_down = is_down;
     return count + 1;
+}
+
+static size_t add_behind(struct cluster_trouble *out, size_t count, const json_t *cluster,
+                         const char *name)
+{
+    size_t i, behind = 0;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
+    {
+        behind += i > 0 && cluster_names(partition, "behind", name);
+    }
+    char text[48];
+    snprintf(text, sizeof text, "behind in %zu partitions", behind);
+    return behind == 0 ? count
+                       : add(out, count, text, false,
+                             "wait until it has caught up; stop no other node");
 }
 
 /* "store 93% full" when `used` of `size` is that much. Older nodes tell no size. */
@@ -255,6 +373,7 @@ size_t cluster_troubles(const json_t *cluster, const char *name, struct cluster_
                 add(out, count, troubles[i].text, troubles[i].refuses_writes, troubles[i].advice);
         }
     }
+    count = add_behind(out, count, cluster, name);
     if (!cluster_number(counters, "store_full")) {
         count = add_fill(out, count, "store", cluster_store_used(counters),
                          cluster_number(counters, "store_size_bytes"),

@@ -1,20 +1,17 @@
-/* What the plan is made from, and people who make it: how large the partitions are, where nodes are, which weights they have; `cairn topology plan`,
- * `apply` and `cairn partition move`; and which nodes others stand in for, since they are away for long.
+/* What the plan is made from: how large the partitions are, where nodes are, which ones don't answer, and which ones others stand in for, since they
+ * are away for long.
  *
  * Who leads a partition knows what it takes. Each node tells that in its greetings, and greets again when it has changed much; so whoever leads the
  * control group has it at hand. A size that nobody has told yet counts as nothing. */
-#include <stdio.h>
-
-#include "base/units.h"
-#include "cluster/plan.h"
 #include "node/node_private.h"
 
 enum {
     SIZE_BYTES = 12,       /* group, bytes */
     TOLD_PART = 8,         /* of all: so much more or less is news */
     TOLD_LEAST = 64 << 10, /* what is less is none */
-    MOVES_MAX = 100,       /* that are told one by one */
-    NODE_TICKS = 1000,     /* ten seconds */
+    NODE_TICKS = 300,      /* three seconds */
+    /* Who is silent for less may just have joined, or start again. */
+    AWAY_US = 3 * 1000 * 1000,
 };
 
 /* --- Sizes */
@@ -47,8 +44,9 @@ void balance_hear(struct peer_link *link, const Cairn__V1__Hello *hello)
     }
 }
 
-/* How much of `now` is new against `before`, both in the order of groups; *sum: of all that is there now. What others lead now they tell. */
-static uint64_t compare_sizes(struct span now, struct span before, uint64_t *sum)
+/* How much of `now` is new against `before`, both in the order of groups; *sum: of all that is there now. What others lead now they tell,
+ * and no longer what has come here: *has_new, that is not empty. */
+static uint64_t compare_sizes(struct span now, struct span before, uint64_t *sum, bool *has_new)
 {
     uint64_t changed = 0;
     size_t old = 0;
@@ -64,6 +62,7 @@ static uint64_t compare_sizes(struct span now, struct span before, uint64_t *sum
         }
         changed += bytes > told ? bytes - told : told - bytes;
         *sum += bytes;
+        *has_new |= bytes > 0 && told == 0;
     }
     return changed;
 }
@@ -101,8 +100,10 @@ void balance_tick(struct node *node)
     }
     struct buf sizes = { 0 };
     balance_tell_sizes(node, &sizes);
-    uint64_t sum, changed = compare_sizes(buf_span(&sizes), buf_span(&node->told_sizes), &sum);
-    if (changed > TOLD_LEAST && changed > sum / TOLD_PART) {
+    bool has_new = false;
+    uint64_t sum,
+        changed = compare_sizes(buf_span(&sizes), buf_span(&node->told_sizes), &sum, &has_new);
+    if (has_new || (changed > TOLD_LEAST && changed > sum / TOLD_PART)) {
         buf_fini(&node->told_sizes);
         node->told_sizes = sizes;
         node_greet_again(node);
@@ -113,6 +114,18 @@ void balance_tick(struct node *node)
 
 /* --- Nodes that are away */
 
+uint64_t balance_away(const struct node *node, const struct topology *topology)
+{
+    uint64_t away = 0, now_us = env_now_us(node->env);
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct peer_link *link = peer_links_find(&node->links, topology->nodes[i].id);
+        bool is_away =
+            link && !link->peer.conn && link->away_us != 0 && now_us - link->away_us >= AWAY_US;
+        away |= (uint64_t)is_away << i;
+    }
+    return away;
+}
+
 /* As many nodes are left as there are to be copies, and the groups can do without this one. */
 static bool may_replace(const struct node *node, const struct topology *changed, uint64_t id)
 {
@@ -120,11 +133,10 @@ static bool may_replace(const struct node *node, const struct topology *changed,
     struct err err;
     for (size_t i = 0; i < changed->node_count; i++) {
         const struct topology_node *of = &changed->nodes[i];
-        const struct peer_link *link = peer_links_find(&node->links, of->id);
-        bool is_there = of->id == node->id || (link && link->peer.conn);
-        others += of->id != id && of->weight > 0 && !of->is_leaving && is_there;
+        others +=
+            of->id != id && of->weight > 0 && !of->is_leaving && node_is_connected(node, of->id);
     }
-    return others >= changed->replicas && join_judge_leave(node, id, &err) == 0;
+    return others >= changed->replicas && orders_judge_leave(node, id, &err) == 0;
 }
 
 bool balance_replace(struct node *node, struct topology *changed)
@@ -134,7 +146,7 @@ bool balance_replace(struct node *node, struct topology *changed)
     for (size_t i = 0; i < changed->node_count; i++) {
         struct topology_node *of = &changed->nodes[i];
         struct peer_link *link = peer_links_find(&node->links, of->id);
-        bool is_there = of->id == node->id || (link && link->peer.conn);
+        bool is_there = node_is_connected(node, of->id);
         if (link) {
             link->away_us = is_there ? 0 : link->away_us ? link->away_us : now_us;
         }
@@ -152,199 +164,4 @@ bool balance_replace(struct node *node, struct topology *changed)
         }
     }
     return is_changed;
-}
-
-/* --- Orders */
-
-static struct topology_node *find_named(struct topology *topology, const char *name)
-{
-    return (struct topology_node *)(uintptr_t)topology_find_name(topology, name);
-}
-
-static int refuse_name(const char *name, struct err *err)
-{
-    return err_set(err, ERR_USAGE, "no node of this cluster is called '%.80s'", name);
-}
-
-/* "NODE=WEIGHT,…" */
-static int take_weights(const struct node *node, const char *asked, struct topology *changed,
-                        struct err *err)
-{
-    char *text = mem_strdup(asked), *rest = text, *item;
-    int status = 0;
-    while (status == 0 && (item = strsep(&rest, ","))) {
-        char *equals = strchr(item, '=');
-        uint64_t weight;
-        if (!*item) {
-            continue;
-        }
-        if (!equals || !units_parse_number(equals + 1, &weight) || weight > 100) {
-            status = err_set(err, ERR_USAGE, "'%.80s' is not NODE=WEIGHT, from 0 to 100", item);
-            continue;
-        }
-        *equals = '\0';
-        struct topology_node *of = find_named(changed, item);
-        status = !of              ? refuse_name(item, err)
-                 : weight == 0    ? join_judge_leave(node, of->id, err)
-                 : of->is_leaving ? err_set(err, ERR_USAGE, "%s is about to leave", of->name)
-                                  : 0;
-        if (status == 0 && of) {
-            of->weight = (uint32_t)weight;
-        }
-    }
-    mem_free(text);
-    return status;
-}
-
-/* "PARTITION FROM TO" */
-static int take_move(const struct node *node, const char *asked, struct topology *changed,
-                     struct err *err)
-{
-    char from[LIMIT_NAME_BYTES + 1], to[LIMIT_NAME_BYTES + 1];
-    unsigned group;
-    if (sscanf(asked, "%u %64s %64s", &group, from, to) != 3) {
-        return err_set(err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO", asked);
-    }
-    const struct topology_partition *of = topology_find_group(changed, group);
-    const struct topology_node *one = find_named(changed, from), *other = find_named(changed, to);
-    if (!one || !other) {
-        return refuse_name(one ? to : from, err);
-    }
-    const struct peer_link *link = peer_links_find(&node->links, other->id);
-    if (other->weight == 0 || (other->id != node->id && !(link && link->peer.conn))) {
-        return err_set(err, ERR_USAGE, "%s %s", to,
-                       other->weight == 0 ? "is to hold nothing (cairn topology apply NODE=WEIGHT)"
-                                          : "doesn't answer");
-    }
-    if (!of || !plan_move(changed, (size_t)(of - changed->partitions),
-                          (size_t)(one - changed->nodes), (size_t)(other - changed->nodes))) {
-        return err_set(err, ERR_USAGE,
-                       of ? "partition %u has no copy on %s, or has one on %s"
-                          : "there is no partition %u",
-                       group, from, to);
-    }
-    return 0;
-}
-
-/* --- What people are told */
-
-static const char *name_of(const struct topology *topology, uint64_t node_id)
-{
-    const struct topology_node *node = topology_find_node(topology, node_id);
-    return node ? node->name : "?";
-}
-
-static bool is_on(const struct topology_partition *partition, uint64_t node_id)
-{
-    for (int i = 0; i < partition->replica_count; i++) {
-        if (partition->replicas[i].node_id == node_id) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* The next of the first's nodes that the second lacks, from *at on; 0: none. */
-static uint64_t next_missing(const struct topology_partition *of,
-                             const struct topology_partition *in, int *at)
-{
-    while (*at < of->replica_count) {
-        uint64_t id = of->replicas[(*at)++].node_id;
-        if (!is_on(in, id)) {
-            return id;
-        }
-    }
-    return 0;
-}
-
-struct moves {
-    size_t copies; /* to be made */
-    uint64_t bytes;
-    size_t told, all;
-};
-
-static void tell_partition(const struct topology *changed, const struct topology_partition *before,
-                           const struct topology_partition *after, uint64_t bytes,
-                           struct moves *moves, struct buf *text)
-{
-    int gone_at = 0, come_at = 0;
-    char size[UNITS_TEXT_BYTES];
-    for (;;) {
-        uint64_t from = next_missing(before, after, &gone_at);
-        uint64_t to = next_missing(after, before, &come_at);
-        if (!from && !to) {
-            return;
-        }
-        moves->copies += to != 0;
-        moves->bytes += to ? bytes : 0;
-        if (moves->all++ < MOVES_MAX) {
-            moves->told++;
-            buf_printf(text, "partition %u: %s -> %s, %s\n", after->group,
-                       from ? name_of(changed, from) : "new copy",
-                       to ? name_of(changed, to) : "gone",
-                       units_format_bytes(to ? bytes : 0, size));
-        }
-    }
-}
-
-static void tell_nodes(const struct topology *before, const struct topology *after,
-                       const uint64_t *sizes, struct buf *text)
-{
-    char size[2][UNITS_TEXT_BYTES];
-    for (size_t i = 0; i < after->node_count; i++) {
-        uint64_t id = after->nodes[i].id, bytes[2] = { 0 };
-        size_t count[2] = { 0 };
-        for (size_t j = 1; j < after->partition_count; j++) {
-            bool had = is_on(&before->partitions[j], id), has = is_on(&after->partitions[j], id);
-            count[0] += had;
-            count[1] += has;
-            bytes[0] += had ? sizes[j] : 0;
-            bytes[1] += has ? sizes[j] : 0;
-        }
-        buf_printf(text, "%s: %zu partitions, %s; then %zu, %s\n", after->nodes[i].name, count[0],
-                   units_format_bytes(bytes[0], size[0]), count[1],
-                   units_format_bytes(bytes[1], size[1]));
-    }
-}
-
-static void tell_plan(const struct node *node, const struct topology *changed,
-                      const uint64_t *sizes, struct buf *text)
-{
-    const struct topology *now = node->groups.topology;
-    struct moves moves = { 0 };
-    char size[UNITS_TEXT_BYTES];
-    for (size_t i = 0; i < changed->partition_count; i++) {
-        tell_partition(changed, &now->partitions[i], &changed->partitions[i], sizes[i], &moves,
-                       text);
-    }
-    if (moves.all > moves.told) {
-        buf_printf(text, "… and %zu more\n", moves.all - moves.told);
-    }
-    if (moves.all == 0) {
-        buf_printf(text, "nothing has to move");
-        return;
-    }
-    tell_nodes(now, changed, sizes, text);
-    buf_printf(text, "%zu copies to make, %s in all", moves.copies,
-               units_format_bytes(moves.bytes, size));
-}
-
-int balance_order(struct node *node, uint32_t change, const char *asked, struct topology *changed,
-                  struct buf *text, struct err *err)
-{
-    uint64_t *sizes = balance_sizes(node);
-    int status;
-    if (change == CAIRN__V1__NODE_CHANGE__PARTITION_MOVE) {
-        status = take_move(node, asked, changed, err);
-    } else {
-        status = take_weights(node, asked, changed, err);
-        if (status == 0) {
-            plan_make(changed, sizes);
-        }
-    }
-    if (status == 0) {
-        tell_plan(node, changed, sizes, text);
-    }
-    mem_free(sizes);
-    return status;
 }

@@ -57,6 +57,7 @@ static int read_genesis(uint64_t id, struct span packed, struct data_folder *out
     for (size_t i = 0; i < genesis->n_nodes && !out->name; i++) {
         out->name = genesis->nodes[i]->id == id ? mem_strdup(genesis->nodes[i]->name) : NULL;
     }
+    out->began_alone = genesis->n_nodes == 1 && out->name;
     cairn__control__genesis__free_unpacked(genesis, NULL);
     return 0;
 }

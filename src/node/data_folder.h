@@ -9,6 +9,7 @@ struct data_folder {
     char *name, *cluster; /* the node's and its cluster's */
     char *nodes;          /* "n1=HOST:PORT,…": the cluster's, as the node knew them last */
     size_t node_count;
+    bool began_alone;              /* the cluster was formed of this one node */
     uint32_t partitions, replicas; /* as the cluster was formed */
 };
 

@@ -255,7 +255,9 @@ void images_want(struct images *images, struct replica *replica, const struct ra
         sending_end(old);
         return;
     }
-    if (!may_send(images, replica) || is_taken(images)) {
+    bool is_held =
+        move_pace_holds(&node->move_pace, want->to) && replica_is_moving_to(replica, want->to);
+    if (is_held || !may_send(images, replica) || is_taken(images)) {
         return; /* it is asked again */
     }
     struct store_image *image;

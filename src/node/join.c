@@ -275,12 +275,6 @@ static bool is_good_name(const char *name)
                size;
 }
 
-static bool is_connected(const struct node *node, uint64_t id)
-{
-    const struct peer_link *link = peer_links_find(&node->links, id);
-    return id == node->id || (link && link->peer.conn);
-}
-
 /* Whether name and address are free: 0, ERR_BUSY (it asks again) or why they never are. */
 static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
@@ -298,7 +292,7 @@ static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, s
                            other->name, hello->address);
         }
     }
-    if (same && is_connected(node, same->id)) {
+    if (same && node_is_connected(node, same->id)) {
         return same->is_leaving
                    ? err_set(err, ERR_BUSY, "%s is about to leave", same->name)
                    : err_set(err, ERR_CLUSTER_MISMATCH,
@@ -492,130 +486,4 @@ bool join_change(struct join *join, struct topology *changed)
         }
     }
     return is_changed;
-}
-
-/* --- Orders */
-
-/* A group can let a member go only where most of the others answer: else nothing of it could be read or written, nor its members changed again.
- * 0, or ERR_USAGE with who is missing. */
-int join_judge_leave(const struct node *node, uint64_t id, struct err *told)
-{
-    const struct topology *topology = node->groups.topology;
-    for (size_t i = 0; i < topology->partition_count; i++) {
-        const struct topology_partition *group = &topology->partitions[i];
-        int others = 0, alive = 0;
-        const struct topology_node *missing = NULL;
-        bool has_it = false;
-        for (int j = 0; j < group->replica_count; j++) {
-            uint64_t of = group->replicas[j].node_id;
-            has_it |= of == id;
-            others += of != id;
-            alive += of != id && is_connected(node, of);
-            missing =
-                of == id || is_connected(node, of) ? missing : topology_find_node(topology, of);
-        }
-        bool is_last = others == 0 && !is_connected(node, id);
-        if (has_it && (is_last || (others > 0 && alive * 2 <= others) ||
-                       (alive + is_connected(node, id)) * 2 <= group->replica_count)) {
-            return err_set(told, ERR_USAGE,
-                           "partition %u has no majority without it%s%s: bring that back first. If "
-                           "it is lost for good, too, last writes may be, and `cairnd recover` "
-                           "makes a new cluster of what is left",
-                           group->group, missing ? ", for this node doesn't answer either: " : "",
-                           missing ? missing->name : "");
-        }
-    }
-    return 0;
-}
-
-/* Changes it in `changed`; 0, or why not. */
-static int apply_order(const struct node *node, uint32_t change, const char *name,
-                       struct topology *changed, struct err *told)
-{
-    struct topology_node *of = NULL;
-    size_t usable = 0;
-    for (size_t i = 0; i < changed->node_count; i++) {
-        struct topology_node *other = &changed->nodes[i];
-        of = strcmp(other->name, name) == 0 ? other : of;
-        usable += other->weight > 0 && strcmp(other->name, name) != 0;
-    }
-    if (change == CAIRN__V1__NODE_CHANGE__BALANCE_PAUSE ||
-        change == CAIRN__V1__NODE_CHANGE__BALANCE_RESUME) {
-        changed->is_paused = change == CAIRN__V1__NODE_CHANGE__BALANCE_PAUSE;
-        err_set(told, 0, "%s",
-                changed->is_paused ? "partitions stay where they are from now on"
-                                   : "partitions move again where that is needed");
-        return 0;
-    }
-    if (!of) {
-        return err_set(told, ERR_USAGE, "no node of this cluster is called '%.80s'", name);
-    }
-    if (change == CAIRN__V1__NODE_CHANGE__NODE_FILL) {
-        of->weight = of->weight ? of->weight : 1;
-        of->is_leaving = false;
-        err_set(told, 0, "%s is to hold its share of the partitions", name);
-        return 0;
-    }
-    if (usable == 0) {
-        return err_set(told, ERR_USAGE, "%s is the only node that may hold anything", name);
-    }
-    int status = join_judge_leave(node, of->id, told);
-    if (status != 0) {
-        return status;
-    }
-    of->weight = 0;
-    of->is_leaving = of->is_leaving || change == CAIRN__V1__NODE_CHANGE__NODE_REMOVE;
-    err_set(told, 0, "%s is to hold nothing%s", name,
-            of->is_leaving ? ", and leaves the cluster then" : "");
-    return 0;
-}
-
-/* Says what it is about: what nodes are to be, or what is to move. */
-static int change_as_asked(struct node *node, uint32_t change, const char *name,
-                           struct topology *changed, struct buf *text, struct err *err)
-{
-    struct err told = { 0 };
-    if (change >= CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
-        return balance_order(node, change, name, changed, text, err);
-    }
-    int status = apply_order(node, change, name, changed, &told);
-    if (status == 0) {
-        buf_printf(text, "%s", told.text);
-    } else {
-        *err = told;
-    }
-    return status;
-}
-
-int join_order(void *ctx, uint32_t change, const char *name, struct buf *text, struct err *err)
-{
-    struct node *node = ctx;
-    const struct topology *topology = node->groups.topology;
-    struct replica *control = groups_find(&node->groups, 0);
-    if (!control || !replica_is_primary(control)) {
-        return err_set(err, ERR_NOT_PRIMARY, "%s",
-                       groups_leader(&node->groups, 0)
-                           ? "another node leads the control group"
-                           : "nobody leads the control group: most of its nodes are away");
-    }
-    if (topology->feature_level < LEVEL_MEMBERS) {
-        return err_set(err, ERR_FORMAT,
-                       "partitions can't move before all nodes run this version of Cairn");
-    }
-    if (change > CAIRN__V1__NODE_CHANGE__PARTITION_MOVE) {
-        return err_set(err, ERR_UNSUPPORTED, "this node's version of Cairn doesn't know that");
-    }
-    struct topology changed = *topology;
-    changed.epoch++;
-    changed.nodes = mem_dup(topology->nodes, topology->node_count * sizeof *topology->nodes);
-    changed.partitions =
-        mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
-    int status = change_as_asked(node, change, name, &changed, text, err);
-    if (status == 0 && change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
-        !node_propose_topology(node, &changed)) {
-        status = err_set(err, ERR_BUSY, "another change is on its way: try again");
-    }
-    mem_free(changed.nodes);
-    mem_free(changed.partitions);
-    return status;
 }

@@ -32,9 +32,6 @@ bool join_has_wishes(const struct join *join);
 /* Adds who has asked, to `changed`, whose array of nodes has room for LIMIT_NODES, and takes out who is to leave and isn't needed any more. The
  * strings are borrowed until the next event. True: it is another one now. */
 bool join_change(struct join *join, struct topology *changed);
-/* An operator wants it (enum NodeChange); ctx: the node. 0: told says what will happen. ERR_NOT_PRIMARY: another node leads the control group;
- * ERR_USAGE: no such node, or it can't be; ERR_BUSY: another change is on its way. */
-int join_order(void *ctx, uint32_t change, const char *name, struct buf *text, struct err *err);
 /* The nodes that groups here have as members, u64 each. */
 void join_tell_needs(const struct node *node, struct buf *out);
 /* Whether snapshots are read of which only this node has its part: it isn't to leave before that is over. */

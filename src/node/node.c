@@ -485,7 +485,9 @@ static void look_at_moves(struct node *node)
         .now_us = env_now_us(node->env),
         .operations = counters->gets + counters->puts + counters->deletes + counters->scans +
                       counters->looks + counters->txns,
-        .bytes_per_second = node->config.move_bytes_per_second,
+        .gentle_bytes_per_second = node->config.move_bytes_per_second,
+        .bytes_per_second = node->config.image_bytes_per_second,
+        .held_below = node->groups.topology->held_below,
         .log_bytes = log_live_bytes(node->log),
         .log_budget = node_log_budget(node),
     };

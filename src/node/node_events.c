@@ -170,6 +170,7 @@ static void on_role_changed(void *ctx, struct replica *replica)
     if (replica_group(replica) == 0 && replica_is_primary(replica)) {
         node_publish_topology(node);
     }
+    salvage_lift(node, replica);
 }
 
 static void on_image_wanted(void *ctx, struct replica *replica, const struct raft_image_want *want)

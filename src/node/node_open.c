@@ -234,7 +234,8 @@ static void begin_parts(struct node *node)
                                  .replaced_ms = node->config.keep_replaced_ms,
                                  .upload_ms = node->config.upload_ms,
                                  .count = node_count,
-                                 .change_node = join_order,
+                                 .change_node = orders_take,
+                                 .publications = &node->publications,
                                  .promises = &node->promises,
                                  .vow = vows_write,
                                  .ctx = node };

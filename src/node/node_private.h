@@ -58,10 +58,13 @@ struct node {
     struct save *saving; /* the topology is being written */
     bool save_again;
     bool is_publishing; /* a topology is proposed */
+    struct publications publications;
+    uint32_t lifting;   /* commands under way that lift versions: see salvage_lift */
     struct join *join;
     struct recovered *recovered; /* salvage.c; NULL: nothing is to be made up for */
     struct buf told_sizes;  /* balance.c: what the others were told last */
     uint64_t planned_epoch; /* of the newest topology for which there is nothing to plan */
+    uint64_t planned_away;  /* the nodes that were away then */
 
     /* node_follow.c */
     struct topology *followed; /* that links, arrays and replicas are of; NULL: none yet */
@@ -132,6 +135,12 @@ struct node {
     struct counters counters;
     struct latencies latencies;
 };
+
+static inline bool node_is_connected(const struct node *node, uint64_t id)
+{
+    const struct peer_link *link = peer_links_find(&node->links, id);
+    return id == node->id || (link && link->peer.conn);
+}
 
 static inline void node_wake(struct node *node)
 {
@@ -283,13 +292,21 @@ uint64_t *balance_sizes(const struct node *node);
 bool balance_replace(struct node *node, struct topology *changed);
 /* The others hear of sizes that have changed much. */
 void balance_tick(struct node *node);
-/* As request_host.change_node, for changes that say what moves; `changed` has arrays of its own and the next epoch. */
-int balance_order(struct node *node, uint32_t change, const char *asked, struct topology *changed, struct buf *text, struct err *err);
+/* Those that have not answered for some seconds, as bits by their position: see plan_make. */
+uint64_t balance_away(const struct node *node, const struct topology *topology);
 
-/* join.c */
+/* orders.c */
 
-/* Whether the cluster can do without a node; 0, or ERR_USAGE with why not. */
-int join_judge_leave(const struct node *node, uint64_t id, struct err *told);
+/* request_host.change_node; ctx: the node. ERR_NOT_PRIMARY: another node leads the control group; ERR_USAGE: it names what there is not; ERR_FAILED:
+ * partitions would suffer; ERR_BUSY: another change is on its way. */
+int orders_take(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
+/* Whether all groups can do without a node; 0, or ERR_FAILED with why not. */
+int orders_judge_leave(const struct node *node, uint64_t id, struct err *err);
+
+/* orders_plan.c */
+
+/* Appends what moves between the present topology and `changed`, for people or as a JSON object. */
+void orders_tell_plan(const struct node *node, const struct topology *changed, const uint64_t *sizes, bool as_json, struct buf *text);
 
 /* salvage.c */
 
@@ -301,6 +318,9 @@ int salvage_load(struct node *node, struct err *err);
 void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members);
 /* Forgets all that once it is durable. */
 void salvage_tick(struct node *node);
+/* A primary of a recovered cluster lifts its versions above all that the lost nodes may have told, unless that was done. To be called before it takes
+ * a write. */
+void salvage_lift(struct node *node, struct replica *replica);
 void salvage_fini(struct node *node);
 
 /* identity.c */

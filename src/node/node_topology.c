@@ -14,8 +14,11 @@ static void publish_done(struct replica_write *write, int status, const struct s
 {
     struct publication *publication = container_of(write, struct publication, write);
     publication->node->is_publishing = false;
+    publication->node->publications.ended++;
     if (status == 0 && result->status == 0) {
         LOG_INFO(publication->node->logger, "topology published epoch=%lu", publication->epoch);
+    } else {
+        publication->node->publications.failed++;
     }
     mem_free(publication);
 }
@@ -219,7 +222,7 @@ static bool plan(struct node *node, struct topology *changed)
         return false;
     }
     uint64_t *sizes = balance_sizes(node);
-    bool is_changed = plan_make(changed, sizes);
+    bool is_changed = plan_make(changed, sizes, balance_away(node, changed));
     mem_free(sizes);
     return is_changed;
 }
@@ -244,7 +247,11 @@ void node_update_topology(struct node *node)
     bool is_changed = take_words(node, &changed);
     is_changed |= has_wishes && join_change(node->join, &changed);
     is_changed |= balance_replace(node, &changed);
+    uint64_t away = balance_away(node, topology);
+    /* Who is back may be owed a share that others took meanwhile. */
+    node->planned_epoch = node->planned_away & ~away ? 0 : node->planned_epoch;
     if (is_changed || node->planned_epoch != topology->epoch) {
+        node->planned_away = away;
         changed.partitions =
             mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
         is_changed |= plan(node, &changed);

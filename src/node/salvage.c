@@ -14,7 +14,9 @@
  *   V4  A node's part changes with one file, `identity`. What the next start needs besides, the topology and the members, stands in the file
  *       `salvage` before, which counts for nothing until then.
  *   V5  A decision about members is older than what the group decides later: it takes the place only of members of an earlier epoch. When it
- *       is durable in the log the file goes. */
+ *       is durable in the log the file goes.
+ *   V6  No version is given out twice: those of writes that were lost are in clients' hands. The first write of each partition lifts its versions
+ *       above them. */
 #include "node/salvage.h"
 
 #include <stdio.h>
@@ -26,6 +28,7 @@
 enum {
     TOLD_MAX = 8, /* partitions that are named one by one */
 };
+#define LOST_VERSIONS_MAX (1ull << 40)
 
 struct copy {
     struct node *node;
@@ -151,6 +154,20 @@ static uint64_t find_epoch(const struct salvage *salvage)
     return epoch + 1;
 }
 
+/* V6. The time in µs, as for a restore (tools/ctl_restore.c); and far above what the copies know, should the clock be off. */
+static uint64_t find_versions_above(const struct salvage *salvage)
+{
+    uint64_t above = env_wall_us(salvage->nodes[0]->env);
+    for (size_t i = 0; i < salvage->newest->partition_count; i++) {
+        struct replica *best = (struct replica *)(uintptr_t)salvage->outlooks[i].best.replica;
+        uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
+                                    replica_raft(best)->last_index
+                              : 0;
+        above = known + LOST_VERSIONS_MAX > above ? known + LOST_VERSIONS_MAX : above;
+    }
+    return above;
+}
+
 static void take_nodes(const struct salvage *salvage, struct topology *out)
 {
     for (size_t i = 0; i < salvage->count; i++) {
@@ -198,6 +215,8 @@ static int make_topology(struct salvage *salvage, struct err *err)
     struct topology changed = *old;
     changed.epoch = find_epoch(salvage);
     changed.is_paused = false;
+    changed.held_below = 0;
+    changed.versions_above = find_versions_above(salvage);
     changed.feature_level = old->feature_level > LEVEL_MEMBERS ? old->feature_level : LEVEL_MEMBERS;
     env_random(salvage->nodes[0]->env, changed.cluster_id, sizeof changed.cluster_id);
     changed.nodes = mem_zalloc(salvage->count * sizeof *changed.nodes);
@@ -212,7 +231,7 @@ static int make_topology(struct salvage *salvage, struct err *err)
     for (size_t i = 0; i < old->partition_count; i++) {
         take_copies(&salvage->outlooks[i], &changed, &changed.partitions[i], &next_group);
     }
-    plan_make(&changed, NULL);
+    plan_make(&changed, NULL, 0);
     for (size_t i = 0; i < old->partition_count; i++) {
         if (!salvage->outlooks[i].best.replica) {
             changed.partitions[i].since = 0; /* it begins with these */
@@ -479,9 +498,57 @@ void salvage_fini(struct node *node)
     }
 }
 
+/* --- Versions */
+
+struct lift {
+    struct replica_write write;
+    struct node *node;
+};
+
+static void lift_done(struct replica_write *write, int status, const struct store_result *result)
+{
+    struct lift *lift = container_of(write, struct lift, write);
+    lift->node->lifting--;
+    mem_free(lift);
+}
+
+void salvage_lift(struct node *node, struct replica *replica)
+{
+    const struct topology *topology = node->groups.topology;
+    uint64_t version =
+        store_replica_partition(replica_store(replica))->version_base + replica_applied(replica);
+    if (version >= topology->versions_above || topology->feature_level < LEVEL_RAISE ||
+        replica_group(replica) == 0 || !replica_is_primary(replica)) {
+        return;
+    }
+    uint8_t value[COMMAND_RAISE_BYTES];
+    put_u64(value, topology->versions_above);
+    struct command command = { .type = COMMAND_RAISE,
+                               .feature_level = (uint16_t)topology->feature_level,
+                               .value = span_of(value, sizeof value) };
+    struct lift *lift = MEM_NEW(struct lift);
+    lift->node = node;
+    lift->write.done = lift_done;
+    lift->write.payload = command_pack(&command);
+    node->lifting++;
+    replica_write(replica, &lift->write);
+}
+
+/* What was refused, or had to wait for the feature level, is made up for. */
+static void lift_all(struct node *node)
+{
+    bool is_due = node->groups.topology->versions_above != 0 && node->lifting == 0;
+    for (size_t i = 0; is_due && i < node->groups.count; i++) {
+        if (node->groups.replicas[i]) {
+            salvage_lift(node, node->groups.replicas[i]);
+        }
+    }
+}
+
 void salvage_tick(struct node *node)
 {
     struct err err;
+    lift_all(node);
     if (!node->recovered || log_is_busy(node->log)) {
         return;
     }

@@ -183,8 +183,9 @@ static void list_awaited(const struct node *node, char *out, size_t size)
     for (size_t i = 0; i < node->links.count && at < size; i++) {
         const struct peer_link *link = node->links.items[i];
         if (!link->is_introduced) {
-            at += (size_t)snprintf(out + at, size - at, "%s%s (%s)", at ? ", " : "", link->name,
-                                   link->address);
+            bool is_named = strcmp(link->name, link->address) != 0;
+            at += (size_t)snprintf(out + at, size - at, is_named ? "%s%s (%s)" : "%s%s",
+                                   at ? ", " : "", link->name, link->address);
         }
     }
     if (at == 0) {
@@ -196,12 +197,15 @@ static void list_awaited(const struct node *node, char *out, size_t size)
 static void look_for_cluster(struct node *node, uint64_t now_us)
 {
     struct watch *watch = &node->watch;
-    char awaited[sizeof watch->missing - 64], text[sizeof watch->missing];
+    char awaited[sizeof watch->missing - 72], text[sizeof watch->missing];
     if (now_us - node->started_us < WAITING_FIRST_US) {
         return;
     }
     list_awaited(node, awaited, sizeof awaited);
-    snprintf(text, sizeof text, "the cluster is not formed yet: waiting for %s", awaited);
+    snprintf(text, sizeof text, "%s %s",
+             join_is_under_way(node->join) ? "not taken in yet, which needs most of the cluster: waiting for"
+                                           : "the cluster is not formed yet: waiting for",
+             awaited);
     if (strcmp(text, watch->missing) != 0 || now_us - watch->told_us >= WAITING_AGAIN_US) {
         memcpy(watch->missing, text, sizeof text);
         watch->told_us = now_us;

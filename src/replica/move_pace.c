@@ -29,20 +29,27 @@ static void note_operations(struct move_pace *pace, const struct move_pace_view 
 void move_pace_look(struct move_pace *pace, const struct move_pace_view *view)
 {
     note_operations(pace, view);
-    pace->is_gentle = view->now_us < pace->busy_until_us &&
-                      view->log_bytes <= view->log_budget / 100 * HURRY_LOG_PERCENT;
+    bool is_gentle = view->now_us < pace->busy_until_us &&
+                     view->log_bytes <= view->log_budget / 100 * HURRY_LOG_PERCENT &&
+                     view->gentle_bytes_per_second < view->bytes_per_second;
+    uint64_t rate = is_gentle ? view->gentle_bytes_per_second : view->bytes_per_second;
     uint64_t passed_us = view->now_us - pace->looked_us;
     passed_us = passed_us < SECOND_US ? passed_us : SECOND_US;
-    int64_t full = (int64_t)(view->bytes_per_second * BURST_US / SECOND_US) + 1;
-    pace->tokens += (int64_t)(view->bytes_per_second * passed_us / SECOND_US);
-    /* What went while nothing was held back isn't owed afterwards. */
-    pace->tokens = pace->is_gentle && pace->tokens < full ? pace->tokens : full;
+    int64_t full = (int64_t)(rate * BURST_US / SECOND_US) + 1;
+    pace->tokens += (int64_t)(rate * passed_us / SECOND_US);
+    pace->tokens = pace->tokens < full ? pace->tokens : full;
     pace->looked_us = view->now_us;
+    pace->held_below = view->held_below;
+}
+
+bool move_pace_holds(const struct move_pace *pace, uint64_t replica)
+{
+    return replica < pace->held_below;
 }
 
 bool move_pace_admits(const struct move_pace *pace, enum move_part part)
 {
-    return !pace->is_gentle || pace->tokens > (part == MOVE_ENTRIES ? -ENTRIES_CREDIT_BYTES : 0);
+    return pace->tokens > (part == MOVE_ENTRIES ? -ENTRIES_CREDIT_BYTES : 0);
 }
 
 void move_pace_spend(struct move_pace *pace, int64_t bytes)

@@ -137,6 +137,8 @@ void replica_follow_target(struct replica *replica, const struct topology_partit
 bool replica_steer(struct replica *replica);
 /* Primary: whether that replica is only to take the place of a member, while all of them are well: see move_pace.h. */
 bool replica_is_moving_to(const struct replica *replica, uint64_t id);
+/* Primary: whether that member is heard, and needs an image or entries that only the disk has: it is of no help to a majority for now. */
+bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id);
 /* Whether the topology names this replica. If not: asks the group now and then whether it may end; then it is dismissed, and to be retired. */
 bool replica_is_wanted(const struct replica *replica);
 void replica_ask_to_leave(struct replica *replica, uint64_t now_ms);

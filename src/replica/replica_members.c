@@ -150,6 +150,17 @@ bool replica_is_moving_to(const struct replica *replica, uint64_t id)
     return is_moving;
 }
 
+bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id)
+{
+    const struct raft_progress *peer = replica_find_progress(&replica->raft, id);
+    if (id == replica->self || !is_heard(replica, peer, replica->host->election_timeout_ms)) {
+        return false;
+    }
+    return peer->state == RAFT_IMAGING ||
+           (peer->state != RAFT_PROBE && peer->match < replica->raft.commit &&
+            !log_peek(replica->host->log, replica->group.group, peer->match + 1));
+}
+
 /* A member that stays is on the node. */
 static bool is_taken(const struct replica *replica, uint64_t node_id)
 {

@@ -48,14 +48,14 @@ static bool gives_up_upload(const struct blob *payload)
     return payload->data[0] == COMMAND_UPLOAD && get_u32(payload->data + payload->size - 4) == 0;
 }
 
-/* Deletes make room, what settles a transaction ends its locks, and the control group's entries are few and needed: they pass where an
- * ordinary write is refused because store, disk or log are full. */
+/* Deletes make room, what settles a transaction ends its locks, and the control group's entries and those that lift versions are few and needed: they
+ * pass where an ordinary write is refused because store, disk or log are full. */
 static bool is_essential(const struct replica *replica, const struct replica_write *write)
 {
     uint8_t type = write->payload->data[0];
     return type == COMMAND_DELETE || type == COMMAND_ABORT || type == COMMAND_SETTLE ||
            type == COMMAND_EXPIRE || type == COMMAND_DROP || type == COMMAND_FREED ||
-           gives_up_upload(write->payload) || replica->group.group == 0;
+           type == COMMAND_RAISE || gives_up_upload(write->payload) || replica->group.group == 0;
 }
 
 static int admit_essential(struct replica *replica, size_t bytes)

@@ -11,6 +11,7 @@
 #include "base/latency.h"
 #include "peer/peer_link.h"
 #include "peer/read_index.h"
+#include "proto/client.pb-c.h"
 #include "replica/groups.h"
 #include "request/access.h"
 
@@ -39,6 +40,11 @@ void request_origin_init(struct request_origin *origin,
                          void (*abandon)(struct request_origin *origin));
 
 /* What requests see of their node: all that a verb may know and change. */
+/* Of the topologies that this node has proposed: how many have ended, and how many of them may not have been committed. */
+struct publications {
+    uint64_t ended, failed;
+};
+
 struct request_host {
     struct env *env;
     struct logger *logger;
@@ -55,8 +61,10 @@ struct request_host {
     uint64_t upload_ms;       /* how long an upload may be left alone */
     /* All counters and gauges, those included that are kept elsewhere. */
     void (*count)(void *ctx, struct counters *out);
-    /* What VERB_NODE asks for (enum NodeChange): 0, and appends to *text what will happen, for people; or an error. */
-    int (*change_node)(void *ctx, uint32_t change, const char *name, struct buf *text, struct err *err);
+    /* What VERB_NODE asks for: 0, and appends to *text what will happen; or an error. But for a plan, a topology has been proposed then, and no other
+     * one is on its way. */
+    int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
+    const struct publications *publications;
     struct promises *promises; /* to holders */
     int (*vow)(void *ctx);     /* before one is given: 0, or why none can be */
     void *ctx;

@@ -113,6 +113,7 @@ struct request {
     struct promising *promising;
     struct holding *holding;
     struct looking *looking;
+    struct ordering *ordering;
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
     bool may_have_written; /* a write was proposed or passed on */
     bool is_finished;

@@ -1,8 +1,19 @@
-/* Verbs about the cluster and this node: topology, status. */
+/* Verbs about the cluster and this node: topology, status, and orders about nodes. */
 #include "base/version.h"
 #include "request/request_private.h"
 
-enum { COUNTERS = sizeof(struct counters) / sizeof(uint64_t) };
+enum {
+    COUNTERS = sizeof(struct counters) / sizeof(uint64_t),
+    NODE_IDS_BYTES = 8 * LIMIT_REPLICAS, /* of each of two lists in a group's status */
+    /* An order that isn't committed is answered so long before its asker gives up, who would take silence for "nothing was applied". */
+    ORDER_AHEAD_US = 200 * 1000,
+};
+
+/* An order whose topology waits to be committed. */
+struct ordering {
+    struct publications before;
+    char text[];
+};
 
 /* False: there is no memory. */
 static bool make_hints(struct request *request, size_t *count, Cairn__V1__Hint ***out)
@@ -62,6 +73,26 @@ static void add_counters(struct request *request, Cairn__V1__StatusResponse *res
 #undef METRIC
 }
 
+static void add_node_id(ProtobufCBinaryData *ids, uint64_t id)
+{
+    put_u64(ids->data + ids->len, id);
+    ids->len += 8;
+}
+
+static void add_members(struct request *request, Cairn__V1__GroupStatus *group,
+                        const struct replica *replica)
+{
+    const struct topology_partition *members = replica_topology(replica);
+    group->members.data = request_take(request, (size_t)2 * NODE_IDS_BYTES);
+    group->behind.data = group->members.data + NODE_IDS_BYTES;
+    for (int i = 0; i < members->replica_count; i++) {
+        add_node_id(&group->members, members->replicas[i].node_id);
+        if (replica_is_far_ahead_of(replica, members->replicas[i].id)) {
+            add_node_id(&group->behind, members->replicas[i].node_id);
+        }
+    }
+}
+
 static void add_group(struct request *request, Cairn__V1__StatusResponse *response,
                       struct replica *replica)
 {
@@ -83,6 +114,9 @@ static void add_group(struct request *request, Cairn__V1__StatusResponse *respon
     group->hole = raft->hole;
     group->keys = store_replica_keys(replica_store(replica));
     group->bytes = store_replica_bytes(replica_store(replica));
+    if (replica_is_primary(replica)) {
+        add_members(request, group, replica);
+    }
     response->groups[response->n_groups++] = group;
 }
 
@@ -92,9 +126,10 @@ static void start_status(struct request *request, const struct frame *frame)
     const struct groups *groups = host->groups;
     Cairn__V1__StatusResponse response = CAIRN__V1__STATUS_RESPONSE__INIT;
     size_t bytes = COUNTERS * (sizeof *response.counters + sizeof **response.counters) +
-                   groups->count * (sizeof *response.groups + sizeof **response.groups);
+                   groups->count * (sizeof *response.groups + sizeof **response.groups +
+                                    (size_t)2 * NODE_IDS_BYTES);
     request_set_kind(request, MEM_ANSWER);
-    if (!request_reserve(request, bytes, 2 + COUNTERS + groups->count)) {
+    if (!request_reserve(request, bytes, 2 + COUNTERS + 2 * groups->count)) {
         request_starve(request);
         return;
     }
@@ -120,6 +155,47 @@ static void start_status(struct request *request, const struct frame *frame)
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
+static void answer_order(struct request *request, const char *text)
+{
+    Cairn__V1__NodeResponse response = CAIRN__V1__NODE_RESPONSE__INIT;
+    response.text = (char *)(uintptr_t)text;
+    request_answer(request, 0, 0, &response.base, NULL, 0);
+}
+
+static void doubt_order(struct request *request)
+{
+    request_fail(request, ERR_UNKNOWN_OUTCOME,
+                 "most nodes of the control group didn't confirm it: `cairn topology show` tells "
+                 "when they are back");
+}
+
+static void look_at_order(struct request *request)
+{
+    const struct publications *now = request->host->publications;
+    const struct ordering *ordering = request->ordering;
+    bool has_ended = now->ended != ordering->before.ended;
+    if (has_ended && now->failed == ordering->before.failed) {
+        answer_order(request, ordering->text);
+    } else if (has_ended ||
+               env_now_us(request->host->env) + ORDER_AHEAD_US >= request->deadline_us) {
+        doubt_order(request);
+    } else {
+        request_park(request);
+    }
+}
+
+static void await_order(struct request *request, struct span text)
+{
+    request->ordering = request_try_alloc(request, sizeof *request->ordering + text.size);
+    if (!request->ordering) {
+        request_fail(request, ERR_UNKNOWN_OUTCOME, "no memory to wait for it");
+        return;
+    }
+    request->ordering->before = *request->host->publications;
+    memcpy(request->ordering->text, text.data, text.size);
+    request_park(request);
+}
+
 static void start_node(struct request *request, const struct frame *frame)
 {
     const struct request_host *host = request->host;
@@ -135,18 +211,22 @@ static void start_node(struct request *request, const struct frame *frame)
         request_fail(request, ERR_DENIED, "only an administrator may change the cluster");
         return;
     }
-    int status = host->change_node(host->ctx, asked->change, asked->node, &text, &told);
+    int status = host->change_node(host->ctx, asked, &text, &told);
+    buf_append(&text, "", 1);
     if (status != 0) {
         request_fail(request, status, told.text);
+    } else if (asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
+        answer_order(request, (const char *)text.data);
     } else {
-        Cairn__V1__NodeResponse response = CAIRN__V1__NODE_RESPONSE__INIT;
-        buf_append(&text, "", 1);
-        response.text = (char *)text.data;
-        request_answer(request, 0, 0, &response.base, NULL, 0);
+        await_order(request, buf_span(&text));
     }
     buf_fini(&text);
 }
 
-const struct request_verb verb_node = { .start = start_node };
+const struct request_verb verb_node = {
+    .start = start_node,
+    .look_again = look_at_order,
+    .expire = doubt_order,
+};
 const struct request_verb verb_topology = { .start = start_topology };
 const struct request_verb verb_status = { .start = start_status };

@@ -64,6 +64,15 @@ static void print_room(const char *name, const json_t *counters)
     printf("descriptors\n");
 }
 
+/* Of a node that answers. */
+static const char *state_of(const json_t *member, const json_t *node)
+{
+    return json_is_true(json_object_get(member, "leaving"))        ? "leaving"
+           : cluster_number(member, "weight") > 0                  ? "up"
+           : json_array_size(json_object_get(node, "groups")) > 0 ? "draining"
+                                                                   : "drained";
+}
+
 static void print_nodes(const json_t *cluster)
 {
     printf("%-12s %-22s %-12s %-9s %10s %9s %12s  %s\n", "NODE", "ADDRESS", "STATE", "PRIMARIES",
@@ -80,7 +89,8 @@ static void print_nodes(const json_t *cluster)
         } else {
             const json_t *counters = json_object_get(node, "counters");
             printf("%-12s %-22s %-12s %-9d %9llds %9lld %12lld", name,
-                   cluster_text(member, "address"), "up", cluster_count_primaries(cluster, name),
+                   cluster_text(member, "address"), state_of(member, node),
+                   cluster_count_primaries(cluster, name),
                    cluster_number(node, "uptime_ms") / 1000, cluster_number(counters, "store_keys"),
                    cluster_number(counters, "requests"));
         }
@@ -148,6 +158,27 @@ static int load_node(struct ctl *ctl, const char *node, json_t **out)
     return *out ? 0 : ctl_fail(-2, "the status is no JSON");
 }
 
+/* What concerns the cluster as a whole, a line each. */
+static void print_remarks(const json_t *status)
+{
+    size_t lost, without = cluster_count_orphans(status, &lost);
+    size_t moving = cluster_count_moving(status);
+    char text[128];
+    const char *advice = cluster_tell_thin(status, text, sizeof text);
+    if (without) {
+        printf("%zu partitions have no known primary\n", without);
+    }
+    if (advice) {
+        printf("%s; %s\n", text, advice);
+    }
+    if (moving) {
+        printf("%zu partitions still have to move: `cairn partition list` says where\n", moving);
+    }
+    if (cluster_is_paused(status)) {
+        printf("%s\n", cluster_paused_text);
+    }
+}
+
 int ctl_status(struct ctl *ctl)
 {
     json_t *status = NULL;
@@ -163,19 +194,13 @@ int ctl_status(struct ctl *ctl)
     if (node) {
         print_node_counters(status);
     } else {
-        size_t lost, without = cluster_count_orphans(status, &lost);
         printf("cluster %s (%s), epoch %lld, %zu partitions, %lld replicas each\n",
                cluster_text(status, "cluster_name"), cluster_text(status, "cluster_id"),
                cluster_number(status, "epoch"),
                json_array_size(json_object_get(status, "partitions")) - 1,
                cluster_number(status, "replicas"));
         print_nodes(status);
-        if (without) {
-            printf("%zu partitions have no known primary\n", without);
-        }
-        if (cluster_is_paused(status)) {
-            printf("%s\n", cluster_paused_text);
-        }
+        print_remarks(status);
     }
     json_decref(status);
     return 0;
@@ -221,7 +246,19 @@ static void print_partitions(const json_t *status)
                cluster_text(partition, "primary"));
         json_array_foreach(json_object_get(partition, "replicas"), j, replica)
         {
-            printf(" %s", cluster_text(replica, "node"));
+            const char *name = cluster_text(replica, "node");
+            bool is_coming = json_object_get(partition, "members") &&
+                             !cluster_names(partition, "members", name);
+            printf(" %s%s", name,
+                   is_coming                                  ? "(coming)"
+                   : cluster_names(partition, "behind", name) ? "(behind)"
+                                                              : "");
+        }
+        json_array_foreach(json_object_get(partition, "members"), j, replica)
+        {
+            if (!cluster_is_wanted_on(partition, json_string_value(replica))) {
+                printf(" %s(going)", json_string_value(replica));
+            }
         }
         putchar('\n');
     }

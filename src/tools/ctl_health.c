@@ -41,23 +41,6 @@ static bool leads_any(const json_t *cluster, const char *name)
     return false;
 }
 
-/* Partitions that have fewer copies than the cluster is to have and could have; *least: how few. */
-static size_t count_thin(const json_t *cluster, size_t *wanted, size_t *least)
-{
-    size_t i, count = 0, nodes = json_array_size(json_object_get(cluster, "members"));
-    json_t *partition;
-    *wanted = (size_t)cluster_number(cluster, "replicas");
-    *wanted = *wanted < nodes ? *wanted : nodes;
-    *least = *wanted;
-    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
-    {
-        size_t copies = json_array_size(json_object_get(partition, "replicas"));
-        count += i > 0 && copies < *wanted;
-        *least = i > 0 && copies < *least ? copies : *least;
-    }
-    return count;
-}
-
 static void judge_partitions(struct health *health, const json_t *cluster)
 {
     size_t lost, orphans = cluster_count_orphans(cluster, &lost);
@@ -74,15 +57,15 @@ static void judge_partitions(struct health *health, const json_t *cluster)
         health_add(health, NULL, text, "look into the nodes' logs and at the network between them",
                    true);
     }
-    size_t wanted, least, thin = count_thin(cluster, &wanted, &least);
-    if (thin) {
-        snprintf(text, sizeof text,
-                 "%zu of %zu partitions have fewer than %zu copies, some only %zu", thin, count,
-                 wanted, least);
-        health_add(health, NULL, text,
-                   "wait while they are being made; else end a drain (cairn node drain --undo), or "
-                   "add a node",
-                   false);
+    size_t stalled = cluster_count_stalled(cluster);
+    if (stalled) {
+        snprintf(text, sizeof text, "%zu of %zu partitions wait for a copy that is behind: no writes",
+                 stalled, count);
+        health_add(health, NULL, text, "bring back the nodes that are unreachable, or wait", true);
+    }
+    const char *advice = cluster_tell_thin(cluster, text, sizeof text);
+    if (advice) {
+        health_add(health, NULL, text, advice, false);
     }
 }
 

@@ -27,108 +27,196 @@ static long long count_held(const json_t *status, const char *name, bool *is_up)
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
-/* Until the node holds nothing or, if it leaves, is gone. */
-static int wait_for_node(struct ctl *ctl, const char *name, bool leaves)
+static bool is_json(const struct ctl *ctl)
 {
-    long long before = -2;
-    bool was_paused = false;
-    for (;;) {
-        json_t *status;
-        bool is_up;
-        int exit_code = cluster_load(ctl, &status);
-        if (exit_code) {
-            return exit_code;
-        }
-        long long held = count_held(status, name, &is_up);
-        if (cluster_is_paused(status) && !was_paused) {
-            fprintf(stderr, "%s\n", cluster_paused_text);
-        }
-        was_paused = cluster_is_paused(status);
-        json_decref(status);
-        if (held < 0 || (held == 0 && is_up && !leaves)) {
-            printf(leaves ? "%s has left the cluster\n" : "%s holds nothing\n", name);
-            return 0;
-        }
-        if (held != before && is_up) {
-            fprintf(stderr, "%s holds %lld partitions\n", name, held);
-        }
-        before = held;
-        usleep(LOOK_US);
+    return ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
+}
+
+/* What holds the moves up, other than the node `but`; told when it has changed since *told. */
+static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
+{
+    struct buf text = { 0 };
+    size_t i;
+    json_t *member;
+    if (cluster_is_paused(status)) {
+        buf_printf(&text, "%s\n", cluster_paused_text);
     }
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        const char *name = cluster_text(member, "name");
+        if (strcmp(name, but) != 0 && !cluster_node(status, name) &&
+            !json_is_true(json_object_get(member, "leaving"))) {
+            buf_printf(&text,
+                       "this may wait for %s, which doesn't answer: start it, or say "
+                       "`cairn node remove %s`\n",
+                       name, name);
+        }
+    }
+    if (!span_equal(buf_span(&text), buf_span(told)) && text.size > 0) {
+        fwrite(text.data, 1, text.size, stderr);
+    }
+    buf_fini(told);
+    *told = text;
 }
 
-/* Soon there is a new primary after a node was lost, or the other change is done. */
-static bool may_try_again(int status)
+/* No node knows a newer topology than the one that the status goes by. */
+static bool is_newest(const json_t *status)
 {
-    return status == CAIRN_UNAVAILABLE || status == CAIRN_BUSY;
+    size_t i;
+    json_t *node;
+    json_array_foreach(json_object_get(status, "nodes"), i, node)
+    {
+        if (cluster_number(node, "epoch") > cluster_number(status, "epoch")) {
+            return false;
+        }
+    }
+    return true;
 }
 
-static int change_and_tell(struct ctl *ctl, const char *name, enum cairn_node_change what, FILE *to)
+/* Until the node holds nothing or, if it leaves, is gone; name "": until nothing moves. */
+static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
+{
+    struct buf hindrance = { 0 };
+    int exit_code;
+    json_t *status;
+    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(LOOK_US)) {
+        bool is_up;
+        size_t lost, moving = cluster_count_moving(status);
+        long long held = count_held(status, name, &is_up);
+        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+                               : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
+                                     is_newest(status);
+        long long left = is_up ? held : (long long)moving;
+        if (!is_done) {
+            tell_hindrance(status, name, &hindrance);
+        }
+        json_decref(status);
+        if (is_done) {
+            break;
+        }
+        if (left != before && is_up) {
+            fprintf(stderr, "%s holds %lld partitions\n", name, left);
+        } else if (left != before && left > 0) {
+            fprintf(stderr, "%lld partitions still have to move\n", left);
+        }
+        before = left;
+    }
+    buf_fini(&hindrance);
+    return exit_code;
+}
+
+/* Soon there is a new primary after a node was lost, or the other change is done. All but a move may be said twice. */
+static bool may_try_again(int status, unsigned what)
+{
+    bool is_move = (what & (CAIRN_CHANGE_FORCED - 1)) == CAIRN_PARTITION_MOVE;
+    return status == CAIRN_UNAVAILABLE || status == CAIRN_BUSY ||
+           (status == CAIRN_UNKNOWN_OUTCOME && !is_move);
+}
+
+/* 0, and *text is to be freed; or an exit code, and why was told. */
+static int change(struct ctl *ctl, const char *subject, unsigned what, char **text)
+{
+    bool may_have_happened = false;
+    int status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    for (int i = 0; i < TRIES && may_try_again(status, what); i++) {
+        may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
+        usleep(LOOK_US);
+        status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    }
+    if (may_have_happened && may_try_again(status, what)) {
+        return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
+                        "most nodes of the control group are away, so this may hold or not: say "
+                        "it again when they are back");
+    }
+    return status ? ctl_fail_last(ctl, status) : 0;
+}
+
+static unsigned forced(const struct ctl *ctl)
+{
+    return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
+}
+
+/* `done`: what it waits for, in words; NULL: it doesn't wait. */
+static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
 {
     char *text = NULL;
-    int status = cairn_change_node(ctl_open(ctl), name, what, &text);
-    for (int i = 0; i < TRIES && may_try_again(status); i++) {
-        usleep(LOOK_US);
-        status = cairn_change_node(ctl_open(ctl), name, what, &text);
+    int exit_code = change(ctl, name, what, &text);
+    if (exit_code) {
+        return exit_code;
     }
-    if (status) {
-        return ctl_fail_last(ctl, status);
+    fprintf(stderr, "%s\n", text ? text : "");
+    if (done) {
+        exit_code = wait_for_moves(ctl, name, (what & ~CAIRN_CHANGE_FORCED) == CAIRN_NODE_REMOVE);
     }
-    fprintf(to, "%s\n", text ? text : "");
+    if (exit_code == 0 && is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s*, s:s?, s:b}", "node", name[0] ? name : NULL, "told", text,
+                                 "waited", done != NULL),
+                       ctl->output == CTL_JSON);
+    } else if (exit_code == 0 && done) {
+        printf("%s %s\n", name, done);
+    }
     free(text);
-    return 0;
-}
-
-static int change(struct ctl *ctl, const char *name, enum cairn_node_change what)
-{
-    return change_and_tell(ctl, name, what, stderr);
+    return exit_code;
 }
 
 int ctl_node_drain(struct ctl *ctl)
 {
-    bool is_undone = ctl_flag(ctl, "undo");
-    int exit_code = change(ctl, ctl->argv[0], is_undone ? CAIRN_NODE_FILL : CAIRN_NODE_DRAIN);
-    return exit_code || is_undone || ctl_flag(ctl, "no-wait")
-               ? exit_code
-               : wait_for_node(ctl, ctl->argv[0], false);
+    if (ctl_flag(ctl, "undo")) {
+        return change_node(ctl, ctl->argv[0], CAIRN_NODE_FILL, NULL);
+    }
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_DRAIN | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "holds nothing");
 }
 
 int ctl_node_remove(struct ctl *ctl)
 {
-    int exit_code = change(ctl, ctl->argv[0], CAIRN_NODE_REMOVE);
-    return exit_code || ctl_flag(ctl, "no-wait") ? exit_code
-                                                 : wait_for_node(ctl, ctl->argv[0], true);
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_REMOVE | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "has left the cluster");
 }
 
 int ctl_topology_pause(struct ctl *ctl)
 {
-    return change(ctl, "", ctl_flag(ctl, "undo") ? CAIRN_BALANCE_RESUME : CAIRN_BALANCE_PAUSE);
+    return change_node(ctl, "", ctl_flag(ctl, "undo") ? CAIRN_BALANCE_RESUME : CAIRN_BALANCE_PAUSE,
+                       NULL);
 }
 
 /* All arguments as one text. */
-static int change_by_words(struct ctl *ctl, enum cairn_node_change what, const char *between)
+static int change_by_words(struct ctl *ctl, unsigned what, const char *between, bool waits)
 {
     struct buf words = { 0 };
+    char *text = NULL;
     for (int i = 0; i < ctl->argc; i++) {
         buf_printf(&words, "%s%s", i ? between : "", ctl->argv[i]);
     }
     buf_append(&words, "", 1);
-    int exit_code = change_and_tell(ctl, (const char *)words.data, what, stdout);
+    int exit_code =
+        change(ctl, (const char *)words.data, what | (is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
     buf_fini(&words);
-    return exit_code;
+    if (exit_code) {
+        return exit_code;
+    }
+    json_t *plan = is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
+    if (is_json(ctl)) { /* an older node answers in words */
+        ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
+    } else {
+        printf("%s\n", text ? text : "");
+    }
+    free(text);
+    fflush(stdout);
+    return waits ? wait_for_moves(ctl, "", false) : 0;
 }
 
 int ctl_topology_plan(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_PLAN, ",");
+    return change_by_words(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
 }
 
 int ctl_topology_apply(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_APPLY, ",");
+    return change_by_words(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",", ctl_flag(ctl, "wait"));
 }
 
 int ctl_partition_move(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_PARTITION_MOVE, " ");
+    return change_by_words(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
 }

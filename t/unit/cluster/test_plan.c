@@ -49,7 +49,7 @@ static size_t plan(struct topology *topology, const uint64_t *bytes)
 {
     uint64_t first_new = topology->next_replica_id;
     topology->epoch++;
-    bool is_changed = plan_make(topology, bytes);
+    bool is_changed = plan_make(topology, bytes, 0);
     size_t made = 0;
     for (size_t i = 0; i < topology->partition_count; i++) {
         const struct topology_partition *partition = &topology->partitions[i];
@@ -60,7 +60,7 @@ static size_t plan(struct topology *topology, const uint64_t *bytes)
     }
     assert_true(is_changed || made == 0);
     topology->epoch++;
-    assert_false(plan_make(topology, bytes)); /* nothing is left to do */
+    assert_false(plan_make(topology, bytes, 0)); /* nothing is left to do */
     struct buf packed = { 0 };
     struct topology *checked;
     struct err err;
@@ -135,7 +135,7 @@ static void a_drained_node_holds_nothing(void **state)
     plan(&topology, NULL);
     assert_even(&topology, 2);
     topology.nodes[3].weight = topology.nodes[4].weight = 0;
-    assert_false(plan_make(&topology, NULL)); /* somebody must hold it */
+    assert_false(plan_make(&topology, NULL, 0)); /* somebody must hold it */
     done(&topology);
 }
 
@@ -333,7 +333,7 @@ static void the_largest_cluster_takes_less_than_a_second(void **state)
     }
     clock_t begun = clock();
     topology.epoch++;
-    assert_true(plan_make(&topology, bytes));
+    assert_true(plan_make(&topology, bytes, 0));
     double seconds = (double)(clock() - begun) / CLOCKS_PER_SEC;
     print_message("# 4,096 partitions, 32 nodes for 32 others: %.3f s\n", seconds);
     assert_true(seconds < 1);
@@ -342,11 +342,40 @@ static void the_largest_cluster_takes_less_than_a_second(void **state)
     done(&topology);
 }
 
+static size_t count_copies(const struct topology *topology, size_t node)
+{
+    size_t count = 0;
+    for (size_t i = 1; i < topology->partition_count; i++) {
+        for (int j = 0; j < topology->partitions[i].replica_count; j++) {
+            count += topology->partitions[i].replicas[j].node_id == topology->nodes[node].id;
+        }
+    }
+    return count;
+}
+
+static void a_node_that_is_away_gets_only_what_nobody_else_can_take(void **state)
+{
+    struct topology topology;
+    make(&topology, 5, 64, 3);
+    size_t before = count_copies(&topology, 3);
+    topology.nodes[4].weight = 0;
+    topology.epoch++;
+    assert_true(plan_make(&topology, NULL, 1u << 3));
+    assert_int_equal(count_copies(&topology, 3), before);
+    assert_int_equal(count_copies(&topology, 4), 0);
+    topology.nodes[2].weight = 0;
+    topology.epoch++;
+    assert_true(plan_make(&topology, NULL, 1u << 3));
+    assert_int_equal(count_copies(&topology, 3), 64);
+    done(&topology);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_node_grows_to_five),
         cmocka_unit_test(a_drained_node_holds_nothing),
+        cmocka_unit_test(a_node_that_is_away_gets_only_what_nobody_else_can_take),
         cmocka_unit_test(weights_count),
         cmocka_unit_test(bytes_are_evened_out),
         cmocka_unit_test(one_of_a_hundred_times_the_bytes_counts),

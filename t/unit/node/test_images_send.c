@@ -448,7 +448,6 @@ static void pieces_leave_no_faster_than_the_rate(void **state)
 static void a_move_waits_for_its_pace_and_a_repair_does_not(void **state)
 {
     struct side *side = *state;
-    side->node.move_pace.is_gentle = true;
     side->partitions[1].is_moving = true;
     side_want(side, 1);
     side_want(side, 2);

@@ -9,6 +9,7 @@
 #include "replica/move_pace.h"
 
 enum { TICKS = 100, RATE = 1 << 20, PIECE = 64 << 10, BUDGET = 100 << 20, PIECES_A_TICK = 10 };
+enum { ALL = TICKS * PIECES_A_TICK * PIECE }; /* that the sender has in a second */
 
 struct scene {
     struct move_pace pace;
@@ -17,7 +18,9 @@ struct scene {
 
 static struct scene begin(void)
 {
-    return (struct scene){ .view = { .bytes_per_second = RATE, .log_budget = BUDGET } };
+    return (struct scene){
+        .view = { .gentle_bytes_per_second = RATE, .bytes_per_second = ALL, .log_budget = BUDGET }
+    };
 }
 
 /* The bytes that leave in a second. */
@@ -35,8 +38,6 @@ static int64_t pass_second(struct scene *scene, uint64_t operations, enum move_p
     }
     return sent;
 }
-
-#define ALL ((int64_t)TICKS * PIECES_A_TICK * PIECE)
 
 static void only_a_busy_node_holds_back(void **state)
 {
@@ -61,6 +62,17 @@ static void entries_go_before_images_at_the_same_rate(void **state)
     assert_false(move_pace_admits(&scene.pace, MOVE_IMAGE));
 }
 
+static void the_rate_of_images_bounds_all(void **state)
+{
+    for (uint64_t operations = 0; operations <= 1000; operations += 1000) {
+        struct scene scene = begin();
+        scene.view.bytes_per_second = RATE / 4;
+        pass_second(&scene, operations, MOVE_ENTRIES);
+        assert_in_range(pass_second(&scene, operations, MOVE_ENTRIES), RATE / 4 - PIECE,
+                        RATE / 4 + PIECE);
+    }
+}
+
 static void a_long_log_makes_it_hurry(void **state)
 {
     struct scene scene = begin();
@@ -76,6 +88,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_busy_node_holds_back),
         cmocka_unit_test(entries_go_before_images_at_the_same_rate),
+        cmocka_unit_test(the_rate_of_images_bounds_all),
         cmocka_unit_test(a_long_log_makes_it_hurry),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,300 @@
+/* What people want of the cluster: nodes that are drained, filled or removed, weights, a copy that is moved by hand, a pause. Each order is made into the
+ * next topology, by who leads the control group; request/verb_admin.c answers when that is committed.
+ *
+ * No order takes copies or a majority from partitions, unless it is forced; then its answer says what is lost. */
+#include <stdio.h>
+
+#include "base/units.h"
+#include "cluster/plan.h"
+#include "node/node_private.h"
+
+struct order {
+    struct node *node;
+    const Cairn__V1__NodeRequest *asked;
+    struct topology changed; /* the next one, with arrays of its own */
+    struct buf *text;
+    struct err *err;
+};
+
+static struct topology_node *find_named(struct order *order, const char *name)
+{
+    const struct topology_node *found = topology_find_name(&order->changed, name);
+    if (!found) {
+        err_set(order->err, ERR_USAGE, "no node of this cluster is called '%.80s'", name);
+    }
+    return (struct topology_node *)(uintptr_t)found;
+}
+
+/* --- What partitions would suffer */
+
+/* A group can let a member go only where most of the others answer: else nothing of it could be read or written, nor its members changed again. */
+int orders_judge_leave(const struct node *node, uint64_t id, struct err *err)
+{
+    const struct topology *topology = node->groups.topology;
+    for (size_t i = 0; i < topology->partition_count; i++) {
+        const struct topology_partition *group = &topology->partitions[i];
+        int others = 0, alive = 0;
+        uint64_t missing = id;
+        for (int j = 0; j < group->replica_count; j++) {
+            uint64_t of = group->replicas[j].node_id;
+            others += of != id;
+            alive += of != id && node_is_connected(node, of);
+            missing = of == id || node_is_connected(node, of) ? missing : of;
+        }
+        bool has_it = others < group->replica_count, is_up = node_is_connected(node, id);
+        if (has_it &&
+            ((others > 0 && alive * 2 <= others) || (alive + is_up) * 2 <= group->replica_count)) {
+            return err_set(err, ERR_FAILED,
+                           "partition %u has no majority without %s: %s doesn't answer. Bring that "
+                           "back first; if it is lost for good, see `cairnd recover`",
+                           group->group, topology_find_node(topology, id)->name,
+                           topology_find_node(topology, missing)->name);
+        }
+    }
+    return 0;
+}
+
+/* Refuses the order for what stands in its error; a forced one goes on, and says it. */
+static int warn(struct order *order)
+{
+    struct err why = *order->err;
+    if (!order->asked->is_forced) {
+        return err_set(order->err, why.code, "%s (--force does it all the same)", why.text);
+    }
+    if (!order->asked->wants_json) {
+        buf_printf(order->text, "forced, although %s\n", why.text);
+    }
+    return 0;
+}
+
+static size_t count_holders(const struct topology *topology)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        count += topology->nodes[i].weight > 0;
+    }
+    return count;
+}
+
+/* Of the nodes that are to hold nothing from now on. Copies on one that doesn't answer are lost as it is, and a plan only tells. */
+static int judge_emptied(struct order *order)
+{
+    const struct topology *now = order->node->groups.topology, *changed = &order->changed;
+    size_t holders = count_holders(changed);
+    bool takes_copies = false;
+    if (holders == 0) {
+        return err_set(order->err, ERR_USAGE, "one node at least must hold the partitions");
+    }
+    for (size_t i = 0; i < now->node_count; i++) {
+        if (now->nodes[i].weight == 0 || changed->nodes[i].weight > 0) {
+            continue;
+        }
+        takes_copies |= node_is_connected(order->node, now->nodes[i].id);
+        if (orders_judge_leave(order->node, now->nodes[i].id, order->err) != 0 &&
+            warn(order) != 0) {
+            return order->err->code;
+        }
+    }
+    if (!takes_copies || holders >= now->replicas || holders >= count_holders(now) ||
+        order->asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
+        return 0;
+    }
+    err_set(order->err, ERR_FAILED,
+            "no other node can take the copies: each partition is left with %zu of %u, and %s. Let "
+            "a node join first",
+            holders, now->replicas,
+            holders == 1   ? "one lost disk loses everything"
+            : holders == 2 ? "the next failure stops all writes"
+                           : "outlasts fewer failures");
+    return warn(order);
+}
+
+/* --- Nodes */
+
+static int pause_moves(struct order *order, bool is_paused)
+{
+    order->changed.is_paused = is_paused;
+    order->changed.held_below = is_paused ? order->changed.next_replica_id : 0;
+    buf_printf(order->text, "%s",
+               is_paused ? "partitions stay where they are from now on"
+                         : "partitions move again where that is needed");
+    return 0;
+}
+
+static void set_weight(struct topology_node *of, uint32_t weight)
+{
+    of->former_weight = weight > 0 ? 0 : of->weight > 0 ? of->weight : of->former_weight;
+    of->weight = weight;
+}
+
+static int fill(struct order *order)
+{
+    struct topology_node *of = find_named(order, order->asked->node);
+    if (!of) {
+        return ERR_USAGE;
+    }
+    set_weight(of, of->weight ? of->weight : of->former_weight ? of->former_weight : 1);
+    of->is_leaving = false;
+    buf_printf(order->text, "%s is to hold its share of the partitions", of->name);
+    return 0;
+}
+
+static int empty(struct order *order, bool leaves)
+{
+    struct topology_node *of = find_named(order, order->asked->node);
+    if (!of) {
+        return ERR_USAGE;
+    }
+    set_weight(of, 0);
+    of->is_leaving = of->is_leaving || leaves;
+    int status = judge_emptied(order);
+    buf_printf(order->text, "%s is to hold nothing%s", of->name,
+               of->is_leaving ? ", and leaves the cluster then" : "");
+    return status;
+}
+
+/* --- Plans */
+
+/* "NODE=WEIGHT" */
+static int take_weight(struct order *order, char *item)
+{
+    char *equals = strchr(item, '=');
+    uint64_t weight;
+    if (!equals || !units_parse_number(equals + 1, &weight) || weight > 100) {
+        return err_set(order->err, ERR_USAGE, "'%.80s' is not NODE=WEIGHT, from 0 to 100", item);
+    }
+    *equals = '\0';
+    struct topology_node *of = find_named(order, item);
+    if (!of) {
+        return ERR_USAGE;
+    }
+    if (weight > 0 && of->is_leaving) {
+        return err_set(order->err, ERR_USAGE, "%s is about to leave", of->name);
+    }
+    set_weight(of, (uint32_t)weight);
+    return 0;
+}
+
+/* "NODE=WEIGHT,…" */
+static int take_weights(struct order *order, const uint64_t *sizes)
+{
+    char *text = mem_strdup(order->asked->node), *rest = text, *item;
+    int status = 0;
+    while (status == 0 && (item = strsep(&rest, ","))) {
+        status = *item ? take_weight(order, item) : 0;
+    }
+    mem_free(text);
+    status = status == 0 ? judge_emptied(order) : status;
+    if (status == 0) {
+        order->changed.held_below = 0;
+        plan_make(&order->changed, sizes, balance_away(order->node, &order->changed));
+    }
+    return status;
+}
+
+/* "PARTITION FROM TO" */
+static int take_move(struct order *order)
+{
+    struct topology *changed = &order->changed;
+    char from[LIMIT_NAME_BYTES + 1], to[LIMIT_NAME_BYTES + 1];
+    unsigned group;
+    if (sscanf(order->asked->node, "%u %64s %64s", &group, from, to) != 3) {
+        return err_set(order->err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO",
+                       order->asked->node);
+    }
+    const struct topology_partition *of = topology_find_group(changed, group);
+    const struct topology_node *one = find_named(order, from);
+    const struct topology_node *other = one ? find_named(order, to) : NULL;
+    if (!other) {
+        return ERR_USAGE;
+    }
+    if (!of) {
+        return err_set(order->err, ERR_USAGE, "there is no partition %u", group);
+    }
+    if (other->weight == 0 || !node_is_connected(order->node, other->id)) {
+        return err_set(order->err, ERR_USAGE, "%s %s", to,
+                       other->weight == 0 ? "is to hold nothing (cairn topology apply NODE=WEIGHT)"
+                                          : "doesn't answer");
+    }
+    switch (plan_move(changed, (size_t)(of - changed->partitions), (size_t)(one - changed->nodes),
+                      (size_t)(other - changed->nodes))) {
+    case PLAN_HAS_NONE:
+        return err_set(order->err, ERR_USAGE, "partition %u has no copy on %s", group, from);
+    case PLAN_HAS_ONE:
+        return err_set(order->err, ERR_USAGE, "partition %u has a copy on %s already", group, to);
+    case PLAN_IS_CROWDED:
+        return err_set(order->err, ERR_USAGE,
+                       "partition %u has another copy in the zone or on the host of %s", group, to);
+    case PLAN_MOVED:
+        break;
+    }
+    return 0;
+}
+
+static int plan(struct order *order, bool is_by_hand)
+{
+    uint64_t *sizes = balance_sizes(order->node);
+    int status = is_by_hand ? take_move(order) : take_weights(order, sizes);
+    if (status == 0) {
+        orders_tell_plan(order->node, &order->changed, sizes, order->asked->wants_json,
+                         order->text);
+    }
+    mem_free(sizes);
+    return status;
+}
+
+/* --- */
+
+static int change(struct order *order)
+{
+    switch (order->asked->change) {
+    case CAIRN__V1__NODE_CHANGE__NODE_DRAIN:
+        return empty(order, false);
+    case CAIRN__V1__NODE_CHANGE__NODE_REMOVE:
+        return empty(order, true);
+    case CAIRN__V1__NODE_CHANGE__NODE_FILL:
+        return fill(order);
+    case CAIRN__V1__NODE_CHANGE__BALANCE_PAUSE:
+        return pause_moves(order, true);
+    case CAIRN__V1__NODE_CHANGE__BALANCE_RESUME:
+        return pause_moves(order, false);
+    case CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN:
+    case CAIRN__V1__NODE_CHANGE__TOPOLOGY_APPLY:
+        return plan(order, false);
+    case CAIRN__V1__NODE_CHANGE__PARTITION_MOVE:
+        return plan(order, true);
+    default:
+        return err_set(order->err, ERR_UNSUPPORTED,
+                       "this node's version of Cairn doesn't know that");
+    }
+}
+
+int orders_take(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *text, struct err *err)
+{
+    struct node *node = ctx;
+    const struct topology *topology = node->groups.topology;
+    struct replica *control = groups_find(&node->groups, 0);
+    if (!control || !replica_is_primary(control)) {
+        return err_set(err, ERR_NOT_PRIMARY, "%s",
+                       groups_leader(&node->groups, 0)
+                           ? "another node leads the control group"
+                           : "nobody leads the control group: most of its nodes are away");
+    }
+    if (topology->feature_level < LEVEL_MEMBERS) {
+        return err_set(err, ERR_FORMAT,
+                       "partitions can't move before all nodes run this version of Cairn");
+    }
+    struct order order = { node, asked, *topology, text, err };
+    order.changed.epoch++;
+    order.changed.nodes = mem_dup(topology->nodes, topology->node_count * sizeof *topology->nodes);
+    order.changed.partitions =
+        mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
+    int status = change(&order);
+    if (status == 0 && asked->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
+        !node_propose_topology(node, &order.changed)) {
+        status = err_set(err, ERR_BUSY, "another change is on its way: try again");
+    }
+    mem_free(order.changed.nodes);
+    mem_free(order.changed.partitions);
+    return status;
+}

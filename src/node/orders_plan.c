@@ -1,0 +1,138 @@
+/* What a plan moves, told to people or to programs. Names of nodes need no quoting in JSON: they are letters, digits and - _ . */
+#include "base/units.h"
+#include "node/node_private.h"
+
+enum { MOVES_MAX = 100 }; /* that people are told one by one */
+
+struct telling {
+    const struct topology *before, *after;
+    const uint64_t *sizes;
+    bool as_json;
+    struct buf *text;
+    size_t moves, copies; /* all; those that make a copy */
+    uint64_t bytes;
+};
+
+static const char *name_of(const struct topology *topology, uint64_t node_id)
+{
+    const struct topology_node *node = topology_find_node(topology, node_id);
+    return node ? node->name : "?";
+}
+
+static bool is_on(const struct topology_partition *partition, uint64_t node_id)
+{
+    for (int i = 0; i < partition->replica_count; i++) {
+        if (partition->replicas[i].node_id == node_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The next of the first's nodes that the second lacks, from *at on; 0: none. */
+static uint64_t next_missing(const struct topology_partition *of,
+                             const struct topology_partition *in, int *at)
+{
+    while (*at < of->replica_count) {
+        uint64_t id = of->replicas[(*at)++].node_id;
+        if (!is_on(in, id)) {
+            return id;
+        }
+    }
+    return 0;
+}
+
+static void tell_move(struct telling *telling, size_t partition, uint64_t from, uint64_t to)
+{
+    const struct topology *after = telling->after;
+    uint32_t group = after->partitions[partition].group;
+    uint64_t bytes = to ? telling->sizes[partition] : 0;
+    char size[UNITS_TEXT_BYTES];
+    if (telling->as_json) {
+        buf_printf(telling->text, "%s{\"partition\":%u,\"bytes\":%lu", telling->moves ? "," : "",
+                   group, bytes);
+        if (from) {
+            buf_printf(telling->text, ",\"from\":\"%s\"", name_of(after, from));
+        }
+        if (to) {
+            buf_printf(telling->text, ",\"to\":\"%s\"", name_of(after, to));
+        }
+        buf_printf(telling->text, "}");
+    } else if (telling->moves < MOVES_MAX) {
+        buf_printf(telling->text, "partition %u: %s -> %s, %s\n", group,
+                   from ? name_of(after, from) : "new copy", to ? name_of(after, to) : "gone",
+                   units_format_bytes(bytes, size));
+    }
+    telling->moves++;
+    telling->copies += to != 0;
+    telling->bytes += bytes;
+}
+
+static void tell_moves(struct telling *telling)
+{
+    for (size_t i = 0; i < telling->after->partition_count; i++) {
+        const struct topology_partition *before = &telling->before->partitions[i];
+        const struct topology_partition *after = &telling->after->partitions[i];
+        for (int gone_at = 0, come_at = 0;;) {
+            uint64_t from = next_missing(before, after, &gone_at);
+            uint64_t to = next_missing(after, before, &come_at);
+            if (!from && !to) {
+                break;
+            }
+            tell_move(telling, i, from, to);
+        }
+    }
+}
+
+static void tell_nodes(const struct telling *telling)
+{
+    const struct topology *before = telling->before, *after = telling->after;
+    char size[2][UNITS_TEXT_BYTES];
+    for (size_t i = 0; i < after->node_count; i++) {
+        uint64_t id = after->nodes[i].id, bytes[2] = { 0 };
+        size_t count[2] = { 0 };
+        for (size_t j = 1; j < after->partition_count; j++) {
+            bool had = is_on(&before->partitions[j], id), has = is_on(&after->partitions[j], id);
+            count[0] += had;
+            count[1] += has;
+            bytes[0] += had ? telling->sizes[j] : 0;
+            bytes[1] += has ? telling->sizes[j] : 0;
+        }
+        if (telling->as_json) {
+            buf_printf(telling->text,
+                       "%s{\"name\":\"%s\",\"partitions\":%zu,\"bytes\":%lu,"
+                       "\"partitions_then\":%zu,\"bytes_then\":%lu}",
+                       i ? "," : "", after->nodes[i].name, count[0], bytes[0], count[1], bytes[1]);
+        } else {
+            buf_printf(telling->text, "%s: %zu partitions, %s; then %zu, %s\n",
+                       after->nodes[i].name, count[0], units_format_bytes(bytes[0], size[0]),
+                       count[1], units_format_bytes(bytes[1], size[1]));
+        }
+    }
+}
+
+void orders_tell_plan(const struct node *node, const struct topology *changed,
+                      const uint64_t *sizes, bool as_json, struct buf *text)
+{
+    struct telling telling = { node->groups.topology, changed, sizes, as_json, .text = text };
+    char size[UNITS_TEXT_BYTES];
+    if (as_json) {
+        buf_printf(text, "{\"moves\":[");
+        tell_moves(&telling);
+        buf_printf(text, "],\"nodes\":[");
+        tell_nodes(&telling);
+        buf_printf(text, "],\"copies\":%zu,\"bytes\":%lu}", telling.copies, telling.bytes);
+        return;
+    }
+    tell_moves(&telling);
+    if (telling.moves > MOVES_MAX) {
+        buf_printf(text, "… and %zu more\n", telling.moves - MOVES_MAX);
+    }
+    if (telling.moves == 0) {
+        buf_printf(text, "nothing has to move");
+        return;
+    }
+    tell_nodes(&telling);
+    buf_printf(text, "%zu copies to make, %s in all", telling.copies,
+               units_format_bytes(telling.bytes, size));
+}
