@@ -255,8 +255,19 @@ static void tell_needs(struct join *join)
     join->needs = needs;
 }
 
+/* A wish that outlived its node's stay would bring back one that has been removed, and ended. */
+static void forget_granted(struct join *join)
+{
+    for (size_t i = 0; join->node->log && i < WISHES_MAX; i++) {
+        if (topology_find_node(join->node->groups.topology, join->wishes[i].id)) {
+            join->wishes[i] = (struct wish){ 0 };
+        }
+    }
+}
+
 void join_tick(struct join *join)
 {
+    forget_granted(join);
     tell_needs(join);
     if (join->is_under_way && join->topology.size > 0) {
         enter(join);
