@@ -488,7 +488,7 @@ static void look_at_moves(struct node *node)
         .gentle_bytes_per_second = node->config.move_bytes_per_second,
         .bytes_per_second = node->config.image_bytes_per_second,
         .held_below = node->groups.topology->held_below,
-        .log_bytes = log_live_bytes(node->log),
+        .log_bytes = node_log_bytes(node),
         .log_budget = node_log_budget(node),
     };
     move_pace_look(&node->move_pace, &view);

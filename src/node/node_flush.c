@@ -11,6 +11,11 @@ enum {
     LOG_KEEP_ROOM = 4,
     /* See log_wants_flush. */
     LOG_NEW_PART = 4,
+    /* See has_chunks_for and node_log_bytes. Parts of --flush-bytes: 8 and 16 MiB as a rule. */
+    CHUNKS_FLUSH_PART = 32,
+    CHUNKS_REFUSE_PART = 16,
+    CHUNKS_PATIENCE_US = 2 * 1000 * 1000,
+    CHUNKS_KEPT_BUDGETS = 4,
     /* See mark_wants_flush. */
     MARK_FLUSHES = 16,
     /* What a load has left behind, in the log's memory, in requests kept for reuse and in the allocator,
@@ -60,6 +65,9 @@ void node_flush_ended(struct node *node)
     node->flushed_us = env_now_us(node->env);
     node->flush_took_us = flush_age_us(node);
     node->flush_began_us = 0;
+    node->flushed_log_bytes = node->frozen_log_bytes;
+    node->kept_chunk_bytes += node->frozen_chunk_bytes;
+    node->frozen_chunk_bytes = 0;
 }
 
 uint64_t node_flush_us(const struct node *node)
@@ -96,9 +104,17 @@ static bool mark_wants_flush(struct node *node)
 static bool log_wants_flush(const struct node *node)
 {
     uint64_t new_bytes = log_stats(node->log)->bytes - node->frozen_log_bytes;
-    return log_live_bytes(node->log) >= node->config.log_bytes &&
+    return node_log_bytes(node) >= node->config.log_bytes &&
            (new_bytes >= node->config.log_bytes / LOG_NEW_PART || node_log_is_full(node) ||
             node->frozen_log_bytes == 0);
+}
+
+/* Chunks of large values gain nothing by waiting in memory: none is overwritten, and they share no pages. So where they are most of what is there, a
+ * small part of the usual is enough for a flush. */
+static bool has_chunks_for(const struct node *node, uint64_t part)
+{
+    uint64_t bytes = store_active_chunk_bytes(node->store);
+    return bytes >= node->config.flush_bytes / part && bytes >= store_active_bytes(node->store) / 2;
 }
 
 static bool is_flush_due(struct node *node)
@@ -107,7 +123,7 @@ static bool is_flush_due(struct node *node)
     return store_active_operations(node->store) > 0 &&
            (store_active_bytes(node->store) >= node->config.flush_bytes || is_idle ||
             node->flush_is_wanted || mark_wants_flush(node) || log_wants_flush(node) ||
-            disk_reserve_wants_flush(node->reserve));
+            has_chunks_for(node, CHUNKS_FLUSH_PART) || disk_reserve_wants_flush(node->reserve));
 }
 
 /* Flushes as quick as they can be come in bursts, and as all nodes get about the same, all nodes' at a time: hundreds of MB
@@ -122,7 +138,7 @@ static void pace_flush(struct node *node, bool is_urgent)
     uint64_t by_time = (env_now_us(node->env) - node->flush_began_us) * FLUSH_BYTES_PER_US;
     uint64_t filled_percent = active / (node->config.flush_bytes / 100 + 1);
     uint64_t by_fill = frozen / 100 * FLUSH_IN_PART * filled_percent;
-    uint64_t log_percent = log_live_bytes(node->log) / (node_log_budget(node) / 100 + 1);
+    uint64_t log_percent = node_log_bytes(node) / (node_log_budget(node) / 100 + 1);
     uint64_t by_log = log_percent > 100 ? frozen / 100 * FLUSH_IN_LOG_PART * (log_percent - 100) : 0;
     uint64_t pace = by_time > by_fill ? by_time : by_fill;
     pace = by_log > pace ? by_log : pace;
@@ -133,10 +149,12 @@ static void pace_flush(struct node *node, bool is_urgent)
 static void begin_flush(struct node *node)
 {
     uint64_t bytes = store_active_bytes(node->store);
+    uint64_t chunk_bytes = store_active_chunk_bytes(node->store);
     if (!store_freeze(node->store)) {
         return; /* no memory now: at the next tick */
     }
     node->untrimmed_bytes += bytes;
+    node->frozen_chunk_bytes = chunk_bytes;
     node->frozen_log_bytes = log_stats(node->log)->bytes;
     node->flush_is_waiting = true;
     node->flush_is_wanted = false;
@@ -156,6 +174,9 @@ static void consider_flush(struct node *node)
     if (node->flush_began_us != 0) {
         pace_flush(node, is_due || node->is_tight);
     }
+    /* An upload keeps step with the flushes, unless this disk is in trouble: then it shall not stop all. */
+    node->are_chunks_awaited = has_chunks_for(node, CHUNKS_REFUSE_PART) &&
+                               node->flush_began_us != 0 && flush_age_us(node) < CHUNKS_PATIENCE_US;
 }
 
 static void consider_trim(struct node *node)
@@ -184,9 +205,37 @@ uint64_t node_log_budget(const struct node *node)
     return node->config.log_bytes > least ? node->config.log_bytes : least;
 }
 
+static uint64_t less(uint64_t bytes, uint64_t by)
+{
+    return bytes > by ? bytes - by : 0;
+}
+
+/* Of all chunks that were flushed: as many as the log may still hold, and the disk can well spare. */
+static void count_kept_chunks(struct node *node)
+{
+    uint64_t unflushed = log_stats(node->log)->bytes - node->flushed_log_bytes;
+    uint64_t bounds[] = { less(log_live_bytes(node->log), unflushed),
+                          CHUNKS_KEPT_BUDGETS * node->config.log_bytes,
+                          disk_reserve_room(node->reserve) / LOG_KEEP_ROOM };
+    for (size_t i = 0; i < sizeof bounds / sizeof *bounds; i++) {
+        node->kept_chunk_bytes -= less(node->kept_chunk_bytes, bounds[i]);
+    }
+}
+
+uint64_t node_log_bytes(const struct node *node)
+{
+    return less(log_live_bytes(node->log), node->kept_chunk_bytes);
+}
+
+/* With what is on its way there. */
+static uint64_t log_load(const struct node *node)
+{
+    return less(log_load_bytes(node->log), node->kept_chunk_bytes);
+}
+
 bool node_log_is_full(const struct node *node)
 {
-    return log_load_bytes(node->log) >= node_log_budget(node) / 100 * LIMIT_LOG_SLOW_PERCENT;
+    return log_load(node) >= node_log_budget(node) / 100 * LIMIT_LOG_SLOW_PERCENT;
 }
 
 /* A log that outgrows its budget though the store was flushed is pinned by replicas that are dead
@@ -197,7 +246,7 @@ bool node_log_is_full(const struct node *node)
  * to spare anybody: deletes must go on. */
 static enum raft_cut cut_level_of(const struct node *node)
 {
-    uint64_t live = log_live_bytes(node->log), budget = node_log_budget(node);
+    uint64_t live = node_log_bytes(node), budget = node_log_budget(node);
     if (disk_reserve_is_spent(node->reserve)) {
         return log_admit_vital(node->log, 0) == ERR_DISK_FULL ? RAFT_CUT_ALL : RAFT_CUT_OWN;
     }
@@ -220,8 +269,9 @@ static uint32_t flush_ticks_left(const struct node *node)
 
 void node_look_at_budget(struct node *node)
 {
+    count_kept_chunks(node);
     struct log_budget_view view = {
-        .load = log_load_bytes(node->log),
+        .load = log_load(node),
         .budget = node_log_budget(node),
         .node_count = node->groups.topology->node_count,
         .may_shrink = node->flush_is_waiting || store_is_flushing(node->store) ||

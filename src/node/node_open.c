@@ -140,6 +140,7 @@ static void make_host(struct node *node)
         .now_ms = &node->now_ms,
         .cut_level = &node->cut_level,
         .is_tight = &node->is_tight,
+        .are_chunks_awaited = &node->are_chunks_awaited,
     };
     node_hear_partitions(node, &node->host);
 }

@@ -111,6 +111,10 @@ struct node {
     uint64_t flush_took_us;        /* the last one, without its pauses; 0: there was none */
     uint64_t flushed_us;           /* when the last flush ended */
     uint64_t frozen_log_bytes;     /* what the log had written in all when the last flush began */
+    uint64_t flushed_log_bytes;    /* the same of the last one that has ended */
+    uint64_t frozen_chunk_bytes;   /* that the flush under way writes */
+    uint64_t kept_chunk_bytes;     /* in the log, and flushed: see node_log_bytes */
+    bool are_chunks_awaited;       /* see replica.h */
     uint64_t untrimmed_bytes;      /* that went through the overlay since memory was last given back */
     struct images *images;
     struct scrub *scrub;
@@ -197,6 +201,9 @@ void node_flush_tick(struct node *node);
 void node_look_at_budget(struct node *node);
 /* What the log may take before others' needs count less; it is never let grow beyond three times that (replica/log_budget.h). */
 uint64_t node_log_budget(const struct node *node);
+/* What counts against that. Chunks of large values that the store has don't, within bounds: one file may be larger than the budget, and lies in all
+ * partitions, so a node that misses it would need an image of everything. */
+uint64_t node_log_bytes(const struct node *node);
 /* The log holds so much that writes are slowed. */
 bool node_log_is_full(const struct node *node);
 uint64_t node_log_segment_bytes(const struct node *node);

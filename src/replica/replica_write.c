@@ -75,6 +75,9 @@ static int admit(struct replica *replica, const struct replica_write *write)
 {
     size_t bytes = write->payload->size;
     bool essential = is_essential(replica, write);
+    if (write->payload->data[0] == COMMAND_CHUNK && *replica->host->are_chunks_awaited) {
+        return ERR_BUSY;
+    }
     int status = replica_cannot_serve(replica) ? ERR_CORRUPT
                                                : log_budget_admit(replica->host->budget, essential);
     return status != 0 ? status

@@ -38,6 +38,7 @@ struct generation {
     struct overlay **overlays_end;
     uint64_t bytes;                  /* nodes, and the blobs that they hold */
     uint64_t padding;                /* what LMDB will take beyond `bytes`, see overlay_padding */
+    uint64_t chunk_bytes;            /* of `bytes`: chunks of large values */
     uint64_t operations;             /* commands applied: overwrites count too */
     uint64_t marks;                  /* of them */
     struct overlay_node *release_at; /* generation_release's place */

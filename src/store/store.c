@@ -948,6 +948,11 @@ uint64_t store_active_bytes(const struct store *store)
     return store->active->bytes;
 }
 
+uint64_t store_active_chunk_bytes(const struct store *store)
+{
+    return store->active->chunk_bytes;
+}
+
 uint64_t store_active_operations(const struct store *store)
 {
     return store->active->operations;

@@ -279,6 +279,7 @@ void store_check_replica(const struct store_replica *replica);
 
 /* Bytes and operations in the active generation: the node decides when to flush. */
 uint64_t store_active_bytes(const struct store *store);
+uint64_t store_active_chunk_bytes(const struct store *store); /* of these, in chunks of large values */
 uint64_t store_active_operations(const struct store *store);
 uint64_t store_active_marks(const struct store *store);
 /* Bytes of both generations, and bytes in use in LMDB's file as of the last flush. */

@@ -43,7 +43,7 @@ void world_judge_log(struct world_node *node)
     if (!of->log) {
         return;
     }
-    uint64_t live = log_live_bytes(of->log), budget = node_log_budget(of);
+    uint64_t live = node_log_bytes(of), budget = node_log_budget(of);
     uint64_t percent = live * 100 / budget;
     if (live > budget / 100 * LIMIT_LOG_HARD_PERCENT + LOG_SLACK_SEGMENTS * world->segment_bytes) {
         char text[100];

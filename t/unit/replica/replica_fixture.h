@@ -46,7 +46,7 @@ struct world {
     uint64_t changes, now_ms, quiet_until_ms[GROUP + 1];
     uint32_t behind;
     enum raft_cut cut_level;
-    bool is_tight, is_awake;
+    bool is_tight, is_awake, are_chunks_awaited;
     /* What was sent is heard, and answered. False: nothing was. NULL: there is nobody else. */
     bool (*hear)(struct world *world);
     enum mem_kind kind; /* that is refused: the nth allocation from the next time on that entries are durable; 0: none is */
@@ -206,6 +206,7 @@ static inline void world_init(struct world *world, int entries, const struct top
                                            .now_ms = &world->now_ms,
                                            .cut_level = &world->cut_level,
                                            .is_tight = &world->is_tight,
+                                           .are_chunks_awaited = &world->are_chunks_awaited,
                                            .quiet_until_ms = world->quiet_until_ms,
                                            .is_unfit = world_is_unfit,
                                            .spoke = world_on_partition,
