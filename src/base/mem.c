@@ -164,6 +164,15 @@ static void *huge_page_map(void)
     return mapped + before;
 }
 
+void mem_will_read(struct span bytes)
+{
+    enum { PAGE = 4096, WORTH_A_CALL = 64 << 10 };
+    if (bytes.size >= WORTH_A_CALL) {
+        size_t before = (uintptr_t)bytes.data % PAGE;
+        (void)madvise((void *)(uintptr_t)(bytes.data - before), before + bytes.size, MADV_WILLNEED);
+    }
+}
+
 /* NULL when there is no memory. */
 static struct arena_chunk *arena_chunk_new(size_t capacity)
 {

@@ -118,4 +118,7 @@ static inline struct span blob_span(const struct blob *blob)
     return (struct span){ blob->data, blob->size };
 }
 
+/* These bytes of a mapped file are about to be read: where they are many and not in memory, they come in one request, and not page by page. */
+void mem_will_read(struct span bytes);
+
 #endif

@@ -114,6 +114,7 @@ int store_find_flushed(struct store_replica *replica, struct span key, struct sp
         return store_read_failed(replica, rc, true, err);
     }
     *bytes = span_of_val(value);
+    mem_will_read(*bytes);
     return 0;
 }
 

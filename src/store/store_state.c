@@ -33,6 +33,7 @@ int store_state_check(struct span key, struct span stored, struct span *value, s
     struct span rest = stored.size < STATE_HEAD_BYTES ? (struct span){ 0 }
                                                       : span_of(stored.data + STATE_HEAD_BYTES,
                                                                 stored.size - STATE_HEAD_BYTES);
+    mem_will_read(stored);
     if (stored.size < STATE_HEAD_BYTES ||
         get_u32(stored.data) != record_content_checksum(key, rest)) {
         return err_set(err, ERR_CORRUPT, "state of a replica: checksum does not match");
