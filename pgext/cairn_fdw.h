@@ -13,6 +13,7 @@
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
  *   load.c          sends the writes of bulk loads while they go on
  *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways
+ *   move.c          what a row takes along when its key changes
  *   repeat.c        runs a statement again whose rows have changed meanwhile
  *   function.c      SQL functions for people
  *   tell_changes.c  cairn_changes
@@ -424,20 +425,35 @@ struct write {
     uint64_t version;
     uint64_t expires_at_us; /* of a put; 0: it stays */
     bool is_end; /* of a put: the value is what the store has, only the row's end changes. So it is with all older ones */
+    bool is_intact; /* the row's value is still that of its origin */
     Oid relid; /* of the table that wrote it, for messages */
+    struct write_key *origin; /* where the store has the row; NULL: the transaction has made it */
     struct write *older, *below;
     struct write_key *key;
 };
 
+/* The put of a row that the store has under another key. */
+static inline bool write_is_moved(const struct write *write)
+{
+    return write->kind == WRITE_PUT && write->origin != NULL && write->origin != write->key;
+}
+
+/* A large value that only gets another key: its bytes are not sent. */
+static inline bool write_is_carried(const struct write *write)
+{
+    return write->value_size > CAIRN_VALUE_BYTES_MAX && write->is_intact && write_is_moved(write);
+}
+
 /* Too large for requests and transactions: it goes by itself. */
 static inline bool write_is_large(const struct write *write)
 {
-    return write->value_size > CAIRN_VALUE_BYTES_MAX && !write->is_end;
+    return write->value_size > CAIRN_VALUE_BYTES_MAX && !write->is_end && !write_is_carried(write);
 }
 
 struct write_key {
     struct write *newest; /* NULL: all were rolled back */
     struct write_key *previous;
+    struct move *move; /* move.c's, during the commit; NULL: no row leaves it or arrives */
     int height, size;
     char *bytes;
     struct write_key *next[FLEXIBLE_ARRAY_MEMBER];
@@ -465,6 +481,8 @@ extern struct write_key *write_buffer_last_below(struct write_buffer *buffer, co
 extern struct write_key *write_buffer_first(struct write_buffer *buffer);
 extern size_t write_buffer_count(const struct write_buffer *buffer); /* keys with writes */
 extern uint64 write_buffer_bytes(const struct write_buffer *buffer);
+/* Some row's key was changed, even if that was rolled back. */
+extern bool write_buffer_has_moves(const struct write_buffer *buffer);
 
 /* Appends one write; copies key and value. Raises 54000 beyond the server's write_bytes_max. */
 struct write_request {
@@ -479,6 +497,8 @@ struct write_request {
     uint64_t version;
     uint64_t expires_at_us;
     bool is_end; /* the row has this value already */
+    bool keeps_value; /* the same, whatever else changes */
+    const struct write *left; /* of an insert: the delete of the same row under its old key; NULL: it is new */
     Oid relid;
 };
 extern void write_buffer_add(struct connection *connection, const struct write_request *request);

@@ -3,6 +3,7 @@
  *   fdw_commit.c   when there is one, in which way, and what the client is told
  *   commit_txn.c   a server's writes as one transaction of the cluster
  *   load.c         the same for many: they are sent before
+ *   move.c         completes the writes of rows whose keys were changed
  *   commit_send.c  writes one by one: a single key, and what can't be a transaction */
 #ifndef COMMIT_H
 #define COMMIT_H
@@ -78,6 +79,18 @@ extern int load_commit(struct connection *connection, const struct cairn_check *
                        size_t check_count, int timeout_ms, struct cairn_outcome *outcome);
 extern size_t load_size(struct write_buffer *buffer);
 extern struct write_key *load_find(struct write_buffer *buffer, size_t number);
+
+/* --- move.c */
+
+/* Before anything is sent, for connection_each with the commit: asks what the rows with new keys take along. Sets commit->conflict if one has changed.
+ * Raises 0A000 for what can't be done in one transaction. */
+extern void move_prepare(struct connection *connection, void *arg);
+/* Adds that to the request of a key that has a `move`. */
+extern void move_complete(const struct write_key *key, struct cairn_request *request);
+/* The key's delete must stand right behind the put that takes its value. */
+extern bool move_is_left_by_large(const struct write_key *key);
+/* Raises 0A000 if a large value or a name moves: half of that would leave a file damaged. */
+extern void move_refuse_piecemeal(const struct connection *connection);
 
 /* --- commit_send.c */
 

@@ -114,8 +114,12 @@ static void name_writes(struct connection *connection, struct cairn_transaction 
 
     for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
          key = key->next[0]) {
-        if (commit_sends(key)) {
-            writes[transaction->write_count++] = commit_request(connection, key);
+        if (!commit_sends(key) || move_is_left_by_large(key)) {
+            continue;
+        }
+        writes[transaction->write_count++] = commit_request(connection, key);
+        if (write_is_moved(key->newest) && move_is_left_by_large(key->newest->origin)) {
+            writes[transaction->write_count++] = commit_request(connection, key->newest->origin);
         }
     }
     transaction->writes = writes;

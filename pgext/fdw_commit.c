@@ -105,8 +105,10 @@ void commit_init(void)
 struct cairn_request commit_request(const struct connection *connection,
                                     const struct write_key *key)
 {
+    bool is_sent = !key->newest->is_end && !write_is_carried(key->newest);
+
     return commit_request_of(connection, key,
-                             key->newest->is_end ? NULL : write_value(connection, key->newest));
+                             is_sent ? write_value(connection, key->newest) : NULL);
 }
 
 struct cairn_request commit_request_of(const struct connection *connection,
@@ -117,8 +119,7 @@ struct cairn_request commit_request_of(const struct connection *connection,
     bool has_end = newest->is_end || (is_put && newest->expires_at_us != 0);
     struct cairn_attributes end = { .mask = CAIRN_ATTR_EXPIRES,
                                     .expires_at_us = newest->expires_at_us };
-
-    return (struct cairn_request){
+    struct cairn_request request = {
         .verb = newest->is_end ? CAIRN_SETATTR
                 : is_put       ? CAIRN_PUT
                                : CAIRN_DELETE,
@@ -131,6 +132,11 @@ struct cairn_request commit_request_of(const struct connection *connection,
         .attributes = has_end ? end : (struct cairn_attributes){ 0 },
         .timeout_ms = connection->options.commit_timeout_ms,
     };
+
+    if (key->move != NULL) {
+        move_complete(key, &request);
+    }
+    return request;
 }
 
 static size_t count_keys(const struct connection *connection)
@@ -263,14 +269,16 @@ static void refuse_large(const struct connection *connection)
     for (const struct write *write = write_buffer_top(connection->buffer); write != NULL;
          write = write->below) {
         if (write_is_large(write) && write == write->key->newest) {
-            ereport(ERROR,
-                    (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                     errmsg("a value of more than %d bytes cannot be written together with others",
-                            CAIRN_VALUE_BYTES_MAX),
-                     errdetail("The value of key %s has %d bytes.",
-                               key_quote(write->key->bytes, write->key->size), write->value_size),
-                     errhint("Write it by a statement that changes no other row, in a transaction "
-                             "of its own.")));
+            ereport(
+                ERROR,
+                (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                 errmsg("a value of more than %d bytes cannot be written together with others",
+                        CAIRN_VALUE_BYTES_MAX),
+                 errdetail("The value of key %s has %d bytes.",
+                           key_quote(write->key->bytes, write->key->size), write->value_size),
+                 errhint(
+                     "Write it by a statement that changes neither its key nor another row, in a "
+                     "transaction of its own.")));
         }
     }
 }
@@ -290,6 +298,7 @@ static void commit_server(struct connection *connection, void *arg)
         if (status == 0) {
             return;
         }
+        move_refuse_piecemeal(connection);
         if (count > 0) {
             tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
         }
@@ -318,6 +327,7 @@ uint64 commit_writes(void)
             clock_start();
             connection_each(longest_timeout, &timeout_ms);
         }
+        connection_each(move_prepare, &commit);
         if (commit.servers > 1) {
             connection_each(check_server, &commit);
         }

@@ -344,9 +344,10 @@ static void refresh_document(const struct table *table, TupleTableSlot *slot, co
     }
 }
 
-/* A row under a key that must have none. */
+/* A row under a key that must have none. left, keeps_value: as in struct write_request. */
 static void add_insert(struct modify_state *state, const char *key, int key_size, const char *value,
-                       int value_size, uint64_t expires_at_us)
+                       int value_size, uint64_t expires_at_us, const struct write *left,
+                       bool keeps_value)
 {
     struct write_key *own = write_buffer_find(write_buffer_get(state->connection), key, key_size);
     struct write_request request = {
@@ -357,6 +358,8 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .value_size = value_size,
         .cid = state->cid,
         .is_insert = true,
+        .left = left,
+        .keeps_value = keeps_value,
         .is_upsert = state->upsert != NULL,
         .condition = CAIRN_IF_ABSENT,
         .expires_at_us = expires_at_us,
@@ -499,6 +502,8 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         value = row_value_changed(state->table, slot, state->is_set, row->value, row->value_size,
                                   &size);
     }
+    request.keeps_value = size == row->value_size && (size == 0 || value == row->value ||
+                                                      memcmp(value, row->value, size) == 0);
     if (key_compare(key.data, key.len, row->key, row->key_size) == 0) {
         request.value = value;
         request.value_size = size;
@@ -508,7 +513,8 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         request.kind = WRITE_DELETE;
         write_buffer_add(state->connection, &request);
         add_insert(state, key.data, key.len, value, size,
-                   row_end(state->table, slot, row->expires_at_us));
+                   row_end(state->table, slot, row->expires_at_us),
+                   write_buffer_top(state->connection->buffer), request.keeps_value);
     }
     refresh_document(state->table, slot, value, size);
     forget_attributes(state->table, slot, size);
@@ -560,7 +566,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
         return slot;
     }
     value = row_value(state->table, slot, &size);
-    add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0));
+    add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
     refresh_document(state->table, slot, value, size);
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);

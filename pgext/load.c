@@ -7,6 +7,7 @@
  *
  * I1: what is followed is what the buffer holds: each key once.
  *     A large value is no part of a transaction (fdw_commit.c), so nothing is followed that has one.
+ *     Nor is anything that changes a key: what goes with that is only known at the commit (move.c).
  * I2: the buffer keeps everything: later statements read it there, and whatever is given up can be made again. */
 #include "commit.h"
 
@@ -76,7 +77,7 @@ static void catch_up(struct connection *connection, struct load *load)
     struct write *write = write_buffer_top(connection->buffer);
 
     for (struct write *each = write; each != NULL; each = each->below) {
-        if (each->older != NULL || write_is_large(each)) { /* I1 */
+        if (each->older != NULL || write_is_large(each) || write_is_moved(each)) { /* I1 */
             give_up(connection, load, 0);
             return;
         }
@@ -105,7 +106,8 @@ void load_follow(struct connection *connection, struct write *write, const char 
     if (load->handle == NULL) {
         return;
     }
-    if (write->older != NULL || load->is_spoiled || write_is_large(write)) {
+    if (write->older != NULL || load->is_spoiled || write_is_large(write) ||
+        write_is_moved(write)) {
         give_up(connection, load, 0);
         return;
     }

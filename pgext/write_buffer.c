@@ -35,7 +35,8 @@ struct write_buffer {
     BufFile *file; /* of values; NULL: all are in memory */
     uint64 file_end;
     uint64 values_bytes; /* in memory */
-    struct load *load;   /* load.c's; NULL: none */
+    bool has_moves;
+    struct load *load; /* load.c's; NULL: none */
 };
 
 static struct write_key *key_new(struct write_buffer *buffer, int height, const char *bytes,
@@ -169,6 +170,11 @@ uint64 write_buffer_bytes(const struct write_buffer *buffer)
     return buffer->bytes;
 }
 
+bool write_buffer_has_moves(const struct write_buffer *buffer)
+{
+    return buffer->has_moves;
+}
+
 struct load **write_buffer_load(struct write_buffer *buffer)
 {
     return &buffer->load;
@@ -236,19 +242,20 @@ char *write_value(const struct connection *connection, const struct write *write
 static size_t write_cost(const struct write *write)
 {
     return sizeof *write + sizeof *write->key + write->key->size +
-           (write->is_end ? 0 : write->value_size);
+           (write->is_end || write_is_carried(write) ? 0 : write->value_size);
 }
 
 /* With its value, in one piece. */
-static struct write *write_new(struct write_buffer *buffer, const char *value, int size)
+static struct write *write_new(struct write_buffer *buffer, const struct write *draft,
+                               const char *value)
 {
+    int size = draft->value_size;
     bool is_in_file = size > 0 && buffer->values_bytes + size > VALUES_BYTES;
     Size room = sizeof(struct write) + (is_in_file ? 0 : size + 1);
     uint64 place = is_in_file ? store_value(buffer, value, size) : 0;
     struct write *write = MemoryContextAllocHuge(buffer->context, room);
 
-    memset(write, 0, sizeof *write);
-    write->value_size = size;
+    *write = *draft;
     write->place = place;
     if (!is_in_file) {
         write->value = (char *)(write + 1);
@@ -258,15 +265,18 @@ static struct write *write_new(struct write_buffer *buffer, const char *value, i
     return write;
 }
 
-void write_buffer_add(struct connection *connection, const struct write_request *request)
+/* Which stored row the write is about: that of the write before it, under this key or the row's old one. */
+static void trace_origin(struct write *write, const struct write_request *request)
 {
-    struct write_buffer *buffer = write_buffer_get(connection);
-    struct write_key *key = write_buffer_find(buffer, request->key, request->key_size);
-    bool is_end = request->is_end && (key == NULL || key->newest == NULL || key->newest->is_end);
-    uint64 sent = request->key_size + (is_end ? 0 : request->value_size);
-    struct write *write;
+    const struct write *before = request->is_insert ? request->left : write->older;
 
-    if (buffer->bytes + sent + sizeof *write + sizeof *key >
+    write->origin = before != NULL ? before->origin : request->is_insert ? NULL : write->key;
+    write->is_intact = request->keeps_value && (before == NULL || before->is_intact);
+}
+
+static void check_room(const struct connection *connection, const struct write *write)
+{
+    if (connection->buffer->bytes + write_cost(write) >
         (uint64)connection->options.write_bytes_max) {
         ereport(ERROR,
                 (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
@@ -276,23 +286,36 @@ void write_buffer_add(struct connection *connection, const struct write_request 
                            connection->options.write_bytes_max),
                  errhint("Commit more often, or raise the server's option write_bytes_max.")));
     }
-    if (key == NULL) {
-        key = insert_key(buffer, request->key, request->key_size);
-    }
-    write = write_new(buffer, request->value, request->value_size);
-    write->kind = request->kind;
-    write->is_insert = request->is_insert;
-    write->is_upsert = request->is_upsert;
-    write->cid = request->cid;
-    write->level = GetCurrentTransactionNestLevel();
-    write->relid = request->relid;
-    write->condition = request->condition;
-    write->version = request->version;
-    write->expires_at_us = request->expires_at_us;
-    write->is_end = is_end;
-    write->key = key;
-    write->older = key->newest;
-    write->below = buffer->top;
+}
+
+void write_buffer_add(struct connection *connection, const struct write_request *request)
+{
+    struct write_buffer *buffer = write_buffer_get(connection);
+    struct write_key *found = write_buffer_find(buffer, request->key, request->key_size);
+    struct write_key *key =
+        found != NULL ? found : insert_key(buffer, request->key, request->key_size);
+    struct write draft = {
+        .kind = request->kind,
+        .is_insert = request->is_insert,
+        .is_upsert = request->is_upsert,
+        .cid = request->cid,
+        .level = GetCurrentTransactionNestLevel(),
+        .value_size = request->value_size,
+        .relid = request->relid,
+        .condition = request->condition,
+        .version = request->version,
+        .expires_at_us = request->expires_at_us,
+        .is_end = request->is_end && (key->newest == NULL || key->newest->is_end),
+        .key = key,
+        .older = key->newest,
+        .below = buffer->top,
+    };
+    struct write *write;
+
+    trace_origin(&draft, request);
+    check_room(connection, &draft);
+    write = write_new(buffer, &draft, request->value);
+    buffer->has_moves = buffer->has_moves || write_is_moved(write);
     buffer->count += key->newest == NULL;
     key->newest = write;
     buffer->top = write;
