@@ -87,7 +87,7 @@ sub state_of {
 }
 for my $format (qw(jsonl csv)) {
     is((cairn('export', "$folder/out.$format", $prefix))[1], "7\n", "exported as $format");
-    ok(!-e "$folder/out.$format.part", 'whole');
+    is(join(' ', glob "$folder/out.$format.*"), '', 'whole, with nothing left beside it');
     my $before = state_of();
     cairn('del', '--prefix', $prefix);
     is((cairn('import', "$folder/out.$format"))[1], "7\n", 'imported again');
@@ -128,8 +128,13 @@ for my $format (qw(jsonl csv)) {
     kill $format eq 'csv' ? 'KILL' : 'INT', $pid;
     waitpid $pid, 0;
     SKIP: {
-        skip 'it was too fast', 3 if -e $path;
+        skip 'it was too fast', 6 if -e $path;
         truncate "$path.part", (-s "$path.part") - 5;    # as a full disk or a crash leaves it
+        my $part = content("$path.part");
+        for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
+            like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*begun as $format with the prefix "many/"}, "not with @$other");
+        }
+        ok(content("$path.part") eq $part, 'which leaves the part alone');
         my ($status, undef, $said) = cairn('export', '--resume', $path, 'many/');
         is($status, 0, "$format goes on");
         like($said, qr/later moment/, 'and says what that means');

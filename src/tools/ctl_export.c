@@ -1,5 +1,5 @@
 /* `cairn export`: keys as a text file. It is written beside its place and takes that when it is whole; a run that ends early leaves what it has, and
- * --resume goes on behind its last row. A link's target is replaced, not the link; devices and fifos are written to. */
+ * --resume goes on behind its last row. The rows don't tell what was asked for, so format and prefix stand in a note beside them until then. A link's target is replaced, not the link; devices and fifos are written to. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +23,8 @@ struct export
     const char *path;
     char *part;  /* NULL: stdout, or what is no regular file */
     char *place; /* of the file, when it is whole */
+    char *note;  /* beside the part: the format's name, a line feed, the prefix */
+    const char *prefix;
     FILE *file;
     enum table_format format;
     struct buf text, last; /* to be written; the last key */
@@ -50,6 +52,41 @@ static int write_text(struct export *export)
     return is_well ? 0 : fail_file(export, "writing");
 }
 
+static const char *format_name(const struct export *export)
+{
+    return export->format == TABLE_CSV ? "csv" : "jsonl";
+}
+
+static int write_note(const struct export *export)
+{
+    FILE *file = fopen(export->note, "we");
+    bool is_written = file && fprintf(file, "%s\n%s", format_name(export), export->prefix) > 0;
+    bool is_closed = file && fclose(file) == 0;
+    return is_written && is_closed ? 0 : fail_file(export, "writing the note beside");
+}
+
+/* Whether the part was begun by the same command: else the file would pass for whole, and hold other keys. 0 or an exit code. */
+static int check_note(const struct export *export)
+{
+    char text[sizeof "jsonl\n" + CAIRN_KEY_BYTES_MAX] = "", shown[100];
+    FILE *file = fopen(export->note, "re");
+    if (file) {
+        text[fread(text, 1, sizeof text - 1, file)] = '\0';
+        fclose(file);
+    }
+    char *prefix = strchr(text, '\n');
+    if (!prefix) {
+        return 0; /* Older versions leave none; find_last still looks at the keys. */
+    }
+    *prefix++ = '\0';
+    if (strcmp(text, format_name(export)) == 0 && strcmp(prefix, export->prefix) == 0) {
+        return 0;
+    }
+    return ctl_usage("%s was begun as %s with the prefix \"%s\"; --resume needs the same, and "
+                     "without it the export begins anew",
+                     export->part, text, ctl_escape(prefix, strlen(prefix), shown, sizeof shown));
+}
+
 /* Finds the last whole row, and cuts off what is behind it. 0 or an exit code. */
 static int find_last(struct export *export)
 {
@@ -74,6 +111,9 @@ static int find_last(struct export *export)
     table_fini(&reader);
     if (export->rows == 0) {
         good = 0;
+    } else if (!span_has_prefix(buf_span(&export->last), span_of_string(export->prefix))) {
+        return ctl_usage("%s has keys of another prefix; without --resume the export begins anew",
+                         export->part);
     }
     if (ftruncate(fileno(export->file), (off_t)good) != 0 ||
         fseeko(export->file, (off_t)good, SEEK_SET) != 0) {
@@ -99,6 +139,7 @@ static int open_file(struct export *export)
     char *target = realpath(export->path, NULL);
     export->place = mem_printf("%s", target ? target : export->path);
     export->part = mem_printf("%s.part", export->place);
+    export->note = mem_printf("%s.part.of", export->place);
     free(target);
     export->file = fopen(export->part, is_resumed ? "r+" : "w");
     if (!export->file) {
@@ -106,7 +147,11 @@ static int open_file(struct export *export)
                    ? ctl_fail(CAIRN_NOT_FOUND, "there is no %s to go on with", export->part)
                    : fail_file(export, "opening");
     }
-    return is_resumed ? find_last(export) : 0;
+    if (!is_resumed) {
+        return write_note(export);
+    }
+    int exit_code = check_note(export);
+    return exit_code ? exit_code : find_last(export);
 }
 
 /* The scan gave what names the bytes, or the file: here are those. *link: by which a file with several names is known; 0: it has one. */
@@ -160,8 +205,9 @@ static int add_row(struct export *export, struct cairn_entry *entry)
 }
 
 /* 0: all; CAIRN_SNAPSHOT_LOST: to be gone on with; or an error. *exit_code: of the file. */
-static int write_rows(struct export *export, const char *prefix, int *exit_code)
+static int write_rows(struct export *export, int *exit_code)
 {
+    const char *prefix = export->prefix;
     struct cairn_scan_options options = { .prefix = prefix,
                                           .prefix_size = strlen(prefix),
                                           .from = export->last.data,
@@ -205,7 +251,7 @@ static int write_rows(struct export *export, const char *prefix, int *exit_code)
     return *exit_code ? 0 : status;
 }
 
-static int run(struct export *export, const char *prefix)
+static int run(struct export *export)
 {
     int exit_code = open_file(export), status = CAIRN_SNAPSHOT_LOST;
     if (exit_code) {
@@ -222,7 +268,7 @@ static int run(struct export *export, const char *prefix)
             fprintf(stderr, "cairn: what follows the first %llu keys is of a later moment\n",
                     (unsigned long long)export->rows);
         }
-        status = write_rows(export, prefix, &exit_code);
+        status = write_rows(export, &exit_code);
         is_begun = true;
     }
     progress_end(&export->progress);
@@ -243,21 +289,25 @@ static int run(struct export *export, const char *prefix)
 
 int ctl_export(struct ctl *ctl)
 {
-    struct export export = { .ctl = ctl, .path = ctl->argv[0] };
+    struct export export = { .ctl = ctl,
+                             .path = ctl->argv[0],
+                             .prefix = ctl->argc > 1 ? ctl->argv[1] : "" };
     if (!table_choose(ctl_option(ctl, "format"), export.path, &export.format)) {
         return CTL_USAGE_EXIT;
     }
     export.format = export.format ? export.format : TABLE_JSONL;
     follow_until_signal();
-    int exit_code = run(&export, ctl->argc > 1 ? ctl->argv[1] : "");
+    int exit_code = run(&export);
     if (export.file && export.file != stdout) {
         fclose(export.file);
     }
     if (export.part && exit_code == 0) {
+        unlink(export.note);
         exit_code = ctl_print_count(ctl, "exported", export.rows, 0);
     }
     mem_free(export.part);
     mem_free(export.place);
+    mem_free(export.note);
     buf_fini(&export.text);
     buf_fini(&export.last);
     return exit_code;

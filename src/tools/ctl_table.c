@@ -603,7 +603,7 @@ const struct ctl_command ctl_commands[] = {
       ctl_export,
       false,
       { { "format", 0, "FORMAT", "jsonl (one JSON object a line) or csv; else by the file's name" },
-        { "resume", 0, NULL, "goes on with what a run left that ended early" } },
+        { "resume", 0, NULL, "goes on with what the same command left when it ended early" } },
       "All of one moment, with versions, modes, owners and times. Bytes that are no UTF-8 stand in "
       "key_b64 and value_b64. FILE may be -." },
     { "import",
