@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 use Test::More;
+use File::Temp qw(tempdir);
 use JSON::PP;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
@@ -46,6 +47,13 @@ for my $timeout ('1s', '2s') {
 is($exit, 5, 'many at once, too');
 ($exit) = $cluster->cairn('--timeout', '1s', 'get', 'a');
 is($exit, 5, 'reads are unavailable');
+my $folder = tempdir(CLEANUP => 1);
+for my $command ('backup', 'export') {
+    my $begin = time;
+    ($exit, $out, $err) = $cluster->cairn('--timeout', '500ms', $command, "$folder/$command");
+    like("$exit $err", qr/^5 cairn: no majority for 128 partitions: no answer from n2, n3 /, "$command names the cause");
+    cmp_ok(time - $begin, '<', 4, 'in time');
+}
 ($exit, $out) = $cluster->cairn('--timeout', '2s', 'status');
 like($out, qr/^n1 .* up .*  no majority$/m, 'status says what n1 lacks');
 like($out, qr/^n3 .* unreachable .*  unreachable$/m, 'and who is away');

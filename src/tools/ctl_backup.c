@@ -21,11 +21,12 @@
 #include "tools/ctl.h"
 #include "tools/ctl_batch.h"
 #include "tools/ctl_follow.h"
+#include "tools/ctl_outage.h"
 #include "tools/ctl_progress.h"
 
 enum {
     LAYERS_MAX = 400, /* that count for a moment: reading it opens them all */
-    PATIENCE_S = 60,  /* without anything new, while nodes are away */
+    PATIENCE_S = 60,  /* without anything new, while a majority is there */
     PAUSE_US = 300 * 1000,
     FETCH_KEYS = 1024,
     FETCH_BYTES = 8 << 20,
@@ -54,10 +55,11 @@ struct run {
     size_t change_count;
     uint64_t change_bytes;
     struct progress progress;
-    bool is_local;        /* what failed was the folder */
-    bool has_begun;       /* a layer of this run is there */
-    struct layer_end all; /* what all of its layers have added */
-    time_t until;         /* the cluster is waited for */
+    bool is_local;                  /* what failed was the folder */
+    bool has_begun;                 /* a layer of this run is there */
+    struct layer_end all;           /* what all of its layers have added */
+    time_t until;                   /* the cluster is waited for */
+    char outage[OUTAGE_TEXT_BYTES]; /* why it is not; empty: no such reason is known */
     struct err err;
 };
 
@@ -412,14 +414,18 @@ static int fail_run(struct run *run, int status)
                         "interrupted; the last backup is as it was, and the next run need not "
                         "fetch again what this one has");
     }
-    return ctl_fail_last(run->ctl, status);
+    return run->outage[0] ? ctl_fail(CAIRN_UNAVAILABLE, "%s", run->outage)
+                          : ctl_fail_last(run->ctl, status);
 }
 
-/* Whether another snapshot may do better: the last one was lost, or a node was. */
+/* Whether another snapshot may do better: the last one was lost, or a node was. Without a majority no election can help, and the request has waited for --timeout. */
 static bool may_go_on(struct run *run, int status)
 {
     if (run->is_local || follow_is_over() ||
         (status != CAIRN_SNAPSHOT_LOST && !cairn_error(status)->is_retryable)) {
+        return false;
+    }
+    if (status != CAIRN_SNAPSHOT_LOST && outage_find(run->ctl, status, run->outage)) {
         return false;
     }
     time_t now = time(NULL);

@@ -11,6 +11,7 @@
 #include "client/names.h"
 #include "tools/ctl.h"
 #include "tools/ctl_follow.h"
+#include "tools/ctl_outage.h"
 #include "tools/ctl_progress.h"
 #include "tools/table.h"
 #include "tools/xattrs.h"
@@ -275,7 +276,7 @@ static int run(struct export *export)
     exit_code = exit_code ? exit_code : write_text(export);
     if (exit_code == 0 && status) {
         exit_code = status == CAIRN_CANCELLED ? ctl_fail(status, "interrupted")
-                                              : ctl_fail_last(export->ctl, status);
+                                              : outage_fail(export->ctl, status);
     }
     if (export->part && exit_code == 0 &&
         (fsync(fileno(export->file)) != 0 || rename(export->part, export->place) != 0)) {
