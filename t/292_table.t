@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Encode qw(encode);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
@@ -58,7 +59,20 @@ for my $time ('2026-12-24 03:00:00+00', '2026-12-24 03:00:00.25+00', '2026-12-24
 }
 refuses("key,value\na,1\nb,caf\xe9\n", qr/line 3 .*Latin-1/, 'Latin-1');
 refuses(qq({"key":"a","value":"1"}\n{"key":"b","value":"caf\xe9"}\n), qr/line 2\b.*Latin-1/, 'Latin-1 in JSON');
-refuses("\xff\xfek\0e\0y\0", qr/UTF-16/, 'UTF-16');
+for my $encoding ('UTF-16LE', 'UTF-16BE') {
+    my ($text, $bytes) = ("\x{e4}\x{20ac}\x{1f600}" x 20_000, "\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80" x 20_000);
+    my ($exit, $found) = import_text(encode($encoding, "\x{feff}key\tvalue\r\na\t$text\r\nb\t2\r\n"));
+    ok("$exit $found" eq "0 a=$bytes b=2", "$encoding, with characters of all sizes across the reader's pieces");
+    takes(encode($encoding, qq(\x{feff}{"key":"a","value":"1"}\r\n)), 'a=1', 'and as JSON lines');
+}
+my $wide = encode('UTF-16LE', "\x{feff}key,value\na,1");
+refuses($wide . $_, qr/line 2 has half a character/, 'UTF-16 that is cut or damaged') for '2', "\x3d\xd8", "\x00\xde\n\0";
+refuses(encode('UTF-16LE', "key,value\na,1\n"), qr/without a byte order mark/, 'UTF-16 that does not say so');
+refuses(encode('UTF-32LE', "\x{feff}key,value\na,1\n"), qr/UTF-32/, 'UTF-32');
+refuses("\x1f\x8b\x08\0\xe9", qr/compressed.*zcat/, 'what gzip has packed');
+refuses("PK\3\4\xe9", qr/workbook.*as CSV/, 'a workbook');
+refuses(qq({"key":"a","value":5}\n), qr/line 1: its value is JSON.*tostring.*\ncairn: nothing was stored\n\z/, 'a number');
+refuses(qq({"key":"a","value_b64":"?"}\n), qr/line 1: value_b64 .*no base64/, 'wrong base64');
 refuses("a,1\nb,2\n", qr/line 1: .*--key/, 'a table without names');
 refuses("key,value,town\na,1,x\n", qr/column "town"/, 'a column too many');
 refuses("key,value\na,1,5\n", qr/line 2: .*quotes/, 'a cell too many');

@@ -178,12 +178,9 @@ int csv_next(struct csv *csv, struct err *err)
         }
     } while (is_blank(csv));
     uint64_t foreign = find_foreign(csv);
-    return foreign
-               ? err_set(err, ERR_USAGE,
-                         "line %llu is not UTF-8 but perhaps Latin-1 (Windows-1252); save the file "
-                         "as UTF-8",
-                         (unsigned long long)foreign)
-               : 1;
+    return foreign ? err_set(err, ERR_USAGE, "line %llu %s", (unsigned long long)foreign,
+                             input_why_no_text(csv->input))
+                   : 1;
 }
 
 void csv_fini(struct csv *csv)

@@ -133,7 +133,9 @@ static int run(struct import *import, FILE *file, enum table_format format)
     if (ferror(file)) {
         exit_code = ctl_fail(-4, "reading %s: %s", import->ctl->argv[0], strerror(errno));
     }
-    if (exit_code && !import->is_check) {
+    if (exit_code && !import->is_check && import->rows == 0) {
+        fprintf(stderr, "cairn: nothing was stored\n");
+    } else if (exit_code && !import->is_check && import->open_line > 1) {
         fprintf(stderr, "cairn: all before line %llu is stored; --from-line %llu goes on there\n",
                 (unsigned long long)import->open_line, (unsigned long long)import->open_line);
     }

@@ -620,7 +620,8 @@ const struct ctl_command ctl_commands[] = {
         { "key", 0, "COLUMN", "of a CSV file: what the column of keys is called" },
         { "value", 0, "COLUMN", "the same of values" } },
       "Takes what export and `scan -o jsonl` write, and CSV as spreadsheets save it, with the "
-      "columns' names in the first row. Keys that are there are replaced. They get new versions; "
+      "columns' names in the first row; in UTF-8, or UTF-16 with a byte order mark. Keys that are "
+      "there are replaced. They get new versions; "
       "modes, owners and times are those of the file, where it has them. Times may be written as "
       "export, PostgreSQL or `date` write them (2026-01-31 12:34:56+01). FILE may be -." },
     { "debug", "", "", 0, -1, NULL, true, { { 0 } }, NULL },

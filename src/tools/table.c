@@ -189,13 +189,41 @@ static int take_names(struct table_reader *reader, struct err *err)
     return refuse_head(reader, first, err);
 }
 
+/* What the file is by its first bytes, if no text that can be read here; else NULL. */
+static const char *find_other_kind(const struct input *input)
+{
+    static const char packed[] =
+        "the file is compressed; unpack it on the way, as in `zcat FILE | cairn import -`";
+    static const char workbook[] = "the file is a workbook or an archive; save the sheet as CSV";
+    static const struct {
+        const char *magic, *text;
+    } kinds[] = {
+        { "\x1f\x8b", packed },           /* gzip */
+        { "\x28\xb5\x2f\xfd", packed },   /* zstd */
+        { "\3757zXZ", packed },           /* xz */
+        { "PK\3\4", workbook },           /* zip: xlsx, ods */
+        { "\xd0\xcf\x11\xe0", workbook }, /* xls */
+    };
+    struct span begin = span_of(input->bytes, input->filled);
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        if (span_has_prefix(begin, span_of_string(kinds[i].magic))) {
+            return kinds[i].text;
+        }
+    }
+    return begin.size >= 2 && (begin.data[0] == 0 || begin.data[1] == 0)
+               ? "the file is perhaps UTF-32, or UTF-16 without a byte order mark; save it as UTF-8"
+               : NULL;
+}
+
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err)
 {
     /* A value of 1 GiB as JSON, each of its bytes escaped ("\u0000"), and some more. */
-    reader->input = (struct input){ .file = file, .line_bytes_max = (size_t)7 << 30 };
-    if (input_begin(&reader->input) != 0) {
-        return err_set(err, ERR_USAGE,
-                       "the file is UTF-16, which Windows calls Unicode; save it as UTF-8");
+    reader->input =
+        (struct input){ .file = file, .line_bytes_max = (size_t)7 << 30, .takes_utf16 = true };
+    input_begin(&reader->input); /* which refuses nothing but UTF-16 */
+    const char *other = find_other_kind(&reader->input);
+    if (other) {
+        return err_set(err, ERR_USAGE, "%s", other);
     }
     if (format == TABLE_UNKNOWN) {
         format = input_begins_with(&reader->input, '{') || input_begins_with(&reader->input, '[')
@@ -241,9 +269,8 @@ static int next_object(struct table_reader *reader, json_t **out, struct err *er
     for (struct span rest = span_of(line, size); rest.size > 0;) {
         size_t more = span_utf8_size(rest);
         if (more == 0) {
-            return refuse(
-                reader, err,
-                "it is not UTF-8 but perhaps Latin-1 (Windows-1252); save the file as UTF-8");
+            return err_set(err, ERR_USAGE, "line %llu %s", (unsigned long long)reader->line,
+                           input_why_no_text(&reader->input));
         }
         rest = span_of(rest.data + more, rest.size - more);
     }
@@ -418,6 +445,25 @@ static bool take_link(const json_t *row, uint64_t *out)
     return !value || (strlen(text) == 16 && strspn(text, "0123456789abcdef") == 16 && *out != 0);
 }
 
+/* Why a row has no bytes by this name, "key" or "value". */
+static int refuse_field(const struct table_reader *reader, const json_t *object, const char *name,
+                        struct err *err)
+{
+    char encoded[16], text[160];
+    const json_t *field = find_field(object, name);
+    snprintf(encoded, sizeof encoded, "%s_b64", name);
+    if (field && !json_is_string(field)) {
+        snprintf(text, sizeof text,
+                 "its %s is JSON, not a text in quotes; `jq -c '.%s |= tostring'` makes it one",
+                 name, name);
+    } else if (!field && find_field(object, encoded)) {
+        snprintf(text, sizeof text, "%s is empty or no base64", encoded);
+    } else {
+        snprintf(text, sizeof text, "it has no %s", name);
+    }
+    return refuse(reader, err, text);
+}
+
 static int take_row(struct table_reader *reader, const json_t *object, struct table_row *row,
                     struct err *err)
 {
@@ -426,10 +472,10 @@ static int take_row(struct table_reader *reader, const json_t *object, struct ta
     put->key = row->key = ctl_json_take(object, "key", &put->key_size);
     put->value = row->value = ctl_json_take(object, "value", &put->value_size);
     if (!row->key || put->key_size == 0) {
-        return refuse(reader, err, "it has no key");
+        return refuse_field(reader, object, "key", err);
     }
     if (!row->value) {
-        return refuse(reader, err, "it has no value, or one that is no text");
+        return refuse_field(reader, object, "value", err);
     }
     if (put->key_size > CAIRN_KEY_BYTES_MAX) { /* how large values may be the nodes say */
         return refuse(reader, err, cairn_error(CAIRN_KEY_TOO_LONG)->text);
