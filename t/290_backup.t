@@ -158,12 +158,31 @@ for my $file (grep { -s } glob "$small/*") {
     sysseek $in, length($whole) - 1, 0;
     syswrite $in, substr $whole, -1;
     rename $file, "$file.away";
-    is((local_cairn('verify', $small))[0], 1, 'or missing') if $file !~ /000002.keys/;    # the last one isn't missed
+    is((local_cairn('verify', $small))[0], 1, 'or missing');
     rename "$file.away", $file;
 }
 is($flips, 48, 'bits were flipped, one after the other');
 is("@unnoticed[0 .. ($#unnoticed > 5 ? 5 : $#unnoticed)]", '', 'each was noticed, and the file named');
 is((local_cairn('verify', $small))[0], 0, 'whole again');
+
+# --- Which ones are good, and what is to be done
+sub verdict { my $said = decode_json((local_cairn('-o', 'json', 'verify', $small))[1]); return ($said->{whole} ? 'whole' : 'not whole') . " good @{ $said->{good} } damaged @{ $said->{damaged} }" }
+is(verdict(), 'whole good 1 2 damaged ', 'verify speaks JSON');
+rename "$small/000002.keys", "$small/keys.part";
+is(verdict(), 'whole good 1 damaged ', 'what a run that has died leaves is no damage');
+rename "$small/keys.part", "$folder/away";
+is(verdict(), 'not whole good 1 damaged 2', 'values that have lost their keys are');
+like(($tiny->cairn('restore', '--merge', $small))[2], qr/000002\.keys.*--at chooses an older/, 'restore takes no older backup in its place');
+symlink '000002.keys', "$small/000002.keys" or die;    # root, too, can't open that
+is(join(' ', (local_cairn('verify', $small))[0, 1]), '1 ', 'what cannot be read is not offered for deletion');
+rename "$folder/away", "$small/000002.keys";
+truncate((glob "$small/000001-*")[0], 3);
+like((local_cairn('verify', $small))[1], qr/^good backups: none\n.*: 1 to 2\n.*cairn backup --full /, 'what rests on damage is not good');
+$tiny->cairn('backup', '--full', $small);
+my ($needless) = (local_cairn('verify', $small))[1] =~ /^good backups: 3\n.*\n.*delete them: (.*)\n\z/;
+is($needless, '000001* 000002*', 'after a full one it says what to delete');
+unlink map { glob "$small/$_" } split ' ', $needless;
+is(verdict(), 'whole good 3 damaged ', 'and that helps');
 
 # --- What is left of a damaged one
 my $hurt = "$folder/hurt";

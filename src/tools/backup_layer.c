@@ -67,8 +67,9 @@ int layer_create(struct layer_writer *writer, const char *folder, uint32_t numbe
     }
     char *values = layer_values_path(folder, number, stream),
          *keys = mem_printf("%s/keys.part", folder);
-    code = stream_create(&writer->values, values, stream, err);
-    code = code ? code : stream_create(&writer->keys, keys, stream, err);
+    /* Keys come first and go last, so that values without either file of keys tell of a loss. */
+    code = stream_create(&writer->keys, keys, stream, err);
+    code = code ? code : stream_create(&writer->values, values, stream, err);
     mem_free(values);
     mem_free(keys);
     return code ? code : stream_write(&writer->keys, packed, sizeof packed, err);
@@ -163,11 +164,11 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
 
 void layer_writer_fini(struct layer_writer *writer)
 {
-    if (!writer->is_there && writer->keys.path) {
-        unlink(writer->keys.path);
-    }
     if (!writer->is_there && writer->values.path) {
         unlink(writer->values.path);
+    }
+    if (!writer->is_there && writer->keys.path) {
+        unlink(writer->keys.path);
     }
     stream_writer_fini(&writer->keys);
     stream_writer_fini(&writer->values);

@@ -31,13 +31,31 @@ static uint32_t parse_keys(const char *name)
                : 0;
 }
 
+/* The same of a file of values, and the stream that it is. */
+static uint32_t parse_values(const char *name, unsigned long long *stream)
+{
+    unsigned number;
+    int size = 0;
+    return sscanf(name, "%6u-%16llx.values%n", &number, stream, &size) == 2 && size == 30 &&
+                   name[size] == '\0'
+               ? number
+               : 0;
+}
+
+static bool has_file(const char *folder, const char *name)
+{
+    char *path = mem_printf("%s/%s", folder, name);
+    bool is_there = access(path, F_OK) == 0;
+    mem_free(path);
+    return is_there;
+}
+
 /* Does nobody miss it? What a run was writing, or values that no keys name. */
 static bool is_rubbish(const char *folder, const char *name)
 {
-    unsigned number;
     unsigned long long stream;
-    int size = 0;
-    if (sscanf(name, "%6u-%16llx.values%n", &number, &stream, &size) != 2 || size != 30) {
+    uint32_t number = parse_values(name, &stream);
+    if (number == 0) {
         return strcmp(name, "keys.part") == 0;
     }
     struct stream_reader keys;
@@ -89,6 +107,9 @@ static void look_at(struct backup_layer *layer, const char *folder)
 {
     struct layer_reader reader;
     layer_open(&reader, folder, layer->number, &layer->end, &layer->err);
+    if (layer->err.code == ERR_NOT_FOUND) {
+        err_set(&layer->err, ERR_CORRUPT, "%s/%06u.keys is missing", folder, layer->number);
+    }
     layer->head = reader.head;
     layer_reader_fini(&reader);
 }
@@ -97,6 +118,31 @@ static int compare_layers(const void *left, const void *right)
 {
     const struct backup_layer *a = left, *b = right;
     return (a->number > b->number) - (a->number < b->number);
+}
+
+static void add_layer(struct backup_set *set, uint32_t number)
+{
+    set->layers = mem_realloc(set->layers, (set->count + 1) * sizeof *set->layers);
+    set->layers[set->count++] = (struct backup_layer){ .number = number };
+}
+
+/* No later layer misses the newest one, but its values do: they count as a layer, which can't be opened. A run that is under way, or has died, has
+ * keys.part beside its values. */
+static void add_lost_layer(struct backup_set *set, DIR *directory)
+{
+    uint32_t newest = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        newest = set->layers[i].number > newest ? set->layers[i].number : newest;
+    }
+    rewinddir(directory);
+    for (struct dirent *entry; (entry = readdir(directory));) {
+        unsigned long long stream;
+        uint32_t number = parse_values(entry->d_name, &stream);
+        if (number > newest && !has_file(set->folder, "keys.part") &&
+            has_file(set->folder, entry->d_name)) {
+            add_layer(set, number);
+        }
+    }
 }
 
 int backup_set_read(struct backup_set *set, const char *folder, bool is_new, struct err *err)
@@ -109,10 +155,10 @@ int backup_set_read(struct backup_set *set, const char *folder, bool is_new, str
     for (struct dirent *entry; (entry = readdir(directory));) {
         uint32_t number = parse_keys(entry->d_name);
         if (number) {
-            set->layers = mem_realloc(set->layers, (set->count + 1) * sizeof *set->layers);
-            set->layers[set->count++] = (struct backup_layer){ .number = number };
+            add_layer(set, number);
         }
     }
+    add_lost_layer(set, directory);
     closedir(directory);
     if (set->count == 0 && !is_new) {
         return err_set(err, ERR_NOT_FOUND, "%s holds no backup", folder);

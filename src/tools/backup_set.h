@@ -25,7 +25,7 @@ struct backup_set {
 
 /* The folder's lock; it is made if it isn't there. ERR_BUSY: another run holds it. Removes what runs that died have left. */
 int backup_set_lock(struct backup_set *set, const char *folder, struct err *err);
-/* Looks at the layers; what is damaged is noted in them. is_new: a folder without any is none either way, and no error. ERR_NOT_FOUND, ERR_IO. */
+/* Looks at the layers; what is damaged is noted in them, and so is a newest one that has lost its keys. is_new: a folder without any is none either way, and no error. ERR_NOT_FOUND, ERR_IO. */
 int backup_set_read(struct backup_set *set, const char *folder, bool is_new, struct err *err);
 void backup_set_fini(struct backup_set *set);
 

@@ -1,4 +1,4 @@
-/* `cairn verify` and `cairn restore`: what backups (backup_set.h) are good for.
+/* `cairn restore`: what backups (backup_set.h) are good for.
  *
  * A restored key gets a new version. So that none of them, and none to come, is one that somebody holds from the lost cluster, all versions are lifted first
  * (client/versions.h): above the present time in µs. No partition takes a million writes a second for long, so the versions of a cluster that began so stay
@@ -18,11 +18,11 @@
 #include "cluster/rights.h"
 #include "proto/control.pb-c.h"
 #include "tools/backup_links.h"
-#include "tools/backup_verify.h"
 #include "tools/ctl.h"
 #include "tools/ctl_follow.h"
 #include "tools/ctl_load.h"
 #include "tools/ctl_progress.h"
+#include "tools/ctl_verify.h"
 #include "tools/iso_time.h"
 #include "tools/xattrs.h"
 
@@ -31,90 +31,6 @@ static uint64_t now_us(void)
     struct timespec time;
     clock_gettime(CLOCK_REALTIME, &time);
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
-}
-
-/* --- verify */
-
-static void tell_progress(void *ctx, uint64_t done)
-{
-    progress_tell(ctx, done);
-}
-
-/* Prints each trouble. `from`: the first layer that matters. */
-static int verify_set(const struct backup_set *set, size_t from, size_t last, bool is_alone)
-{
-    struct progress progress;
-    struct err err = { 0 };
-    uint64_t done = 0, all = 0;
-    int exit_code = 0;
-    for (size_t i = from; i <= last; i++) {
-        all += set->layers[i].end.values_size;
-    }
-    progress_begin(&progress, "verifying", NULL, is_alone ? all : 0);
-    for (size_t i = from; i <= last && !follow_is_over(); i++) {
-        int code = backup_verify(set, i, tell_progress, &progress, &done, &err);
-        size_t first;
-        if (code == 0) {
-            code = backup_set_chain(set, i, &first, &err);
-            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code; /* that was told */
-        }
-        if (code != 0) {
-            progress_end(&progress);
-            exit_code = ctl_fail(code, "%s", err.text);
-        }
-    }
-    progress_end(&progress);
-    return exit_code ? exit_code : follow_is_over() ? ctl_fail(CAIRN_CANCELLED, "interrupted") : 0;
-}
-
-/* That the newest moment has what its names mean; each layer by itself is whole. */
-static int verify_links(const struct backup_set *set)
-{
-    struct backup_links links = { 0 };
-    struct err err = { 0 };
-    size_t at = set->count;
-    while (at > 0 && !set->layers[at - 1].end.is_moment) {
-        at--;
-    }
-    int code = at > 0 ? backup_links_open(&links, set, at - 1, span_of(NULL, 0), &err) : 0;
-    backup_links_fini(&links);
-    return code ? ctl_fail(code, "%s", err.text) : 0;
-}
-
-/* 0 or an exit code. */
-static int open_set(struct backup_set *set, const char *folder)
-{
-    struct err err = { 0 };
-    *set = (struct backup_set){ .lock = -1 };
-    int code = backup_set_read(set, folder, false, &err);
-    return code ? ctl_fail(code, "%s", err.text) : 0;
-}
-
-int ctl_verify(struct ctl *ctl)
-{
-    struct backup_set set;
-    int exit_code = open_set(&set, ctl->argv[0]);
-    size_t moments = 0;
-    char text[UNITS_TEXT_BYTES];
-    uint64_t bytes = 0;
-    if (exit_code == 0) {
-        follow_until_signal();
-        exit_code = verify_set(&set, 0, set.count - 1, true);
-    }
-    for (size_t i = 0; i < set.count; i++) {
-        moments += set.layers[i].end.is_moment;
-        bytes += set.layers[i].end.values_size;
-    }
-    if (exit_code == 0) {
-        exit_code = verify_links(&set);
-    }
-    if (exit_code == 0) {
-        printf("%zu backup%s, %s of values: whole\n", moments, moments == 1 ? "" : "s",
-               units_format_bytes(bytes, text));
-        exit_code = ctl_finish_output(0);
-    }
-    backup_set_fini(&set);
-    return exit_code;
 }
 
 /* --- Moments */
@@ -465,7 +381,7 @@ static int run(struct restore *restore)
     }
     int exit_code = check_target(restore);
     if (exit_code == 0 && !ctl_flag(restore->ctl, "skip-damaged")) {
-        exit_code = verify_set(&restore->set, first, last, true);
+        exit_code = verify_layers(&restore->set, first, last, NULL);
         if (exit_code != 0 && !follow_is_over()) {
             fprintf(stderr, "cairn: nothing was restored; --skip-damaged restores what is whole\n");
         }
@@ -515,7 +431,7 @@ int ctl_restore(struct ctl *ctl)
     if (ctl->argc > 1) {
         restore.prefix = span_of_string(ctl->argv[1]);
     }
-    int exit_code = open_set(&restore.set, ctl->argv[0]);
+    int exit_code = verify_open(&restore.set, ctl->argv[0]);
     if (exit_code == 0 && ctl_flag(ctl, "list")) {
         exit_code = list_moments(ctl, &restore.set);
     } else if (exit_code == 0 && (exit_code = choose_moment(ctl, &restore.set, &at)) == 0) {

@@ -575,7 +575,8 @@ const struct ctl_command ctl_commands[] = {
       ctl_verify,
       false,
       { { 0 } },
-      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what." },
+      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what, which backups are "
+      "good, and which files can be deleted." },
     { "restore",
       "DIR [PREFIX]",
       "fills a cluster from a backup",
