@@ -12,6 +12,17 @@ my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--value-bytes', '16
 # Exit code and stdout of a command in one text, and stderr apart.
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", $err) }
 
+# --- What is no plain file
+my @special = ([qw(fifo fifo)], ['null', 'character device', '1:3'], [qw(link symlink there)]);
+cairn('import', '--prefix', 'types/', '-', { input => join '',
+    (map { encode_json({ key => $_->[0], type => $_->[1], value => $_->[2] // '', mode => '0644' }) . "\n" } @special),
+    (map { qq({"key":"$_","value":"x","link":"00000000000000aa"}\n) } qw(one two)), qq({"key":"d/","value":"","directory":true}\n) });
+like((cairn('ls', '-l', 'types/'))[0], qr{/fifo \(fifo\)\n.*/link -> there\n.*/null \(character device 1:3\)\n.*/one\n}, 'ls -l names types');
+like((cairn('get', '--meta', 'types/null'))[0], qr/^device +1:3$/m, 'get --meta tells which device');
+like((cairn('get', '--meta', 'types/one'))[0], qr/^size +1\n.*^links +2$/ms, 'and how many names a file has');
+is(decode_json(($cluster->cairn('get', '--meta', '-o', 'json', 'types/two'))[1])->{links}, 2, 'as JSON, too');
+cairn('del', '--prefix', 'types/');
+
 # --- mput
 my $bom = "\xef\xbb\xbf";
 my %stored = (

@@ -131,12 +131,16 @@ void ctl_free_cluster(struct ctl *ctl);
 /* Lets programs that are started from here find the same cluster's certificates, and ask as the same user. */
 void ctl_export_credentials(const struct ctl *ctl);
 
-/* --- Symbolic links: ctl_link.c */
+/* --- Links and devices: ctl_link.c */
 
-/* The value of a key whose meta says that it is a link, with NUL behind it; to be freed. NULL: it is none, or can't be read. */
+/* What the value of such a key is called: "target" or "device". NULL: it is another type. */
+const char *ctl_link_field(const struct cairn_meta *meta);
+/* The value of a key whose meta says that it is a symbolic link or a device, with NUL behind it; to be freed. NULL: it is none, or can't be read. */
 char *ctl_link_target(struct ctl *ctl, const void *key, size_t key_size, const struct cairn_meta *meta);
-/* The same as "target" of an object. */
+/* The same as a member of an object, by that name. */
 void ctl_json_target(struct ctl *ctl, json_t *object, const void *key, size_t key_size, const struct cairn_meta *meta);
+/* As cairn_call with that CAIRN_GET_META. *names: how many the file has; 0: it never had several, or that can't be read. */
+int ctl_link_get_meta(struct ctl *ctl, const struct cairn_request *request, struct cairn_result *result, uint64_t *names);
 
 /* --- Output: ctl_out.c */
 

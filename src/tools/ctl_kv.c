@@ -100,7 +100,7 @@ int ctl_put(struct ctl *ctl)
 /* --- get */
 
 static void print_record_json(struct ctl *ctl, const struct cairn_request *request,
-                              const struct cairn_result *result)
+                              const struct cairn_result *result, uint64_t names)
 {
     json_t *object = json_object();
     ctl_json_bytes(object, "key", request->key, request->key_size);
@@ -110,6 +110,9 @@ static void print_record_json(struct ctl *ctl, const struct cairn_request *reque
     ctl_json_meta(object, &result->meta);
     if (request->verb == CAIRN_GET_META) {
         ctl_json_target(ctl, object, request->key, request->key_size, &result->meta);
+    }
+    if (names > 1) {
+        json_object_set_new(object, "links", json_integer((json_int_t)names));
     }
     ctl_json_staleness(object, ctl, result->staleness_ms);
     ctl_print_json(object, ctl->output == CTL_JSON);
@@ -132,7 +135,7 @@ static void print_target(struct ctl *ctl, const struct cairn_request *request,
 {
     char *target = ctl_link_target(ctl, request->key, request->key_size, &result->meta);
     if (target) {
-        printf("%-12s ", "target");
+        printf("%-12s ", ctl_link_field(&result->meta));
         ctl_print_escaped(target, strlen(target));
         putchar('\n');
     }
@@ -161,17 +164,22 @@ int ctl_get(struct ctl *ctl)
         return exit_code;
     }
     struct cairn_result result;
-    int status = cairn_call(ctl_open(ctl), &request, &result);
+    uint64_t names = 0;
+    int status = wants_meta ? ctl_link_get_meta(ctl, &request, &result, &names)
+                            : cairn_call(ctl_open(ctl), &request, &result);
     if (status) {
         return ctl_fail_key(ctl, status, request.key, request.key_size);
     }
     if (wants_version && !is_json) {
         printf("%llu\n", (unsigned long long)result.meta.version);
     } else if (is_json) {
-        print_record_json(ctl, &request, &result);
+        print_record_json(ctl, &request, &result, names);
     } else {
         ctl_print_meta_table(request.key, request.key_size, &result.meta);
         print_target(ctl, &request, &result);
+        if (names > 1) {
+            printf("%-12s %llu\n", "links", (unsigned long long)names);
+        }
         print_staleness(ctl, &result);
     }
     cairn_result_free(&result);

@@ -18,6 +18,25 @@ struct listing {
     uint64_t lines, limit;
 };
 
+/* Behind the key of what is neither a file nor a folder: " -> target", " (fifo)", " (block device 8:0)". */
+static void print_type(struct listing *listing, const struct cairn_entry *entry, bool is_escaped)
+{
+    const char *type = cairn_type(&entry->meta);
+    if (strcmp(type, "file") == 0 || strcmp(type, "directory") == 0) {
+        return;
+    }
+    char *value = ctl_link_target(listing->ctl, entry->key, entry->key_size, &entry->meta);
+    if (value && strcmp(type, "symlink") == 0) {
+        fputs(" -> ", stdout);
+        (is_escaped ? ctl_print_escaped : ctl_write)(value, strlen(value));
+    } else {
+        printf(" (%s%s", type, value ? " " : "");
+        ctl_print_escaped(value, value ? strlen(value) : 0);
+        putchar(')');
+    }
+    free(value);
+}
+
 static void print_line(struct listing *listing, const struct cairn_entry *entry, bool is_folder)
 {
     enum ctl_output output = listing->ctl->output;
@@ -64,14 +83,9 @@ static void print_line(struct listing *listing, const struct cairn_entry *entry,
         putchar('\t');
         (is_escaped ? ctl_print_escaped : ctl_write)(entry->value, entry->value_size);
     }
-    char *target = !listing->is_long || is_folder
-                       ? NULL
-                       : ctl_link_target(listing->ctl, entry->key, entry->key_size, &entry->meta);
-    if (target) {
-        fputs(" -> ", stdout);
-        (is_escaped ? ctl_print_escaped : ctl_write)(target, strlen(target));
+    if (listing->is_long && !is_folder) {
+        print_type(listing, entry, is_escaped);
     }
-    free(target);
     putchar(end);
 }
 
