@@ -21,6 +21,10 @@ like((cairn('ls', '-l', 'types/'))[0], qr{/fifo \(fifo\)\n.*/link -> there\n.*/n
 like((cairn('get', '--meta', 'types/null'))[0], qr/^device +1:3$/m, 'get --meta tells which device');
 like((cairn('get', '--meta', 'types/one'))[0], qr/^size +1\n.*^links +2$/ms, 'and how many names a file has');
 is(decode_json(($cluster->cairn('get', '--meta', '-o', 'json', 'types/two'))[1])->{links}, 2, 'as JSON, too');
+like(join('', cairn('append', "types/$_", 'x')), qr/^1 .*nothing can be appended/, "append to $_ is refused") for qw(fifo null d/);
+like(join('', cairn('append', 'types/link', 'x' x 4091)), qr/^1 .*at most 4095 bytes/, 'and beyond the longest target of a link');
+like((cairn('append', 'types/link', 'x' x 4090))[0], qr/^0 /, 'up to that it is not');
+is((cairn('get', 'types/null'))[0], '0 1:3', 'what was refused is as it was');
 cairn('del', '--prefix', 'types/');
 
 # --- mput

@@ -1,5 +1,6 @@
 /* Values of any size: streamed from files and stdin, to stdout, and appended to. At most some MiB are in memory. */
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -121,6 +122,20 @@ static int read_present(struct ctl *ctl, struct cairn_request *put, struct cairn
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 
+/* Whether what stands there can have this size. Only files and links take bytes, and a mount can't show a link that is longer than a path. 0 or an exit code. */
+static int check_type(const struct cairn_request *put, const char *type, uint64_t size)
+{
+    char key[100];
+    bool is_link = strcmp(type, "symlink") == 0;
+    if (strcmp(type, "file") == 0 || (is_link && size < PATH_MAX)) {
+        return 0;
+    }
+    ctl_escape(put->key, put->key_size, key, sizeof key);
+    return is_link ? ctl_fail(CAIRN_FAILED, "%s is a symlink, whose target has at most %d bytes",
+                              key, PATH_MAX - 1)
+                   : ctl_fail(CAIRN_FAILED, "%s is a %s: nothing can be appended to it", key, type);
+}
+
 /* 0, or why not: then a message was written, unless somebody else was faster. */
 static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *is_late,
                        struct cairn_result *result)
@@ -128,6 +143,7 @@ static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, b
     struct cairn_result present = { 0 };
     struct cairn_content *content = NULL;
     int status = read_present(ctl, put, &present);
+    const char *type = cairn_type(&present.meta);
     status =
         status ? status
                : cairn_content_open(ctl_open(ctl), put->key, put->key_size,
@@ -137,7 +153,9 @@ static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, b
         return ctl_fail_key(ctl, status, put->key, put->key_size);
     }
     uint64_t end = cairn_content_size(content);
-    int exit_code = write_file(ctl, content, &end, file);
+    int exit_code = check_type(put, type, end);
+    exit_code = exit_code ? exit_code : write_file(ctl, content, &end, file);
+    exit_code = exit_code ? exit_code : check_type(put, type, end);
     if (exit_code == 0) {
         status = cairn_content_store(content, put, result);
         *is_late =
