@@ -16,6 +16,7 @@
 #include "utils/fmgrprotos.h"
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 /* Where a conversion failed, for the error's context. */
@@ -132,6 +133,18 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
     return true;
 }
 
+/* The nodes' default limit, 1 GiB, is a few bytes more than a field of PostgreSQL holds. */
+static void refuse_oversized(const struct stored_row *row)
+{
+    if (!AllocSizeIsValid((Size)row->value_size + VARHDRSZ)) {
+        ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                        errmsg("a value of " UINT64_FORMAT " bytes is too large for PostgreSQL",
+                               row->size),
+                        errhint("Read it by \"cairn get\" or on a mount. A query that does not "
+                                "name the value's column does not fetch it.")));
+    }
+}
+
 /* NULL, or why a wanted column cannot show the value; it stays NULL then. */
 static const char *store_value(const struct table *table, const struct stored_row *row,
                                const bool *wanted, TupleTableSlot *slot, struct place *place,
@@ -156,6 +169,7 @@ static const char *store_value(const struct table *table, const struct stored_ro
     if (at < 0 || (wanted != NULL && !wanted[at])) {
         return NULL;
     }
+    refuse_oversized(row);
     column = &table->columns[at];
     if (column->type == BYTEAOID) {
         slot->tts_values[at] = PointerGetDatum(
