@@ -578,7 +578,8 @@ const struct ctl_command ctl_commands[] = {
       ctl_verify,
       false,
       { { 0 } },
-      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what." },
+      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what, which backups are "
+      "good, and which files can be deleted." },
     { "restore",
       "DIR [PREFIX]",
       "fills a cluster from a backup",
@@ -606,7 +607,7 @@ const struct ctl_command ctl_commands[] = {
       ctl_export,
       false,
       { { "format", 0, "FORMAT", "jsonl (one JSON object a line) or csv; else by the file's name" },
-        { "resume", 0, NULL, "goes on with what a run left that ended early" } },
+        { "resume", 0, NULL, "goes on with what the same command left when it ended early" } },
       "All of one moment, with versions, modes, owners and times. Bytes that are no UTF-8 stand in "
       "key_b64 and value_b64. FILE may be -." },
     { "import",
@@ -623,7 +624,8 @@ const struct ctl_command ctl_commands[] = {
         { "key", 0, "COLUMN", "of a CSV file: what the column of keys is called" },
         { "value", 0, "COLUMN", "the same of values" } },
       "Takes what export and `scan -o jsonl` write, and CSV as spreadsheets save it, with the "
-      "columns' names in the first row. Keys that are there are replaced. They get new versions; "
+      "columns' names in the first row; in UTF-8, or UTF-16 with a byte order mark. Keys that are "
+      "there are replaced. They get new versions; "
       "modes, owners and times are those of the file, where it has them. Times may be written as "
       "export, PostgreSQL or `date` write them (2026-01-31 12:34:56+01). FILE may be -." },
     { "debug", "", "", 0, -1, NULL, true, { { 0 } }, NULL },
