@@ -176,8 +176,8 @@ int call_submit_question(struct core *core, const struct core_question *question
                                      .key_size = question->key.size,
                                      .value = question->value.data,
                                      .value_size = question->value.size,
-                                     .consistency = question->is_stale_read ? CAIRN_STALE
-                                                                            : CAIRN_LINEARIZABLE,
+                                     .consistency =
+                                         question->is_stale_read ? CAIRN_STALE : CAIRN_LINEARIZABLE,
                                      .timeout_ms = question->timeout_ms };
     struct call *call;
     int status = call_make(core, &request, 1, &call);

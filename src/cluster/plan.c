@@ -427,10 +427,11 @@ enum plan_move plan_move(struct topology *topology, size_t partition, size_t fro
     struct plan plan = { .topology = topology };
     begin(&plan);
     enum plan_move result =
-        !holds(&plan, partition, from)                                              ? PLAN_HAS_NONE
-        : holds(&plan, partition, to)                                               ? PLAN_HAS_ONE
-        : crowd(&plan, partition, to, from) > crowd(&plan, partition, from, SIZE_MAX) ? PLAN_IS_CROWDED
-                                                                                    : PLAN_MOVED;
+        !holds(&plan, partition, from) ? PLAN_HAS_NONE
+        : holds(&plan, partition, to)  ? PLAN_HAS_ONE
+        : crowd(&plan, partition, to, from) > crowd(&plan, partition, from, SIZE_MAX)
+            ? PLAN_IS_CROWDED
+            : PLAN_MOVED;
     if (result == PLAN_MOVED) {
         move(&plan, partition, from, to);
     }

@@ -316,9 +316,9 @@ static size_t add_behind(struct cluster_trouble *out, size_t count, const json_t
     }
     char text[48];
     snprintf(text, sizeof text, "behind in %zu partitions", behind);
-    return behind == 0 ? count
-                       : add(out, count, text, false,
-                             "wait until it has caught up; stop no other node");
+    return behind == 0
+               ? count
+               : add(out, count, text, false, "wait until it has caught up; stop no other node");
 }
 
 /* "store 93% full" when `used` of `size` is that much. Older nodes tell no size. */

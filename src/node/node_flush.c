@@ -139,7 +139,8 @@ static void pace_flush(struct node *node, bool is_urgent)
     uint64_t filled_percent = active / (node->config.flush_bytes / 100 + 1);
     uint64_t by_fill = frozen / 100 * FLUSH_IN_PART * filled_percent;
     uint64_t log_percent = node_log_bytes(node) / (node_log_budget(node) / 100 + 1);
-    uint64_t by_log = log_percent > 100 ? frozen / 100 * FLUSH_IN_LOG_PART * (log_percent - 100) : 0;
+    uint64_t by_log =
+        log_percent > 100 ? frozen / 100 * FLUSH_IN_LOG_PART * (log_percent - 100) : 0;
     uint64_t pace = by_time > by_fill ? by_time : by_fill;
     pace = by_log > pace ? by_log : pace;
     is_urgent |= log_percent >= 100 + 100 / FLUSH_IN_LOG_PART;

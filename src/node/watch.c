@@ -203,8 +203,9 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
     }
     list_awaited(node, awaited, sizeof awaited);
     snprintf(text, sizeof text, "%s %s",
-             join_is_under_way(node->join) ? "not taken in yet, which needs most of the cluster: waiting for"
-                                           : "the cluster is not formed yet: waiting for",
+             join_is_under_way(node->join)
+                 ? "not taken in yet, which needs most of the cluster: waiting for"
+                 : "the cluster is not formed yet: waiting for",
              awaited);
     if (strcmp(text, watch->missing) != 0 || now_us - watch->told_us >= WAITING_AGAIN_US) {
         memcpy(watch->missing, text, sizeof text);

@@ -419,7 +419,8 @@ static int apply_chunk(struct store_replica *replica, const struct command *comm
         result->status = ERR_ABORTED; /* L3 */
         return 0;
     }
-    int rc = store_state_hold(replica, chunk_key(command->key, &room), command->value, payload, err);
+    int rc =
+        store_state_hold(replica, chunk_key(command->key, &room), command->value, payload, err);
     replica->store->active->chunk_bytes += rc == 0 ? command->value.size : 0;
     return rc;
 }

@@ -67,10 +67,10 @@ static void print_room(const char *name, const json_t *counters)
 /* Of a node that answers. */
 static const char *state_of(const json_t *member, const json_t *node)
 {
-    return json_is_true(json_object_get(member, "leaving"))        ? "leaving"
-           : cluster_number(member, "weight") > 0                  ? "up"
+    return json_is_true(json_object_get(member, "leaving"))       ? "leaving"
+           : cluster_number(member, "weight") > 0                 ? "up"
            : json_array_size(json_object_get(node, "groups")) > 0 ? "draining"
-                                                                   : "drained";
+                                                                  : "drained";
 }
 
 static void print_nodes(const json_t *cluster)
@@ -90,9 +90,8 @@ static void print_nodes(const json_t *cluster)
             const json_t *counters = json_object_get(node, "counters");
             printf("%-12s %-22s %-12s %-9d %9llds %9lld %12lld", name,
                    cluster_text(member, "address"), state_of(member, node),
-                   cluster_count_primaries(cluster, name),
-                   cluster_number(node, "uptime_ms") / 1000, cluster_number(counters, "store_keys"),
-                   cluster_number(counters, "requests"));
+                   cluster_count_primaries(cluster, name), cluster_number(node, "uptime_ms") / 1000,
+                   cluster_number(counters, "store_keys"), cluster_number(counters, "requests"));
         }
         print_troubles(cluster, name);
     }
@@ -247,8 +246,8 @@ static void print_partitions(const json_t *status)
         json_array_foreach(json_object_get(partition, "replicas"), j, replica)
         {
             const char *name = cluster_text(replica, "node");
-            bool is_coming = json_object_get(partition, "members") &&
-                             !cluster_names(partition, "members", name);
+            bool is_coming =
+                json_object_get(partition, "members") && !cluster_names(partition, "members", name);
             printf(" %s%s", name,
                    is_coming                                  ? "(coming)"
                    : cluster_names(partition, "behind", name) ? "(behind)"

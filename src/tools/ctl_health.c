@@ -59,8 +59,8 @@ static void judge_partitions(struct health *health, const json_t *cluster)
     }
     size_t stalled = cluster_count_stalled(cluster);
     if (stalled) {
-        snprintf(text, sizeof text, "%zu of %zu partitions wait for a copy that is behind: no writes",
-                 stalled, count);
+        snprintf(text, sizeof text,
+                 "%zu of %zu partitions wait for a copy that is behind: no writes", stalled, count);
         health_add(health, NULL, text, "bring back the nodes that are unreachable, or wait", true);
     }
     const char *advice = cluster_tell_thin(cluster, text, sizeof text);

@@ -83,9 +83,9 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         bool is_up;
         size_t lost, moving = cluster_count_moving(status);
         long long held = count_held(status, name, &is_up);
-        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
-                               : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
-                                     is_newest(status);
+        bool is_done =
+            name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+                    : moving == 0 && cluster_count_orphans(status, &lost) == 0 && is_newest(status);
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
             tell_hindrance(status, name, &hindrance);

@@ -182,7 +182,8 @@ static bool may_die(const struct world *world)
 {
     const bool *may = world->may_strike;
     for (uint32_t i = 0; i < world->node_count; i++) {
-        const struct node *node = world->nodes[i].server ? server_node(world->nodes[i].server) : NULL;
+        const struct node *node =
+            world->nodes[i].server ? server_node(world->nodes[i].server) : NULL;
         for (size_t j = 0; node && j < node->groups.count; j++) {
             if (node->groups.replicas[j] && is_guest_needed(world, node->groups.replicas[j])) {
                 return false;

@@ -463,7 +463,8 @@ static void a_move_waits_for_its_pace_and_a_repair_does_not(void **state)
     side_pass(side, HEARTBEAT_US);
     side_work(side);
     assert_int_equal(answered_status(side), 0);
-    assert_int_equal(1 - side->node.move_pace.tokens, side->node.counters.image_bytes_sent - before);
+    assert_int_equal(1 - side->node.move_pace.tokens,
+                     side->node.counters.image_bytes_sent - before);
 }
 
 /* Its read ends without it. */
