@@ -485,7 +485,8 @@ void checker_old_ended(struct checker *checker, uint32_t node)
     for (uint32_t i = 0; i < checker->group_count; i++) {
         struct replica *partition = node_find_replica(checker->nodes[node], i);
         struct checker_group *group = &checker->groups[i];
-        if (!partition) {
+        if (!partition) { /* it has left, unhealed: a start may find it once more, as a suspect */
+            group->kept[node].led = group->kept[node].durable = 0;
             continue;
         }
         meet(checker, node, i, replica_raft(partition));
