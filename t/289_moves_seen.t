@@ -28,6 +28,11 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     my $last = -1;
     wait_until('images that were open to end', sub { my $before = $last; sleep 2; ($last = moving($cluster)) == $before });
     cmp_ok($last, '>', 0, 'the others wait');
+    $cluster->kill9(1);
+    sleep 2;
+    $cluster->start(1);
+    $cluster->wait_ready;
+    cmp_ok(moving($cluster), '>=', $last - 4, 'also while a node is down');    # an image that was open may have arrived
     is(($cluster->cairn(qw(topology apply --wait)))[0], 0, 'until they are applied');
     is(moving($cluster), 0, 'then all have moved');
 }

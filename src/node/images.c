@@ -255,9 +255,8 @@ void images_want(struct images *images, struct replica *replica, const struct ra
         sending_end(old);
         return;
     }
-    bool is_held =
-        move_pace_holds(&node->move_pace, want->to) && replica_is_moving_to(replica, want->to);
-    if (is_held || !may_send(images, replica) || is_taken(images)) {
+    if (replica_holds_move_to(replica, want->to) || !may_send(images, replica) ||
+        is_taken(images)) {
         return; /* it is asked again */
     }
     struct store_image *image;

@@ -138,6 +138,8 @@ void replica_follow_target(struct replica *replica, const struct topology_partit
 bool replica_steer(struct replica *replica);
 /* Primary: whether that replica is only to take the place of a member, while all of them are well: see move_pace.h. */
 bool replica_is_moving_to(const struct replica *replica, uint64_t id);
+/* The same, whether they are well or not, while `topology pause` holds: it is said for work on machines. Nothing is read for it then. */
+bool replica_holds_move_to(const struct replica *replica, uint64_t id);
 /* Primary: whether that member is heard, and needs an image or entries that only the disk has: it is of no help to a majority for now. */
 bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id);
 /* Whether the topology names this replica. If not: asks the group now and then whether it may end; then it is dismissed, and to be retired. */

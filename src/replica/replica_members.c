@@ -150,6 +150,13 @@ bool replica_is_moving_to(const struct replica *replica, uint64_t id)
     return is_moving;
 }
 
+bool replica_holds_move_to(const struct replica *replica, uint64_t id)
+{
+    return move_pace_holds(replica->host->move_pace, id) &&
+           replica->group.replica_count >= replica->target.replica_count &&
+           !raft_members_find(raft_members_newest(&replica->raft), id);
+}
+
 bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id)
 {
     const struct raft_progress *peer = replica_find_progress(&replica->raft, id);

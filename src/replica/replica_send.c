@@ -122,9 +122,8 @@ void replica_start_fetches(struct replica *replica)
     for (int i = 0; i < out->fetch_count; i++) {
         struct replica_fetch *fetch = free_fetch(replica);
         bool is_paced = replica_is_moving_to(replica, out->fetches[i].to);
-        const struct move_pace *pace = replica->host->move_pace;
-        if (!fetch || (is_paced && (move_pace_holds(pace, out->fetches[i].to) ||
-                                    !move_pace_admits(pace, MOVE_ENTRIES)))) {
+        if (!fetch || replica_holds_move_to(replica, out->fetches[i].to) ||
+            (is_paced && !move_pace_admits(replica->host->move_pace, MOVE_ENTRIES))) {
             raft_fetched(&replica->raft, out->fetches[i].to, out->fetches[i].first, 0, 0);
             continue;
         }

@@ -99,6 +99,11 @@ bool replica_is_moving_to(const struct replica *replica, uint64_t id)
     return replica->is_moving;
 }
 
+bool replica_holds_move_to(const struct replica *replica, uint64_t id)
+{
+    return false;
+}
+
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id)
 {
     assert_int_equal(replica->offered_id, 0);
