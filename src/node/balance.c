@@ -10,8 +10,6 @@ enum {
     TOLD_PART = 8,         /* of all: so much more or less is news */
     TOLD_LEAST = 64 << 10, /* what is less is none */
     NODE_TICKS = 300,      /* three seconds */
-    /* Who is silent for less may just have joined, or start again. */
-    AWAY_US = 3 * 1000 * 1000,
 };
 
 /* --- Sizes */
@@ -116,12 +114,9 @@ void balance_tick(struct node *node)
 
 uint64_t balance_away(const struct node *node, const struct topology *topology)
 {
-    uint64_t away = 0, now_us = env_now_us(node->env);
+    uint64_t away = 0;
     for (size_t i = 0; i < topology->node_count; i++) {
-        const struct peer_link *link = peer_links_find(&node->links, topology->nodes[i].id);
-        bool is_away =
-            link && !link->peer.conn && link->away_us != 0 && now_us - link->away_us >= AWAY_US;
-        away |= (uint64_t)is_away << i;
+        away |= (uint64_t)!node_is_connected(node, topology->nodes[i].id) << i;
     }
     return away;
 }

@@ -299,7 +299,7 @@ uint64_t *balance_sizes(const struct node *node);
 bool balance_replace(struct node *node, struct topology *changed);
 /* The others hear of sizes that have changed much. */
 void balance_tick(struct node *node);
-/* Those that have not answered for some seconds, as bits by their position: see plan_make. */
+/* Those that are not connected, as bits by their position: see plan_make. */
 uint64_t balance_away(const struct node *node, const struct topology *topology);
 
 /* orders.c */
