@@ -38,6 +38,10 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
     if (!*exists) {
         return 0;
     }
+    if (config->standalone && folder.node_count > 1 && folder.began_alone) {
+        config_warn(config, "other nodes have joined: replace --standalone by --join and their "
+                            "addresses, or a start with an empty folder makes a new cluster");
+    }
     bool is_named = config->sources[CONFIG_name] != CONFIG_DEFAULT || config->bootstrap;
     /* One that others have joined since goes on with the command that it always had. */
     if (config->standalone && folder.node_count > 1 && !folder.began_alone) {
