@@ -48,6 +48,7 @@ sub count_keys {
     $cluster->start(1);
     $cluster->wait_ready;
     is(count_keys($cluster, 'kept'), 501, 'all keys are there');
+    like(($cluster->cairn('health'))[1], qr/^degraded.*some only 1; a node is missing/s, 'health says that there is one copy');
     cmp_ok(($cluster->cairn('put', 'versioned', 'new'))[1], '>', $lost_version + 1000, 'no version of a lost write is given out again');
     put_keys($cluster, 'new');
     $cluster->kill9(1);

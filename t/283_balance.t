@@ -5,7 +5,7 @@ use strict;
 use warnings;
 use Test::More;
 use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(wait_until bin);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
 
@@ -51,12 +51,14 @@ my %nodes = partitions();
 my ($group) = grep { $nodes{$_} !~ /n4/ } sort keys %nodes;
 my ($from) = $nodes{$group} =~ /(n\d)/;
 is(($cluster->cairn('topology', 'pause'))[0], 0, 'nothing moves by itself');
-# The node that is asked may hear of it a moment later.
-ok(eval { wait_until('the status to tell', sub { ($cluster->cairn('status'))[1] =~ /pause --undo/ }, 10) }, 'the status reminds of that');
-($exit, $out, $err) = $cluster->cairn('node', 'drain', 'n4', { timeout => 3 });
-is($exit, 'timeout', 'a node that is to be empty waits');
-like($err, qr/pause --undo/, 'and who waits for it learns why');
+like(($cluster->cairn('status'))[1], qr/pause --undo/, 'the status reminds of that');
+open my $drain, '-|', qw(timeout 60 sh -c), 'exec "$@" 2>&1', 'sh', bin('cairn'), '--endpoints', $cluster->endpoints, qw(node drain n4) or die;
+readline $drain;
+like(scalar readline $drain, qr/pause --undo/, 'a node that is to be empty waits, and who waits for it learns why');
 is(($cluster->cairn('node', 'drain', '--undo', 'n4'))[0], 0, 'it is not to be empty any more');
+like(join('', <$drain>), qr/somebody has undone that/, 'which he learns, too');
+close $drain;
+is($? >> 8, 1, 'and ends');
 ($exit, $out, $err) = $cluster->cairn('partition', 'move', $group, $from, 'n4');
 is($exit, 0, "partition $group moves from $from to n4") or diag $err;
 like($out, qr/^partition $group: $from -> n4, /, 'as it says');

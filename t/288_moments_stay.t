@@ -101,6 +101,6 @@ $cluster->join_node(5);
 wait_until('n5 to be filled', sub { $cluster->log_text(5) =~ /event=filled/ });
 $cluster->cairn(qw(scan --snapshot account/1));
 $cluster->pause(5);
-cmp_ok(change(qw(node remove n5)), '<', 60, 'nor is a node that stands still');
+cmp_ok(change(qw(node remove --force n5)), '<', 60, 'nor is a node that stands still');
 $cluster->resume(5);
 done_testing;

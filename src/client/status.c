@@ -159,7 +159,11 @@ void status_topology_json(const struct core *core, struct buf *out)
         buf_printf(out, ",\"weight\":%u,\"leaving\":%s,\"replaced\":%s}", node->weight,
                    node->is_leaving ? "true" : "false", node->is_replaced ? "true" : "false");
     }
-    buf_printf(out, "],\"partitions\":[");
+    bool has_changed = false;
+    for (size_t i = 0; i < topology->partition_count; i++) {
+        has_changed |= topology->partitions[i].since != 0;
+    }
+    buf_printf(out, "],\"members_changed\":%s,\"partitions\":[", has_changed ? "true" : "false");
     for (size_t i = 0; i < topology->partition_count; i++) {
         json_partition(core, i, out);
     }

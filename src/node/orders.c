@@ -46,7 +46,7 @@ int orders_judge_leave(const struct node *node, uint64_t id, struct err *err)
             ((others > 0 && alive * 2 <= others) || (alive + is_up) * 2 <= group->replica_count)) {
             return err_set(err, ERR_FAILED,
                            "partition %u has no majority without %s: %s doesn't answer. Bring that "
-                           "back first; if it is lost for good, see `cairnd recover`",
+                           "back or remove it first; if most are lost, see `cairnd recover`",
                            group->group, topology_find_node(topology, id)->name,
                            topology_find_node(topology, missing)->name);
         }

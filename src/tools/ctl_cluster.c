@@ -4,12 +4,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+enum { LOADS_MAX = 10, AGAIN_US = 50 * 1000 };
 
 const char cluster_paused_text[] =
     "partitions stay where they are, on nodes that are to leave, too: "
     "`cairn topology pause --undo` lets them move";
 
-int cluster_load(struct ctl *ctl, json_t **out)
+static int load_once(struct ctl *ctl, json_t **out)
 {
     char *text;
     int status = cairn_status_json(ctl_open(ctl), NULL, &text);
@@ -23,6 +26,32 @@ int cluster_load(struct ctl *ctl, json_t **out)
     }
     cluster_settle(*out);
     return 0;
+}
+
+/* No node knows a newer topology than the one that the status goes by. */
+static bool is_newest(const json_t *status)
+{
+    size_t i;
+    json_t *node;
+    json_array_foreach(json_object_get(status, "nodes"), i, node)
+    {
+        if (cluster_number(node, "epoch") > cluster_number(status, "epoch")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int cluster_load(struct ctl *ctl, json_t **out)
+{
+    int exit_code = load_once(ctl, out);
+    /* The node that was asked for the topology may hear of a change a moment after it was answered. */
+    for (int i = 1; exit_code == 0 && i < LOADS_MAX && !is_newest(*out); i++) {
+        json_decref(*out);
+        usleep(AGAIN_US);
+        exit_code = load_once(ctl, out);
+    }
+    return exit_code;
 }
 
 int cluster_count_primaries(const json_t *cluster, const char *name)
@@ -41,8 +70,9 @@ const char *cluster_tell_thin(const json_t *cluster, char *text, size_t size)
 {
     const json_t *partitions = json_object_get(cluster, "partitions");
     size_t i, thin = 0, nodes = json_array_size(json_object_get(cluster, "members"));
-    /* A single node is one by choice. */
-    size_t wanted = nodes == 1 ? 1 : (size_t)cluster_number(cluster, "replicas"), least = wanted;
+    /* A node that has always been alone is so by choice. */
+    bool is_alone = nodes == 1 && !json_is_true(json_object_get(cluster, "members_changed"));
+    size_t wanted = is_alone ? 1 : (size_t)cluster_number(cluster, "replicas"), least = wanted;
     json_t *partition;
     json_array_foreach(partitions, i, partition)
     {

@@ -41,6 +41,19 @@ static bool leads_any(const json_t *cluster, const char *name)
     return false;
 }
 
+static bool is_one_away(const json_t *cluster)
+{
+    size_t i;
+    json_t *member;
+    json_array_foreach(json_object_get(cluster, "members"), i, member)
+    {
+        if (!cluster_node(cluster, cluster_text(member, "name"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void judge_partitions(struct health *health, const json_t *cluster)
 {
     size_t lost, orphans = cluster_count_orphans(cluster, &lost);
@@ -54,7 +67,11 @@ static void judge_partitions(struct health *health, const json_t *cluster)
     if (orphans > lost) {
         snprintf(text, sizeof text, "%zu of %zu partitions have no primary: no reads, no writes",
                  orphans - lost, count);
-        health_add(health, NULL, text, "look into the nodes' logs and at the network between them",
+        health_add(health, NULL, text,
+                   is_one_away(cluster)
+                       ? "start the nodes that are unreachable, also those that are being removed; "
+                         "if they are lost, see cairnd recover"
+                       : "look into the nodes' logs and at the network between them",
                    true);
     }
     size_t stalled = cluster_count_stalled(cluster);

@@ -9,8 +9,10 @@
 
 #include "tools/ctl.h"
 #include "tools/ctl_cluster.h"
+#include "tools/ctl_outage.h"
+#include "tools/dev_process.h"
 
-enum { LOOK_US = 500 * 1000, TRIES = 20 };
+enum { LOOK_US = 500 * 1000 };
 
 /* How many partitions the node holds, of those that are members of anything; -1: the cluster has no such node. *is_up: it says so itself. */
 static long long count_held(const json_t *status, const char *name, bool *is_up)
@@ -59,18 +61,19 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
     *told = text;
 }
 
-/* No node knows a newer topology than the one that the status goes by. */
-static bool is_newest(const json_t *status)
+/* Another operator has said that it is to stay. */
+static bool is_called_off(const json_t *status, const char *name, bool leaves)
 {
     size_t i;
-    json_t *node;
-    json_array_foreach(json_object_get(status, "nodes"), i, node)
+    json_t *member;
+    json_array_foreach(json_object_get(status, "members"), i, member)
     {
-        if (cluster_number(node, "epoch") > cluster_number(status, "epoch")) {
-            return false;
+        if (strcmp(cluster_text(member, "name"), name) == 0) {
+            return cluster_number(member, "weight") > 0 ||
+                   (leaves && !json_is_true(json_object_get(member, "leaving")));
         }
     }
-    return true;
+    return false;
 }
 
 /* Until the node holds nothing or, if it leaves, is gone; name "": until nothing moves. */
@@ -83,15 +86,18 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         bool is_up;
         size_t lost, moving = cluster_count_moving(status);
         long long held = count_held(status, name, &is_up);
-        bool is_done =
-            name[0] ? held < 0 || (held == 0 && is_up && !leaves)
-                    : moving == 0 && cluster_count_orphans(status, &lost) == 0 && is_newest(status);
+        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+                               : moving == 0 && cluster_count_orphans(status, &lost) == 0;
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
             tell_hindrance(status, name, &hindrance);
         }
+        bool is_off = is_called_off(status, name, leaves);
         json_decref(status);
-        if (is_done) {
+        if (is_off) {
+            exit_code = ctl_fail(CAIRN_FAILED, "somebody has undone that: %s stays", name);
+        }
+        if (is_done || is_off) {
             break;
         }
         if (left != before && is_up) {
@@ -117,8 +123,9 @@ static bool may_try_again(int status, unsigned what)
 static int change(struct ctl *ctl, const char *subject, unsigned what, char **text)
 {
     bool may_have_happened = false;
+    long long end_ms = process_now_ms() + ctl->timeout_ms;
     int status = cairn_change_node(ctl_open(ctl), subject, what, text);
-    for (int i = 0; i < TRIES && may_try_again(status, what); i++) {
+    while (may_try_again(status, what) && process_now_ms() < end_ms) {
         may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
         usleep(LOOK_US);
         status = cairn_change_node(ctl_open(ctl), subject, what, text);
@@ -128,7 +135,7 @@ static int change(struct ctl *ctl, const char *subject, unsigned what, char **te
                         "most nodes of the control group are away, so this may hold or not: say "
                         "it again when they are back");
     }
-    return status ? ctl_fail_last(ctl, status) : 0;
+    return status ? outage_fail(ctl, status) : 0;
 }
 
 static unsigned forced(const struct ctl *ctl)
