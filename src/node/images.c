@@ -377,6 +377,7 @@ static void read_if_due(struct sending *sending)
         }
         move_pace_spend(&node->move_pace, sending->chunk_bytes);
     }
+    replica_image_is_read(node_find_replica(node, sending->group), sending->to);
     sending->has_question = false;
     sending->is_reading = true;
     sending->job.work = read_work;

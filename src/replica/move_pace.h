@@ -4,7 +4,8 @@
  * processors and the disks that they wait for. Its images and what is read of the log for it share one token bucket. On a node with little to do
  * that fills at the rate of all images. For groups that lack a member there is no pace.
  *
- * A slow move must still end. The log is kept for it, so it hurries when that becomes long: soon it would be cut, and all begin anew.
+ * A slow move must still end. The log is kept for it, so it hurries when that becomes long: soon it would be cut, and all begin anew. A move to
+ * which that has happened has no pace any more.
  *
  * Looked at with every tick. Arithmetic only: no clock, no disk. */
 #ifndef REPLICA_MOVE_PACE_H

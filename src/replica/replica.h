@@ -136,7 +136,7 @@ bool replica_forget(struct replica *replica);
 void replica_follow_target(struct replica *replica, const struct topology_partition *group, uint64_t epoch);
 /* Now and then, where the group is led here: goes one step towards that. True: one began. */
 bool replica_steer(struct replica *replica);
-/* Primary: whether that replica is only to take the place of a member, while all of them are well: see move_pace.h. */
+/* Primary: whether that replica is only to take the place of a member, while all of them are well, and at its first attempt: see move_pace.h. */
 bool replica_is_moving_to(const struct replica *replica, uint64_t id);
 /* The same, whether they are well or not, while `topology pause` holds: it is said for work on machines. Nothing is read for it then. */
 bool replica_holds_move_to(const struct replica *replica, uint64_t id);
@@ -249,6 +249,7 @@ int replica_resign(struct replica *replica);
 /* Images (see raft.h; moving them is node/images.c's). Primary: the image `id` of `index` is open for a replica. ERR_NOT_PRIMARY,
  * ERR_BAD_REQUEST: close it. */
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id);
+void replica_image_is_read(struct replica *replica, uint64_t to); /* a piece of it, that is */
 void replica_image_withdraw(struct replica *replica, uint64_t to);
 /* Whether image `id` is still on offer to the replica; if not, it is to be closed. */
 bool replica_image_is_offered(const struct replica *replica, uint64_t to, uint64_t id);

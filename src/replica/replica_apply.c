@@ -232,8 +232,14 @@ const struct raft_progress *replica_find_progress(const struct raft *raft, uint6
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id)
 {
     int status = raft_image_offer(&replica->raft, to, index, id);
+    replica->imaged_again = status == 0 && to == replica->imaged ? to : replica->imaged_again;
     replica_settle(replica);
     return status;
+}
+
+void replica_image_is_read(struct replica *replica, uint64_t to)
+{
+    replica->imaged = to;
 }
 
 void replica_image_withdraw(struct replica *replica, uint64_t to)

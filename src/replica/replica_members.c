@@ -139,7 +139,8 @@ static bool is_surplus(const struct replica *replica, const struct topology_repl
 bool replica_is_moving_to(const struct replica *replica, uint64_t id)
 {
     const struct topology_partition *group = &replica->group;
-    bool is_moving = group->replica_count >= replica->target.replica_count;
+    bool is_moving =
+        group->replica_count >= replica->target.replica_count && id != replica->imaged_again;
     for (int i = 0; is_moving && i < group->replica_count; i++) {
         uint64_t member = group->replicas[i].id;
         const struct raft_progress *peer = replica_find_progress(&replica->raft, member);

@@ -53,6 +53,7 @@ struct replica {
     struct topology_partition target; /* whom the topology of target_epoch names */
     uint64_t target_epoch;
     struct topology_replica stranger; /* who spoke last of those that are neither */
+    uint64_t imaged, imaged_again;    /* who has had a piece of an image last; who was offered another one then */
     bool is_steered;                  /* the members are those that are wanted */
     bool is_dismissed;                /* it may end */
     bool has_kept_members;            /* the log was told those of the entry kept_members */

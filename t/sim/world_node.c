@@ -179,6 +179,7 @@ static void run_start(struct schedule_event *event)
         .image_chunk_bytes = world->image_chunk_bytes,
         .watch_bytes = world->watch_bytes,
         .image_bytes_per_second = world->image_bytes_per_second,
+        .move_bytes_per_second = world->image_bytes_per_second / 16,
         .keep_replaced_ms = WORKLOAD_KEEP_REPLACED_MS,
         .upload_ms = UPLOAD_MS,
         .store_no_sync = true,

@@ -104,6 +104,10 @@ bool replica_holds_move_to(const struct replica *replica, uint64_t id)
     return false;
 }
 
+void replica_image_is_read(struct replica *replica, uint64_t to)
+{
+}
+
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id)
 {
     assert_int_equal(replica->offered_id, 0);
