@@ -6,8 +6,10 @@
  * key. If it isn't, the name is taken back, and the operation fails; where the file was open by then, its close does.
  *
  * Until that has happened the old folder seems to be there, without a marker. Whoever took it for one, as there are others without
- * a marker, would make more names in it, and it would be back for good. So a folder that had a marker, and has lost it, isn't
- * there for a moment.
+ * a marker, would make more names in it, and it would be back for good. But keys that somebody has stored below the old name
+ * since make a folder there, at once. So where a folder has just lost its marker, keys below it are in doubt, and whoever finds them waits until
+ * they are gone or have outlasted the time in which late names go. Only mounts take names back, and they always store an owner: a key
+ * without one, as SQL and the command line store them, ends the doubt without a wait.
  *
  * Whoever renames a folder looks behind it for names that came in the last moment (ops_rename_folder.c). One that
  * isn't there any more when it is to be taken back has been taken along.
@@ -21,7 +23,10 @@
 
 #include <errno.h>
 
-enum { LOST_US = 1000 * 1000 /* late names are taken back, or along, before */ };
+enum {
+    LOST_US = 1000 * 1000, /* late names are taken back, or along, before */
+    DOUBT_LOOK_US = 5 * 1000,
+};
 
 /* --- Folders that have gone */
 
@@ -37,22 +42,23 @@ static uint64_t hash_path(const char *path, size_t size)
 void folder_note_lost(struct mount *mount, const char *path, size_t path_size)
 {
     mount->lost[mount->lost_next++ % LOST_MAX] =
-        (struct lost_folder){ hash_path(path, path_size), clock_now_us() };
+        (struct lost_folder){ hash_path(path, path_size), clock_now_us() + LOST_US };
 }
 
-static bool was_lost_lately(const struct mount *mount, const char *path, size_t path_size)
+/* NULL: the folder wasn't lost lately. */
+static struct lost_folder *find_lost(struct mount *mount, const struct mapping_path *path)
 {
-    uint64_t hash = mount->lost_next > 0 ? hash_path(path, path_size) : 0;
+    uint64_t hash = mount->lost_next > 0 ? hash_path(path->text, path->size) : 0;
     uint64_t now_us = mount->lost_next > 0 ? clock_now_us() : 0;
     for (size_t i = 0; i < LOST_MAX && i < mount->lost_next; i++) {
-        if (mount->lost[i].path_hash == hash && now_us < mount->lost[i].since_us + LOST_US) {
-            return true;
+        if (mount->lost[i].path_hash == hash && now_us < mount->lost[i].until_us) {
+            return &mount->lost[i];
         }
     }
-    return false;
+    return NULL;
 }
 
-bool folder_is_lost(struct mount *mount, const struct resolve *found)
+bool folder_is_in_doubt(struct mount *mount, const struct resolve *found)
 {
     const struct mapping_path *path = &found->path;
     /* A file "%E" has taken the marker's place. */
@@ -69,7 +75,55 @@ bool folder_is_lost(struct mount *mount, const struct resolve *found)
         known->fresh_until_us = 0; /* else it would be there as one without a marker */
         return true;
     }
-    return was_lost_lately(mount, path->text, path->size);
+    return find_lost(mount, path) != NULL;
+}
+
+static void resolve_again(struct op *op, int error)
+{
+    if (error != 0) {
+        op->after_doubt(op, error);
+    } else if (op->resolving_also != NULL) {
+        op_resolve_both(op, op->after_doubt);
+    } else {
+        op_resolve(op, op->resolving, op->after_doubt);
+    }
+}
+
+static bool has_key_without_owner(const struct probe *probe)
+{
+    for (size_t i = 0; i < probe->count; i++) {
+        const struct cairn_meta *meta = &probe->entries[i].meta;
+        /* The marker that a mount leaves for a folder's last name has no owner either. */
+        if (!(meta->attributes.mask & CAIRN_ATTR_UID) && !key_is_marker(meta)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void doubt_probed(struct op *op, int error)
+{
+    /* With a short timeout the wait must leave time for the answer. */
+    bool has_time = clock_now_us() < op->started_us + (op->ends_us - op->started_us) / 2;
+    if (error != 0 || op->probe.count == 0) {
+        resolve_again(op, error);
+    } else if (has_time && !has_key_without_owner(&op->probe)) {
+        op_sleep(op, DOUBT_LOOK_US, resolve_again);
+    } else {
+        struct lost_folder *lost;
+        while ((lost = find_lost(op->mount, &op->doubted->path)) != NULL) {
+            lost->until_us = 0;
+        }
+        resolve_again(op, 0);
+    }
+}
+
+void op_settle_doubt(struct op *op, const struct resolve *found)
+{
+    struct mapping_target below = found->target;
+    op->doubted = found;
+    op->after_doubt = op->step;
+    op_probe(op, below.key, mapping_directory_prefix(&below), PROBE_ENTRIES, doubt_probed);
 }
 
 /* How much of the key of a name in that folder is the key of its marker; 0: it has none, or needs none. */

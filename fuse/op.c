@@ -348,16 +348,18 @@ static void op_resolved(struct resolve *resolve, int error)
     if (error == 0) {
         note_answer(op->mount);
     }
-    if (error == 0 && folder_is_lost(op->mount, resolve)) {
-        resolve->kind = resolve->has_value ? RESOLVE_FILE : RESOLVE_NONE;
-        resolve->has_below = resolve->has_more = false;
-        op->kept_turn = 0;
-    }
     if (op->resolve_error == 0) {
         op->resolve_error = error;
     }
-    if (!op->resolving->is_running &&
-        (op->resolving_also == NULL || !op->resolving_also->is_running)) {
+    const struct resolve *one = op->resolving, *other = op->resolving_also;
+    if (one->is_running || (other != NULL && other->is_running)) {
+        return;
+    }
+    if (op->resolve_error == 0 && folder_is_in_doubt(op->mount, one)) {
+        op_settle_doubt(op, one);
+    } else if (op->resolve_error == 0 && other != NULL && folder_is_in_doubt(op->mount, other)) {
+        op_settle_doubt(op, other);
+    } else {
         take_step(op, op->resolve_error);
     }
 }

@@ -88,7 +88,8 @@ struct op {
     struct mapping_path parent; /* the directory that must not vanish */
     uint8_t parent_key[CAIRN_KEY_BYTES_MAX + 1];
     size_t parent_key_size;
-    op_step after_parent, after_landed;
+    op_step after_parent, after_landed, after_doubt;
+    const struct resolve *doubted; /* landed.c: source or target */
     size_t landed_size;
     struct cairn_meta stored;
     bool becomes_marker; /* the key to delete is to be its directory's marker */
@@ -244,8 +245,10 @@ void op_landed(struct op *op, size_t key_size, uint64_t version, op_step after);
 void op_note_folder(const struct op *op, struct data *data);
 /* The same, after op_note_folder, for an open file that was just stored: nobody waits for it but those who close the file. */
 void data_look_behind(struct data *data, const struct cairn_meta *stored);
-/* What was found is no folder, but names that came too late into one that stood there. */
-bool folder_is_lost(struct mount *mount, const struct resolve *found);
+/* What was found may be no folder, but names that came too late into one that stood there. */
+bool folder_is_in_doubt(struct mount *mount, const struct resolve *found);
+/* In the place of the step behind a resolve that found such a one: resolves again, until it is known. */
+void op_settle_doubt(struct op *op, const struct resolve *found);
 void folder_note_lost(struct mount *mount, const char *path, size_t path_size);
 
 /* ahead.c: a name has to be looked up. True when it is worth to wait until its whole folder was read: then `again` follows. */

@@ -174,7 +174,7 @@ static void look_up(struct op *op, int error)
     if (lookup_known(op)) {
         return;
     }
-    if (kept_find(op->mount->kept, &op->source) && !folder_is_lost(op->mount, &op->source)) {
+    if (kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source)) {
         lookup_resolved(op, 0);
         return;
     }

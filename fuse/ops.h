@@ -81,7 +81,7 @@ struct mount {
     unsigned repeat_next;
     /* Folders that were renamed or removed lately (landed.c). */
     struct lost_folder {
-        uint64_t path_hash, since_us;
+        uint64_t path_hash, until_us;
     } lost[LOST_MAX];
     unsigned lost_next;
     unsigned virtual_count;

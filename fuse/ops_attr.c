@@ -233,7 +233,8 @@ static void getattr_resolved(struct op *op, int error)
 
 static void getattr_ask(struct op *op)
 {
-    bool is_kept = kept_find(op->mount->kept, &op->source);
+    bool is_kept =
+        kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source);
     if (is_kept && op->inode->is_directory && op->source.kind == RESOLVE_DIRECTORY) {
         getattr_directory(op, 0);
         return;

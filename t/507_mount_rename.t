@@ -78,6 +78,29 @@ $cluster->cairn('put', 'implicit/d/x', '1');
 ok(rename("$root/implicit/d", "$root/d"), 'a folder leaves one without a record');
 is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty');
 
+# --- What is stored below the old name afterwards is there at once, on the host that renamed the folder and on one that knew it
+{
+    sh('mkdir was; touch was/x; ls $N/was; mv was is');
+    $cluster->cairn('put', 'was/y', 'new');
+    is(read_bytes("$_/was/y"), 'new', 'a key below the old name of a folder is seen') for $root, $there;
+    sh('mv is was2; mv was2 is');
+    $cluster->cairn('put', 'was2/y', 'new');
+    is(sh('rm -rf was was2; ls'), "is\n", 'and removed');
+
+    # A mount of a prefix has no folder to look for, so its files stay, though they look like those that came too late.
+    my $below = Cairn::Mount->new(source => $cluster->endpoints . '/is');
+    sh('mv is was');
+    write_bytes($below->path('y'), 'new');
+    is(read_bytes("$root/is/y"), 'new', 'so is a file of another mount');
+    sh('rm -r is; mv was is; mv is was');
+    write_bytes($below->path('late'), 'x');
+    my $taker = in_child(sub { sleep 0.05; unlink($below->path('late')) ? 0 : 1 });
+    ok(!-e "$root/is", 'but one that is taken back at once does not bring the folder back');
+    waitpid $taker, 0;
+    is($below->unmount, 0, 'umount');
+    sh('rm -r was');
+}
+
 # --- Open files and working directories go along
 {
     mkdir "$root/home" or die;
