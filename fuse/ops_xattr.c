@@ -160,6 +160,10 @@ static void attach(struct op *op)
     if (op->inode->is_directory) {
         set.attributes.flags |= CAIRN_FLAG_DIRECTORY;
     }
+    if (op->inode->is_directory && !key_is_marker(&call->meta)) {
+        set.verb = CAIRN_PUT;
+        set.condition = CAIRN_IF_ABSENT;
+    }
     if (data_is_changed(data)) {
         /* Nobody sees the file as it is being written before it is stored. */
         bool is_waiting = data_is_dirty(data);
@@ -284,19 +288,33 @@ static void record_known(struct op *op, const struct cairn_meta *meta)
     }
 }
 
+static const struct cairn_meta no_record;
+
+/* A record that is made for a folder which has gone would bring it back. */
+static void folder_resolved(struct op *op, int error)
+{
+    struct resolve *found = &op->source;
+    if (error != 0 || found->kind != RESOLVE_DIRECTORY) {
+        op_fail(op, error != 0 ? error : ENOENT);
+        return;
+    }
+    found->target.key_size = mapping_directory_prefix(&found->target);
+    record_known(op, found->has_marker ? &found->marker_meta : &no_record);
+}
+
 static void record_read(struct op *op, struct cairn_result *result)
 {
-    static const struct cairn_meta none;
-    bool is_reading = op->xattr->verb == XATTR_GET || op->xattr->verb == XATTR_LIST;
-    if (result->status == 0) {
+    bool is_absent = result->status == CAIRN_NOT_FOUND && op->inode->is_directory;
+    /* A file "%E" has the key of the folder's record. */
+    bool is_taken = result->status == 0 && op->inode->is_directory && !key_is_marker(&result->meta);
+    if ((is_absent || is_taken) && op->xattr->verb != XATTR_SET) {
+        record_known(op, &no_record);
+    } else if (is_absent) {
+        op_resolve(op, &op->source, folder_resolved);
+    } else if (is_taken) {
+        op_fail(op, EPERM);
+    } else if (result->status == 0) {
         record_known(op, &result->meta);
-    } else if (result->status == CAIRN_NOT_FOUND && op->inode->is_directory) {
-        /* It exists because keys lie below it. */
-        if (is_reading) {
-            record_known(op, &none);
-        } else {
-            op_fail(op, EOPNOTSUPP);
-        }
     } else {
         op_fail(op, data_errno(result->status));
     }
@@ -323,11 +341,13 @@ static void start(struct op *op, int error)
         record_known(op, mount_fresh_meta(inode));
         return;
     }
-    if (inode->is_detached || (inode->is_directory && inode->path_size == 0)) {
-        op_fail(op, is_reading ? ENODATA : EOPNOTSUPP);
+    bool has_key = !inode->is_detached && target->kind != MAPPING_PIECE && target->key_size > 0 &&
+                   target->key_size <= CAIRN_KEY_BYTES_MAX;
+    if (!has_key && op->xattr->verb == XATTR_LIST) {
+        reply(op, "", 0);
         return;
     }
-    if (target->kind == MAPPING_PIECE || target->key_size > CAIRN_KEY_BYTES_MAX) {
+    if (!has_key) {
         op_fail(op, is_reading ? ENODATA : EOPNOTSUPP);
         return;
     }

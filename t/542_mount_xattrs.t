@@ -39,6 +39,20 @@ is(py("os.mkdir(m + '/d'); os.setxattr(m + '/d', 'user.d', b'folder'); open(m + 
 is(sh('chmod 700 d && mv d e && stat -c %a e'), "700\n", 'which is renamed');
 is(all('e') . ' | ' . all('e/x'), 'user.d=folder | user.x=', 'it and what is in it keep theirs');
 
+# A folder that is there for the keys below it gets a record, as by chmod.
+$cluster->cairn('put', $_, 'x') for qw(e/implied/x e/top/x e/taken/);
+like(py("os.removexattr(m + '/e/implied', 'user.i')"), qr/Errno 61/, 'a folder without a record has none');
+is(py("os.setxattr(m + '/e/implied', 'user.i', b'set')"), '', 'gets one');
+is(all('e/implied') . ' | ' . names("$n/e/implied"), 'user.i=set | x', 'and shows it');
+like(py("os.setxattr(m + '/e/taken', 'user.i', b'')"), qr/^PermissionError/, 'unless a file has the key of its record');
+is(read_bytes("$n/e/taken/%E"), 'x', 'which stays a file');
+{
+    my $below = Cairn::Mount->new(source => $cluster->endpoints . '/e/top');
+    is(py("os.setxattr('" . $below->root . "', 'user.t', b'top')") . all('e/top'), 'user.t=top', 'so does the top of a mounted prefix');
+    is(py("print(os.listxattr(m))"), "[]\n", 'the top of the whole keyspace lists none');
+    $below->unmount;
+}
+
 like(py("os.setxattr(m + '/g', 'user.a', b'', os.XATTR_CREATE)"), qr/^FileExistsError/, 'XATTR_CREATE');
 like(py("os.setxattr(m + '/g', 'user.new', b'', os.XATTR_REPLACE)"), qr/Errno 61/, 'XATTR_REPLACE');
 like(py("os.removexattr(m + '/g', 'user.new')"), qr/Errno 61/, 'removing none');
