@@ -78,8 +78,11 @@ static bool may_be_ours(const struct search *search, const struct cairn_entry *e
     uint64_t known_us = meta_mtime_us(&data->meta), modified_us = meta_mtime_us(&entry->meta);
     bool is_itself =
         entry->key_size == data->key_size && memcmp(entry->key, data->key, data->key_size) == 0;
-    bool is_marked = (entry->meta.attributes.mask & CAIRN_ATTR_FLAGS) &&
-                     entry->meta.attributes.flags == data_origin(data->key, data->key_size);
+    /* A file that has extended attributes, or was locked, keeps its number in the mark's place. */
+    uint32_t number = xattr_id(&data->meta);
+    uint32_t mark = number != 0 ? number : data_origin(data->key, data->key_size);
+    bool is_marked =
+        (entry->meta.attributes.mask & CAIRN_ATTR_FLAGS) && entry->meta.attributes.flags == mark;
     if (is_itself || entry->key_size > CAIRN_KEY_BYTES_MAX || (search->is_wider && !is_marked)) {
         return false;
     }

@@ -23,7 +23,9 @@ struct inode {
     uint64_t device; /* st_rdev of a device */
     uint32_t names;  /* of a file that has several: hard_links.c; else 0 */
     uint64_t read_us; /* st_atime, if somebody has set it here; 0: as st_mtime */
-    uint64_t lock_place[2]; /* ops_lock.c */
+    uint64_t lock_place[2];             /* lock_place.c: where its locks stand, or stood last */
+    uint32_t lock_number;               /* of the file that they are on; 0: it has none */
+    uint64_t lock_time_us;              /* of the record that had this number */
     uint64_t moved_version, changed_us; /* folder_time.c: the folder's ctime, while its record is of that version */
     bool is_detached;  /* found by number only: deleted, replaced, or apart */
     bool is_apart;     /* a second node of the file that its path names */

@@ -37,7 +37,7 @@
 #include "data.h"
 
 enum {
-    KEY_MAX = 64,
+    KEY_MAX = LOCKS_KEY_BYTES,
     LOOK_FIRST_US = 1000, /* for a lock that somebody has; the pauses double */
     LOOK_LAST_US = 100 * 1000,
     PEER_LOOK_US = 1000 * 1000,
@@ -118,15 +118,21 @@ struct lock_id lock_id_of(const void *key, size_t key_size)
     return (struct lock_id){ hash.low64, hash.high64 };
 }
 
-static bool is_same(struct lock_id a, struct lock_id b)
+bool lock_id_is_same(struct lock_id a, struct lock_id b)
 {
     return a.low == b.low && a.high == b.high;
+}
+
+void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES])
+{
+    snprintf(key, LOCKS_KEY_BYTES, LOCKS_FOLDER "/%016llx%016llx/", (unsigned long long)id.high,
+             (unsigned long long)id.low);
 }
 
 static struct lock_file *find_file(const struct locks *locks, struct lock_id id)
 {
     struct lock_file *file = locks->files;
-    while (file != NULL && !is_same(file->id, id)) {
+    while (file != NULL && !lock_id_is_same(file->id, id)) {
         file = file->next;
     }
     return file;
@@ -141,8 +147,7 @@ static struct lock_file *get_file(struct locks *locks, struct lock_id id)
             abort();
         }
         file->id = id;
-        snprintf(file->key, sizeof file->key, LOCKS_FOLDER "/%016llx%016llx/",
-                 (unsigned long long)id.high, (unsigned long long)id.low);
+        locks_key(id, file->key);
         file->next = locks->files;
         locks->files = file;
     }

@@ -14,11 +14,15 @@
 
 struct locks;
 
-/* Which file: a hash of its key, so that all hosts mean the same. */
+/* Which file: a hash of a key that stands for it (lock_place.c). */
 struct lock_id {
     uint64_t low, high;
 };
 struct lock_id lock_id_of(const void *key, size_t key_size);
+bool lock_id_is_same(struct lock_id a, struct lock_id b);
+/* The key of the record that exists while somebody has a lock there; it ends in NUL. */
+enum { LOCKS_KEY_BYTES = 64 };
+void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES]);
 
 /* How long things take, µs. A mount that can't say that it lives gives its locks up before others may take them. */
 struct lock_times {

@@ -222,6 +222,7 @@ static int start(struct daemon *daemon)
     }
     mount_init(&daemon->mount, cairn, &daemon->options.mapping);
     daemon->mount.timeout_ms = daemon->mount.pool.timeout_ms = daemon->options.timeout_ms;
+    daemon->mount.is_read_only = daemon->options.is_read_only;
     daemon->mount.reads_ahead = daemon->options.reads_ahead;
     daemon->mount.counts_links = daemon->options.counts_links;
     set_defaults(&daemon->mount, &daemon->options);

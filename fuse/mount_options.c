@@ -288,6 +288,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         "ro",      "nosuid",  "suid",        "nodev",      "dev",          "noexec", "sync",
         "dirsync", "noatime", "allow_other", "allow_root", "auto_unmount", NULL,
     };
+    out->is_read_only = out->is_read_only || strcmp(option, "ro") == 0;
     static const char *const labels[] = { "context=", "fscontext=", "defcontext=", "rootcontext=",
                                           NULL };
     unsigned long number = 0;

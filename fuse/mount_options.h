@@ -20,6 +20,7 @@ struct mount_options {
     char name[256], subtype[256];        /* shown by mount and df; "" for source and cairn */
     bool is_foreground, is_fake, is_help, is_version, is_debug;
     bool has_uid, has_gid, has_umask;
+    bool is_read_only; /* the kernel sees to that, but for what locking writes */
     bool reads_ahead;  /* folders, for who lists one after the other */
     bool counts_links; /* of folders */
     bool

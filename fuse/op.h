@@ -97,6 +97,8 @@ struct op {
     unsigned attempts, flags;
     int error;
     struct lock_wish lock; /* ops_lock.c */
+    uint32_t lock_generation; /* in which it was taken */
+    op_step after_place;      /* lock_place.c */
     struct xattr_call *xattr; /* ops_xattr.c */
     /* hard_links.c: of the content that was asked for last */
     uint32_t names;

@@ -20,6 +20,7 @@
 
 #include "drafts.h"
 #include "hard_links.h"
+#include "lock_place.h"
 
 /* --- Looking up */
 
@@ -50,6 +51,7 @@ static bool lookup_known(struct op *op)
         inode = inode_find_path(&op->mount->inodes, path->text, path->size, is_directory);
         /* Where the cluster says what changes nothing that was listed a moment ago is taken for what is there now. */
         if (inode == NULL || !mount_is_fresh(inode) || mount_open_data(inode) != NULL ||
+            lock_place_is_held(op->mount, inode) ||
             (is_directory ? !kept_leaves_fresh(op->mount->kept, inode) : op->mount->kept != NULL)) {
             continue;
         }
@@ -150,7 +152,10 @@ static void lookup_resolved(struct op *op, int error)
         op_follow_name(op, lookup_named);
         return;
     }
-    const struct inode *known = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    struct inode *known = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    if (known != NULL && lock_place_part(op->mount, known, &found->value_meta)) {
+        known = NULL;
+    }
     if (known != NULL) {
         drafts_set_apart(known, fuse_req_ctx(op->request)->pid);
     }

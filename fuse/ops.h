@@ -58,6 +58,7 @@ struct mount {
     struct op *ops;
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
+    bool is_read_only;
     bool reads_ahead;  /* walk.h */
     bool counts_links; /* folder_links.c */
     /* Callers that waited for nothing lately. */

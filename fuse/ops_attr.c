@@ -8,6 +8,7 @@
 #include "caller.h"
 #include "drafts.h"
 #include "hard_links.h"
+#include "lock_place.h"
 #include "ops_file.h"
 
 #include <errno.h>
@@ -105,6 +106,11 @@ static void getattr_file(struct op *op, struct cairn_result *result)
     struct inode *inode = op->inode;
     struct data *data = drafts_or_data(op);
     bool is_gone = result->status == CAIRN_NOT_FOUND;
+    if (result->status == 0 && data != NULL && lock_place_part(op->mount, inode, &result->meta)) {
+        op->data = op->data != NULL ? op->data : data_ref(data);
+        getattr_nameless(op, 0);
+        return;
+    }
     if ((result->status == 0 || is_gone) &&
         data_must_follow(data, is_gone ? 0 : result->meta.version)) {
         op->data = op->data != NULL ? op->data : data_ref(data);

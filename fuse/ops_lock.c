@@ -16,31 +16,11 @@
 #include <string.h>
 #include <sys/file.h>
 
+#include "lock_place.h"
+
 static void wake_at(void *arg, uint64_t us)
 {
     mount_tick_at(arg, us);
-}
-
-/* A file keeps its locks' place when it is renamed; one without a name has a place of its own. */
-static struct lock_id place_of(struct mount *mount, const struct data *data)
-{
-    struct inode *inode = data->inode;
-    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
-    if (mount->locks == NULL) {
-        mount->locks = locks_new(mount->cairn, &lock_times_usual, wake_at, mount);
-    }
-    if (locks_count(mount->locks, place, 0) > 0) {
-        return place;
-    }
-    if (data->is_local) {
-        uint64_t nameless[] = { mount->started_us, inode->number };
-        place = lock_id_of(nameless, sizeof nameless);
-    } else {
-        place = lock_id_of(data->key, data->key_size);
-    }
-    inode->lock_place[0] = place.low;
-    inode->lock_place[1] = place.high;
-    return place;
 }
 
 bool lock_is_lost(struct mount *mount, const struct description *description)
@@ -99,16 +79,23 @@ static void share(struct description *description)
     }
 }
 
-static void taken(void *arg, int error, const struct lock *lock)
+static void take(struct op *op, int error);
+
+static void confirmed(struct op *op, int error)
 {
-    struct op *op = arg;
     struct description *description = description_of(&op->file);
-    op->wait = OP_WAITS_NOT;
     if (error != 0) {
-        op_fail(op, error);
+        struct lock_wish back = op->lock;
+        back.verb = LOCK_RELEASE;
+        locks_ask(op->mount->locks, &back, NULL, NULL);
+        if (error == EAGAIN) {
+            op_find_lock_place(op, take);
+        } else {
+            op_fail(op, error);
+        }
         return;
     }
-    description->lock_generation = locks_generation(op->mount->locks);
+    description->lock_generation = op->lock_generation;
     description->lock_owner =
         op->lock.lock.is_flock ? description->lock_owner : op->file.lock_owner;
     share(description);
@@ -118,6 +105,28 @@ static void taken(void *arg, int error, const struct lock *lock)
     } else {
         read_anew(op, 0);
     }
+}
+
+static void taken(void *arg, int error, const struct lock *lock)
+{
+    struct op *op = arg;
+    op->wait = OP_WAITS_NOT;
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    op->lock_generation = locks_generation(op->mount->locks);
+    op_confirm_lock_place(op, confirmed);
+}
+
+static void take(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    op->wait = OP_WAITS_LOCK;
+    locks_ask(op->mount->locks, &op->lock, taken, op);
 }
 
 /* --- Releasing */
@@ -154,11 +163,15 @@ static void store_and_release(struct op *op)
 static struct op *begin(fuse_req_t request, const struct fuse_file_info *file, struct lock lock)
 {
     struct op *op = op_new(request);
+    struct mount *mount = op->mount;
+    if (mount->locks == NULL) {
+        mount->locks = locks_new(mount->cairn, &lock_times_usual, wake_at, mount);
+    }
     op->file = *file;
     op->data = data_ref(description_of(file)->data);
     lock.pid = fuse_req_ctx(request)->pid;
     lock.owner = file->lock_owner;
-    op->lock = (struct lock_wish){ .file = place_of(op->mount, op->data), .lock = lock };
+    op->lock = (struct lock_wish){ .file = lock_place_held(mount, op->data->inode), .lock = lock };
     return op;
 }
 
@@ -173,10 +186,9 @@ static void start(struct op *op, int type, bool waits)
     op->lock.verb = type == F_UNLCK ? LOCK_RELEASE : LOCK_TAKE;
     if (type == F_UNLCK) {
         store_and_release(op);
-        return;
+    } else {
+        op_find_lock_place(op, take);
     }
-    op->wait = OP_WAITS_LOCK;
-    locks_ask(op->mount->locks, &op->lock, taken, op);
 }
 
 static struct lock range_of(const struct flock *flock)
@@ -222,14 +234,23 @@ static void tested(void *arg, int error, const struct lock *lock)
     op_free(op);
 }
 
+static void test(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    op->wait = OP_WAITS_LOCK;
+    locks_ask(op->mount->locks, &op->lock, tested, op);
+}
+
 void ops_getlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
                struct flock *flock)
 {
     struct op *op = begin(request, file, range_of(flock));
     op->lock.lock.is_write = flock->l_type == F_WRLCK;
     op->lock.verb = LOCK_TEST;
-    op->wait = OP_WAITS_LOCK;
-    locks_ask(op->mount->locks, &op->lock, tested, op);
+    op_find_lock_place(op, test);
 }
 
 /* --- Closing */
@@ -238,7 +259,6 @@ bool lock_close(fuse_req_t request, const struct fuse_file_info *file)
 {
     struct mount *mount = mount_of(request);
     const struct description *description = description_of(file);
-    const uint64_t *place = description->data->inode->lock_place;
     if (mount->locks == NULL) {
         return false;
     }
@@ -246,7 +266,8 @@ bool lock_close(fuse_req_t request, const struct fuse_file_info *file)
         fuse_reply_err(request, EIO);
         return true;
     }
-    if (locks_count(mount->locks, (struct lock_id){ place[0], place[1] }, file->lock_owner) == 0) {
+    struct lock_id place = lock_place_held(mount, description->data->inode);
+    if (locks_count(mount->locks, place, file->lock_owner) == 0) {
         return false;
     }
     struct op *op = begin(request, file, (struct lock){ .last = UINT64_MAX });
@@ -285,7 +306,7 @@ void lock_release_last(struct mount *mount, const struct fuse_file_info *file)
     if (last == NULL) {
         abort();
     }
-    struct lock_wish wish = { .file = place_of(mount, data), .verb = LOCK_RELEASE };
+    struct lock_wish wish = { .file = lock_place_held(mount, data->inode), .verb = LOCK_RELEASE };
     wish.lock.last = UINT64_MAX;
     *last = (struct last_release){ mount, data_ref(data), { wish, wish } };
     last->wishes[0].lock.owner = description->lock_owner;

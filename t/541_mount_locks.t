@@ -66,6 +66,44 @@ close opened("$m/ranges");
 is(fcntl_lock($b, F_SETLK, F_WRLCK, 100, 10), 1, "a program's locks end when it closes any descriptor of the file");
 close $_ for $a, $b;
 
+# --- A lock belongs to the file, not to its name
+sub can_lock { my $file = opened($_[0]); return flock($file, LOCK_EX | LOCK_NB) ? 'free' : 'locked' }
+mkdir "$m/own" or die;
+for my $case ([$m, 'this'], [$n, 'another']) {
+    my ($actor, $host) = @$case;
+    my $holder = opened("$m/own/f");
+    flock $holder, LOCK_EX or die "flock: $!";
+    rename "$actor/own/f", "$actor/own/g" or die "rename: $!";
+    is(join(' ', map { can_lock($_) } "$m/own/g", "$n/own/g"), 'locked locked', "$host host renames a locked file");
+    is(join(' ', map { can_lock($_) } "$m/own/f", "$n/own/f"), 'free free', 'a new file of its old name is free');
+    link "$actor/own/g", "$actor/own/h" or die "link: $!";
+    is(join(' ', map { can_lock("$_/own/g"), can_lock("$_/own/h") } $m, $n), 'locked locked locked locked', 'a second name changes nothing');
+    close $holder;
+    wait_until('the lock to end', sub { can_lock("$n/own/h") eq 'free' });
+    $holder = opened("$m/own/f");
+    flock $holder, LOCK_EX or die "flock: $!";
+    unlink "$actor/own/f" or die "unlink: $!";
+    is(join(' ', map { can_lock($_) } "$n/own/f", "$m/own/f"), 'free free', 'the successor of a removed file is free');
+    close $holder;
+    unlink map { "$m/own/$_" } qw(f g h);
+}
+{
+    my ($holder, $waiter) = map { opened("$_/own/f") } $m, $n;
+    flock $holder, LOCK_EX or die "flock: $!";
+    pipe(my $said, my $say) or die;
+    my $pid = fork // die;
+    if ($pid == 0) { close $holder; flock $waiter, LOCK_EX; syswrite $say, 'got'; sleep 60; POSIX::_exit(0) }
+    close $waiter;
+    sleep 0.1;
+    write_bytes("$m/own/new", 'new');
+    rename "$m/own/new", "$m/own/f" or die "rename: $!";
+    flock $holder, LOCK_UN;
+    sysread $said, my $got, 3;
+    is(can_lock("$m/own/f"), 'locked', 'who waited while another host replaced the file has the lock of the one that he reads and writes now');
+    kill KILL => $pid;
+    waitpid $pid, 0;
+}
+
 # --- Together
 my $count = <<'P';
 import fcntl, os, sys
