@@ -7,8 +7,8 @@
  * What works on names has to ask: a lookup that finds one goes on to the content; unlink and rename, which may take away the last one. How many there are
  * stands under a key of its own, which is asked for beside the content's record.
  *
- * A file gets its first other name while others have it open: its node moves to the path of the content, as if it were renamed. Other hosts' nodes stay where
- * they are; what they store goes through the name, and the client library finds the content. */
+ * A file gets its first other name while others have it open: its node moves to the path of the content, as if it were renamed. Other hosts' nodes follow
+ * when a name of the file is looked up there, so that st_ino stays; until then what they store goes through the name, and the client library finds the content. */
 #include "hard_links.h"
 
 #include <errno.h>
@@ -115,6 +115,63 @@ void op_ask_content(struct op *op, const char *path, bool wants_value, op_answer
 
 /* --- Looking up */
 
+/* Whether the content is the file that this node was known as. Its number tells, where it has one; else it must not have been written since. */
+static bool has_become(const struct inode *inode, const struct cairn_meta *content)
+{
+    const struct data *data = inode->data;
+    const struct cairn_meta *known =
+        data != NULL && data->has_meta ? &data->meta : mount_fresh_meta(inode);
+    if (known == NULL || inode->is_detached || inode_is_content(inode) ||
+        inode->type != meta_type(content) || (data != NULL && data->is_created)) {
+        return false;
+    }
+    return xattr_id(known) != 0
+               ? xattr_id(known) == xattr_id(content)
+               : known->size == content->size && meta_mtime_us(known) == meta_mtime_us(content);
+}
+
+/* The node of the file before another host linked it: that of this name, or an open one whose number tells. NULL allowed, and returned. */
+static struct inode *find_unlinked(const struct mount *mount, struct inode *named,
+                                   const struct cairn_meta *content)
+{
+    if (named != NULL && has_become(named, content)) {
+        return named;
+    }
+    const struct data *data = xattr_id(content) != 0 ? mount->pool.all : NULL;
+    while (data != NULL &&
+           !(xattr_id(&data->meta) == xattr_id(content) && has_become(data->inode, content))) {
+        data = data->next;
+    }
+    return data != NULL ? data->inode : NULL;
+}
+
+/* Pieces that were sent for the old key can't be stored under another. */
+static bool has_pieces_under_way(const struct mount *mount, const struct inode *inode)
+{
+    const struct data *data = mount->pool.all;
+    while (data != NULL &&
+           !(data->inode == inode && data->content != NULL && data_is_changed(data))) {
+        data = data->next;
+    }
+    return data != NULL;
+}
+
+/* The node, and what is open of it, goes on as that of the content with this path. */
+static void move_to_content(struct mount *mount, struct inode *inode,
+                            const struct mapping_path *path)
+{
+    struct mapping_target file, content;
+    struct data_hold was = { 0 };
+    if (mapping_path_to_key(&mount->mapping, inode->path, inode->path_size, &file) != 0 ||
+        mapping_path_to_key(&mount->mapping, path->text, path->size, &content) != 0) {
+        return;
+    }
+    was.key_size = file.key_size;
+    memcpy(was.key, file.key, file.key_size);
+    inode_move(&mount->inodes, inode, path->text, path->size);
+    data_rename(&mount->pool, &was, content.key, content.key_size);
+}
+
 static void lookup_content(struct op *op, struct cairn_result *result)
 {
     struct resolve *found = &op->source;
@@ -128,15 +185,24 @@ static void lookup_content(struct op *op, struct cairn_result *result)
         op_fail(op, data_errno(result->status));
         return;
     }
-    /* Another host has linked or replaced the file that had a node of this path. */
+    struct mapping_path path;
+    name_path(&found->value_meta, &path);
     struct inode *older = inode_find_path(inodes, found->path.text, found->path.size, false);
+    struct inode *same = name_inode(op->mount, &found->value_meta) == NULL
+                             ? find_unlinked(op->mount, older, &result->meta)
+                             : NULL;
+    if (same != NULL && !has_pieces_under_way(op->mount, same)) {
+        move_to_content(op->mount, same, &path);
+        older = older != same ? older : NULL;
+    }
+    /* The file that had a node of this path has been replaced by another host. */
     if (older != NULL && data_is_held(older->data)) {
         data_leave(older->data);
     } else if (older != NULL) {
         inode_detach(inodes, older);
     }
     uint32_t type = name_type(&found->value_meta);
-    name_path(&found->value_meta, &found->path);
+    found->path = path;
     found->value_meta = result->meta;
     free(found->value);
     found->value = S_ISCHR(type) || S_ISBLK(type) ? cairn_result_take_value(result) : NULL;
@@ -293,7 +359,6 @@ static void linked(void *arg, struct cairn_result *result)
     struct op *op = arg;
     struct inode_table *inodes = &op->mount->inodes;
     struct mapping_path path;
-    struct mapping_target content;
     op->wait = OP_WAITS_NOT;
     if (result->status != 0) {
         int error = result->status == CAIRN_UNSUPPORTED || result->status == CAIRN_LINKED ? EPERM
@@ -311,9 +376,7 @@ static void linked(void *arg, struct cairn_result *result)
             inode_unref(inodes, op->inode);
             op->inode = inode_ref(known);
         } else {
-            mapping_path_to_key(&op->mount->mapping, path.text, path.size, &content);
-            inode_move(inodes, op->inode, path.text, path.size);
-            data_rename(&op->mount->pool, &op->holds[0], content.key, content.key_size);
+            move_to_content(op->mount, op->inode, &path);
         }
     }
     op->inode->fresh_until_us = 0;

@@ -133,6 +133,26 @@ is(read_bytes("$m/n"), 120, 'and miss nothing');
 is(at_once($sqlite, "$m/db", "$n/db"), '0 0', 'sqlite on two hosts');
 is((run_command(['python3', '-c', 'import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute("SELECT count(*), max(n) FROM t").fetchone(), *sqlite3.connect(sys.argv[1]).execute("PRAGMA integrity_check").fetchone())', "$n/db"]))[1], "40 39 ok\n", 'loses nothing');
 
+# The first link moves the file within the cluster, and sqlite refuses to write to one whose st_ino has changed.
+for my $first ('linked', 'snap') {
+    is((run_command(['python3', '-c', <<'P', $m, $n, $first]))[1], "locked 1 3\n", "sqlite goes on when another host links its file, and '$first' is looked up first");
+import os, sqlite3, sys
+m, n, first = sys.argv[1:]
+a, b = (sqlite3.connect(root + '/linked', timeout=0, isolation_level=None) for root in (m, n))
+b.execute('CREATE TABLE t(x)')
+a.execute('BEGIN IMMEDIATE')
+a.execute('INSERT INTO t VALUES (1)')
+os.link(m + '/linked', m + '/snap')
+os.stat(n + '/' + first)
+try: b.execute('INSERT INTO t VALUES (2)')
+except sqlite3.OperationalError as e: print(str(e).split()[-1], end=' ')
+a.execute('COMMIT')
+b.execute('INSERT INTO t VALUES (3)')
+print(*(x for x, in a.execute('SELECT x FROM t')))
+P
+    unlink "$m/linked", "$m/snap";
+}
+
 # --- A mount that is gone, and one that stood still
 ($a, $b) = map { opened("$_/held") } $m, $n;
 syswrite $a, 'kept';

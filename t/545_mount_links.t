@@ -101,6 +101,12 @@ is(sh('ln b a; head -c 9000000 /dev/urandom >../big') . (cairn('put', 'a', '--fi
 is(sh('cmp ../big b && rm ../big a b z'), '', 'and read by the other');
 is(keys_left(), '', 'nothing is left');
 
+write_bytes("$m/known", 'x');
+my $known = (stat "$n/known")[1];
+link "$m/known", "$m/second" or die "link: $!";
+is(join(' ', map { (stat "$n/$_")[1, 3] } qw(known second)), "$known 2 $known 2", 'a file keeps its st_ino on a host that knew it before another one linked it');
+unlink "$n/known", "$n/second";
+
 # Two hosts, and one more that is killed in the middle of it, link, rename and remove names of a few files; at times with the file open.
 my $storm = <<'P';
 import os, random, sys
