@@ -43,6 +43,7 @@ enum {
     PEER_LOOK_US = 1000 * 1000,
     AGAIN_US = 1000 * 1000, /* a lock that couldn't be released */
     PEERS_MAX = 64,
+    DEADLOCK_STEPS_MAX = 12, /* as far as Linux looks */
 };
 
 const struct lock_times lock_times_usual = {
@@ -456,8 +457,44 @@ static bool is_being_released(const struct lock_task *task, const struct lock *l
     return lock->session == task->locks->session && other != NULL;
 }
 
+/* The lock of this mount that an owner of fcntl's locks waits for; NULL: there is none. */
+static const struct lock *find_awaited(const struct locks *locks, uint64_t owner)
+{
+    for (const struct lock_task *task = locks->tasks; task != NULL; task = task->next) {
+        struct lock wanted = task->wish.lock;
+        wanted.session = locks->session;
+        bool is_waiting = task->wish.verb == LOCK_TAKE && task->wish.waits && !wanted.is_flock;
+        const struct lock *lock = is_waiting && wanted.owner == owner
+                                      ? lock_table_find(&task->file->table, &wanted)
+                                      : NULL;
+        if (lock != NULL && lock->session == locks->session && !is_being_released(task, lock)) {
+            return lock;
+        }
+    }
+    return NULL;
+}
+
+/* Whoever has the lock waits, perhaps through others, for one that this task's owner has. What programs of other hosts wait for isn't known here. */
+static bool is_deadlock(const struct lock_task *task, const struct lock *lock)
+{
+    if (lock->is_flock || lock->session != task->locks->session || is_being_released(task, lock)) {
+        return false;
+    }
+    for (int i = 0; i < DEADLOCK_STEPS_MAX && lock != NULL; i++) {
+        if (lock->owner == task->wish.lock.owner) {
+            return true;
+        }
+        lock = find_awaited(task->locks, lock->owner);
+    }
+    return false;
+}
+
 static void refuse(struct lock_task *task, const struct lock *lock)
 {
+    if (task->wish.waits && is_deadlock(task, lock)) {
+        end(task, EDEADLK, NULL);
+        return;
+    }
     if (!task->wish.waits && !is_being_released(task, lock)) {
         struct lock held = *lock;
         held.pid = lock->session == task->locks->session ? lock->pid : -1;

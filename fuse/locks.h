@@ -45,7 +45,8 @@ struct lock_wish {
     enum { LOCK_TAKE, LOCK_RELEASE, LOCK_TEST } verb;
     bool waits;
 };
-/* error: EAGAIN: somebody else has it; *lock is his then, for LOCK_TEST. ENOLCK: there can't be locks. EINTR: see below. */
+/* error: EAGAIN: somebody else has it; *lock is his then, for LOCK_TEST. ENOLCK: there can't be locks. EINTR: see below.
+ * EDEADLK: programs of this mount would wait for each other's fcntl locks. */
 typedef void (*lock_done)(void *arg, int error, const struct lock *lock);
 /* Calls back, perhaps before it returns. What is to be released will be, whatever the answer: done may be NULL. */
 void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done, void *arg);

@@ -234,6 +234,36 @@ static void test_nothing_is_left(void **state)
     assert_int_equal(fake_cairn_keys(world->a.cairn), 0);
 }
 
+static void wait_for_byte(struct host *host, uint64_t owner, uint64_t byte, int *answer)
+{
+    struct lock_wish wish = {
+        .file = lock_id_of("file", 4),
+        .lock = { .owner = owner, .first = byte, .last = byte, .is_write = true },
+        .waits = true,
+    };
+    *answer = UNANSWERED;
+    locks_ask(host->locks, &wish, answered, answer);
+}
+
+static void test_who_closes_a_circle_of_waiters_is_refused(void **state)
+{
+    struct world *world = *state;
+    int answers[3];
+    for (uint64_t i = 0; i < 3; i++) {
+        wait_for_byte(&world->a, i + 1, i, &answers[i]);
+        assert_int_equal(settle(world, &answers[i]), 0);
+    }
+    for (uint64_t i = 0; i < 3; i++) {
+        wait_for_byte(&world->a, i + 1, (i + 1) % 3, &answers[i]);
+    }
+    assert_int_equal(settle(world, &answers[2]), EDEADLK);
+    for (int i = 1; i >= 0; i--) {
+        assert_int_equal(answers[i], UNANSWERED);
+        assert_int_equal(lock_now(world, &world->a, (uint64_t)i + 2, LOCK_RELEASE), 0);
+        assert_int_equal(settle(world, &answers[i]), 0);
+    }
+}
+
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
 
 int main(void)
@@ -247,6 +277,7 @@ int main(void)
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
+        TEST(test_who_closes_a_circle_of_waiters_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
