@@ -205,7 +205,10 @@ static struct cairn_request put_from(const struct op *op, const struct resolve *
 
 static void file_moved(struct op *op, const struct cairn_outcome *outcome)
 {
-    bool is_refused = outcome->status == CAIRN_EXISTS ||
+    /* The source has become another name of the destination's file since it was read: the client library then counts that file's names, too, and
+     * the transaction writes the number twice. */
+    bool is_linked = data_errno(outcome->status) == EINVAL && is_named(&op->target);
+    bool is_refused = outcome->status == CAIRN_EXISTS || is_linked ||
                       outcome->status == CAIRN_CONDITION_FAILED || outcome->status == CAIRN_LINKED;
     if (outcome->status == 0 && (op->flags & RENAME_EXCHANGE)) {
         finish_exchange(op);
