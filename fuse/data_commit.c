@@ -272,7 +272,7 @@ static void reconcile_done(void *arg, struct cairn_result *result)
     } else if (may_be_moved(data, result)) {
         data->has_searched = true;
         data->state = DATA_RECONCILING;
-        data_find_moved(data_ref(data), result->status == CAIRN_NOT_FOUND, searched);
+        data_find_moved(data_ref(data), result->status == 0 ? &result->meta : NULL, searched);
     } else {
         reconcile(data, result);
     }

@@ -41,6 +41,14 @@ int data_compare_large(const struct data *data, const struct cairn_result *resul
 /* Puts what was written behind base_size behind the value that another client has stored. EAGAIN: it goes on by itself, and then commits. */
 int data_rebase_large(struct data *data, const struct cairn_result *result);
 
+/* --- data_grown.c */
+
+/* result->status says if it couldn't be found out. */
+typedef void (*data_compared)(void *arg, struct cairn_result *result, bool is_continued);
+/* As data_is_continued, also where only the value is large. Calls back, perhaps before it returns; meanwhile it counts as the request under way. */
+void data_compare_grown(struct data *data, struct cairn_result *result, data_compared done,
+                        void *arg);
+
 /* --- data_read.c */
 void data_start_load(struct data *data);
 void data_start_check(struct data *data);
@@ -73,8 +81,9 @@ bool data_hold_back(struct data *data);
 
 /* It is of a file with several names (hard_links.h). */
 bool data_is_content(const struct data *data);
-/* Looks whether the file has another name by now, and takes its key if so. is_gone: nothing stands under the
- * old one. error: 0, ENOENT when it has none, or that of the search. */
-void data_find_moved(struct data *data, bool is_gone, void (*done)(struct data *data, int error));
+/* Looks whether the file has another name by now, and takes its key if so. there: what stands under the
+ * old one; NULL: nothing. error: 0, ENOENT when it has none, or that of the search. */
+void data_find_moved(struct data *data, const struct cairn_meta *there,
+                     void (*done)(struct data *data, int error));
 
 #endif

@@ -42,6 +42,7 @@ struct candidate {
 struct search {
     struct data *data;
     bool is_gone;
+    bool is_shorter; /* nothing stands under the old name, or less than the file had */
     void (*done)(struct data *data, int error);
     struct cairn_scan *scan;
     /* The oldest first: the log that was begun behind ours may begin with the same line. */
@@ -72,17 +73,21 @@ static bool names_time(const struct cairn_meta *meta)
     return (meta->attributes.mask & CAIRN_ATTR_MTIME) && meta->attributes.mtime_us != 0;
 }
 
+/* A file that has extended attributes, or was locked, keeps its number in the mark's place. */
+static bool has_mark(const struct data *data, const struct cairn_meta *meta)
+{
+    uint32_t number = xattr_id(&data->meta);
+    uint32_t mark = number != 0 ? number : data_origin(data->key, data->key_size);
+    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) && meta->attributes.flags == mark;
+}
+
 static bool may_be_ours(const struct search *search, const struct cairn_entry *entry)
 {
     const struct data *data = search->data;
     uint64_t known_us = meta_mtime_us(&data->meta), modified_us = meta_mtime_us(&entry->meta);
     bool is_itself =
         entry->key_size == data->key_size && memcmp(entry->key, data->key, data->key_size) == 0;
-    /* A file that has extended attributes, or was locked, keeps its number in the mark's place. */
-    uint32_t number = xattr_id(&data->meta);
-    uint32_t mark = number != 0 ? number : data_origin(data->key, data->key_size);
-    bool is_marked =
-        (entry->meta.attributes.mask & CAIRN_ATTR_FLAGS) && entry->meta.attributes.flags == mark;
+    bool is_marked = has_mark(data, &entry->meta);
     if (is_itself || entry->key_size > CAIRN_KEY_BYTES_MAX || (search->is_wider && !is_marked)) {
         return false;
     }
@@ -113,7 +118,7 @@ static void note(struct search *search, const struct cairn_entry *entry)
 
 static void read_next(struct search *search);
 
-static void candidate_read(void *arg, struct cairn_result *result)
+static void candidate_compared(void *arg, struct cairn_result *result, bool is_ours)
 {
     struct search *search = arg;
     struct data *data = search->data;
@@ -121,9 +126,6 @@ static void candidate_read(void *arg, struct cairn_result *result)
         finish(search, data_errno(result->status));
         return;
     }
-    bool is_ours =
-        result->status == 0 && (data->change == DATA_CHANGED ? data_is_base(data, result)
-                                                             : data_is_continued(data, result));
     if (!is_ours) {
         search->next++;
         read_next(search);
@@ -139,6 +141,23 @@ static void candidate_read(void *arg, struct cairn_result *result)
         inode_detach(data->pool->inodes, data->inode);
     }
     finish(search, is_wanted ? 0 : ENOENT);
+}
+
+static void candidate_read(void *arg, struct cairn_result *result)
+{
+    struct search *search = arg;
+    struct data *data = search->data;
+    if (result->status != 0) {
+        candidate_compared(search, result, false);
+    } else if (data->change == DATA_CHANGED) {
+        candidate_compared(search, result, data_is_base(data, result));
+    } else if (data->change == DATA_APPENDED && data->content != NULL && search->is_shorter &&
+               has_mark(data, &result->meta)) {
+        /* The content has what was appended here, so it isn't the beginning of one that others have appended to. */
+        candidate_compared(search, result, true);
+    } else {
+        data_compare_grown(data, result, candidate_compared, search);
+    }
 }
 
 static void start_scan(struct search *search, size_t prefix_size, size_t limit);
@@ -173,7 +192,8 @@ static void read_next(struct search *search)
     const struct candidate *candidate = &search->candidates[search->next];
     struct cairn_request request = { .verb = CAIRN_GET,
                                      .key = candidate->key,
-                                     .key_size = candidate->key_size };
+                                     .key_size = candidate->key_size,
+                                     .attributes.form = CAIRN_LARGE };
     struct data *data = search->data;
     int status =
         cairn_submit(data->pool->cairn, &request, candidate_read, search, &data->request_id);
@@ -223,7 +243,8 @@ bool data_is_content(const struct data *data)
     return data->key_size > size && memcmp(data->key, CAIRN_NAMES_FOLDER, size) == 0;
 }
 
-void data_find_moved(struct data *data, bool is_gone, void (*done)(struct data *data, int error))
+void data_find_moved(struct data *data, const struct cairn_meta *there,
+                     void (*done)(struct data *data, int error))
 {
     if (data_is_content(data)) {
         done(data, ENOENT); /* a content: its names move, it does not */
@@ -233,9 +254,11 @@ void data_find_moved(struct data *data, bool is_gone, void (*done)(struct data *
     if (search == NULL) {
         abort();
     }
-    *search = (struct search){
-        .data = data, .is_gone = is_gone, .done = done, .keys_left = WIDER_KEYS_MAX
-    };
+    *search = (struct search){ .data = data,
+                               .is_gone = there == NULL,
+                               .is_shorter = there == NULL || there->size < data->base_size,
+                               .done = done,
+                               .keys_left = WIDER_KEYS_MAX };
     start_scan(search, data->key_size, KEYS_MAX);
 }
 

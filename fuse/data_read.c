@@ -30,11 +30,11 @@ static void searched(struct data *data, int error)
 }
 
 /* The key is gone, or another file's; readers keep what they have. */
-static void lose_name(struct data *data, bool has_no_key)
+static void lose_name(struct data *data, const struct cairn_meta *there)
 {
     if (data_is_held(data) && data->base_size > 0) {
         data->state = DATA_LOADING;
-        data_find_moved(data_ref(data), has_no_key, searched);
+        data_find_moved(data_ref(data), there, searched);
         return;
     }
     if (data_is_held(data)) {
@@ -58,18 +58,18 @@ static bool is_gone(const struct cairn_result *result)
            (result->status == 0 && meta_type(&result->meta) != 0);
 }
 
-static void load_done(void *arg, struct cairn_result *result)
+static void load_compared(void *arg, struct cairn_result *result, bool is_continued)
 {
     struct data *data = arg;
     data->state = DATA_IDLE;
     if (data->is_loaded && (data->change != DATA_CLEAN || data->is_local || data->is_created)) {
         /* Replaced or cut off meanwhile: what was read is of no interest. */
     } else if (is_gone(result)) {
-        lose_name(data, true);
+        lose_name(data, NULL);
     } else if (result->status != 0) {
         data_finish_first(data, data_errno(result->status));
-    } else if (data_is_held(data) && !data_is_continued(data, result)) {
-        lose_name(data, false);
+    } else if (data_is_held(data) && !is_continued) {
+        lose_name(data, &result->meta);
     } else if (!data_make_room(data, result->value_size)) {
         data_finish_first(data, ENOMEM);
     } else {
@@ -80,12 +80,18 @@ static void load_done(void *arg, struct cairn_result *result)
     data_end_request(data);
 }
 
+static void load_done(void *arg, struct cairn_result *result)
+{
+    if (result->status == 0 && data_is_held(arg)) {
+        data_compare_grown(arg, result, load_compared, arg);
+    } else {
+        load_compared(arg, result, true);
+    }
+}
+
 void data_start_load(struct data *data)
 {
-    /* Who has the file open as a small one must find out whether it has only grown, and needs the bytes for that. */
-    bool is_compared = data_is_held(data) && data->content == NULL;
-    struct cairn_request request = { .verb = CAIRN_GET };
-    request.attributes.form = is_compared ? 0 : CAIRN_LARGE;
+    struct cairn_request request = { .verb = CAIRN_GET, .attributes.form = CAIRN_LARGE };
     data_submit(data, &request, DATA_LOADING, load_done);
 }
 
@@ -96,7 +102,7 @@ static void check_done(void *arg, struct cairn_result *result)
     if (data->change != DATA_CLEAN || data->is_local || data->is_created) {
         data_finish_first(data, 0);
     } else if (is_gone(result)) {
-        lose_name(data, true);
+        lose_name(data, NULL);
     } else if (result->status != 0) {
         data_finish_first(data, data_errno(result->status));
     } else if (data->is_loaded && result->meta.version == data->base_version) {

@@ -1,0 +1,101 @@
+#!/usr/bin/perl
+# Logs that are large values, or become ones while they are open, on two mounts that stand for two hosts: readers see them grow, writers and readers follow
+# when they are rotated, and they keep their extended attributes.
+use strict;
+use warnings;
+use Test::More;
+use Fcntl qw(:DEFAULT :seek);
+use IO::Handle;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount qw(read_bytes write_bytes xattr);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
+my ($m, $n) = map { $_->root } @mounts;
+
+sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
+sub append { return write_bytes($_[0], $_[1], O_WRONLY | O_APPEND) }
+
+# To the end, as tail does; 100 bytes at most.
+sub read_on {
+    my ($file) = @_;
+    my ($bytes, $count) = ('');
+    while ($count = sysread $file, $bytes, 100 - length $bytes, length $bytes) { }
+    return defined $count ? $bytes : "error: $!";
+}
+
+sub behind { my ($path, $size) = @_; my $file = opened($path, O_RDONLY); sysseek $file, $size, SEEK_SET; return read_on($file) }
+
+sub follower {
+    my ($path) = @_;
+    my $file = opened($path, O_RDONLY);
+    sysseek $file, 0, SEEK_END;
+    return $file;
+}
+
+# The command line cuts a value of more than 1 MiB into pieces when it appends, so that these tests needn't move 8 MiB each.
+my $size = 1_500_001;
+sub make_large {
+    my ($name) = @_;
+    write_bytes("$m/$name", 'x' x ($size - 1));
+    $cluster->cairn('append', $name, '.');
+}
+
+# --- It becomes large under a reader
+{
+    write_bytes("$m/log", 'x' x ((8 << 20) - 2));
+    my $reader = follower("$n/log");
+    append("$m/log", 'across');
+    is(read_on($reader), 'across', 'a reader sees a log grow beyond 8 MiB');
+    append("$m/log", 'more');
+    is(read_on($reader), 'more', 'and go on');
+
+    write_bytes("$m/log", 'x' x $size);
+    $reader = follower("$n/log");
+    $cluster->cairn('append', 'log', 'line');
+    is(read_on($reader), 'line', 'also one that the command line appends to');
+
+    write_bytes("$m/small", 'old');
+    $reader = opened("$n/small", O_RDONLY);
+    rename "$m/log", "$m/small" or die "rename: $!";
+    stat $reader;
+    is(read_on($reader), 'old', 'but keeps his file when a large one replaces it');
+}
+
+# --- Rotation
+mkdir "$m/d" or die;
+for my $case (['to a longer name', 'd/log', 'd/log.1', 'd/log.1'], ['to another name', 'd/log', 'd/old', 'd/old'], ['with its folder', 'd', 'e', 'e/log']) {
+    my ($how, $from, $to, $place) = @$case;
+    make_large('d/log');
+    my $writer = opened("$n/d/log", O_WRONLY | O_APPEND);
+    syswrite $writer, 'first ';
+    rename "$m/$from", "$m/$to" or die "rename: $!";
+    syswrite $writer, 'second';
+    ok(close $writer, "a large log is renamed $how") or diag $!;
+    is(behind("$m/$place", $size), 'first second', "and has its writer's lines");
+}
+{
+    make_large('log');
+    my $writer = opened("$n/log", O_WRONLY | O_APPEND);
+    my $lines = 'y' x 1_200_000;
+    syswrite $writer, $lines;
+    append("$m/log", 'other');
+    rename "$m/log", "$m/log.1" or die "rename: $!";
+    write_bytes("$m/log", 'new');
+    ok(close $writer, 'a writer has more than a piece to store, and another one was faster') or diag $!;
+    ok(substr(read_bytes("$m/log.1"), $size) eq "other$lines", 'all of it is in the rotated log');
+    is(behind("$m/log", 0), 'new', 'and nothing in the new one');
+
+    unlink "$m/log.1";
+    make_large('log');
+    my $reader = follower("$n/log");
+    append("$m/log", 'last');
+    rename "$m/log", "$m/log.1" or die "rename: $!";
+    write_bytes("$m/log", 'new');
+    is(read_on($reader), 'last', 'a reader gets the last lines of a rotated log');
+}
+
+is($_->unmount, 0, 'umount') for @mounts;
+done_testing;
