@@ -97,5 +97,19 @@ for my $case (['to a longer name', 'd/log', 'd/log.1', 'd/log.1'], ['to another 
     is(read_on($reader), 'last', 'a reader gets the last lines of a rotated log');
 }
 
+# --- Extended attributes
+{
+    make_large('noted');
+    my ($name, $value) = ('user.a', 'one');
+    my $writer = opened("$n/noted", O_WRONLY | O_APPEND);
+    syswrite $writer, 'line';
+    syscall(188, "$m/noted", $name, $value, 3, 0) == 0 or die "setxattr: $!";
+    close $writer or die "close: $!";
+    is(xattr("$m/noted", 'user.a'), 'one', 'an attribute stays that was set while another host wrote');
+    append("$n/noted", 'more');
+    is(xattr("$m/noted", 'user.a'), 'one', 'and through later appends');
+    is(behind("$m/noted", $size), 'linemore', 'which are there');
+}
+
 is($_->unmount, 0, 'umount') for @mounts;
 done_testing;
