@@ -329,6 +329,9 @@ void data_close(struct data *data)
         data->bytes = NULL;
         data->capacity = 0;
     }
+    if (data->owns_xattrs) {
+        data->pool->drop_xattrs(data->pool, data);
+    }
     *data->link = data->next;
     if (data->next != NULL) {
         data->next->link = data->link;

@@ -67,6 +67,8 @@ struct data_pool {
     void (*changed)(struct data_pool *pool, struct data *data, bool is_replaced);
     /* Nobody has the file open any more, and this is what the cluster has as version base_version. True: the bytes are taken over. NULL: nobody wants them. */
     bool (*closed)(struct data_pool *pool, const struct data *data);
+    /* Nobody has a file open any more that owns_xattrs. */
+    void (*drop_xattrs)(struct data_pool *pool, const struct data *data);
 };
 
 struct data_waiter;
@@ -91,6 +93,7 @@ struct data {
     pid_t author;       /* who opened the draft, or made the new file */
     bool is_left;       /* local because the name stands for another file by now */
     bool is_lost;       /* local because its folder went as it was made: closing it says ESTALE */
+    bool owns_xattrs;   /* its record is gone, so its extended attributes go when it is closed */
     bool is_created;    /* stands in no cluster yet */
     bool is_new;        /* made by this mount, and open ever since */
     bool is_conflicted; /* another client's change met ours: ESTALE until replaced or closed */

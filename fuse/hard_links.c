@@ -268,7 +268,7 @@ void name_released(struct op *op, const struct cairn_meta *name)
         lose_names(op->mount, inode, op->names > 0 ? op->names - 1 : 0);
     }
     if (op->names <= 1) {
-        xattr_drop(op->mount, &op->stored);
+        xattr_drop_at_close(op->mount, &op->stored, op->replaced);
     }
 }
 
@@ -289,7 +289,7 @@ static void unlink_done(struct op *op, struct cairn_result *result)
         data_make_local(op->data);
     }
     if (is_last && inode != NULL && inode->has_fresh_meta) {
-        xattr_drop(op->mount, &inode->fresh_meta);
+        xattr_drop_at_close(op->mount, &inode->fresh_meta, op->data);
     }
     if (inode != NULL) {
         lose_names(op->mount, inode, (uint32_t)result->meta.size);

@@ -158,6 +158,11 @@ static bool keep_value(struct data_pool *pool, const struct data *data)
                                               data->base_version, data->bytes, data->size);
 }
 
+static void drop_xattrs(struct data_pool *pool, const struct data *data)
+{
+    xattr_drop(mount_of_pool(pool), &data->meta);
+}
+
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {
     *mount = (struct mount){
@@ -180,6 +185,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     mount->pool.committed = note_committed;
     mount->pool.changed = note_changed;
     mount->pool.closed = keep_value;
+    mount->pool.drop_xattrs = drop_xattrs;
     mount->pool.bytes_max = DIRTY_BYTES_MAX;
 }
 

@@ -285,6 +285,8 @@ bool setattr_keep_time(struct cairn_attributes *attributes, const struct cairn_m
 uint32_t xattr_moved_flags(const struct cairn_meta *meta, const void *key, size_t key_size);
 /* The file with this record is gone. */
 void xattr_drop(struct mount *mount, const struct cairn_meta *meta);
+/* The same, but who has it open as `data` (NULL: nobody) goes on to read them. */
+void xattr_drop_at_close(struct mount *mount, const struct cairn_meta *meta, struct data *data);
 void ops_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size);
 void ops_listxattr(fuse_req_t request, fuse_ino_t number, size_t size);
 void ops_setxattr(fuse_req_t request, fuse_ino_t number, const char *name, const char *value,

@@ -32,7 +32,7 @@ static void unlink_gone(struct op *op)
         inode_detach(&op->mount->inodes, inode);
         drafts_drop(op->mount, inode);
     }
-    xattr_drop(op->mount, &op->stored);
+    xattr_drop_at_close(op->mount, &op->stored, op->data);
     op_keep_piece(op);
     op_fail(op, 0);
 }

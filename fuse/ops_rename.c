@@ -217,7 +217,7 @@ static void file_moved(struct op *op, const struct cairn_outcome *outcome)
             name_released(op, &op->target.value_meta);
         } else if (op->target.has_value &&
                    op->attempts <= PLACES_MAX) { /* else it may be another file's by now */
-            xattr_drop(op->mount, &op->target.value_meta);
+            xattr_drop_at_close(op->mount, &op->target.value_meta, op->replaced);
         }
         rename_finish(op, false);
     } else if (is_refused || !rename_knows_transactions(op, outcome)) {

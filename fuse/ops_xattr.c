@@ -69,6 +69,18 @@ void xattr_drop(struct mount *mount, const struct cairn_meta *meta)
     }
 }
 
+void xattr_drop_at_close(struct mount *mount, const struct cairn_meta *meta, struct data *data)
+{
+    struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
+    if (data == NULL || number.flags == 0) {
+        xattr_drop(mount, meta);
+        return;
+    }
+    data_merge_attributes(&data->meta.attributes,
+                          &number); /* it may have come since the file was read */
+    data->owns_xattrs = true;
+}
+
 /* --- Answers */
 
 static void reply(struct op *op, const void *bytes, size_t size)

@@ -60,6 +60,9 @@ like(py("[os.setxattr(m + '/g', 'user.%d' % i, b'x' * 60000) for i in range(9)]"
 like(py("os.setxattr(m + '/g', '$_', b'')"), qr/Errno 95/, "$_ can not be set") for qw(user.cairn.version trusted.x system.posix_acl_access);
 is(py("p = m + '/g'\nprint(os.getxattr(p, 'user.cairn.size').decode())"), "4\n", 'but user.cairn.… can be read');
 
+is(py("f = os.open(m + '/open', os.O_RDWR | os.O_CREAT); os.fsync(f); os.setxattr(f, 'user.a', b'stays'); os.unlink(m + '/open'); os.listdir(m); print(os.getxattr(f, 'user.a').decode())"),
+    "stays\n", 'an unlinked file keeps them while it is open');
+
 # Two hosts at once, also with the first one.
 is(py(<<'P'), "40\n", 'none is lost');
 import threading
