@@ -27,11 +27,12 @@ enum {
     REFUSED_US = 2 * 1000 * 1000, /* a node refuses */
     DROPPING_US = 30 * 1000,      /* the caller takes so long: the promise is renewed meanwhile */
     LOOK_US = 1000 * 1000,
-    UNUSED_US = 10 * 1000 * 1000, /* then a folder is left */
-    BUSY_MIN_US = 1000 * 1000,    /* so long one isn't held that was left for its own sake; */
+    UNUSED_US = 10 * 1000 * 1000,   /* then a folder is left */
+    BUSY_MIN_US = 1000 * 1000,      /* so long one isn't held that was left for its own sake; */
     BUSY_MAX_US = 10 * 1000 * 1000, /* longer each time that it is still busy then */
-    LISTING_DOUBTS_MAX = 4096,    /* more: nothing that it shows is kept */
-    DROPS_MAX = 16,               /* of a folder in LOOK_US: then it is left */
+    LISTING_DOUBTS_MAX = 4096,      /* more: nothing that it shows is kept */
+    /* Of a folder in LOOK_US: then it is left. So many round trips take some hundredths of their writers' time. */
+    DROPS_MAX = 128,
 };
 
 struct keep_folder {
@@ -44,6 +45,7 @@ struct keep_folder {
     uint64_t left_us; /* nothing new is kept since; 0: it is in use */
     uint64_t barred_until_us, barred_for_us; /* not to be held; the last time for so long */
     uint32_t drops; /* since it was looked at last */
+    uint64_t doubted_at; /* keep->asked when a name in it was last read while in doubt */
     size_t size;
     uint8_t bytes[];
 };
@@ -84,7 +86,7 @@ struct core_keep {
     uint64_t id;
     uint64_t turns;
     uint32_t drops_max;
-    uint32_t asked; /* names that nodes have told, since folders were looked at */
+    uint64_t asked; /* names that nodes have told */
     bool is_ending; /* nodes are told that nothing is kept any more */
     uint64_t epoch; /* of the topology that the slots are of */
     struct keep_node nodes[LIMIT_NODES];
@@ -197,11 +199,16 @@ static void leave_busy(struct keep_folder *folder)
     leave(folder);
 }
 
+static void count_drop(struct keep_folder *folder)
+{
+    if (++folder->drops == folder->keep->drops_max) {
+        leave_busy(folder);
+    }
+}
+
 static void drop_kept(struct core_keep *keep, struct cairn_kept *kept)
 {
-    if (++kept->folder->drops == keep->drops_max) {
-        leave_busy(kept->folder);
-    }
+    count_drop(kept->folder);
     core_keep_forget(keep, kept);
     keep->events.drop(keep->arg, kept);
 }
@@ -485,6 +492,9 @@ static bool take_name(struct keep_node *node, uint64_t number, uint64_t name)
         name &= ~PROMISE_BELOW;
         drop_below(keep, name);
         mute(node, name);
+        if (hashtab_find(&keep->muted, name)) {
+            return true; /* K2: nothing that hangs on what lies below is kept of it any more */
+        }
     } else {
         drop_name(keep, name);
     }
@@ -707,7 +717,6 @@ static void keep_timer_fired(struct core *core, struct timer *timer)
 {
     struct core_keep *keep = container_of(timer, struct core_keep, timer);
     follow_topology(keep);
-    keep->asked = 0;
     LIST_FOR_SAFE(at, &keep->folders)
     {
         look_at_folder(container_of(at, struct keep_folder, link));
@@ -819,8 +828,10 @@ uint64_t core_keep_begin(struct core_keep *keep, struct cairn_kept *kept, struct
         return 0;
     }
     uint64_t nodes = without_doubts(keep, folder->nodes, hash); /* K1, K2 */
-    if (nodes != folder->nodes && keep->asked / core->topology->node_count >= keep->drops_max) {
-        leave_busy(folder); /* what is in doubt whenever it is read is never kept, nor dropped */
+    /* What is in doubt whenever it is read is never kept, nor dropped. Reads without news between them meet the same change. */
+    if (nodes != folder->nodes && folder->doubted_at != keep->asked) {
+        folder->doubted_at = keep->asked;
+        count_drop(folder);
     }
     if (find_end(keep, nodes) <= core->now_us || !relink_kept(keep, kept, folder, hash)) {
         return 0;
