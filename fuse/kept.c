@@ -28,6 +28,7 @@ enum {
     TOLD_LEAST_US = 20 * 1000,
     LATE_US = 2000 * 1000, /* a program may take an answer so late */
     TOP_S = 1,
+    FILLED_US = 200 * 1000, /* between the names of a folder that is being filled */
 };
 
 struct name {
@@ -225,6 +226,19 @@ void kept_came(struct kept_names *names, const struct resolve *resolve, uint64_t
     name->has_below = resolve->has_below;
     name->has_marker = resolve->has_marker;
     name->marker_meta = resolve->marker_meta;
+}
+
+void kept_note_filled(struct inode *folder, bool is_new)
+{
+    if (is_new || kept_is_filled(folder)) {
+        folder->filled_until_us = clock_now_us() + FILLED_US;
+    }
+}
+
+bool kept_is_filled(const struct inode *folder)
+{
+    return folder != NULL && folder->filled_until_us != 0 &&
+           clock_now_us() < folder->filled_until_us;
 }
 
 struct cairn_listing *kept_list(struct kept_names *names, const struct mapping_path *folder)

@@ -24,6 +24,10 @@ const struct cairn_meta *kept_record(struct kept_names *names, const void *key, 
 /* It is asked now; returns what kept_came is to be given with the answer. */
 uint64_t kept_begin(struct kept_names *names, const struct resolve *resolve);
 void kept_came(struct kept_names *names, const struct resolve *resolve, uint64_t turn);
+/* This mount has made the folder (is_new), or a name in it. */
+void kept_note_filled(struct inode *folder, bool is_new);
+/* Whether it is being filled so. Keeping its files would only make each of those writes wait for this mount. NULL allowed. */
+bool kept_is_filled(const struct inode *folder);
 /* The folder of this path is listed from now on; NULL: nothing will be kept of that. */
 struct cairn_listing *kept_list(struct kept_names *names, const struct mapping_path *folder);
 /* It has shown this name. */

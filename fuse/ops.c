@@ -191,7 +191,9 @@ static void look_up(struct op *op, int error)
         file->is_awaited = false;
     }
     op->source.expects_directory = inode_find_path(inodes, path->text, path->size, true) != NULL;
-    op->kept_turn = kept_begin(op->mount->kept, &op->source);
+    /* Folders are worth it in any case: each path below them is looked up through them. */
+    bool is_worth = op->source.expects_directory || !kept_is_filled(op->folder);
+    op->kept_turn = is_worth ? kept_begin(op->mount->kept, &op->source) : 0;
     op_resolve(op, &op->source, lookup_resolved);
 }
 

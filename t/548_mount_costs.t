@@ -20,7 +20,7 @@ sub counters {
     for my $node ($cluster->nodes) {
         my $said = decode_json(($cluster->cairn('-o', 'json', 'status', "n$node"))[1]);
         $said = $said->{metrics} // $said->{counters} // $said;
-        $sum{$_} += $said->{$_} // die "no $_" for qw(gets scans looks puts deletes txns);
+        $sum{$_} += $said->{$_} // die "no $_" for qw(gets scans looks puts deletes txns holders_asked);
     }
     return \%sum;
 }
@@ -97,4 +97,14 @@ ok(rename("$folder/source", "$folder/target"), 'a file is renamed over one that 
 is(($cluster->cairn('get', '1/2/3/4/5/target'))[1], 'content', 'and takes its place');
 
 is($_->unmount, 0, 'unmounted') for $mount, $there;
+
+# With -o ac: a tree that this mount has just unpacked is kept as soon as it is looked at, and its making didn't wait for the mount.
+$mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d'], options => 'ac');
+$folder = $mount->path('tree');
+mkdir $folder or die "mkdir: $!";
+at_most(cost(20, sub { my $d = shift; mkdir "$folder/$d" or die "mkdir: $!"; make("$d/$_") for 1 .. 10 }),
+    'filling a folder with ten files, twenty writes for three nodes', holders_asked => 30);
+my @tree = map { my $d = $_; map { "$folder/$d/$_" } 1 .. 10 } 1 .. 20;
+wait_until('the tree to be kept', sub { my $cost = cost(scalar @tree, sub { stat $tree[ $_[0] - 1 ] }); $cost->{gets} + $cost->{looks} < 0.1 });
+is($mount->unmount, 0, 'unmounted');
 done_testing;
