@@ -145,6 +145,7 @@ static void lookup_resolved(struct op *op, int error)
         const struct cairn_meta *marker = found->has_marker ? &found->marker_meta : NULL;
         mount_set_virtual(op->mount, inode, false);
         mount_note_fresh(inode, marker, FRESH_LONG_US);
+        inode->fresh_for = fuse_req_ctx(op->request)->pid;
         op_reply_entry(op, inode, marker);
         return;
     }

@@ -268,6 +268,13 @@ static void getattr_ask(struct op *op)
     getattr_by_key(op);
 }
 
+/* Of a folder that isn't kept the kernel asks for attributes right behind the lookup, within the same call: as for files, that answers it once. */
+static bool follows_lookup(const struct inode *folder, pid_t caller)
+{
+    return folder->is_directory && folder->fresh_for == caller && !kept_is_told(folder) &&
+           clock_now_us() + (FRESH_LONG_US - FRESH_SHORT_US) < folder->fresh_until_us;
+}
+
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct inode *inode = mount_inode(request, number);
@@ -290,8 +297,10 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         return;
     }
     const struct data *data = drafts_or_data(op);
-    bool is_for_him = inode->is_directory || inode->fresh_for == fuse_req_ctx(request)->pid;
-    if (is_for_him && mount_is_fresh(inode) && kept_leaves_fresh(op->mount->kept, inode) &&
+    pid_t caller = fuse_req_ctx(request)->pid;
+    bool is_for_him = inode->is_directory || inode->fresh_for == caller;
+    bool may_answer = kept_leaves_fresh(op->mount->kept, inode) || follows_lookup(inode, caller);
+    if (is_for_him && mount_is_fresh(inode) && may_answer &&
         !(data_is_changed(data) && (is_seek || data->readers > 0))) {
         if (op->mount->kept != NULL) {
             inode->fresh_for = -1; /* once: where names are kept nothing is to be a moment old */
