@@ -206,6 +206,9 @@ static inline bool data_is_large(const struct data *data, uint64_t size)
     return data->content != NULL || size > CAIRN_VALUE_BYTES_MAX;
 }
 
+/* Something is about to be appended. A file of some size becomes a large one first, so that this and later appends cost their bytes. */
+void data_expect_append(struct data *data);
+
 /* All of these need loaded data (data_replace makes it so). 0 or an errno. */
 int data_write(struct data *data, size_t offset, const void *bytes, size_t size, uint64_t now_us);
 int data_append(struct data *data, const void *bytes, size_t size, uint64_t now_us);

@@ -1,5 +1,5 @@
 /* Open files that are too large to be kept whole: their bytes stand in the cluster, and a content (cairn.h, "Large values") has those at hand that are
- * being read or written. A file becomes such a one when a write makes it too large, or when it is found to be one.
+ * being read or written. A file becomes such a one when a write makes it too large, when it is a log of some size, or when it is found to be one.
  *
  * The content knows what it rests on, so nothing here is compared byte by byte: other versions are told apart by what names their bytes. What was
  * appended while another client appended, too, is read from the old content and written behind the new value.
@@ -13,7 +13,11 @@
 
 #include "op.h"
 
-enum { LOOK_AGAIN_US = 1000, PIECE_BYTES = 64 << 10 };
+enum {
+    LOOK_AGAIN_US = 1000,
+    PIECE_BYTES = 64 << 10,
+    WHOLE_LOG_BYTES_MAX = 1 << 20, /* a content stores no less than a chunk in pieces */
+};
 
 int data_adopt_large(struct data *data, const struct cairn_result *result)
 {
@@ -37,6 +41,15 @@ int data_make_large(struct data *data)
         data->content = content;
     }
     return data_errno(status);
+}
+
+void data_expect_append(struct data *data)
+{
+    bool is_stored =
+        data_is_ready(data) && data->state == DATA_IDLE && !data_is_dirty(data) && !data->is_local;
+    if (is_stored && data->content == NULL && data->size > WHOLE_LOG_BYTES_MAX) {
+        data_make_large(data); /* without memory for that it is stored whole, as before */
+    }
 }
 
 int data_compare_large(const struct data *data, const struct cairn_result *result)

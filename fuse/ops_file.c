@@ -575,6 +575,9 @@ static void write_loaded(struct op *op, int error)
 {
     struct description *description = description_of(&op->file);
     uint64_t end = op->data->size;
+    if (error == 0 && description->is_append) {
+        data_expect_append(op->data);
+    }
     if (error == 0) {
         error = write_bytes(description, op->request, op->bytes, op->size, op->offset);
     }
@@ -596,6 +599,9 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
 {
     struct description *description = description_of(file);
     struct data *data = description->data;
+    if (description->is_append) {
+        data_expect_append(data);
+    }
     /* What is appended finds its place when it is stored. */
     bool is_ready = data_is_ready(data) || (data->is_loaded && description->is_append);
     uint64_t end = (description->is_append || offset < 0 ? data->size : (uint64_t)offset) + size;

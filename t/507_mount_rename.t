@@ -308,7 +308,7 @@ is($_->unmount, 0, 'umount') for $mount, $other;
 # --- A cluster that doesn't know transactions: of the released build
 SKIP: {
     my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
-    skip 'the released build is not there', 6 unless -x $released;
+    skip 'the released build is not there', 7 unless -x $released;
     my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16']);
     $old->program($_, $released), $old->start($_) for $old->nodes;
     $old->wait_ready;
@@ -320,6 +320,7 @@ SKIP: {
     is(error_of(sub { rename "$root/d", "$root/f" }), 'EXDEV', 'but not one with content');
     is(error_of(sub { rename_how("$root/b", "$root/d/x", EXCHANGE) }), 'EINVAL', 'nor changes places');
     is(sh('mv d f; cat b; ls f; ls'), "a\ne\nx\nb\nf\n", 'so mv copies');
+    is(sh('head -c 2000000 /dev/zero >log && echo x | tee -a log && stat -c %s log'), "x\n2000002\n", 'a log stays in one piece there');
     is($on_old->unmount, 0, 'umount');
 }
 done_testing;

@@ -32,6 +32,7 @@ sub follower {
     my ($path) = @_;
     my $file = opened($path, O_RDONLY);
     sysseek $file, 0, SEEK_END;
+    read_on($file);
     return $file;
 }
 
@@ -62,6 +63,21 @@ sub make_large {
     rename "$m/log", "$m/small" or die "rename: $!";
     stat $reader;
     is(read_on($reader), 'old', 'but keeps his file when a large one replaces it');
+}
+
+# --- An append costs its bytes, also below 8 MiB
+{
+    sub written_by { open my $file, '<', "/proc/$_[0]/io" or die "io: $!"; return (map { /^wchar: (\d+)/ } <$file>)[0] }
+    write_bytes("$m/middle", 'x' x $size);
+    my $reader = follower("$n/middle");
+    my $writer = opened("$n/middle", O_WRONLY | O_APPEND);
+    syswrite $writer, 'late';
+    append("$m/middle", 'first');
+    my $before = written_by($cluster->pid(1));
+    append("$m/middle", '.') for 1 .. 10;
+    cmp_ok(written_by($cluster->pid(1)) - $before, '<', 4 * $size, 'a node does not write a log ten times for ten lines');
+    ok(close $writer, 'another host still had it in one piece') or diag $!;
+    is(read_on($reader), 'first..........late', 'and all lines are there');
 }
 
 # --- Rotation

@@ -312,7 +312,9 @@ static bool is_last(const struct core_content *content, uint32_t index)
 /* Whether it has more than one piece can hold, or is worth to be cut so that the next change costs less. */
 static bool is_chunked(const struct core_content *content)
 {
-    uint64_t most = content->has_base ? content->core->chunk_bytes : content->core->whole_bytes;
+    const struct core *core = content->core;
+    bool is_known = !core->topology || core->topology->feature_level >= LEVEL_LARGE;
+    uint64_t most = content->has_base && is_known ? core->chunk_bytes : core->whole_bytes;
     if (content->size > most) {
         return true;
     }
