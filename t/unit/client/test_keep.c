@@ -199,6 +199,39 @@ static void what_hangs_on_nothing_below_outlasts_writes_there(void **state)
     fake_free(fake);
 }
 
+static void what_hangs_on_nothing_below_is_kept_before_writes_there_are_settled(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_kept kept = { 0 };
+    struct core_keep *keep = open_keep(fake, &kept);
+    nodes.name[0] = nodes.name[1] = nodes.name[2] = promise_name(name) | PROMISE_BELOW;
+    pass(fake, 100);
+    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
+    assert_true(core_keep_came(keep, &kept, turn, false));
+    assert_true(left_us(fake, keep, &kept) > 0);
+    core_keep_close(keep);
+    fake_free(fake);
+}
+
+static void a_folder_is_not_left_for_changes_elsewhere(void **state)
+{
+    static const struct span other = { (const uint8_t *)"a/c", 3 };
+    struct fake *fake = fake_new();
+    struct cairn_kept kept = { 0 };
+    struct core_keep *keep = open_keep(fake, &kept);
+    core_keep_stand(keep, 2);
+    for (uint64_t i = 1; i <= 4; i++) {
+        nodes.name[0] = nodes.name[1] = nodes.name[2] = i < 4 ? 2 * i : promise_name(name);
+        pass(fake, 100);
+    }
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
+    }
+    assert_int_not_equal(core_keep_begin(keep, &kept, folder, other, fake->now_us), 0);
+    core_keep_close(keep);
+    fake_free(fake);
+}
+
 static void a_folder_that_is_left_is_held_again_later(void **state)
 {
     struct fake *fake = fake_new();
@@ -253,6 +286,8 @@ int main(void)
         cmocka_unit_test(it_says_that_something_is_dropped_when_the_caller_does),
         cmocka_unit_test(it_keeps_nothing_beyond_a_break),
         cmocka_unit_test(what_hangs_on_nothing_below_outlasts_writes_there),
+        cmocka_unit_test(what_hangs_on_nothing_below_is_kept_before_writes_there_are_settled),
+        cmocka_unit_test(a_folder_is_not_left_for_changes_elsewhere),
         cmocka_unit_test(a_folder_that_is_left_is_held_again_later),
         cmocka_unit_test(what_a_listing_shows_is_kept_but_for_what_changes_meanwhile),
     };
