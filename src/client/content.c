@@ -956,6 +956,7 @@ static int open_cell(struct core_content *content, uint32_t index, bool is_repla
         if (!make_resident(content, index)) {
             return ERR_NO_MEMORY;
         }
+        CHECK(cell->bytes);
         if (is_last(content, index) && content->tail.size > 0) {
             memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
         }
