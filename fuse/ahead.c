@@ -5,6 +5,9 @@
  * have to be asked for, the whole folder is read again, in one scan, and answers the next ones for the same moment. No answer is
  * older than one of a listing, and a name gets one: who asks again is told what is there then.
  *
+ * With `-o ac` only what is kept answers (kept.c), and nothing is of a listing that began before the folder was held. There the folder is read again once, as soon
+ * as that can be kept.
+ *
  * Where that doesn't pay (a folder so large, or a cluster so slow, that few lookups come before the answers are too old), it is left for a while.
  */
 #include "hard_links.h"
@@ -13,6 +16,7 @@
 
 enum {
     MISSES_MIN = 8,
+    MISSES_KEPT_MIN = 2,
     GAP_US = 100 * 1000, /* between lookups that belong together */
     NAMES_MAX = 65536,
     PART_SERVED =
@@ -44,6 +48,7 @@ static void note(struct ahead *ahead, const struct dir_entry *entry)
         mount_open_data(inode) == NULL) {
         mount_note_fresh(inode, entry->has_meta ? &entry->meta : NULL, FRESH_LONG_US);
         inode->is_listed = true;
+        kept_listed(ahead->mount->kept, dir_listing(ahead->dir), &path, entry);
     }
 }
 
@@ -72,10 +77,17 @@ static void start(struct mount *mount, struct inode *folder)
     if (mapping_path_to_key(&mount->mapping, folder->path, folder->path_size, &target) != 0) {
         return;
     }
+    struct mapping_path path = { .size = folder->path_size };
+    memcpy(path.text, folder->path, folder->path_size);
+    struct cairn_listing *listing = kept_list(mount->kept, &path);
+    if (mount->kept != NULL && listing == NULL) {
+        return;
+    }
     ahead->mount = mount;
     ahead->folder = inode_ref(folder);
     ahead->offset = ahead->count = ahead->served = 0;
     ahead->dir = dir_open(mount->cairn, &mount->mapping, folder->path, folder->path_size, &target);
+    dir_set_listing(ahead->dir, listing);
     dir_seek(ahead->dir, 0, read_on, ahead);
 }
 
@@ -90,6 +102,12 @@ static void count_miss(struct mount *mount, struct inode *folder)
     }
     ahead->folder_number = folder->number;
     ahead->missed_us = now_us;
+    if (mount->kept != NULL) {
+        if (++ahead->misses >= MISSES_KEPT_MIN && ahead->count == 0) {
+            start(mount, folder);
+        }
+        return;
+    }
     if (ahead->count > 0 && ahead->served < ahead->count / PART_SERVED) {
         ahead->misses = ahead->count = 0;
         ahead->pause_until_us = now_us + PAUSE_US;

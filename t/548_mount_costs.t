@@ -5,9 +5,10 @@ use strict;
 use warnings;
 use Test::More;
 use Fcntl;
+use Time::HiRes qw(sleep);
 use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(wait_until);
-use Cairn::Mount qw(error_of);
+use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Mount qw(error_of names);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -106,5 +107,15 @@ at_most(cost(20, sub { my $d = shift; mkdir "$folder/$d" or die "mkdir: $!"; mak
     'filling a folder with ten files, twenty writes for three nodes', holders_asked => 30);
 my @tree = map { my $d = $_; map { "$folder/$d/$_" } 1 .. 10 } 1 .. 20;
 wait_until('the tree to be kept', sub { my $cost = cost(scalar @tree, sub { stat $tree[ $_[0] - 1 ] }); $cost->{gets} + $cost->{looks} < 0.1 });
+
+# Its first listing can't be kept, since the folder isn't held yet. A second one is cheaper than a look at each name.
+my $round = 0;
+wait_until('a folder to be read again for ls -l', sub {
+    my $cold = 'cold' . $round++;
+    run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'], input => join '', map { "put\t$cold/$_\tx\n" } 1 .. 50);
+    sleep 0.3;    # nodes begin to hold a folder when they know all that was written to be committed
+    my $cost = cost(1, sub { stat $mount->path($cold, $_) for split ' ', names($mount->path($cold)) });
+    return $cost->{looks} <= 30 && $cost->{scans} <= 12;
+});
 is($mount->unmount, 0, 'unmounted');
 done_testing;
