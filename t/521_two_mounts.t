@@ -184,10 +184,11 @@ sub is_left_out {
 }
 
 # On one host, what a call does after its open(2) may come later than other calls, as on a disk; but nobody reads a file that is half
-# replaced. One made with O_EXCL is there, empty, for every host.
+# replaced. One made with O_EXCL is there, empty, for every host. Who appends follows a file that any host renames behind his open.
 sub may_rest {
     my ($act, @acts) = @_;
     my ($name, $path) = @{ $act->{call} };
+    return 1 if $name eq 'append' && grep { $_->{call}[0] eq 'rename' && $_->{call}[1] eq $path } @acts;
     return $name eq 'exclusive' || $name ne 'read' && grep { $_ != $act && $_->{worker} >> 1 == $act->{worker} >> 1 && $_->{call}[1] eq $path } @acts;
 }
 
