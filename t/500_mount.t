@@ -222,6 +222,7 @@ is($other->unmount, 0, 'umount: the daemon ends with 0');
 
 # --- The cluster goes
 $cluster->kill9($_) for $cluster->nodes;
+sleep 1 if ($ENV{MOUNT_OPTIONS} // '') =~ /\bac\b/;    # so long what is kept stays right without any node
 my $start = time;
 is(error_of(sub { open my $f, '<', "$root/f" }), 'EIO', 'no cluster: EIO');
 cmp_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
