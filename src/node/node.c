@@ -485,8 +485,10 @@ static void look_at_moves(struct node *node)
         .now_us = env_now_us(node->env),
         .operations = counters->gets + counters->puts + counters->deletes + counters->scans +
                       counters->looks + counters->txns,
-        .bytes_per_second = node->config.move_bytes_per_second,
-        .log_bytes = log_live_bytes(node->log),
+        .gentle_bytes_per_second = node->config.move_bytes_per_second,
+        .bytes_per_second = node->config.image_bytes_per_second,
+        .held_below = node->groups.topology->held_below,
+        .log_bytes = node_log_bytes(node),
         .log_budget = node_log_budget(node),
     };
     move_pace_look(&node->move_pace, &view);

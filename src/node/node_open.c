@@ -140,6 +140,7 @@ static void make_host(struct node *node)
         .now_ms = &node->now_ms,
         .cut_level = &node->cut_level,
         .is_tight = &node->is_tight,
+        .are_chunks_awaited = &node->are_chunks_awaited,
     };
     node_hear_partitions(node, &node->host);
 }
@@ -234,7 +235,8 @@ static void begin_parts(struct node *node)
                                  .replaced_ms = node->config.keep_replaced_ms,
                                  .upload_ms = node->config.upload_ms,
                                  .count = node_count,
-                                 .change_node = join_order,
+                                 .change_node = orders_take,
+                                 .publications = &node->publications,
                                  .promises = &node->promises,
                                  .vow = vows_write,
                                  .ctx = node };

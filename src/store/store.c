@@ -114,6 +114,7 @@ int store_find_flushed(struct store_replica *replica, struct span key, struct sp
         return store_read_failed(replica, rc, true, err);
     }
     *bytes = span_of_val(value);
+    mem_will_read(*bytes);
     return 0;
 }
 
@@ -946,6 +947,11 @@ const struct changes *store_replica_changes(const struct store_replica *replica)
 uint64_t store_active_bytes(const struct store *store)
 {
     return store->active->bytes;
+}
+
+uint64_t store_active_chunk_bytes(const struct store *store)
+{
+    return store->active->chunk_bytes;
 }
 
 uint64_t store_active_operations(const struct store *store)

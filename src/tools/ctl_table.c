@@ -261,6 +261,7 @@ const struct ctl_command ctl_commands[] = {
       ctl_node_drain,
       false,
       { { "undo", 0, NULL, "it is to hold its share again" },
+        { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
         { "no-wait", 0, NULL, "don't wait until that is done" } },
       NULL },
     { "node remove",
@@ -270,7 +271,8 @@ const struct ctl_command ctl_commands[] = {
       1,
       ctl_node_remove,
       false,
-      { { "no-wait", 0, NULL, "don't wait until that is done" } },
+      { { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
+        { "no-wait", 0, NULL, "don't wait until that is done" } },
       NULL },
     { "partition list",
       "",
@@ -288,7 +290,7 @@ const struct ctl_command ctl_commands[] = {
       3,
       ctl_partition_move,
       false,
-      { { 0 } },
+      { { "wait", 0, NULL, "wait until all partitions are where they are to be" } },
       "Where nodes then hold too unlike shares, others move instead: `cairn topology pause` "
       "prevents "
       "that." },
@@ -310,11 +312,12 @@ const struct ctl_command ctl_commands[] = {
       -1,
       ctl_topology_apply,
       false,
-      { { 0 } },
+      { { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
+        { "wait", 0, NULL, "wait until all partitions are where they are to be" } },
       NULL },
     { "topology pause",
       "",
-      "lets partitions stay where they are, whatever nodes come or go",
+      "lets partitions stay where they are, whatever nodes come or go; moves wait",
       0,
       0,
       ctl_topology_pause,
@@ -575,7 +578,8 @@ const struct ctl_command ctl_commands[] = {
       ctl_verify,
       false,
       { { 0 } },
-      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what." },
+      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what, which backups are "
+      "good, and which files can be deleted." },
     { "restore",
       "DIR [PREFIX]",
       "fills a cluster from a backup",
@@ -603,7 +607,7 @@ const struct ctl_command ctl_commands[] = {
       ctl_export,
       false,
       { { "format", 0, "FORMAT", "jsonl (one JSON object a line) or csv; else by the file's name" },
-        { "resume", 0, NULL, "goes on with what a run left that ended early" } },
+        { "resume", 0, NULL, "goes on with what the same command left when it ended early" } },
       "All of one moment, with versions, modes, owners and times. Bytes that are no UTF-8 stand in "
       "key_b64 and value_b64. FILE may be -." },
     { "import",
@@ -620,7 +624,8 @@ const struct ctl_command ctl_commands[] = {
         { "key", 0, "COLUMN", "of a CSV file: what the column of keys is called" },
         { "value", 0, "COLUMN", "the same of values" } },
       "Takes what export and `scan -o jsonl` write, and CSV as spreadsheets save it, with the "
-      "columns' names in the first row. Keys that are there are replaced. They get new versions; "
+      "columns' names in the first row; in UTF-8, or UTF-16 with a byte order mark. Keys that are "
+      "there are replaced. They get new versions; "
       "modes, owners and times are those of the file, where it has them. Times may be written as "
       "export, PostgreSQL or `date` write them (2026-01-31 12:34:56+01). FILE may be -." },
     { "debug", "", "", 0, -1, NULL, true, { { 0 } }, NULL },
