@@ -67,6 +67,8 @@ struct data_pool {
     void (*changed)(struct data_pool *pool, struct data *data, bool is_replaced);
     /* Nobody has the file open any more, and this is what the cluster has as version base_version. True: the bytes are taken over. NULL: nobody wants them. */
     bool (*closed)(struct data_pool *pool, const struct data *data);
+    /* Nobody has a file open any more that owns_xattrs. */
+    void (*drop_xattrs)(struct data_pool *pool, const struct data *data);
 };
 
 struct data_waiter;
@@ -91,6 +93,7 @@ struct data {
     pid_t author;       /* who opened the draft, or made the new file */
     bool is_left;       /* local because the name stands for another file by now */
     bool is_lost;       /* local because its folder went as it was made: closing it says ESTALE */
+    bool owns_xattrs;   /* its record is gone, so its extended attributes go when it is closed */
     bool is_created;    /* stands in no cluster yet */
     bool is_new;        /* made by this mount, and open ever since */
     bool is_conflicted; /* another client's change met ours: ESTALE until replaced or closed */
@@ -139,6 +142,7 @@ struct data {
     bool has_searched; /* in this commit, for the name that another client gave the file */
     bool has_place; /* in this commit: place_version is what a replacement replaces; 0: nothing */
     uint64_t place_version;
+    uint32_t place_flags; /* of that record */
     size_t
         folder_size; /* of a created file: so much of its key is its folder's marker; 0: none to look for */
     struct cairn_meta landed; /* what was stored, while that is looked for */
@@ -201,6 +205,9 @@ static inline bool data_is_large(const struct data *data, uint64_t size)
 {
     return data->content != NULL || size > CAIRN_VALUE_BYTES_MAX;
 }
+
+/* Something is about to be appended. A file of some size becomes a large one first, so that this and later appends cost their bytes. */
+void data_expect_append(struct data *data);
 
 /* All of these need loaded data (data_replace makes it so). 0 or an errno. */
 int data_write(struct data *data, size_t offset, const void *bytes, size_t size, uint64_t now_us);

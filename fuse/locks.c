@@ -37,12 +37,13 @@
 #include "data.h"
 
 enum {
-    KEY_MAX = 64,
+    KEY_MAX = LOCKS_KEY_BYTES,
     LOOK_FIRST_US = 1000, /* for a lock that somebody has; the pauses double */
     LOOK_LAST_US = 100 * 1000,
     PEER_LOOK_US = 1000 * 1000,
     AGAIN_US = 1000 * 1000, /* a lock that couldn't be released */
     PEERS_MAX = 64,
+    DEADLOCK_STEPS_MAX = 12, /* as far as Linux looks */
 };
 
 const struct lock_times lock_times_usual = {
@@ -118,15 +119,21 @@ struct lock_id lock_id_of(const void *key, size_t key_size)
     return (struct lock_id){ hash.low64, hash.high64 };
 }
 
-static bool is_same(struct lock_id a, struct lock_id b)
+bool lock_id_is_same(struct lock_id a, struct lock_id b)
 {
     return a.low == b.low && a.high == b.high;
+}
+
+void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES])
+{
+    snprintf(key, LOCKS_KEY_BYTES, LOCKS_FOLDER "/%016llx%016llx/", (unsigned long long)id.high,
+             (unsigned long long)id.low);
 }
 
 static struct lock_file *find_file(const struct locks *locks, struct lock_id id)
 {
     struct lock_file *file = locks->files;
-    while (file != NULL && !is_same(file->id, id)) {
+    while (file != NULL && !lock_id_is_same(file->id, id)) {
         file = file->next;
     }
     return file;
@@ -141,8 +148,7 @@ static struct lock_file *get_file(struct locks *locks, struct lock_id id)
             abort();
         }
         file->id = id;
-        snprintf(file->key, sizeof file->key, LOCKS_FOLDER "/%016llx%016llx/",
-                 (unsigned long long)id.high, (unsigned long long)id.low);
+        locks_key(id, file->key);
         file->next = locks->files;
         locks->files = file;
     }
@@ -451,8 +457,44 @@ static bool is_being_released(const struct lock_task *task, const struct lock *l
     return lock->session == task->locks->session && other != NULL;
 }
 
+/* The lock of this mount that an owner of fcntl's locks waits for; NULL: there is none. */
+static const struct lock *find_awaited(const struct locks *locks, uint64_t owner)
+{
+    for (const struct lock_task *task = locks->tasks; task != NULL; task = task->next) {
+        struct lock wanted = task->wish.lock;
+        wanted.session = locks->session;
+        bool is_waiting = task->wish.verb == LOCK_TAKE && task->wish.waits && !wanted.is_flock;
+        const struct lock *lock = is_waiting && wanted.owner == owner
+                                      ? lock_table_find(&task->file->table, &wanted)
+                                      : NULL;
+        if (lock != NULL && lock->session == locks->session && !is_being_released(task, lock)) {
+            return lock;
+        }
+    }
+    return NULL;
+}
+
+/* Whoever has the lock waits, perhaps through others, for one that this task's owner has. What programs of other hosts wait for isn't known here. */
+static bool is_deadlock(const struct lock_task *task, const struct lock *lock)
+{
+    if (lock->is_flock || lock->session != task->locks->session || is_being_released(task, lock)) {
+        return false;
+    }
+    for (int i = 0; i < DEADLOCK_STEPS_MAX && lock != NULL; i++) {
+        if (lock->owner == task->wish.lock.owner) {
+            return true;
+        }
+        lock = find_awaited(task->locks, lock->owner);
+    }
+    return false;
+}
+
 static void refuse(struct lock_task *task, const struct lock *lock)
 {
+    if (task->wish.waits && is_deadlock(task, lock)) {
+        end(task, EDEADLK, NULL);
+        return;
+    }
     if (!task->wish.waits && !is_being_released(task, lock)) {
         struct lock held = *lock;
         held.pid = lock->session == task->locks->session ? lock->pid : -1;

@@ -14,11 +14,15 @@
 
 struct locks;
 
-/* Which file: a hash of its key, so that all hosts mean the same. */
+/* Which file: a hash of a key that stands for it (lock_place.c). */
 struct lock_id {
     uint64_t low, high;
 };
 struct lock_id lock_id_of(const void *key, size_t key_size);
+bool lock_id_is_same(struct lock_id a, struct lock_id b);
+/* The key of the record that exists while somebody has a lock there; it ends in NUL. */
+enum { LOCKS_KEY_BYTES = 64 };
+void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES]);
 
 /* How long things take, µs. A mount that can't say that it lives gives its locks up before others may take them. */
 struct lock_times {
@@ -41,7 +45,8 @@ struct lock_wish {
     enum { LOCK_TAKE, LOCK_RELEASE, LOCK_TEST } verb;
     bool waits;
 };
-/* error: EAGAIN: somebody else has it; *lock is his then, for LOCK_TEST. ENOLCK: there can't be locks. EINTR: see below. */
+/* error: EAGAIN: somebody else has it; *lock is his then, for LOCK_TEST. ENOLCK: there can't be locks. EINTR: see below.
+ * EDEADLK: programs of this mount would wait for each other's fcntl locks. */
 typedef void (*lock_done)(void *arg, int error, const struct lock *lock);
 /* Calls back, perhaps before it returns. What is to be released will be, whatever the answer: done may be NULL. */
 void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done, void *arg);

@@ -20,6 +20,7 @@
 
 #include "drafts.h"
 #include "hard_links.h"
+#include "lock_place.h"
 
 /* --- Looking up */
 
@@ -50,6 +51,7 @@ static bool lookup_known(struct op *op)
         inode = inode_find_path(&op->mount->inodes, path->text, path->size, is_directory);
         /* Where the cluster says what changes nothing that was listed a moment ago is taken for what is there now. */
         if (inode == NULL || !mount_is_fresh(inode) || mount_open_data(inode) != NULL ||
+            lock_place_is_held(op->mount, inode) ||
             (is_directory ? !kept_leaves_fresh(op->mount->kept, inode) : op->mount->kept != NULL)) {
             continue;
         }
@@ -143,6 +145,7 @@ static void lookup_resolved(struct op *op, int error)
         const struct cairn_meta *marker = found->has_marker ? &found->marker_meta : NULL;
         mount_set_virtual(op->mount, inode, false);
         mount_note_fresh(inode, marker, FRESH_LONG_US);
+        inode->fresh_for = fuse_req_ctx(op->request)->pid;
         op_reply_entry(op, inode, marker);
         return;
     }
@@ -150,7 +153,10 @@ static void lookup_resolved(struct op *op, int error)
         op_follow_name(op, lookup_named);
         return;
     }
-    const struct inode *known = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    struct inode *known = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    if (known != NULL && lock_place_part(op->mount, known, &found->value_meta)) {
+        known = NULL;
+    }
     if (known != NULL) {
         drafts_set_apart(known, fuse_req_ctx(op->request)->pid);
     }
@@ -174,7 +180,7 @@ static void look_up(struct op *op, int error)
     if (lookup_known(op)) {
         return;
     }
-    if (kept_find(op->mount->kept, &op->source) && !folder_is_lost(op->mount, &op->source)) {
+    if (kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source)) {
         lookup_resolved(op, 0);
         return;
     }
@@ -186,7 +192,9 @@ static void look_up(struct op *op, int error)
         file->is_awaited = false;
     }
     op->source.expects_directory = inode_find_path(inodes, path->text, path->size, true) != NULL;
-    op->kept_turn = kept_begin(op->mount->kept, &op->source);
+    /* Folders are worth it in any case: each path below them is looked up through them. */
+    bool is_worth = op->source.expects_directory || !kept_is_filled(op->folder);
+    op->kept_turn = is_worth ? kept_begin(op->mount->kept, &op->source) : 0;
     op_resolve(op, &op->source, lookup_resolved);
 }
 

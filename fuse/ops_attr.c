@@ -8,6 +8,7 @@
 #include "caller.h"
 #include "drafts.h"
 #include "hard_links.h"
+#include "lock_place.h"
 #include "ops_file.h"
 
 #include <errno.h>
@@ -105,6 +106,11 @@ static void getattr_file(struct op *op, struct cairn_result *result)
     struct inode *inode = op->inode;
     struct data *data = drafts_or_data(op);
     bool is_gone = result->status == CAIRN_NOT_FOUND;
+    if (result->status == 0 && data != NULL && lock_place_part(op->mount, inode, &result->meta)) {
+        op->data = op->data != NULL ? op->data : data_ref(data);
+        getattr_nameless(op, 0);
+        return;
+    }
     if ((result->status == 0 || is_gone) &&
         data_must_follow(data, is_gone ? 0 : result->meta.version)) {
         op->data = op->data != NULL ? op->data : data_ref(data);
@@ -233,7 +239,8 @@ static void getattr_resolved(struct op *op, int error)
 
 static void getattr_ask(struct op *op)
 {
-    bool is_kept = kept_find(op->mount->kept, &op->source);
+    bool is_kept =
+        kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source);
     if (is_kept && op->inode->is_directory && op->source.kind == RESOLVE_DIRECTORY) {
         getattr_directory(op, 0);
         return;
@@ -261,6 +268,13 @@ static void getattr_ask(struct op *op)
     getattr_by_key(op);
 }
 
+/* Of a folder that isn't kept the kernel asks for attributes right behind the lookup, within the same call: as for files, that answers it once. */
+static bool follows_lookup(const struct inode *folder, pid_t caller)
+{
+    return folder->is_directory && folder->fresh_for == caller && !kept_is_told(folder) &&
+           clock_now_us() + (FRESH_LONG_US - FRESH_SHORT_US) < folder->fresh_until_us;
+}
+
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct inode *inode = mount_inode(request, number);
@@ -283,8 +297,10 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         return;
     }
     const struct data *data = drafts_or_data(op);
-    bool is_for_him = inode->is_directory || inode->fresh_for == fuse_req_ctx(request)->pid;
-    if (is_for_him && mount_is_fresh(inode) && kept_leaves_fresh(op->mount->kept, inode) &&
+    pid_t caller = fuse_req_ctx(request)->pid;
+    bool is_for_him = inode->is_directory || inode->fresh_for == caller;
+    bool may_answer = kept_leaves_fresh(op->mount->kept, inode) || follows_lookup(inode, caller);
+    if (is_for_him && mount_is_fresh(inode) && may_answer &&
         !(data_is_changed(data) && (is_seek || data->readers > 0))) {
         if (op->mount->kept != NULL) {
             inode->fresh_for = -1; /* once: where names are kept nothing is to be a moment old */

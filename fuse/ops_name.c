@@ -32,7 +32,7 @@ static void unlink_gone(struct op *op)
         inode_detach(&op->mount->inodes, inode);
         drafts_drop(op->mount, inode);
     }
-    xattr_drop(op->mount, &op->stored);
+    xattr_drop_at_close(op->mount, &op->stored, op->data);
     op_keep_piece(op);
     op_fail(op, 0);
 }
@@ -179,6 +179,7 @@ static void mkdir_reply(struct op *op, const struct cairn_meta *meta)
     struct inode *inode = inode_at_path(&op->mount->inodes, path->text, path->size, true);
     op->inode = inode_ref(inode);
     inode->fresh_until_us = 0;
+    kept_note_filled(inode, true);
     if (meta != NULL) {
         mount_note_fresh(inode, meta, FRESH_LONG_US);
     }

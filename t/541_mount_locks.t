@@ -66,6 +66,44 @@ close opened("$m/ranges");
 is(fcntl_lock($b, F_SETLK, F_WRLCK, 100, 10), 1, "a program's locks end when it closes any descriptor of the file");
 close $_ for $a, $b;
 
+# --- A lock belongs to the file, not to its name
+sub can_lock { my $file = opened($_[0]); return flock($file, LOCK_EX | LOCK_NB) ? 'free' : 'locked' }
+mkdir "$m/own" or die;
+for my $case ([$m, 'this'], [$n, 'another']) {
+    my ($actor, $host) = @$case;
+    my $holder = opened("$m/own/f");
+    flock $holder, LOCK_EX or die "flock: $!";
+    rename "$actor/own/f", "$actor/own/g" or die "rename: $!";
+    is(join(' ', map { can_lock($_) } "$m/own/g", "$n/own/g"), 'locked locked', "$host host renames a locked file");
+    is(join(' ', map { can_lock($_) } "$m/own/f", "$n/own/f"), 'free free', 'a new file of its old name is free');
+    link "$actor/own/g", "$actor/own/h" or die "link: $!";
+    is(join(' ', map { can_lock("$_/own/g"), can_lock("$_/own/h") } $m, $n), 'locked locked locked locked', 'a second name changes nothing');
+    close $holder;
+    wait_until('the lock to end', sub { can_lock("$n/own/h") eq 'free' });
+    $holder = opened("$m/own/f");
+    flock $holder, LOCK_EX or die "flock: $!";
+    unlink "$actor/own/f" or die "unlink: $!";
+    is(join(' ', map { can_lock($_) } "$n/own/f", "$m/own/f"), 'free free', 'the successor of a removed file is free');
+    close $holder;
+    unlink map { "$m/own/$_" } qw(f g h);
+}
+{
+    my ($holder, $waiter) = map { opened("$_/own/f") } $m, $n;
+    flock $holder, LOCK_EX or die "flock: $!";
+    pipe(my $said, my $say) or die;
+    my $pid = fork // die;
+    if ($pid == 0) { close $holder; flock $waiter, LOCK_EX; syswrite $say, 'got'; sleep 60; POSIX::_exit(0) }
+    close $waiter;
+    sleep 0.1;
+    write_bytes("$m/own/new", 'new');
+    rename "$m/own/new", "$m/own/f" or die "rename: $!";
+    flock $holder, LOCK_UN;
+    sysread $said, my $got, 3;
+    is(can_lock("$m/own/f"), 'locked', 'who waited while another host replaced the file has the lock of the one that he reads and writes now');
+    kill KILL => $pid;
+    waitpid $pid, 0;
+}
+
 # --- Together
 my $count = <<'P';
 import fcntl, os, sys
@@ -94,6 +132,26 @@ is(at_once($count, "$m/n", "$n/n", "$n/n"), '0 0 0', 'three programs on two host
 is(read_bytes("$m/n"), 120, 'and miss nothing');
 is(at_once($sqlite, "$m/db", "$n/db"), '0 0', 'sqlite on two hosts');
 is((run_command(['python3', '-c', 'import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute("SELECT count(*), max(n) FROM t").fetchone(), *sqlite3.connect(sys.argv[1]).execute("PRAGMA integrity_check").fetchone())', "$n/db"]))[1], "40 39 ok\n", 'loses nothing');
+
+# The first link moves the file within the cluster, and sqlite refuses to write to one whose st_ino has changed.
+for my $first ('linked', 'snap') {
+    is((run_command(['python3', '-c', <<'P', $m, $n, $first]))[1], "locked 1 3\n", "sqlite goes on when another host links its file, and '$first' is looked up first");
+import os, sqlite3, sys
+m, n, first = sys.argv[1:]
+a, b = (sqlite3.connect(root + '/linked', timeout=0, isolation_level=None) for root in (m, n))
+b.execute('CREATE TABLE t(x)')
+a.execute('BEGIN IMMEDIATE')
+a.execute('INSERT INTO t VALUES (1)')
+os.link(m + '/linked', m + '/snap')
+os.stat(n + '/' + first)
+try: b.execute('INSERT INTO t VALUES (2)')
+except sqlite3.OperationalError as e: print(str(e).split()[-1], end=' ')
+a.execute('COMMIT')
+b.execute('INSERT INTO t VALUES (3)')
+print(*(x for x, in a.execute('SELECT x FROM t')))
+P
+    unlink "$m/linked", "$m/snap";
+}
 
 # --- A mount that is gone, and one that stood still
 ($a, $b) = map { opened("$_/held") } $m, $n;

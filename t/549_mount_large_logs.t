@@ -1,0 +1,131 @@
+#!/usr/bin/perl
+# Logs that are large values, or become ones while they are open, on two mounts that stand for two hosts: readers see them grow, writers and readers follow
+# when they are rotated, and they keep their extended attributes.
+use strict;
+use warnings;
+use Test::More;
+use Fcntl qw(:DEFAULT :seek);
+use IO::Handle;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount qw(read_bytes write_bytes xattr);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
+my ($m, $n) = map { $_->root } @mounts;
+
+sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
+sub append { return write_bytes($_[0], $_[1], O_WRONLY | O_APPEND) }
+
+# To the end, as tail does; 100 bytes at most.
+sub read_on {
+    my ($file) = @_;
+    my ($bytes, $count) = ('');
+    while ($count = sysread $file, $bytes, 100 - length $bytes, length $bytes) { }
+    return defined $count ? $bytes : "error: $!";
+}
+
+sub behind { my ($path, $size) = @_; my $file = opened($path, O_RDONLY); sysseek $file, $size, SEEK_SET; return read_on($file) }
+
+sub follower {
+    my ($path) = @_;
+    my $file = opened($path, O_RDONLY);
+    sysseek $file, 0, SEEK_END;
+    read_on($file);
+    return $file;
+}
+
+# The command line cuts a value of more than 1 MiB into pieces when it appends, so that these tests needn't move 8 MiB each.
+my $size = 1_500_001;
+sub make_large {
+    my ($name) = @_;
+    write_bytes("$m/$name", 'x' x ($size - 1));
+    $cluster->cairn('append', $name, '.');
+}
+
+# --- It becomes large under a reader
+{
+    write_bytes("$m/log", 'x' x ((8 << 20) - 2));
+    my $reader = follower("$n/log");
+    append("$m/log", 'across');
+    is(read_on($reader), 'across', 'a reader sees a log grow beyond 8 MiB');
+    append("$m/log", 'more');
+    is(read_on($reader), 'more', 'and go on');
+
+    write_bytes("$m/log", 'x' x $size);
+    $reader = follower("$n/log");
+    $cluster->cairn('append', 'log', 'line');
+    is(read_on($reader), 'line', 'also one that the command line appends to');
+
+    write_bytes("$m/small", 'old');
+    $reader = opened("$n/small", O_RDONLY);
+    rename "$m/log", "$m/small" or die "rename: $!";
+    stat $reader;
+    is(read_on($reader), 'old', 'but keeps his file when a large one replaces it');
+}
+
+# --- An append costs its bytes, also below 8 MiB
+{
+    sub written_by { open my $file, '<', "/proc/$_[0]/io" or die "io: $!"; return (map { /^wchar: (\d+)/ } <$file>)[0] }
+    write_bytes("$m/middle", 'x' x $size);
+    my $reader = follower("$n/middle");
+    my $writer = opened("$n/middle", O_WRONLY | O_APPEND);
+    syswrite $writer, 'late';
+    append("$m/middle", 'first');
+    my $before = written_by($cluster->pid(1));
+    append("$m/middle", '.') for 1 .. 10;
+    cmp_ok(written_by($cluster->pid(1)) - $before, '<', 4 * $size, 'a node does not write a log ten times for ten lines');
+    ok(close $writer, 'another host still had it in one piece') or diag $!;
+    is(read_on($reader), 'first..........late', 'and all lines are there');
+}
+
+# --- Rotation
+mkdir "$m/d" or die;
+for my $case (['to a longer name', 'd/log', 'd/log.1', 'd/log.1'], ['to another name', 'd/log', 'd/old', 'd/old'], ['with its folder', 'd', 'e', 'e/log']) {
+    my ($how, $from, $to, $place) = @$case;
+    make_large('d/log');
+    my $writer = opened("$n/d/log", O_WRONLY | O_APPEND);
+    syswrite $writer, 'first ';
+    rename "$m/$from", "$m/$to" or die "rename: $!";
+    syswrite $writer, 'second';
+    ok(close $writer, "a large log is renamed $how") or diag $!;
+    is(behind("$m/$place", $size), 'first second', "and has its writer's lines");
+}
+{
+    make_large('log');
+    my $writer = opened("$n/log", O_WRONLY | O_APPEND);
+    my $lines = 'y' x 1_200_000;
+    syswrite $writer, $lines;
+    append("$m/log", 'other');
+    rename "$m/log", "$m/log.1" or die "rename: $!";
+    write_bytes("$m/log", 'new');
+    ok(close $writer, 'a writer has more than a piece to store, and another one was faster') or diag $!;
+    ok(substr(read_bytes("$m/log.1"), $size) eq "other$lines", 'all of it is in the rotated log');
+    is(behind("$m/log", 0), 'new', 'and nothing in the new one');
+
+    unlink "$m/log.1";
+    make_large('log');
+    my $reader = follower("$n/log");
+    append("$m/log", 'last');
+    rename "$m/log", "$m/log.1" or die "rename: $!";
+    write_bytes("$m/log", 'new');
+    is(read_on($reader), 'last', 'a reader gets the last lines of a rotated log');
+}
+
+# --- Extended attributes
+{
+    make_large('noted');
+    my ($name, $value) = ('user.a', 'one');
+    my $writer = opened("$n/noted", O_WRONLY | O_APPEND);
+    syswrite $writer, 'line';
+    syscall(188, "$m/noted", $name, $value, 3, 0) == 0 or die "setxattr: $!";
+    close $writer or die "close: $!";
+    is(xattr("$m/noted", 'user.a'), 'one', 'an attribute stays that was set while another host wrote');
+    append("$n/noted", 'more');
+    is(xattr("$m/noted", 'user.a'), 'one', 'and through later appends');
+    is(behind("$m/noted", $size), 'linemore', 'which are there');
+}
+
+is($_->unmount, 0, 'umount') for @mounts;
+done_testing;
