@@ -142,7 +142,6 @@ struct data {
     bool has_searched; /* in this commit, for the name that another client gave the file */
     bool has_place; /* in this commit: place_version is what a replacement replaces; 0: nothing */
     uint64_t place_version;
-    uint32_t place_flags; /* of that record */
     size_t
         folder_size; /* of a created file: so much of its key is its folder's marker; 0: none to look for */
     struct cairn_meta landed; /* what was stored, while that is looked for */

@@ -300,7 +300,6 @@ static void place_found(void *arg, struct cairn_result *result)
     } else {
         data->has_place = true;
         data->place_version = result->status == 0 ? result->meta.version : 0;
-        data->place_flags = result->status == 0 ? result->meta.attributes.flags : 0;
         data_start_commit(data);
     }
     data_end_request(data);
@@ -322,7 +321,6 @@ static bool guess_place(struct data *data)
     known = seen->version > known->version ? seen : known;
     data->has_place = !data_is_moving(known);
     data->place_version = known->version;
-    data->place_flags = known->attributes.flags;
     return data->has_place;
 }
 
@@ -448,16 +446,6 @@ static void keep_end(struct data *data)
     }
 }
 
-/* Nodes clear the flags where a put of a large value names none: the file would lose its extended attributes and the place of its locks. */
-static void keep_flags(const struct data *data, struct cairn_request *put)
-{
-    if (data->content != NULL && !data->is_created && !(put->attributes.mask & CAIRN_ATTR_FLAGS)) {
-        put->attributes.mask |= CAIRN_ATTR_FLAGS;
-        put->attributes.flags =
-            data->change == DATA_REPLACED ? data->place_flags : data->meta.attributes.flags;
-    }
-}
-
 /* It was written some time ago, and is to say so. */
 static void date_write(struct data *data)
 {
@@ -495,7 +483,6 @@ void data_start_commit(struct data *data)
         request.verb = CAIRN_PUT;
         request.value = data->bytes;
         request.value_size = data->content != NULL ? 0 : data->size;
-        keep_flags(data, &request);
     }
     if (data->is_created) {
         request.attributes = data->meta.attributes;

@@ -253,6 +253,9 @@ void attributes_for_put(const struct attributes *old, const struct attributes *g
     }
     attributes_merge(&result, given, ATTRIBUTE_ALL & ~end);
     result.form = given->form == FORM_INLINE ? FORM_INLINE : FORM_REFERENCE;
+    if (result.form != FORM_INLINE && result.mask == 0) {
+        result.mask = ATTRIBUTE_FLAGS; /* a form goes only where attributes do */
+    }
     *out = result;
 }
 
