@@ -522,7 +522,8 @@ int data_write(struct data *data, size_t offset, const void *bytes, size_t size,
     if (data->is_conflicted || data->is_overtaken) {
         return ESTALE;
     }
-    if (offset > DATA_BYTES_MAX || size > DATA_BYTES_MAX - offset) {
+    uint64_t most = data_bytes_max(data->pool->cairn);
+    if (offset > most || size > most - offset) {
         return data_refuse_write(data, offset, size, EFBIG);
     }
     if (data_is_large(data, offset + size)) {

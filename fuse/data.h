@@ -29,6 +29,13 @@ enum {
 
 #define DATA_BYTES_MAX (1ull << DATA_BYTES_MAX_BITS)
 
+/* What a file may have: a shell would not hear of a refusal that came only with the close. */
+static inline uint64_t data_bytes_max(const struct cairn *cairn)
+{
+    uint64_t told = cairn_value_bytes_max(cairn);
+    return told != 0 && told < DATA_BYTES_MAX ? told : DATA_BYTES_MAX;
+}
+
 enum data_state {
     DATA_IDLE,
     DATA_LOADING,

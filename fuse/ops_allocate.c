@@ -64,7 +64,7 @@ void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset
         error = EOPNOTSUPP;
     } else if (lock_is_lost(mount_of(request), description_of(file))) {
         error = EIO;
-    } else if (grows && offset > (off_t)DATA_BYTES_MAX - length) {
+    } else if (grows && offset > (off_t)data_bytes_max(mount_of(request)->cairn) - length) {
         error = EFBIG;
     }
     if (error != 0 || mode == FALLOC_FL_KEEP_SIZE) {

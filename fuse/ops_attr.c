@@ -696,7 +696,7 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
         return;
     }
     if (to_set & FUSE_SET_ATTR_SIZE) {
-        if (stat->st_size < 0 || (uint64_t)stat->st_size > DATA_BYTES_MAX) {
+        if (stat->st_size < 0 || (uint64_t)stat->st_size > data_bytes_max(op->mount->cairn)) {
             op_fail(op, EFBIG);
             return;
         }

@@ -113,6 +113,7 @@ my $limit = 8 << 20;
 is(write_bytes("$root/limit", 'x' x $limit), 1, 'a value of the greatest size');
 is(-s "$root/limit", $limit, 'is stored');
 like(write_bytes("$root/limit", 'y', O_WRONLY | O_APPEND), qr/File too large/, 'one byte more is EFBIG');
+is(error_of(sub { open my $log, '>>', "$root/limit" or die; syswrite $log, 'y' }), 'EFBIG', 'from the write itself: shells don\'t look at the close');
 is(error_of(sub { truncate "$root/limit", $limit + 1 }), 'EFBIG', 'by truncate as well');
 is(-s "$root/limit", $limit, 'and what was there stays');
 sh('rm limit random');

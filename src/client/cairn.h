@@ -326,6 +326,9 @@ void cairn_load_abandon(struct cairn_load *load);
  *
  * All nodes must know large values: else, and beyond the nodes' limit, CAIRN_VALUE_TOO_LARGE. */
 
+/* The nodes' limit, the highest where they differ: to refuse early what they would. 0: none has told it yet. Does not wait. */
+uint64_t cairn_value_bytes_max(const struct cairn *cairn);
+
 struct cairn_content;
 
 /* To write `key`, or (key_size 0) only to read. from: what a CAIRN_GET found whose request said attributes.form = CAIRN_LARGE, so that it got what names

@@ -7,6 +7,11 @@ struct cairn_content {
     struct core_content *content;
 };
 
+uint64_t cairn_value_bytes_max(const struct cairn *cairn)
+{
+    return core_value_bytes_max(cairn->core);
+}
+
 int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size,
                        const struct cairn_result *from, struct cairn_content **out)
 {

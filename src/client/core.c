@@ -485,6 +485,11 @@ void core_stats(const struct core *core, struct cairn_stats *out)
     *out = core->stats;
 }
 
+uint64_t core_value_bytes_max(const struct core *core)
+{
+    return core->value_bytes;
+}
+
 const struct topology *core_topology(const struct core *core)
 {
     return core->topology;

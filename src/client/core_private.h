@@ -487,6 +487,7 @@ struct core {
     uint64_t staged;    /* transactions that went in pieces */
     /* Values beyond whole_bytes are stored in chunks of chunk_bytes (content.c). */
     uint32_t whole_bytes, chunk_bytes;
+    uint64_t value_bytes; /* the highest limit that a node has told */
     uint64_t uploads, upload_seed[2];
     size_t frame_bytes, piece_bytes; /* of these: larger ones do; and what a piece holds, about */
     struct slots calls; /* by id */

@@ -267,6 +267,9 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
         return err_set(err, ERR_CLUSTER_MISMATCH, "belongs to another cluster");
     }
     link->node_id = hello->node_id;
+    if (hello->value_bytes > core->value_bytes) {
+        core->value_bytes = hello->value_bytes;
+    }
     if (hello->time > core->time) {
         core->time = hello->time;
     }

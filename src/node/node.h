@@ -80,6 +80,7 @@ struct requests *node_requests(struct node *node);
 const uint8_t *node_cluster_id(const struct node *node);
 uint64_t node_id(const struct node *node);
 uint64_t node_boot_id(const struct node *node);
+uint64_t node_value_bytes(const struct node *node); /* the most that it takes */
 const char *node_name(const struct node *node);
 uint64_t node_epoch(const struct node *node);
 uint64_t node_time(const struct node *node);

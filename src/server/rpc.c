@@ -122,6 +122,7 @@ static void answer_hello(struct client *client, const struct frame *frame)
     hello.name = (char *)node_name(node);
     hello.epoch = node_epoch(node);
     hello.time = node_time(node);
+    hello.value_bytes = node_value_bytes(node);
     if (node_cluster_id(node)) {
         hello.cluster_id = (ProtobufCBinaryData){ 16, (uint8_t *)node_cluster_id(node) };
     }

@@ -1086,6 +1086,11 @@ void cairn_content_close(struct cairn_content *content)
     }
 }
 
+uint64_t cairn_value_bytes_max(const struct cairn *cairn)
+{
+    return 0;
+}
+
 uint64_t cairn_content_size(const struct cairn_content *content)
 {
     return content->size;
