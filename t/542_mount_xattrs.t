@@ -39,6 +39,7 @@ is(sh('head -c 9M /dev/zero >large'), '', 'a large file');
 py("os.setxattr(m + '/large', 'user.a', b'kept')");
 is(($cluster->cairn('append', 'large', 'line'))[0], 0, 'to which the command line appends');
 is(all('large'), 'user.a=kept', 'keeps them');
+unlink "$m/large";
 
 is(py("os.mkdir(m + '/d'); os.setxattr(m + '/d', 'user.d', b'folder'); open(m + '/d/x', 'w').close(); os.setxattr(m + '/d/x', 'user.x', b'')"), '', 'on a folder');
 is(sh('chmod 700 d && mv d e && stat -c %a e'), "700\n", 'which is renamed');

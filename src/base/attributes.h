@@ -52,6 +52,15 @@ static inline uint64_t attributes_ttl_us(uint32_t ttl)
                                         : (uint64_t)ttl * 1000;
 }
 
+/* Of a put of a large value. A form goes only where attributes do: if there are none, "no end" stands in, which is what a put says anyway. */
+static inline void attributes_carry_reference(struct attributes *attributes)
+{
+    if (attributes->mask == 0) {
+        *attributes = (struct attributes){ .mask = ATTRIBUTE_EXPIRES };
+    }
+    attributes->form = FORM_REFERENCE;
+}
+
 /* As expires_at_us of a put: the end stays as it is. */
 #define ATTRIBUTE_END_KEPT UINT64_MAX
 

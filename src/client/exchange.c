@@ -50,8 +50,7 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
         attributes.mask &= ~(uint32_t)ATTRIBUTE_EXPIRES;
     }
     if (operation->is_reference) {
-        attributes.form = FORM_REFERENCE;
-        attributes.mask |= ATTRIBUTE_FLAGS & ~attributes.mask;
+        attributes_carry_reference(&attributes);
     }
     attributes_message_pack(&attributes, &out->attributes);
 }

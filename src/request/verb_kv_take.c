@@ -36,9 +36,8 @@ static bool make_command(struct operation *operation, const Operation *from, str
     attributes_message_unpack(from->attributes, &command.attributes);
     if (command.type != COMMAND_PUT) {
         command.attributes.form = FORM_INLINE;
-    } else if (command.attributes.form != FORM_INLINE && command.attributes.mask == 0) {
-        /* A form alone is no attribute. "No end" is what a put says anyway. */
-        command.attributes = (struct attributes){ ATTRIBUTE_EXPIRES, .form = FORM_REFERENCE };
+    } else if (command.attributes.form != FORM_INLINE) {
+        attributes_carry_reference(&command.attributes);
     }
     struct mem_gate *gate = env_gate(operation->request->host->env, MEM_REQUEST);
     operation->command = command_try_pack(&command, gate);
