@@ -44,7 +44,7 @@ struct flush {
     size_t count;
     size_t at;         /* the first item that the next transaction writes */
     bool is_piecewise; /* one transaction per replica, all in one job: it failed before */
-    bool is_whole;     /* all in one job: see are_stages_cramped */
+    bool is_whole;     /* all that is left in one job: see flush_queue */
     bool is_repeated;  /* there was no room */
     bool is_complete;  /* all is written */
     bool is_paused;    /* no job is under way: the pace doesn't allow the next transaction yet, */
@@ -458,7 +458,10 @@ static void flush_queue(struct flush *flush)
     flush->status = 0;
     flush->identity = flush->job.store->identity; /* the newest: see store_identity_write */
     flush->pinned_from = store_pinned_from(flush->job.store);
-    flush->is_whole = are_stages_cramped(flush->job.store);
+    const struct store *store = flush->job.store;
+    /* One that may not pause isn't held up by pieces of images either. */
+    bool is_urgent = flush->at > 0 && store->flush_pace == UINT64_MAX;
+    flush->is_whole = are_stages_cramped(store) || (is_urgent && store_has_stages(store));
     flush->err = (struct err){ 0 };
     store_job_start(&flush->job, ENV_JOB_FLUSH);
 }
