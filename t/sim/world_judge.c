@@ -152,6 +152,8 @@ bool world_has_converged(struct world *world)
  * besides the records, as it stands in memory; after the next failover it is the other one's. */
 struct world_digests {
     uint64_t shown, sessions, image, own;
+    /* A store that began anew after the topology had ceased to name the group's first members doesn't name them either. */
+    bool names_members;
 };
 
 /* False: it can't be read whole; then its store knows that it is damaged. */
@@ -160,6 +162,7 @@ static bool take_digests(struct replica *partition, struct world_digests *out, s
     bool is_flushed = replicas_is_flushed(partition);
     *out = (struct world_digests){
         .sessions = store_replica_sessions_digest(replica_store(partition)),
+        .names_members = store_replica_partition(replica_store(partition))->member_count > 0,
         .own = is_flushed ? store_replica_digest(replica_store(partition)) : 0,
     };
     return replicas_digest_shown(partition, &out->shown, err) == 0 &&
@@ -171,11 +174,12 @@ static const char *find_difference(const struct world_digests *first,
                                    const struct world_digests *digests)
 {
     bool is_on_disk = first->image != 0 && digests->image != 0;
-    return digests->shown != first->shown                 ? "records"
-           : digests->sessions != first->sessions         ? "sessions"
-           : is_on_disk && digests->image != first->image ? "records on disk"
-           : is_on_disk && digests->own != first->own     ? "own digests"
-                                                          : NULL;
+    bool is_alike = is_on_disk && first->names_members == digests->names_members;
+    return digests->shown != first->shown               ? "records"
+           : digests->sessions != first->sessions       ? "sessions"
+           : is_alike && digests->image != first->image ? "records on disk"
+           : is_on_disk && digests->own != first->own   ? "own digests"
+                                                        : NULL;
 }
 
 /* Replicas that applied the same entries must hold the same. False: they don't; `text` says it. */
