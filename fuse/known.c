@@ -215,6 +215,7 @@ void mount_note_asked(const struct op *op, struct inode *inode, const struct cai
     /* Where names are kept only a lookup's own getattr is answered by it: an open or a read may be followed by one much later. */
     bool may_answer = op->mount->kept == NULL || op->is_question;
     inode->fresh_for = may_answer ? fuse_req_ctx(op->request)->pid : -1;
+    inode->is_fresh_by_use = !op->is_question;
 }
 
 bool mount_is_fresh(const struct inode *inode)
