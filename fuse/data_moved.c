@@ -138,6 +138,8 @@ static void candidate_compared(void *arg, struct cairn_result *result, bool is_o
         const struct candidate *found = &search->candidates[search->next];
         memcpy(data->key, found->key, found->key_size);
         data->key_size = found->key_size;
+        /* Versions of two keys may be the same number by chance. */
+        data->base_version = data->meta.version = DATA_NO_VERSION;
         inode_detach(data->pool->inodes, data->inode);
     }
     finish(search, is_wanted ? 0 : ENOENT);

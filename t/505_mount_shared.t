@@ -243,6 +243,20 @@ with open(sys.argv[1], "r+b") as f:
     is(read_bytes($n->path('rotated')), "newest\n", 'the name is that of the new log');
 }
 
+# --- Without a pause, and where versions of two keys are likely to be the same number
+{
+    my @sizes;
+    for my $name (map { "quick$_" } 1 .. 100) {
+        write_bytes($n->path($name), "new\n");
+        my $reader = opened($n->path($name), O_RDONLY);
+        next_bytes($reader);
+        write_bytes($m->path($name), "last\n", O_WRONLY | O_APPEND);
+        rename $m->path($name), $m->path("$name-2") or die;
+        push @sizes, (stat $reader)[7];
+    }
+    is("@{[ grep { $_ != 9 } @sizes ]}", '', 'fstat right behind a read sees what came before the rotation');
+}
+
 # --- Flags
 {
     my $file = opened($m->path('sync'), O_WRONLY | O_CREAT | O_APPEND | O_SYNC);
