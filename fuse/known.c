@@ -201,7 +201,7 @@ struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
 void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64_t for_us)
 {
     inode->fresh_until_us = clock_now_us() + for_us;
-    inode->is_listed = false;
+    inode->is_listed = inode->is_fresh_by_read = false;
     inode->fresh_for = -1;
     inode->has_fresh_meta = meta != NULL;
     if (meta != NULL) {
@@ -215,7 +215,6 @@ void mount_note_asked(const struct op *op, struct inode *inode, const struct cai
     /* Where names are kept only a lookup's own getattr is answered by it: an open or a read may be followed by one much later. */
     bool may_answer = op->mount->kept == NULL || op->is_question;
     inode->fresh_for = may_answer ? fuse_req_ctx(op->request)->pid : -1;
-    inode->is_fresh_by_use = !op->is_question;
 }
 
 bool mount_is_fresh(const struct inode *inode)

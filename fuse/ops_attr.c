@@ -298,9 +298,9 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     }
     const struct data *data = drafts_or_data(op);
     pid_t caller = fuse_req_ctx(request)->pid;
-    /* Between an open or a read and an fstat the program may have heard of a change. */
+    /* Who has read a file and asks for its size wants to know whether it has grown since. */
     bool is_for_him = inode->is_directory ||
-                      (inode->fresh_for == caller && (is_seek || !inode->is_fresh_by_use));
+                      (inode->fresh_for == caller && (is_seek || !inode->is_fresh_by_read));
     bool may_answer = kept_leaves_fresh(op->mount->kept, inode) || follows_lookup(inode, caller);
     if (is_for_him && mount_is_fresh(inode) && may_answer &&
         !(data_is_changed(data) && (is_seek || data->readers > 0))) {

@@ -445,6 +445,7 @@ static void read_loaded(struct op *op, int error)
     }
     if (error == 0 && !data_is_changed(op->data)) {
         mount_note_asked(op, op->data->inode, &op->data->meta);
+        op->data->inode->is_fresh_by_read = true;
     }
     if (op->data->content != NULL) {
         begin_read_large(op);
