@@ -37,7 +37,7 @@ struct inode {
     bool is_awaited; /* listed, and not looked up since */
     uint64_t fresh_until_us;
     int32_t fresh_for; /* of a file: the thread that asked */
-    bool is_fresh_by_read; /* that answers only what the kernel asks for itself */
+    bool is_fresh_by_read; /* it was read since: then that answers only what the kernel asks for itself */
     int32_t refused_for; /* nameless: a thread that was told to look the name up again */
     struct cairn_meta fresh_meta;
     uint64_t told_until_us; /* the kernel may go by what it was told until then (kept.c) */

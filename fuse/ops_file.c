@@ -475,6 +475,7 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         fuse_reply_err(request, EIO);
         return;
     }
+    data->inode->is_fresh_by_read = true;
     bool is_ready = data_is_ready(data);
     bool is_at_end = is_ready && may_have_grown(mount_of(request), description, size, offset);
     if (is_ready && !is_at_end && data->content == NULL) {
