@@ -62,6 +62,11 @@ struct ctl {
     struct cairn *cairn; /* opened at first use */
 };
 
+static inline bool ctl_is_json(const struct ctl *ctl)
+{
+    return ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
+}
+
 extern const struct ctl_command ctl_commands[];
 extern const struct ctl_option ctl_globals[];
 /* The row of this name, NULL: unknown. */

@@ -10,11 +10,6 @@
 #include "base/units.h"
 #include "tools/ctl_cluster.h"
 
-static bool is_json(const struct ctl *ctl)
-{
-    return ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
-}
-
 /* An array: whole with -o json, a line an element with -o jsonl. */
 static void print_list(const struct ctl *ctl, json_t *list)
 {
@@ -186,7 +181,7 @@ int ctl_status(struct ctl *ctl)
     if (exit_code) {
         return exit_code;
     }
-    if (is_json(ctl)) {
+    if (ctl_is_json(ctl)) {
         ctl_print_json(status, ctl->output == CTL_JSON);
         return 0;
     }
@@ -212,7 +207,7 @@ int ctl_node_list(struct ctl *ctl)
     if (exit_code) {
         return exit_code;
     }
-    if (is_json(ctl)) {
+    if (ctl_is_json(ctl)) {
         json_t *list = json_array();
         size_t i;
         json_t *member;
@@ -270,7 +265,7 @@ int ctl_partition_list(struct ctl *ctl)
     if (exit_code) {
         return exit_code;
     }
-    if (is_json(ctl)) {
+    if (ctl_is_json(ctl)) {
         print_list(ctl, json_incref(json_object_get(status, "partitions")));
     } else {
         print_partitions(status);
@@ -287,7 +282,7 @@ int ctl_topology_show(struct ctl *ctl)
         return exit_code;
     }
     json_object_del(status, "nodes"); /* their state is no part of the topology */
-    if (is_json(ctl)) {
+    if (ctl_is_json(ctl)) {
         ctl_print_json(status, ctl->output == CTL_JSON);
         return 0;
     }
@@ -320,7 +315,7 @@ int ctl_locate(struct ctl *ctl)
     if (!name[0]) {
         return ctl_fail_last(ctl, CAIRN_UNAVAILABLE);
     }
-    if (is_json(ctl)) {
+    if (ctl_is_json(ctl)) {
         json_t *object = json_object();
         ctl_json_bytes(object, "key", key, size);
         json_object_set_new(object, "primary", json_string(name));

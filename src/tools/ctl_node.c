@@ -29,11 +29,6 @@ static long long count_held(const json_t *status, const char *name, bool *is_up)
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
-static bool is_json(const struct ctl *ctl)
-{
-    return ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
-}
-
 /* What holds the moves up, other than the node `but`; told when it has changed since *told. */
 static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
 {
@@ -155,7 +150,7 @@ static int change_node(struct ctl *ctl, const char *name, unsigned what, const c
     if (done) {
         exit_code = wait_for_moves(ctl, name, (what & ~CAIRN_CHANGE_FORCED) == CAIRN_NODE_REMOVE);
     }
-    if (exit_code == 0 && is_json(ctl)) {
+    if (exit_code == 0 && ctl_is_json(ctl)) {
         ctl_print_json(json_pack("{s:s*, s:s?, s:b}", "node", name[0] ? name : NULL, "told", text,
                                  "waited", done != NULL),
                        ctl->output == CTL_JSON);
@@ -196,14 +191,14 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
         buf_printf(&words, "%s%s", i ? between : "", ctl->argv[i]);
     }
     buf_append(&words, "", 1);
-    int exit_code =
-        change(ctl, (const char *)words.data, what | (is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
+    int exit_code = change(ctl, (const char *)words.data,
+                           what | (ctl_is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
     buf_fini(&words);
     if (exit_code) {
         return exit_code;
     }
-    json_t *plan = is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
-    if (is_json(ctl)) { /* an older node answers in words */
+    json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
+    if (ctl_is_json(ctl)) { /* an older node answers in words */
         ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
     } else {
         printf("%s\n", text ? text : "");

@@ -141,7 +141,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
     for (size_t i = 0; i < set->count; i++) {
         bytes += is_bad[i] ? 0 : set->layers[i].end.values_size;
     }
-    if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
+    if (ctl_is_json(ctl)) {
         ctl_print_json(json_pack("{s:b, s:O, s:O, s:I}", "whole", is_whole, "good", good, "damaged",
                                  bad, "bytes", (json_int_t)bytes),
                        ctl->output == CTL_JSON);
