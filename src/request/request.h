@@ -39,12 +39,12 @@ void request_origin_init(struct request_origin *origin,
                          size_t (*room)(struct request_origin *origin),
                          void (*abandon)(struct request_origin *origin));
 
-/* What requests see of their node: all that a verb may know and change. */
 /* Of the topologies that this node has proposed: how many have ended, and how many of them may not have been committed. */
 struct publications {
     uint64_t ended, failed;
 };
 
+/* What requests see of their node: all that a verb may know and change. */
 struct request_host {
     struct env *env;
     struct logger *logger;
