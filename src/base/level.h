@@ -23,7 +23,8 @@ enum {
     LEVEL_NAMES = 10, /* files with several names: base/name.h; puts that take a large value's place while it moves to another key */
     LEVEL_PROMISE = 11, /* nodes wait for clients that keep what they read: VERB_PROMISE, VERB_HOLD */
     LEVEL_LOOK = 12, /* VERB_LOOK */
-    LEVEL_KNOWN = LEVEL_LOOK + FORMAT_STEP,
+    LEVEL_0_2 = 13, /* release 0.2.0; from here on, each release adds at most one level */
+    LEVEL_KNOWN = LEVEL_0_2 + FORMAT_STEP,
 };
 
 /* The number of a format (base/format.h) as it is written at a level: `first` at the first one, `format` from LEVEL_STATE on. */
