@@ -18,7 +18,11 @@
  * And for both, what is repeated must have no effect but the writes that are taken back:
  *
  * I3: the first run wrote nothing but rows of one foreign table of ours.
- * I4: the level is READ COMMITTED: the others promise to fail. */
+ * I4: the level is READ COMMITTED: the others promise to fail.
+ *
+ * I5: a run during COMMIT uses no table of another wrapper. That wrapper may have ended its remote
+ *     transaction already, or may miss the pre-commit callback; postgres_fdw then raises an error
+ *     after the local commit, which is a PANIC. */
 #include "cairn_fdw.h"
 
 #include "access/xact.h"
@@ -28,6 +32,7 @@
 #include "miscadmin.h"
 #include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/portal.h"
 #include "utils/snapmgr.h"
@@ -56,6 +61,7 @@ static struct {
 extern bool pq_buffer_has_data(void);
 extern int pq_peekbyte(void);
 
+static ExecutorStart_hook_type next_start;
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
 
@@ -207,6 +213,38 @@ bool repeat_statement(void)
     return processed == statement.processed;
 }
 
+/* I5. Checked for each executor, so that it covers triggers and functions, too. */
+static void refuse_other_wrappers(const PlannedStmt *plan)
+{
+    ListCell *cell;
+
+    foreach (cell, plan->rtable) {
+        const RangeTblEntry *entry = lfirst_node(RangeTblEntry, cell);
+
+        if (entry->rtekind == RTE_RELATION && entry->relkind == RELKIND_FOREIGN_TABLE &&
+            !modify_is_ours(entry->relid)) {
+            ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                            errmsg("could not serialize access due to concurrent update"),
+                            errdetail("The statement cannot be repeated during COMMIT, because it "
+                                      "uses foreign table \"%s\".",
+                                      get_rel_name(entry->relid)),
+                            errhint("The transaction might succeed if retried.")));
+        }
+    }
+}
+
+static void executor_start(QueryDesc *query, int flags)
+{
+    if (statement.is_repeating && !statement.is_unanswered) {
+        refuse_other_wrappers(query->plannedstmt);
+    }
+    if (next_start != NULL) {
+        next_start(query, flags);
+    } else {
+        standard_ExecutorStart(query, flags);
+    }
+}
+
 /* --- Statements that are transactions */
 
 /* Does the transaction end with this statement, come what may? A simple query message of several has a
@@ -309,6 +347,8 @@ static void executor_finish(QueryDesc *query)
 
 void repeat_init(void)
 {
+    next_start = ExecutorStart_hook;
+    ExecutorStart_hook = executor_start;
     next_run = ExecutorRun_hook;
     ExecutorRun_hook = executor_run;
     next_finish = ExecutorFinish_hook;
