@@ -10,6 +10,9 @@ OUT       := $(BUILD)/pgext
 OBJ       := $(OUT)/obj
 
 PG_CPPFLAGS := -I$(shell $(PG_CONFIG) --includedir-server) $(shell $(PG_CONFIG) --cppflags)
+# Added in a minor release, so PG_VERSION_NUM is no simple test for it.
+PG_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(shell $(PG_CONFIG) --includedir-server)/nodes/parsenodes.h && \
+                       echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
 PG_CFLAGS   := $(filter-out -Wdeclaration-after-statement,$(shell $(PG_CONFIG) --cflags))
 PG_LDFLAGS  := $(shell $(PG_CONFIG) --ldflags)
 

@@ -11,6 +11,14 @@
 /* Rows with ON CONFLICT that are looked up together. */
 enum { BATCH_ROWS = 256 };
 
+/* Which of a view's checks applies to the existing row. Older minor releases of PostgreSQL have no
+ * check for this purpose; there the view's CHECK OPTION stands in. */
+#ifdef HAVE_WCO_VIEW_CONFLICT_CHECK
+#define CONFLICT_CHECK WCO_VIEW_CONFLICT_CHECK
+#else
+#define CONFLICT_CHECK WCO_VIEW_CHECK
+#endif
+
 /* A copy of what the library has allocated, and frees it. */
 static char *take_value(struct cairn_result *result)
 {
@@ -109,6 +117,8 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     }
     row->refused = oddities.refused;
     action->oc_Existing->tts_tableOid = state->table->relid;
+    /* A row that a security_barrier view hides must not reach WHERE or SET. */
+    ExecWithCheckOptions(CONFLICT_CHECK, target, action->oc_Existing, estate);
     context->ecxt_scantuple = action->oc_Existing;
     context->ecxt_innertuple = excluded;
     context->ecxt_outertuple = NULL;

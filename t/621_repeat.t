@@ -60,6 +60,47 @@ SQL
     $postgres->value('DROP TRIGGER log ON t; DROP TRIGGER stamp ON t');
 };
 
+subtest 'COMMIT repeats nothing that uses postgres_fdw' => sub {
+    my ($host, $port, $database) = split /\|/, $postgres->value(
+        q{SELECT current_setting('unix_socket_directories'), current_setting('port'), current_database()});
+    is($postgres->value(<<"SQL"), '', 'a table of postgres_fdw');
+CREATE EXTENSION postgres_fdw;
+CREATE SERVER loop FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '$host', port '$port', dbname '$database');
+CREATE USER MAPPING FOR CURRENT_USER SERVER loop;
+CREATE TABLE rate AS SELECT 1 AS n;
+CREATE FOREIGN TABLE far (n int) SERVER loop OPTIONS (table_name 'rate');
+CREATE FUNCTION far_rate() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM far); END';
+CREATE TABLE notes (n int);
+SQL
+    for my $change ('v + n FROM far', 'v + far_rate()', 'CASE WHEN v = 110 THEN far_rate() ELSE 0 END') {
+        $two->ask('UPDATE t SET v = 10 WHERE id = 1');
+        is($one->ask("BEGIN; INSERT INTO notes VALUES (1); UPDATE t SET v = $change WHERE id = 1"), '', $change);
+        $two->ask('UPDATE t SET v = 110 WHERE id = 1');
+        like($one->ask('COMMIT'), qr/ERROR:  40001(?s:.*)foreign table "far"/, 'a conflict, and no crash');
+        is($two->ask('SELECT v, (SELECT count(*) FROM notes) FROM t WHERE id = 1'), "110|0\n", 'nothing is applied');
+    }
+};
+
+subtest 'an upsert through a security_barrier view' => sub {
+    my %came;
+    is($postgres->value(<<'SQL'), '', 'tables');
+CREATE TABLE native (id int PRIMARY KEY, v int);
+CREATE FOREIGN TABLE ours (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'ours/', format 'json');
+SQL
+    for my $table (qw(native ours)) {
+        $one->ask("INSERT INTO $table VALUES (1, 10), (2, 20)");
+        $one->ask("CREATE VIEW ${table}_view WITH (security_barrier) AS SELECT * FROM $table WHERE v < 15 WITH CHECK OPTION");
+        for my $rest ('(2, 10) ON CONFLICT (id) DO UPDATE SET v = 10', '(2, 10) ON CONFLICT (id) DO UPDATE SET v = 10 WHERE w.v = 21',
+                      '(2, 10) ON CONFLICT (id) DO NOTHING', '(1, 10) ON CONFLICT (id) DO UPDATE SET v = 11') {
+            my $answer = $one->ask("INSERT INTO ${table}_view AS w VALUES $rest RETURNING v");
+            push @{ $came{$table} }, $answer =~ /ERROR:  (\w+)/ ? $1 : $answer;
+        }
+        push @{ $came{$table} }, $one->ask("SELECT v FROM $table ORDER BY id");
+    }
+    is($came{ours}[-1], "11\n20\n", 'the hidden row is unchanged, the visible one is changed');
+    is_deeply($came{ours}, $came{native}, 'as on a local table') if $came{native}[0] eq '55000';
+};
+
 subtest 'transaction blocks' => sub {
     $one->ask('BEGIN');
     is($one->ask('UPDATE t SET v = v + 1 WHERE id = 1'), '', 'a statement alone in its block');
