@@ -95,7 +95,9 @@ int status_node_json(struct span message, struct buf *out)
         json_node_ids(out, "behind", group->behind);
         buf_printf(out, "}");
     }
-    buf_append(out, "]}", 3);
+    buf_printf(out, "]");
+    json_node_ids(out, "cannot_reach", status->cannot_reach);
+    buf_append(out, "}", 2);
     cairn__v1__status_response__free_unpacked(status, NULL);
     return 0;
 }

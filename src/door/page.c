@@ -6,6 +6,7 @@
 
 #include "door/door_private.h"
 #include "health/cluster_view.h"
+#include "health/troubles.h"
 
 enum {
     NODE_MS =
@@ -58,21 +59,7 @@ const struct exchange_handler page_js = { .run = js_run };
 
 /* --- The cluster: what the nodes tell, without what nobody reads */
 
-static json_t *troubles_of(const json_t *cluster, const char *name, bool *is_down)
-{
-    struct cluster_trouble troubles[CLUSTER_TROUBLES_MAX];
-    size_t count = cluster_troubles(cluster, name, troubles);
-    json_t *list = json_array();
-
-    for (size_t i = 0; i < count; i++) {
-        *is_down |= troubles[i].is_down;
-        json_array_append_new(
-            list, json_pack("{s:s, s:s}", "trouble", troubles[i].text, "do", troubles[i].advice));
-    }
-    return list;
-}
-
-static json_t *node_of(const json_t *cluster, const json_t *member, bool *is_down)
+static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_s)
 {
     static const char *const counters[] = { "requests",
                                             "gets",
@@ -89,7 +76,7 @@ static json_t *node_of(const json_t *cluster, const json_t *member, bool *is_dow
     json_t *out = json_pack("{s:s, s:s, s:b}", "name", name, "address",
                             cluster_text(member, "address"), "up", node != NULL);
 
-    json_object_set_new(out, "troubles", troubles_of(cluster, name, is_down));
+    json_object_set_new(out, "troubles", troubles_of_node(cluster, name, now_s));
     if (!node) {
         return out;
     }
@@ -120,17 +107,15 @@ static json_t *partition_of(const json_t *partition)
     return out;
 }
 
-static json_t *page_of(const json_t *cluster)
+static json_t *page_of(const json_t *cluster, int64_t now_s)
 {
-    json_t *nodes = json_array(), *partitions = json_array(), *item;
-    bool is_down = false, has_trouble = false;
+    json_t *nodes = json_array(), *partitions = json_array(), *troubles = json_array(), *item;
+    enum health health = troubles_of_cluster(cluster, now_s, troubles);
     size_t i, lost, orphans = cluster_count_orphans(cluster, &lost);
 
     json_array_foreach(json_object_get(cluster, "members"), i, item)
     {
-        json_t *node = node_of(cluster, item, &is_down);
-        has_trouble |= json_array_size(json_object_get(node, "troubles")) > 0;
-        json_array_append_new(nodes, node);
+        json_array_append_new(nodes, node_of(cluster, item, now_s));
     }
     json_array_foreach(json_object_get(cluster, "partitions"), i, item)
     {
@@ -138,13 +123,11 @@ static json_t *page_of(const json_t *cluster)
             json_array_append_new(partitions, partition_of(item));
         }
     }
-    is_down |= cluster_count_stalled(cluster) > 0;
-    const char *state = is_down || orphans ? "down" : has_trouble ? "degraded" : "ok";
-    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o, s:o}", "status", state, "cluster_name",
-                     cluster_text(cluster, "cluster_name"), "cluster_id",
-                     cluster_text(cluster, "cluster_id"), "epoch",
-                     (json_int_t)cluster_number(cluster, "epoch"), "partitions_without_primary",
-                     (json_int_t)orphans, "nodes", nodes, "partitions", partitions);
+    return json_pack(
+        "{s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:o}", "status", health_name(health), "cluster_name",
+        cluster_text(cluster, "cluster_name"), "cluster_id", cluster_text(cluster, "cluster_id"),
+        "epoch", (json_int_t)cluster_number(cluster, "epoch"), "partitions_without_primary",
+        (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions", partitions);
 }
 
 /* --- Asking for it */
@@ -165,7 +148,7 @@ static void keep(struct door *door, const char *text)
     json_t *cluster = json_loads(text, 0, NULL);
 
     cluster_settle(cluster);
-    json_t *small = page_of(cluster);
+    json_t *small = page_of(cluster, (int64_t)(env_wall_us(door->env) / 1000000));
     free(page->text);
     page->text = json_dumps(small, JSON_COMPACT);
     page->size = page->text ? strlen(page->text) : 0;

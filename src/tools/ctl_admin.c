@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/units.h"
@@ -29,11 +30,12 @@ static void print_list(const struct ctl *ctl, json_t *list)
 /* What is wrong with a node now, in words; docs/TROUBLESHOOTING.md says what to do. */
 static void print_troubles(const json_t *cluster, const char *name)
 {
-    struct cluster_trouble troubles[CLUSTER_TROUBLES_MAX];
-    size_t count = cluster_troubles(cluster, name, troubles);
+    json_t *troubles = troubles_of_node(cluster, name, time(NULL));
+    size_t count = json_array_size(troubles);
     for (size_t i = 0; i < count; i++) {
-        printf("%s%s", i ? ", " : "  ", troubles[i].text);
+        printf("%s%s", i ? ", " : "  ", cluster_text(json_array_get(troubles, i), "trouble"));
     }
+    json_decref(troubles);
     printf("%s\n", count ? "" : "  -");
 }
 
@@ -70,8 +72,8 @@ static const char *state_of(const json_t *member, const json_t *node)
 
 static void print_nodes(const json_t *cluster)
 {
-    printf("%-12s %-22s %-12s %-9s %10s %9s %12s  %s\n", "NODE", "ADDRESS", "STATE", "PRIMARIES",
-           "UPTIME", "KEYS", "REQUESTS", "TROUBLE");
+    printf("%-12s %-22s %-12s %-9s %10s %9s %12s  %-7s  %s\n", "NODE", "ADDRESS", "STATE",
+           "PRIMARIES", "UPTIME", "KEYS", "REQUESTS", "VERSION", "TROUBLE");
     size_t i;
     json_t *member;
     json_array_foreach(json_object_get(cluster, "members"), i, member)
@@ -88,6 +90,7 @@ static void print_nodes(const json_t *cluster)
                    cluster_count_primaries(cluster, name), cluster_number(node, "uptime_ms") / 1000,
                    cluster_number(counters, "store_keys"), cluster_number(counters, "requests"));
         }
+        printf("  %-7s", cluster_text(node, "version"));
         print_troubles(cluster, name);
     }
     json_array_foreach(json_object_get(cluster, "members"), i, member)
@@ -99,9 +102,9 @@ static void print_nodes(const json_t *cluster)
 
 static void print_node_counters(const json_t *node)
 {
-    printf("node %s of %s, epoch %lld, up %llds\n", cluster_text(node, "name"),
+    printf("node %s of %s, epoch %lld, up %llds, version %s\n", cluster_text(node, "name"),
            cluster_text(node, "cluster_name"), cluster_number(node, "epoch"),
-           cluster_number(node, "uptime_ms") / 1000);
+           cluster_number(node, "uptime_ms") / 1000, cluster_text(node, "version"));
     const char *name;
     json_t *value;
     json_object_foreach(json_object_get(node, "counters"), name, value)
@@ -157,13 +160,13 @@ static void print_remarks(const json_t *status)
 {
     size_t lost, without = cluster_count_orphans(status, &lost);
     size_t moving = cluster_count_moving(status);
-    char text[128];
-    const char *advice = cluster_tell_thin(status, text, sizeof text);
+    json_t *thin = troubles_of_copies(status);
     if (without) {
         printf("%zu partitions have no known primary\n", without);
     }
-    if (advice) {
-        printf("%s; %s\n", text, advice);
+    if (thin) {
+        printf("%s; %s\n", cluster_text(thin, "trouble"), cluster_text(thin, "do"));
+        json_decref(thin);
     }
     if (moving) {
         printf("%zu partitions still have to move: `cairn partition list` says where\n", moving);
@@ -214,8 +217,9 @@ int ctl_node_list(struct ctl *ctl)
         json_array_foreach(json_object_get(status, "members"), i, member)
         {
             json_t *object = json_deep_copy(member);
-            bool is_up = cluster_node(status, cluster_text(member, "name")) != NULL;
-            json_object_set_new(object, "state", json_string(is_up ? "up" : "unreachable"));
+            const json_t *node = cluster_node(status, cluster_text(member, "name"));
+            json_object_set_new(object, "state", json_string(node ? "up" : "unreachable"));
+            json_object_set(object, "version", json_object_get(node, "version"));
             json_array_append_new(list, object);
         }
         print_list(ctl, list);

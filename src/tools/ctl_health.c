@@ -1,107 +1,16 @@
-/* health: whether the cluster serves, for scripts by the exit code, for people with a line for each trouble and what to do. */
+/* `cairn health`: the exit code says whether the cluster serves, and one line for each trouble says
+ * what to do. health/troubles.h makes the diagnosis. */
 #include <stdio.h>
-#include <string.h>
 #include <time.h>
 
 #include "tools/ctl_cluster.h"
 
 enum {
-    EXIT_DEGRADED = 1,
-    EXIT_DOWN = 5,
-    ELECTION_MS = 3000, /* so long a new primary may take, or an old one to see that it is none */
-    LOOK_MS = 100
+    ELECTION_MS = 3000, /* time for an election, or for a primary without a majority to step down */
+    POLL_MS = 100
 };
 
-struct health {
-    int exit_code;
-    json_t *troubles;
-};
-
-static void health_add(struct health *health, const char *node, const char *text,
-                       const char *advice, bool is_down)
-{
-    health->exit_code = is_down ? EXIT_DOWN : health->exit_code ? health->exit_code : EXIT_DEGRADED;
-    json_t *trouble = json_object();
-    json_object_set_new(trouble, "node", node ? json_string(node) : json_null());
-    json_object_set_new(trouble, "trouble", json_string(text));
-    json_object_set_new(trouble, "do", json_string(advice));
-    json_array_append_new(health->troubles, trouble);
-}
-
-static bool leads_any(const json_t *cluster, const char *name)
-{
-    size_t i;
-    json_t *partition;
-    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
-    {
-        if (i > 0 && strcmp(cluster_text(partition, "primary"), name) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool is_one_away(const json_t *cluster)
-{
-    size_t i;
-    json_t *member;
-    json_array_foreach(json_object_get(cluster, "members"), i, member)
-    {
-        if (!cluster_node(cluster, cluster_text(member, "name"))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void judge_partitions(struct health *health, const json_t *cluster)
-{
-    size_t lost, orphans = cluster_count_orphans(cluster, &lost);
-    size_t count = json_array_size(json_object_get(cluster, "partitions")) - 1;
-    char text[128];
-    if (lost) {
-        snprintf(text, sizeof text, "%zu of %zu partitions have no majority: no reads, no writes",
-                 lost, count);
-        health_add(health, NULL, text, "bring back the nodes that are unreachable", true);
-    }
-    if (orphans > lost) {
-        snprintf(text, sizeof text, "%zu of %zu partitions have no primary: no reads, no writes",
-                 orphans - lost, count);
-        health_add(health, NULL, text,
-                   is_one_away(cluster)
-                       ? "start the nodes that are unreachable, also those that are being removed; "
-                         "if they are lost, see cairnd recover"
-                       : "look into the nodes' logs and at the network between them",
-                   true);
-    }
-    size_t stalled = cluster_count_stalled(cluster);
-    if (stalled) {
-        snprintf(text, sizeof text,
-                 "%zu of %zu partitions wait for a copy that is behind: no writes", stalled, count);
-        health_add(health, NULL, text, "bring back the nodes that are unreachable, or wait", true);
-    }
-    const char *advice = cluster_tell_thin(cluster, text, sizeof text);
-    if (advice) {
-        health_add(health, NULL, text, advice, false);
-    }
-}
-
-static void judge(struct health *health, const json_t *cluster)
-{
-    struct cluster_trouble troubles[CLUSTER_TROUBLES_MAX];
-    size_t i;
-    json_t *member;
-    judge_partitions(health, cluster);
-    json_array_foreach(json_object_get(cluster, "members"), i, member)
-    {
-        const char *name = cluster_text(member, "name");
-        size_t count = cluster_troubles(cluster, name, troubles);
-        for (size_t j = 0; j < count; j++) {
-            bool is_down = troubles[j].is_down && leads_any(cluster, name);
-            health_add(health, name, troubles[j].text, troubles[j].advice, is_down);
-        }
-    }
-}
+static const int exit_codes[] = { [HEALTH_OK] = 0, [HEALTH_DEGRADED] = 1, [HEALTH_DOWN] = 5 };
 
 static int64_t now_ms(void)
 {
@@ -110,10 +19,10 @@ static int64_t now_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* The cluster; looked at again while an election may be under way, or due. */
+/* Loads the status, again and again while an election may be in progress. */
 static int load_settled(struct ctl *ctl, json_t **cluster)
 {
-    struct timespec pause = { 0, LOOK_MS * 1000000 };
+    struct timespec pause = { 0, POLL_MS * 1000000 };
     for (int64_t end_ms = now_ms() + ELECTION_MS;;) {
         int exit_code = cluster_load(ctl, cluster);
         if (exit_code || cluster_is_settled(*cluster) || now_ms() >= end_ms) {
@@ -124,19 +33,14 @@ static int load_settled(struct ctl *ctl, json_t **cluster)
     }
 }
 
-static const char *word_of(int exit_code)
-{
-    return exit_code == 0 ? "ok" : exit_code == EXIT_DEGRADED ? "degraded" : "down";
-}
-
-static void print_health(const struct health *health, const json_t *cluster)
+static void print_health(enum health health, const json_t *troubles, const json_t *cluster)
 {
     size_t i;
     json_t *trouble;
-    printf("%s: %zu nodes, %zu partitions\n", word_of(health->exit_code),
+    printf("%s: %zu nodes, %zu partitions\n", health_name(health),
            json_array_size(json_object_get(cluster, "members")),
            json_array_size(json_object_get(cluster, "partitions")) - 1);
-    json_array_foreach(health->troubles, i, trouble)
+    json_array_foreach(troubles, i, trouble)
     {
         const char *node = json_string_value(json_object_get(trouble, "node"));
         printf("%s%s%s; %s\n", node ? node : "", node ? ": " : "", cluster_text(trouble, "trouble"),
@@ -146,25 +50,21 @@ static void print_health(const struct health *health, const json_t *cluster)
 
 int ctl_health(struct ctl *ctl)
 {
-    bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
-    struct health health = { .troubles = json_array() };
-    json_t *cluster = NULL;
-    int exit_code = load_settled(ctl, &cluster);
-    if (exit_code) { /* and why was told */
-        health_add(&health, NULL, "no node answers, or the cluster is not formed yet",
-                   "start the nodes, or name others with --endpoints", true);
-    } else {
-        judge(&health, cluster);
+    json_t *cluster = NULL, *troubles = json_array();
+    enum health health = HEALTH_DOWN;
+    if (load_settled(ctl, &cluster) == 0) {
+        health = troubles_of_cluster(cluster, time(NULL), troubles);
+    } else { /* the cause is already on standard error */
+        troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
+                     "start the nodes, or name others with --endpoints");
     }
-    if (is_json) {
-        json_t *object = json_object();
-        json_object_set_new(object, "status", json_string(word_of(health.exit_code)));
-        json_object_set(object, "troubles", health.troubles);
-        ctl_print_json(object, ctl->output == CTL_JSON);
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles),
+                       ctl->output == CTL_JSON);
     } else if (cluster) {
-        print_health(&health, cluster);
+        print_health(health, troubles, cluster);
     }
-    json_decref(health.troubles);
+    json_decref(troubles);
     json_decref(cluster);
-    return health.exit_code;
+    return exit_codes[health];
 }

@@ -88,18 +88,18 @@ static void print_line(const struct screen *screen, const char *format, ...)
 static void print_node(const struct look *now, const struct look *before, const char *name,
                        const struct screen *screen)
 {
-    struct cluster_trouble troubles[CLUSTER_TROUBLES_MAX];
-    size_t count = cluster_troubles(now->cluster, name, troubles);
-    const char *trouble = count ? troubles[0].text : "-";
+    json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
+    const char *trouble = cluster_text(json_array_get(troubles, 0), "trouble");
     if (!cluster_node(now->cluster, name)) {
         print_line(screen, "%-*.*s %8s %8s %8s %8s %8s %5s  %s", NAME_COLUMNS, NAME_COLUMNS, name,
                    "-", "-", "-", "-", "-", "-", trouble);
-        return;
+    } else {
+        struct load load = load_of(now, before, name);
+        print_line(screen, "%-*.*s %8.0f %8.0f %8.0f %8.2f %8.2f %5d  %s", NAME_COLUMNS,
+                   NAME_COLUMNS, name, load.gets, load.puts, load.others, load.mean_ms, load.log_ms,
+                   load.primaries, trouble);
     }
-    struct load load = load_of(now, before, name);
-    print_line(screen, "%-*.*s %8.0f %8.0f %8.0f %8.2f %8.2f %5d  %s", NAME_COLUMNS, NAME_COLUMNS,
-               name, load.gets, load.puts, load.others, load.mean_ms, load.log_ms, load.primaries,
-               trouble);
+    json_decref(troubles);
 }
 
 static void print_cluster(const struct look *now, const struct look *before,
@@ -124,12 +124,12 @@ static void print_cluster(const struct look *now, const struct look *before,
 static json_t *node_json(const struct look *now, const struct look *before, const char *name)
 {
     bool is_up = cluster_node(now->cluster, name);
-    struct cluster_trouble troubles[CLUSTER_TROUBLES_MAX];
-    size_t count = cluster_troubles(now->cluster, name, troubles);
+    json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
     json_t *out = json_pack("{s:s, s:b}", "name", name, "up", is_up), *list = json_array();
-    for (size_t i = 0; i < count; i++) {
-        json_array_append_new(list, json_string(troubles[i].text));
+    for (size_t i = 0; i < json_array_size(troubles); i++) {
+        json_array_append(list, json_object_get(json_array_get(troubles, i), "trouble"));
     }
+    json_decref(troubles);
     if (is_up) {
         struct load load = load_of(now, before, name);
         json_object_update_new(out, json_pack("{s:f, s:f, s:f, s:f, s:f, s:i}", "gets_per_s",

@@ -147,15 +147,12 @@ function drawNode(node, color, primaries, now) {
 }
 
 function drawTroubles(cluster) {
-  const items = [];
-  if (cluster.partitions_without_primary) {
-    items.push(element('li', cluster.partitions_without_primary + ' of ' + cluster.partitions.length + ' partitions have no primary: their keys can’t be read or written'));
-  }
-  for (const node of cluster.nodes) {
-    for (const one of node.troubles) items.push(element('li', node.name + ': ' + one.trouble + '. ' + one.do[0].toUpperCase() + one.do.slice(1) + '.'));
-  }
-  at('troubles').replaceChildren(...items);
-  at('troubles').hidden = !items.length;
+    const items = cluster.troubles.map((one) => {
+        const advice = one.do[0].toUpperCase() + one.do.slice(1);
+        return element('li', (one.node ? one.node + ': ' : '') + one.trouble + '. ' + advice + '.');
+    });
+    at('troubles').replaceChildren(...items);
+    at('troubles').hidden = !items.length;
 }
 
 function drawCluster(cluster, now) {

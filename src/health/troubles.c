@@ -1,0 +1,412 @@
+/* See troubles.h.
+ *
+ * The cluster is down only if a partition cannot take writes. What one node says about its own
+ * partitions does not decide that: a node behind a cut link sees no primary for partitions that
+ * the others serve well. */
+#include "health/troubles.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/bytes.h"
+#include "base/units.h"
+#include "health/cluster_view.h"
+
+enum {
+    TEXT_BYTES = 160,
+    FULL_PERCENT = 90, /* warn when the store or the descriptors are this full */
+    DISK_FREE_BYTES_MIN = 256 << 20,
+    CLOCK_OFF_MS_MAX = 2000,
+};
+
+const char *health_name(enum health health)
+{
+    return health == HEALTH_OK ? "ok" : health == HEALTH_DEGRADED ? "degraded" : "down";
+}
+
+static json_t *trouble_new(const char *node, const char *text, const char *advice)
+{
+    return json_pack("{s:s?, s:s, s:s}", "node", node, "trouble", text, "do", advice);
+}
+
+void troubles_add(json_t *troubles, const char *node, const char *text, const char *advice)
+{
+    json_array_append_new(troubles, trouble_new(node, text, advice));
+}
+
+static const char *member_name(const json_t *cluster, size_t index)
+{
+    return cluster_text(json_array_get(json_object_get(cluster, "members"), index), "name");
+}
+
+static size_t member_count(const json_t *cluster)
+{
+    return json_array_size(json_object_get(cluster, "members"));
+}
+
+static const json_t *counters_of(const json_t *cluster, const char *name)
+{
+    return json_object_get(cluster_node(cluster, name), "counters");
+}
+
+/* Ends the text in the buffer and returns it. */
+static const char *text_of(struct buf *text)
+{
+    buf_append(text, "", 1);
+    return (const char *)text->data;
+}
+
+/* --- Links */
+
+/* Whether both nodes run, and at least one of them cannot reach the other. */
+static bool is_link_cut(const json_t *cluster, const char *one, const char *other)
+{
+    const json_t *first = cluster_node(cluster, one), *second = cluster_node(cluster, other);
+    return first && second &&
+           (cluster_names(first, "cannot_reach", other) ||
+            cluster_names(second, "cannot_reach", one));
+}
+
+/* Appends the names of the members from index `first` on that have a cut link to `name`. */
+static size_t list_cut_links(const json_t *cluster, const char *name, size_t first, struct buf *out)
+{
+    size_t count = 0;
+    for (size_t i = first; i < member_count(cluster); i++) {
+        if (is_link_cut(cluster, name, member_name(cluster, i))) {
+            buf_printf(out, "%s%s", count++ ? ", " : "", member_name(cluster, i));
+        }
+    }
+    return count;
+}
+
+static const char link_advice[] =
+    "check the network, firewalls and certificates between them; their logs have the cause";
+
+/* Each cut link appears once. */
+static void add_links(json_t *troubles, const json_t *cluster)
+{
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        struct buf others = { 0 }, text = { 0 };
+        const char *name = member_name(cluster, i);
+        size_t count = list_cut_links(cluster, name, i + 1, &others);
+        if (count > 0) {
+            buf_printf(&text,
+                       count == 1 ? "%s and %s cannot reach each other" : "%s cannot reach %s",
+                       name, text_of(&others));
+            troubles_add(troubles, NULL, text_of(&text), link_advice);
+        }
+        buf_fini(&others);
+        buf_fini(&text);
+    }
+}
+
+/* Whether some node has working links to all others, and so to those that did not answer us. */
+static bool does_one_reach_all(const json_t *cluster)
+{
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        const json_t *counters = counters_of(cluster, member_name(cluster, i));
+        if (json_object_get(counters, "peers_unreachable") &&
+            cluster_number(counters, "peers_unreachable") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Partitions */
+
+/* Advice that names the members that did not answer. False if all did. */
+static bool advise_absent(const json_t *cluster, struct buf *advice)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        if (!cluster_node(cluster, member_name(cluster, i))) {
+            buf_printf(advice, "%s%s", count++ ? ", " : "bring back ", member_name(cluster, i));
+        }
+    }
+    return count > 0;
+}
+
+static void add_partitions(json_t *troubles, const json_t *cluster, size_t count, const char *state,
+                           const char *if_absent, const char *if_none_absent)
+{
+    if (count == 0) {
+        return;
+    }
+    char text[TEXT_BYTES];
+    struct buf advice = { 0 };
+    snprintf(text, sizeof text, "%zu of %zu partitions %s", count,
+             json_array_size(json_object_get(cluster, "partitions")) - 1, state);
+    bool is_one_absent = advise_absent(cluster, &advice);
+    buf_printf(&advice, "%s", is_one_absent ? if_absent : if_none_absent);
+    troubles_add(troubles, NULL, text, text_of(&advice));
+    buf_fini(&advice);
+}
+
+/* Returns whether any partition takes no writes. */
+static bool add_outages(json_t *troubles, const json_t *cluster)
+{
+    static const char recover[] = "; only if they are lost for good, use `cairnd recover`";
+    static const char network[] = "check the nodes' logs and the network between them";
+    size_t lost, orphans = cluster_count_orphans(cluster, &lost);
+    size_t stalled = cluster_count_stalled(cluster);
+
+    add_partitions(troubles, cluster, lost, "have no majority: no reads, no writes", recover,
+                   network);
+    add_partitions(troubles, cluster, orphans - lost, "have no primary: no reads, no writes",
+                   recover, network);
+    add_partitions(troubles, cluster, stalled, "wait for a copy that is behind: no writes",
+                   ", or wait until the copy has caught up", "wait until it has caught up");
+    return orphans + stalled > 0;
+}
+
+json_t *troubles_of_copies(const json_t *cluster)
+{
+    const json_t *partitions = json_object_get(cluster, "partitions");
+    size_t i, thin = 0, nodes = member_count(cluster);
+    /* A cluster that never had a second node is meant to have one copy. */
+    bool is_alone = nodes == 1 && !json_is_true(json_object_get(cluster, "members_changed"));
+    size_t wanted = is_alone ? 1 : (size_t)cluster_number(cluster, "replicas"), least = wanted;
+    json_t *partition;
+    json_array_foreach(partitions, i, partition)
+    {
+        const json_t *members = json_object_get(partition, "members");
+        size_t copies = json_array_size(json_object_get(partition, "replicas"));
+        copies = members && json_array_size(members) < copies ? json_array_size(members) : copies;
+        thin += i > 0 && copies < wanted;
+        least = i > 0 && copies < least ? copies : least;
+    }
+    if (thin == 0) {
+        return NULL;
+    }
+    char text[TEXT_BYTES];
+    snprintf(text, sizeof text, "%zu of %zu partitions have fewer than %zu copies, some only %zu",
+             thin, json_array_size(partitions) - 1, wanted, least);
+    return trouble_new(NULL, text,
+                       nodes < wanted ? "a node is missing: add one (cairnd --join)"
+                                      : "wait until the copies are made, end a drain (cairn node "
+                                        "drain --undo), or add a node");
+}
+
+/* --- Users */
+
+static void add_grants(json_t *troubles, const json_t *cluster)
+{
+    long long users = 0;
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        long long count = cluster_number(counters_of(cluster, member_name(cluster, i)),
+                                         "users_with_internal_grants");
+        users = count > users ? count : users;
+    }
+    if (users > 0) {
+        char text[TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld %s rights on .cairn-, which only mounts of 0.1.0 need",
+                 users, users == 1 ? "user has" : "users have");
+        troubles_add(troubles, NULL, text,
+                     "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
+                     ".cairn-`; until then they can change other users' locks and linked files");
+    }
+}
+
+/* --- Nodes */
+
+static bool is_replaced(const json_t *cluster, const char *name)
+{
+    size_t i;
+    json_t *member;
+    json_array_foreach(json_object_get(cluster, "members"), i, member)
+    {
+        if (strcmp(cluster_text(member, "name"), name) == 0) {
+            return json_is_true(json_object_get(member, "replaced"));
+        }
+    }
+    return false;
+}
+
+static void add_absent(json_t *troubles, const json_t *cluster, const char *name)
+{
+    if (is_replaced(cluster, name)) {
+        troubles_add(troubles, name, "replaced",
+                     "other nodes now hold its copies; start it, or run `cairn node remove`");
+    } else if (does_one_reach_all(cluster)) {
+        troubles_add(troubles, name, "unreachable",
+                     "other nodes still reach it; check the network from here, and its "
+                     "--advertise address");
+    } else {
+        troubles_add(troubles, name, "unreachable",
+                     "start it, or check its machine and the network");
+    }
+}
+
+/* Whether a partition with a replica on this node has neither a primary nor a majority. */
+static bool lacks_majority(const json_t *cluster, const char *name)
+{
+    size_t i;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
+    {
+        if (!json_is_string(json_object_get(partition, "primary")) &&
+            !cluster_has_majority(cluster, partition) && cluster_is_wanted_on(partition, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_majority(json_t *troubles, const json_t *cluster, const char *name)
+{
+    struct buf text = { 0 };
+    if (lacks_majority(cluster, name)) {
+        advise_absent(cluster, &text);
+        troubles_add(troubles, name, "no majority", text_of(&text));
+    } else if (cluster_number(counters_of(cluster, name), "groups_without_majority") > 0 &&
+               list_cut_links(cluster, name, 0, &text) == 0) {
+        /* A node of release 0.1.0 does not say which links are cut. */
+        troubles_add(troubles, name, "sees no primary",
+                     "check the network between it and the other nodes; its log names them");
+    }
+    buf_fini(&text);
+}
+
+static void add_flags(json_t *troubles, const char *name, const json_t *counters)
+{
+    static const struct {
+        const char *counter, *text, *advice;
+    } flags[] = {
+        { "replicas_suspect", "suspect",
+          "wait until the other nodes have repaired its replicas; stop none of them" },
+        { "replicas_in_repair", "in repair",
+          "wait until the other nodes have sent it new copies; stop none of them" },
+        { "disk_full", "disk full", "free space on its disk, or delete keys" },
+        { "store_full", "store full", "delete keys, or restart it with a larger --map-bytes" },
+        { "flush_awaited", "waits for a flush", "if this lasts, check its disk" },
+        { "disk_slow", "slow log", "check its disk; other nodes lead its partitions" },
+        { "flush_slow", "slow flushes", "check its disk; other nodes lead its partitions" },
+    };
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+        if (cluster_number(counters, flags[i].counter) > 0) {
+            troubles_add(troubles, name, flags[i].text, flags[i].advice);
+        }
+    }
+}
+
+static void add_behind(json_t *troubles, const json_t *cluster, const char *name)
+{
+    size_t i, behind = 0;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
+    {
+        behind += i > 0 && cluster_names(partition, "behind", name);
+    }
+    if (behind > 0) {
+        char text[TEXT_BYTES];
+        snprintf(text, sizeof text, "behind in %zu partitions", behind);
+        troubles_add(troubles, name, text, "wait until it has caught up; stop no other node");
+    }
+}
+
+/* Adds, for example, "store 93% full". A size of 0 means that the node reports none. */
+static void add_fill(json_t *troubles, const char *name, const char *what, long long used,
+                     long long size, const char *advice)
+{
+    double percent = size > 0 ? (double)used / (double)size * 100 : 0;
+    if (percent >= FULL_PERCENT) {
+        char text[TEXT_BYTES];
+        snprintf(text, sizeof text, "%s %d%% full", what, (int)percent);
+        troubles_add(troubles, name, text, advice);
+    }
+}
+
+static void add_resources(json_t *troubles, const char *name, const json_t *counters)
+{
+    char text[TEXT_BYTES], size[UNITS_TEXT_BYTES];
+    if (!cluster_number(counters, "store_full")) {
+        add_fill(troubles, name, "store", cluster_store_used(counters),
+                 cluster_number(counters, "store_size_bytes"),
+                 "delete keys, or restart it with a larger --map-bytes");
+    }
+    long long free_bytes = cluster_number(counters, "disk_free_bytes"); /* 0: unknown */
+    if (free_bytes > 0 && free_bytes < DISK_FREE_BYTES_MIN &&
+        !cluster_number(counters, "disk_full")) {
+        snprintf(text, sizeof text, "disk: %s left",
+                 units_format_bytes((uint64_t)free_bytes, size));
+        troubles_add(troubles, name, text, "free space on its disk");
+    }
+    add_fill(troubles, name, "descriptors", cluster_number(counters, "descriptors_used"),
+             cluster_number(counters, "descriptors_max"),
+             "restart it with a larger limit (ulimit -n, LimitNOFILE=)");
+    long long off_ms = cluster_number(counters, "clock_offset_ms");
+    if (off_ms >= CLOCK_OFF_MS_MAX) {
+        snprintf(text, sizeof text, "clock off by %lld s", off_ms / 1000);
+        troubles_add(troubles, name, text, "set its clock, and run NTP");
+    }
+}
+
+static void add_certificate(json_t *troubles, const char *name, const json_t *counters,
+                            int64_t now_s)
+{
+    time_t expiry = (time_t)cluster_number(counters, "tls_expiry_time_seconds"); /* 0: no TLS */
+    struct tm date;
+    if (expiry == 0 || expiry - now_s > CERTIFICATE_WARNING_S || !gmtime_r(&expiry, &date)) {
+        return;
+    }
+    char text[TEXT_BYTES];
+    strftime(text, sizeof text,
+             expiry < now_s ? "certificate expired %F %R UTC" : "certificate expires %F %R UTC",
+             &date);
+    troubles_add(troubles, name, text,
+                 "renew the node's certificate or its CA; the node's log says which");
+}
+
+/* All but cut links, which concern two nodes. */
+static void add_node(json_t *troubles, const json_t *cluster, const char *name, int64_t now_s)
+{
+    const json_t *counters = counters_of(cluster, name);
+    if (!cluster_node(cluster, name)) {
+        add_absent(troubles, cluster, name);
+        return;
+    }
+    add_majority(troubles, cluster, name);
+    add_flags(troubles, name, counters);
+    add_behind(troubles, cluster, name);
+    add_resources(troubles, name, counters);
+    add_certificate(troubles, name, counters, now_s);
+}
+
+json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s)
+{
+    json_t *troubles = json_array();
+    struct buf text = { 0 };
+    buf_printf(&text, "cannot reach ");
+    if (list_cut_links(cluster, name, 0, &text) > 0) {
+        troubles_add(troubles, name, text_of(&text), link_advice);
+    }
+    buf_fini(&text);
+    add_node(troubles, cluster, name, now_s);
+    return troubles;
+}
+
+/* A full node refuses writes to the partitions that it still leads. */
+static bool refuses_writes(const json_t *cluster, const char *name)
+{
+    const json_t *counters = counters_of(cluster, name);
+    return (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full")) &&
+           cluster_count_primaries(cluster, name) > 0;
+}
+
+enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles)
+{
+    bool is_down = add_outages(troubles, cluster);
+    json_t *copies = troubles_of_copies(cluster);
+    if (copies) {
+        json_array_append_new(troubles, copies);
+    }
+    add_links(troubles, cluster);
+    add_grants(troubles, cluster);
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        add_node(troubles, cluster, member_name(cluster, i), now_s);
+        is_down |= refuses_writes(cluster, member_name(cluster, i));
+    }
+    return is_down ? HEALTH_DOWN : json_array_size(troubles) > 0 ? HEALTH_DEGRADED : HEALTH_OK;
+}

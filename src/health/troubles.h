@@ -1,0 +1,34 @@
+/* The diagnosis of a cluster: what is wrong, and what the operator should do. `cairn health`,
+ * `cairn status`, `cairn top` and the status page all use it, so they agree.
+ *
+ * A trouble is a JSON object {"node": name or null, "trouble": text, "do": advice}.
+ * `cluster` has been through cluster_settle. `now_s` is the Unix time, for certificates. */
+#ifndef HEALTH_TROUBLES_H
+#define HEALTH_TROUBLES_H
+
+#include <jansson.h>
+#include <stdint.h>
+
+enum health {
+    HEALTH_OK,
+    HEALTH_DEGRADED, /* all keys can be read and written, but something needs attention */
+    HEALTH_DOWN,     /* some keys cannot be written */
+};
+
+enum {
+    CERTIFICATE_WARNING_S = 14 * 24 * 3600, /* warn this long before a certificate expires */
+};
+
+/* "ok", "degraded" or "down". */
+const char *health_name(enum health health);
+
+/* Appends all troubles to the array: those of partitions, links and users, then those of nodes. */
+enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles);
+/* Returns a new array with the troubles of one member, its cut links included. */
+json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s);
+/* Returns a new trouble if partitions have too few copies, else NULL. */
+json_t *troubles_of_copies(const json_t *cluster);
+/* Appends one trouble. `node` may be NULL. */
+void troubles_add(json_t *troubles, const char *node, const char *text, const char *advice);
+
+#endif
