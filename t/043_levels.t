@@ -1,6 +1,6 @@
 # Builds of different versions in one cluster. First the build to come (mk/next.mk), which knows one more feature level: it joins two of
 # today's, its level is not used, and it goes back; when all three are such, the level rises, and a node of today's that was away is told so and
-# stops. Then a loaded cluster goes node by node from the released build to today's, without an error or a lost write, while builds repair each
+# stops. Then a loaded cluster goes node by node from each released build to today's, without an error or a lost write, while builds repair each
 # other's stores; when it has arrived the released build starts no more.
 use strict;
 use warnings;
@@ -13,7 +13,11 @@ my $build    = abs_path($ENV{BUILD} // 'build');
 my $next     = "$build/t/cairnd-next";
 my $known    = known_level();
 my $coming   = $known + 1;
-my $released = "$build/released/98c23db/build/bin/cairnd";
+# Each release: its feature level, and how it refuses the data once all nodes are upgraded.
+my @releases = ([ '98c23db', 1, qr/store of format 3, this build knows 2/ ],
+                [ 'c341629', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ]);
+
+my ($version) = (run_command([ bin('cairnd'), '--version' ]))[1] =~ /^cairnd (\S+)/;
 
 my $writer;
 END { kill 'TERM', -$writer if $writer }
@@ -99,8 +103,10 @@ sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_
     $cluster->destroy;
 }
 
-SKIP: {
-    skip "the history isn't there, so the released build isn't", 1 if !-x $released;
+for my $release (@releases) { SKIP: {
+    my ($commit, $level, $refusal) = @$release;
+    my $released = "$build/released/$commit/build/bin/cairnd";
+    skip "$commit is not built, because the git history is missing", 1 if !-x $released;
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
     $cluster->program($_, $released), $cluster->start($_) for 1 .. 3;
     $cluster->wait_ready;
@@ -120,10 +126,11 @@ SKIP: {
     }
     restart($cluster, 2, undef);
     spoil_and_mend($cluster, 3, $versions{3});    # by today's
-    is(levels($cluster, 1), '1 1 1', 'while a node of the released build is there, nothing newer is used');
+    is(levels($cluster, $level), "$level $level $level", "while a node of $commit is there, nothing newer is used");
+    like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* 0\.1\.0  /ms, 'the status shows which nodes are upgraded');
     restart($cluster, 2, $released);
     restart($cluster, $_, undef) for 2, 3;
-    wait_until('the level to rise', sub { levels($cluster, 1) eq "$known $known $known" });
+    wait_until('the level to rise', sub { levels($cluster, $level) eq "$known $known $known" });
     open my $file, '>', $end or die;
     close $file;
     waitpid $writer, 0;
@@ -143,6 +150,6 @@ SKIP: {
 
     $cluster->stop($_), $cluster->program($_, $released), $cluster->start($_) for 1 .. 3;
     is($cluster->reap($_), 1, "the released build ends on n$_") for 1 .. 3;
-    like($cluster->log_text($_), qr/store of format 3, this build knows 2/, 'and says why') for 1 .. 3;
-}
+    like($cluster->log_text($_), $refusal, 'and says why') for 1 .. 3;
+} }
 done_testing;

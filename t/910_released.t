@@ -48,6 +48,21 @@ sub counter {
     return $exit eq '0' ? decode_json($out)->{counters}{$name} // 0 : 0;
 }
 
+sub has_tree { return -e "$_[0].tree" && -e '/dev/fuse' }
+
+# A restore gives keys new versions and write times; everything else, a file's mtime included, must be as it was saved.
+sub check_backup {
+    my ($release, $name) = @_;
+    system('tar', '-C', "$scratch/$name", '-xJf', "$release/backup.tar.xz") == 0 or die 'tar failed';
+    my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+    my ($exit, undef, $err) = $cluster->cairn('restore', "$scratch/$name/backup");
+    is($exit, 0, "$name: its backup is restored") or diag $err;
+    my @digests = map { s/^(\S+ \S+) \d+((?: \S+){3}) \S+/$1$2/gmr } slurp("$release/killed.keys"), Released::digest($cluster);
+    is(difference(@digests), '', 'with every key');
+    is(difference(slurp("$release/killed.tree"), Released::tree($cluster)), '', 'and every file') if has_tree("$release/killed");
+    $cluster->destroy;
+}
+
 Released::take_ports();
 for my $release (@releases) {
     my ($name) = $release =~ m{([^/]+)$};
@@ -59,6 +74,7 @@ for my $release (@releases) {
         my $right = slurp("$release/$kind.keys");
         eval { $cluster->wait_ready(30); 1 } or diag "$kind: nobody answers\n", map { "n$_: " . join "\nn$_: ", grep { /warn|error/ } split /\n/, $cluster->log_text($_) } $cluster->nodes;
         is(difference($right, Released::digest($cluster)), '', "$name, $Released::folders{$kind}{what}: every key is as it was");
+        is(difference(slurp("$release/$kind.tree"), Released::tree($cluster)), '', 'and so is every file') if has_tree("$release/$kind");
         if ($kind eq 'damaged') {
             wait_until('the damaged log to be filled', sub { counter($cluster, 2, 'log_holes_filled') > 0 });
             wait_until('the damaged store to be repaired', sub { counter($cluster, 3, 'replicas_repaired') > 0 });
@@ -77,5 +93,6 @@ for my $release (@releases) {
     is(missing(slurp("$release/members.out"), delete $came{'members.out'}), '', "$name: JSON has all members that it had");
     is(difference(slurp("$release/$_"), $came{$_}), '', "$name: " . s/\.out$//r . ' as people wrote them give what they gave') for sort keys %came;
     is(stop_all($clusters{clean}), 0, 'the nodes behind them stop in order');
+    check_backup($release, $name) if -e "$release/backup.tar.xz";
 }
 done_testing;

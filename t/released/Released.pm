@@ -17,6 +17,7 @@ use IO::Socket::INET;
 use JSON::PP ();
 use MIME::Base64 qw(decode_base64);
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Mount qw(read_bytes names xattr);
 use Cairn::Network;
 use Cairn::Postgres;
 
@@ -28,6 +29,7 @@ our %folders = (
     one     => { nodes => 1, port => 17841, what => 'a single node that was killed' },
     five    => { nodes => 5, port => 17851, what => 'five nodes that were killed' },
 );
+my $http_port = 17819;
 my $lock_port = 17810;
 my $lock;
 
@@ -62,9 +64,13 @@ sub open_folder {
     mkdir $folder or croak "$folder: $!";
     system('tar', '-C', $folder, '-xJSf', "$release/$kind.tar.xz") == 0 or croak "$release/$kind.tar.xz can't be read";
     my $cluster = cluster($kind, $folder, @args);
-    $cluster->start($_) for $cluster->nodes;
+    my @http = $kind eq 'clean' && has_http() ? ('--http', "127.0.0.1:$http_port") : ();
+    $cluster->start($_, $_ == 1 ? @http : ()) for $cluster->nodes;
     return $cluster;
 }
+
+# Release 98c23db has none.
+sub has_http { return (run_command([bin('cairnd'), '--help']))[1] =~ /--http\b/ }
 
 sub printable {
     my ($bytes) = @_;
@@ -87,11 +93,26 @@ sub digest {
     return "exit $exit: $err" if $exit ne '0';
     my $json = JSON::PP->new->utf8;
     my $text = '';
-    for my $line (split /\n/, $out) {
+    for my $line (grep { !m{^\{"key":"tree/large} } split /\n/, $out) {    # slow to decode; tree() has them
         my $record = $json->decode($line);
         $text .= join(' ', printable(bytes_of($record, 'key')), substr(sha256_hex(bytes_of($record, 'value')), 0, 16),
             map { ref $_ ? 'yes' : $_ // '-' } @$record{qw(version mode uid gid modified_at directory)}) . "\n";
     }
+    return $text;
+}
+
+# One line for each name below tree/, as a mount shows it.
+sub tree {
+    my ($cluster) = @_;
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/tree');
+    my $text = '';
+    for my $name (split ' ', names($mount->root)) {
+        my $path = $mount->path($name);
+        my ($mode, $links, $uid, $gid, $size, $mtime) = (lstat $path)[2 .. 5, 7, 9];
+        my @content = -l _ ? readlink $path : (substr(sha256_hex(read_bytes($path)), 0, 16), xattr($path, 'user.note') // '-');
+        $text .= sprintf "%s %o %d %d %d %d %d %s\n", $name, $mode, $links, $uid, $gid, $size, $mtime, "@content";
+    }
+    $mount->unmount;
     return $text;
 }
 
@@ -134,6 +155,7 @@ sub run_script {
     my ($path, $cluster, $scratch) = @_;
     local $ENV{PATH} = abs_path($ENV{BUILD} // 'build') . "/bin:$ENV{PATH}";
     local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
+    local $ENV{CAIRN_URL} = "http://127.0.0.1:$http_port";
     local $ENV{SCRATCH} = $scratch;
     my ($exit, $out, $err) = run_command(['bash', $path]);
     return "$out${err}exit $exit\n";
