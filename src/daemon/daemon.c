@@ -308,6 +308,7 @@ static int host_start(struct host *host, struct err *err)
     char token[SECRET_TEXT_BYTES];
     local_token_make(host->env, token);
     config.local_token = token;
+    config.tls = host->tls;
     status = server_start(host->tls ? tls_env_base(host->tls) : host->env, &host->logger, &config,
                           &host->server, err);
     if (status == 0) {

@@ -13,6 +13,7 @@
 #include "env/env.h"
 
 struct node;
+struct tls_env;
 
 /* All strings are borrowed until node_start returns, then copied. Zero and NULL mean the default named in tbl/params.def. */
 struct node_config {
@@ -51,6 +52,7 @@ struct node_config {
     bool store_no_sync;        /* the simulator only */
     bool is_offline;           /* opens its folder and calls nobody: salvage.h */
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */
+    struct tls_env *tls;       /* the TLS layer of the node's env; outlives the node; NULL: no TLS */
     uint32_t known_level;      /* the simulator only: as if its build knew no higher feature level; 0: LEVEL_KNOWN */
     /* Every applied entry, for the simulator's checkers; NULL in production. */
     void (*observe)(void *ctx, uint32_t group, uint64_t index, uint64_t term, struct span payload);

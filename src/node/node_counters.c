@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+#include "wire/tls.h"
+#include "wire/tls_env.h"
+
 enum { REFUSED_BYTES = 64 << 10 }; /* see node_count_refusals */
 
 /* Whether an ordinary write would be refused now: one of some size, since a full store may still take a byte. */
@@ -38,6 +41,9 @@ void node_count(void *ctx, struct counters *out)
         out->peers_unreachable += !node->links.items[i]->peer.conn;
     }
     out->users_version = node_users_version(node);
+    if (node->config.tls) {
+        out->tls_expiry_time_seconds = tls_expires_us(tls_env_current(node->config.tls)) / 1000000;
+    }
     out->holders = node->promises.holder_count;
     out->holders_asked = node->promises.asked;
     out->holders_lapsed = node->promises.lapsed;

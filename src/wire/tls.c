@@ -23,6 +23,7 @@ enum {
     RECORD_HANDSHAKE = 22,
     RECORD_MORE_BYTES = 5 + 256, /* of a record beside its text, at most (RFC 8446, 5.2) */
     NAMES_BYTES = 120,           /* of the names in an error */
+    CHAIN_MAX = 16,              /* issuers that are followed; cross-signed CAs form cycles */
 };
 
 struct tls {
@@ -97,9 +98,6 @@ static int load_certificate(struct tls *tls, struct span text, struct err *err)
     X509 *certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
     bool is_good = certificate && SSL_CTX_use_certificate(tls->context, certificate);
 
-    if (is_good) {
-        tls->expires_us = time_us(X509_get0_notAfter(certificate));
-    }
     X509_free(certificate);
     while (is_good && (certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL))) {
         is_good = SSL_CTX_add0_chain_cert(tls->context, certificate);
@@ -108,13 +106,49 @@ static int load_certificate(struct tls *tls, struct span text, struct err *err)
         }
     }
     int status = 0;
-    if (!tls->expires_us) {
+    if (!SSL_CTX_get0_certificate(tls->context)) {
         status = err_set(err, ERR_USAGE, "no certificate in it: %s", last_reason());
     } else if (!is_good || ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
         status = err_set(err, ERR_USAGE, "a certificate behind the first: %s", last_reason());
     }
     BIO_free(bio);
     return status;
+}
+
+/* Of the candidates that issued the certificate, the one that expires last; NULL: none did. */
+static X509 *find_issuer(X509 *certificate, STACK_OF(X509) * candidates)
+{
+    X509 *best = NULL;
+
+    for (int i = 0; i < sk_X509_num(candidates); i++) {
+        X509 *candidate = sk_X509_value(candidates, i);
+        if (X509_check_issued(candidate, certificate) == X509_V_OK &&
+            (!best || time_us(X509_get0_notAfter(candidate)) > time_us(X509_get0_notAfter(best)))) {
+            best = candidate;
+        }
+    }
+    return best;
+}
+
+/* The earliest notAfter of this side's certificate and its issuers. Verification prefers an issuer
+ * from the CA file to one from the certificate file, and so does this. */
+static uint64_t find_chain_expiry(SSL_CTX *context)
+{
+    STACK_OF(X509) *authorities = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(context));
+    STACK_OF(X509) *intermediates = NULL;
+    X509 *certificate = SSL_CTX_get0_certificate(context);
+    uint64_t earliest_us = UINT64_MAX;
+
+    SSL_CTX_get0_chain_certs(context, &intermediates);
+    for (int depth = 0; certificate && depth < CHAIN_MAX; depth++) {
+        uint64_t end_us = time_us(X509_get0_notAfter(certificate));
+        earliest_us = end_us < earliest_us ? end_us : earliest_us;
+        X509 *issuer = find_issuer(certificate, authorities);
+        issuer = issuer ? issuer : find_issuer(certificate, intermediates);
+        certificate = issuer == certificate ? NULL : issuer;
+    }
+    sk_X509_pop_free(authorities, X509_free);
+    return earliest_us;
 }
 
 static int load_key(SSL_CTX *context, struct span text, struct err *err)
@@ -191,6 +225,9 @@ int tls_new(const struct tls_material *material, struct tls **out, struct err *e
     ERR_clear_error();
     if (!status && has_identity && (status = load_key(tls->context, material->key, err))) {
         err_prefix(err, "tls-key");
+    }
+    if (!status && has_identity) {
+        tls->expires_us = find_chain_expiry(tls->context);
     }
     ERR_clear_error();
     if (status) {

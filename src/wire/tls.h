@@ -29,7 +29,8 @@ struct tls_material {
 /* ERR_USAGE with what is wrong with which of the texts. */
 int tls_new(const struct tls_material *material, struct tls **out, struct err *err);
 void tls_free(struct tls *tls); /* NULL allowed */
-/* When this side's certificate ends, µs since 1970; 0: it has none. */
+/* The earliest expiry in this side's chain, CA included, in µs since 1970; 0: it has no
+ * certificate. */
 uint64_t tls_expires_us(const struct tls *tls);
 
 /* host: as in the address that was called; the other side's certificate must be for it. wall_us: the time that certificates are held

@@ -554,6 +554,11 @@ struct env *tls_env_base(struct tls_env *env)
     return &env->env;
 }
 
+const struct tls *tls_env_current(const struct tls_env *env)
+{
+    return tls_files_current(env->files);
+}
+
 void tls_env_reload(struct tls_env *env)
 {
     tls_files_reload(env->files);

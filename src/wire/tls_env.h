@@ -18,6 +18,8 @@ struct tls_env;
 int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths, struct tls_env **out, struct err *err);
 /* The env to be used; its network calls are encrypted. Listeners are those of the env below. */
 struct env *tls_env_base(struct tls_env *env);
+/* The certificates in use, borrowed until the next turn of the loop. */
+const struct tls *tls_env_current(const struct tls_env *env);
 /* Reads the files soon. Loop thread only. */
 void tls_env_reload(struct tls_env *env);
 /* Doesn't look at the files any more; before the env below is freed, after its loop has ended. */

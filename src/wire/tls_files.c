@@ -34,6 +34,7 @@ struct tls_files {
         refused_hash;   /* of texts that were refused or half replaced when they were seen last */
     uint64_t told_hash; /* of those that a warning was about */
     uint64_t warned_us; /* of the certificate's end */
+    bool warned_expired; /* that warning said that it has expired */
 };
 
 static void texts_fini(struct texts *texts)
@@ -106,19 +107,26 @@ static int make_tls(const struct texts *texts, struct tls **out, struct err *err
     return tls_new(&material, out, err);
 }
 
+/* Warns once a day, and at once when the certificate expires. */
 static void warn_of_end(struct tls_files *files)
 {
     uint64_t now_us = env_wall_us(files->env), end_us = tls_expires_us(files->tls);
+    bool has_expired = end_us <= now_us;
+    bool is_due = now_us - files->warned_us > day_us || has_expired != files->warned_expired;
 
-    if (end_us < now_us + soon_us && now_us - files->warned_us > day_us) {
-        files->warned_us = now_us;
-        if (end_us < now_us) {
-            LOG_WARN(files->logger, "the certificate in %s has expired: nobody takes it",
-                     files->paths[1]);
-        } else {
-            LOG_WARN(files->logger, "the certificate in %s expires in %llu days", files->paths[1],
-                     (unsigned long long)((end_us - now_us) / day_us));
-        }
+    if (end_us >= now_us + soon_us || !is_due) {
+        return;
+    }
+    files->warned_us = now_us;
+    files->warned_expired = has_expired;
+    if (has_expired) {
+        LOG_WARN(files->logger,
+                 "the certificate in %s or its CA has expired: TLS connections fail until it is "
+                 "replaced",
+                 files->paths[1]);
+    } else {
+        LOG_WARN(files->logger, "the certificate in %s or its CA expires in %llu days",
+                 files->paths[1], (unsigned long long)((end_us - now_us) / day_us));
     }
 }
 
