@@ -1,0 +1,45 @@
+/* What one X.509 certificate says. Nothing here checks signatures or dates; tls.h does that.
+ *
+ * Every function leaves OpenSSL's error queue empty. */
+#ifndef WIRE_TLS_CERTIFICATE_H
+#define WIRE_TLS_CERTIFICATE_H
+
+#include "base/bytes.h"
+#include "base/fingerprint.h"
+
+enum {
+    TLS_HOST_BYTES = 256,
+    TLS_NAMES_BYTES = 120, /* of the list of hosts in a message */
+};
+
+/* OpenSSL's X509. */
+struct x509_st;
+
+/* The first certificate in a PEM text; NULL if there is none. */
+struct x509_st *tls_certificate_read(struct span pem);
+void tls_certificate_free(struct x509_st *certificate); /* NULL allowed */
+
+/* False if there is no memory. */
+bool tls_certificate_fingerprints(struct x509_st *certificate, struct fingerprints *out);
+/* The common name; "" if there is none or it does not fit. */
+void tls_certificate_name(struct x509_st *certificate, char *out, size_t room);
+/* The hosts in the subject alternative names, for messages: "127.0.0.1, db1.example". */
+void tls_certificate_list_hosts(struct x509_st *certificate, char out[TLS_NAMES_BYTES]);
+
+bool tls_certificate_is_authority(struct x509_st *certificate);
+/* Whether no extension forbids the use. A certificate without extensions permits both. */
+bool tls_certificate_permits_server(struct x509_st *certificate);
+bool tls_certificate_permits_client(struct x509_st *certificate);
+/* Whether it has neither an extended key usage nor a host among its alternative names. Nothing in
+ * such a certificate says that the CA meant it for a server. */
+bool tls_certificate_is_plain(struct x509_st *certificate);
+/* Whether a client that dials `address` (HOST:PORT) would accept the certificate's names. */
+bool tls_certificate_is_for(struct x509_st *certificate, const char *address);
+/* Whether its common name or one of its hosts matches one of the comma-separated fnmatch(3)
+ * patterns, ignoring case. */
+bool tls_certificate_matches(struct x509_st *certificate, const char *patterns);
+
+/* HOST of "HOST:PORT" or "[HOST]:PORT". */
+void tls_host_of(const char *address, char out[TLS_HOST_BYTES]);
+
+#endif
