@@ -652,7 +652,10 @@ int cairn_status_json(struct cairn *cairn, const char *node, char **out);
  * not for the moves. CAIRN_USAGE: no such node; CAIRN_FAILED: partitions would lose copies or their majority; cairn_last_error says why.
  *
  *   PLAN, APPLY  in place of a name "NODE=WEIGHT,…", or "": what moves if these nodes had these shares; the second makes it so
- *   MOVE         "PARTITION FROM TO": the copy on one node goes to another */
+ *   MOVE         "PARTITION FROM TO": the copy on one node goes to another
+ *   CERT_REVOKE, CERT_UNREVOKE  "KEY CERTIFICATE NAME": the SHA-256 fingerprints of a certificate's
+ *                public key and of the certificate in hex (one twice if only that is known), and a label
+ *   CERT_LIST    "": *text has a line of STATE, FINGERPRINT and NAME, with tabs, for each certificate */
 enum cairn_node_change {
     CAIRN_NODE_DRAIN,
     CAIRN_NODE_FILL,
@@ -662,6 +665,9 @@ enum cairn_node_change {
     CAIRN_TOPOLOGY_PLAN,
     CAIRN_TOPOLOGY_APPLY,
     CAIRN_PARTITION_MOVE,
+    CAIRN_CERT_REVOKE = 40,
+    CAIRN_CERT_UNREVOKE,
+    CAIRN_CERT_LIST,
     CAIRN_CHANGE_FORCED = 1 << 8, /* added to one of these: whatever partitions lose by it; the text says what */
     CAIRN_CHANGE_JSON = 1 << 9    /* added to PLAN, APPLY or MOVE: the text is a JSON object */
 };

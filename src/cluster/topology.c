@@ -9,6 +9,8 @@
  *   I3  A topology is never changed once others can see it; it is counted (loop thread only). */
 #include "cluster/topology.h"
 
+#include <stdio.h>
+
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -28,6 +30,7 @@ static void topology_free(struct topology *topology)
         mem_free(topology->nodes[i].zone);
     }
     mem_free(topology->nodes);
+    mem_free(topology->revoked);
     mem_free(topology->partitions);
     mem_free(topology->cluster_name);
     mem_free(topology);
@@ -68,11 +71,36 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         node->address = mem_strdup(from->address);
         node->host = mem_strdup(from->host);
         node->zone = mem_strdup(from->zone);
+        if (from->certificate.len == sizeof node->certificate) {
+            memcpy(&node->certificate, from->certificate.data, sizeof node->certificate);
+        }
         node->weight = from->weight;
         node->former_weight = from->former_weight;
         node->is_leaving = from->leaving;
         node->is_replaced = from->replaced;
         topology->node_count++;
+    }
+    return 0;
+}
+
+static int unpack_revoked(const Cairn__Control__Topology *message, struct topology *topology,
+                          struct err *err)
+{
+    if (message->n_revoked > TOPOLOGY_REVOKED_MAX) {
+        return err_set(err, ERR_CORRUPT, "topology: %zu revocations", message->n_revoked);
+    }
+    if (message->n_revoked > 0) {
+        topology->revoked = mem_zalloc(message->n_revoked * sizeof *topology->revoked);
+    }
+    for (size_t i = 0; i < message->n_revoked; i++) {
+        const Cairn__Control__Revocation *from = message->revoked[i];
+        struct topology_revocation *entry = &topology->revoked[topology->revoked_count++];
+        if (from->fingerprint.len != FINGERPRINT_BYTES) {
+            return err_set(err, ERR_CORRUPT, "topology: a revocation has a malformed fingerprint");
+        }
+        memcpy(entry->fingerprint.bytes, from->fingerprint.data, FINGERPRINT_BYTES);
+        snprintf(entry->name, sizeof entry->name, "%s", from->name);
+        entry->is_removal = from->is_removal;
     }
     return 0;
 }
@@ -184,6 +212,9 @@ int topology_unpack(struct span packed, struct topology **out, struct err *err)
     topology->next_replica_id = message->next_replica_id;
     int status = unpack_nodes(message, topology, err);
     if (status == 0) {
+        status = unpack_revoked(message, topology, err);
+    }
+    if (status == 0) {
         status = unpack_partitions(message, topology, err);
     }
     cairn__control__topology__free_unpacked(message, NULL);
@@ -209,11 +240,31 @@ static void pack_nodes(const struct topology *topology, Cairn__Control__Topology
         to->address = node->address;
         to->host = node->host;
         to->zone = node->zone;
+        if (fingerprints_are_known(&node->certificate)) {
+            to->certificate =
+                (ProtobufCBinaryData){ sizeof node->certificate, (uint8_t *)&node->certificate };
+        }
         to->weight = node->weight;
         to->leaving = node->is_leaving;
         to->replaced = node->is_replaced;
         to->former_weight = node->former_weight;
         message->nodes[i] = to;
+    }
+}
+
+static void pack_revoked(const struct topology *topology, Cairn__Control__Topology *message,
+                         struct arena *arena)
+{
+    message->n_revoked = topology->revoked_count;
+    message->revoked = arena_alloc(arena, (topology->revoked_count + 1) * sizeof *message->revoked);
+    for (size_t i = 0; i < topology->revoked_count; i++) {
+        struct topology_revocation *entry = &topology->revoked[i];
+        Cairn__Control__Revocation *to = arena_alloc(arena, sizeof *to);
+        cairn__control__revocation__init(to);
+        to->fingerprint = (ProtobufCBinaryData){ FINGERPRINT_BYTES, entry->fingerprint.bytes };
+        to->name = entry->name;
+        to->is_removal = entry->is_removal;
+        message->revoked[i] = to;
     }
 }
 
@@ -253,6 +304,7 @@ void topology_pack(const struct topology *topology, struct buf *out)
     message.held_below = topology->held_below;
     message.versions_above = topology->versions_above;
     pack_nodes(topology, &message, &arena);
+    pack_revoked(topology, &message, &arena);
     message.n_partitions = topology->partition_count;
     message.partitions =
         arena_alloc(&arena, topology->partition_count * sizeof *message.partitions);

@@ -8,11 +8,21 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/fingerprint.h"
 #include "base/limits.h"
+
+enum { TOPOLOGY_REVOKED_MAX = 2048 }; /* about 200 KiB; the topology travels in one message */
+
+struct topology_revocation {
+    struct fingerprint fingerprint;
+    char name[LIMIT_NAME_BYTES + 1]; /* for people */
+    bool is_removal;                 /* the certificate of a node that was removed */
+};
 
 struct topology_node {
     uint64_t id;
     char *name, *address, *host, *zone;
+    struct fingerprints certificate; /* see node/revocations.h */
     uint32_t weight; /* 0: it is to hold nothing */
     uint32_t former_weight; /* before it was drained; 0: it wasn't */
     bool is_leaving; /* removed as soon as no group has it as a member */
@@ -48,6 +58,8 @@ struct topology {
     uint64_t next_replica_id;
     struct topology_node *nodes;
     size_t node_count;
+    struct topology_revocation *revoked;
+    size_t revoked_count;
     struct topology_partition *partitions; /* [0] is the control group; the others by prefix, covering the hash space */
     size_t partition_count;
 };

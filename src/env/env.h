@@ -88,7 +88,11 @@ struct env_descriptors {
 /* Who the other side is, by what it has proven. */
 struct env_identity {
     char name[64]; /* of its certificate (common name); "" if that is empty or longer */
-    bool is_node;  /* the certificate is one for servers, too: a client's own is not */
+    /* See wire/tls_trust.h. These follow the cluster, so they can change on an open connection. */
+    bool is_server;  /* the certificate could be a node's */
+    bool is_node;    /* it is one: valid for the host of a member, and not revoked */
+    bool is_revoked; /* only where the env lets such a connection open */
+    struct x509_st *certificate; /* for wire/tls_certificate.h; lasts as long as the connection */
 };
 
 struct env_ops {

@@ -170,6 +170,9 @@ static void on_hello(struct peer_link *link, const struct frame *frame)
     if (arena.has_refused) {
         err_set(&err, ERR_NO_MEMORY, "no memory for its greeting");
         refuse(link, &err);
+    } else if (hello && links->events->admit &&
+               links->events->admit(links->ctx, link->conn, hello, &err) != 0) {
+        refuse(link, &err);
     } else if (hello && link->is_seed && !take_name(link, hello)) {
         err_set(&err, ERR_BUSY, "%s is known already", hello->name);
         refuse(link, &err);

@@ -62,6 +62,9 @@ struct peer_link {
 struct peer_link_events {
     /* Packs what this node says of itself; link NULL: to somebody who is refused, and why. False: there is no memory. */
     bool (*greet)(void *ctx, struct peer_link *link, const char *refusal, struct buf *message);
+    /* Whether the certificate on a link's connection may send this hello: 0 or an error. Asked before
+     * anything else. Whoever calls peer_links_accept checks that itself. NULL allowed. */
+    int (*admit)(void *ctx, const struct conn *conn, const Cairn__V1__Hello *hello, struct err *err);
     /* The other side has greeted; refusal: what it thinks of this node, 0 or an error. 0: welcome, and greeted() follows. */
     int (*judge)(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello, int refusal, struct err *err);
     void (*greeted)(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello);
