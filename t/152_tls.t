@@ -138,11 +138,12 @@ subtest 'certificates are replaced while all runs' => sub {
     rename "$pki/node.crt", "$pki/good.crt";
     make_old('node');
     $cluster->signal($_, 'HUP') for $cluster->nodes;
-    ok($reloaded->($_, 2), "n$_ takes another on SIGHUP") for $cluster->nodes;
-    like((alice('--timeout', '1s', 'get', 'users/42'))[2], qr/its certificate expired on 20\d\d-/, 'which has expired: new clients refuse it');
+    for my $n ($cluster->nodes) {
+        ok(wait_until("n$n to complain", sub { $cluster->log_text($n) =~ /tls-cert: the certificate expired on 20\d\d-.*stays in use/ }),
+            "n$n refuses an expired one on SIGHUP");
+    }
+    is((alice('get', 'users/42'))[1], 'Ada', 'and goes on with the one that works');
     rename "$pki/good.crt", "$pki/node.crt";
-    ok($reloaded->($_, 3), "n$_ takes the good one back") for $cluster->nodes;
-    is((alice('get', 'users/42'))[1], 'Ada', 'and all is well');
     open my $file, '>', "$pki/node.crt.new" or die;
     print $file "nonsense\n";
     close $file;

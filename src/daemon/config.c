@@ -269,6 +269,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .advertise = config->advertise ? config->advertise : config->listen,
         .bootstrap = config->bootstrap,
         .join = config->join,
+        .join_names = config->tls_join_names,
         .standalone = config->standalone,
         .weight = (uint32_t)config->weight,
         .joins_empty = config->weight == 0,

@@ -182,6 +182,7 @@ static int check_tls(const struct config *config, struct err *err)
         missing = files[i] ? missing : options[i];
     }
     given = given ? given : config->http_tls ? "--http-tls" : NULL;
+    given = given ? given : config->tls_join_names ? "--tls-join-names" : NULL;
     return given && missing ? err_set(err, ERR_USAGE, "%s needs %s, too", given, missing) : 0;
 }
 

@@ -277,7 +277,18 @@ static void host_report(struct env_timer *timer)
 
 static struct tls_paths tls_paths(const struct config *config)
 {
-    return (struct tls_paths){ config->tls_ca, config->tls_cert, config->tls_key };
+    return (struct tls_paths){ config->tls_ca, config->tls_cert, config->tls_key,
+                               config->advertise ? config->advertise : config->listen };
+}
+
+/* The HTTP interface has a TLS layer of its own, on its own thread. */
+static void host_pass_trust(void *ctx, const struct tls_trust *trust)
+{
+    struct host *host = ctx;
+
+    if (host->door) {
+        door_thread_set_trust(host->door, trust);
+    }
 }
 
 static int host_start(struct host *host, struct err *err)
@@ -289,6 +300,7 @@ static int host_start(struct host *host, struct err *err)
     }
     config_to_node(&host->config, &config);
     config.on_stopped = host_stopped;
+    config.on_trust = host_pass_trust;
     config.ctx = host;
     struct tls_paths files = tls_paths(&host->config);
     if (files.cert && (status = tls_env_new(host->env, &host->logger, &files, &host->tls, err))) {
@@ -415,21 +427,27 @@ static void on_dump(void *ctx, int signal_number)
     }
 }
 
-/* A level on its way to another thread. */
-struct level_change {
+/* Reloaded options on their way to a host's thread. */
+struct live_options {
     struct host *host;
     enum logger_level level;
+    char *join_names; /* owned; NULL: not set */
 };
 
-static void host_set_level(void *ctx)
+static void host_take_options(void *ctx)
 {
-    struct level_change *change = ctx;
+    struct live_options *options = ctx;
+    struct host *host = options->host;
 
-    change->host->logger.level = change->level;
-    if (change->host->door) {
-        door_thread_set_level(change->host->door, change->level);
+    host->logger.level = options->level;
+    if (host->door) {
+        door_thread_set_level(host->door, options->level);
     }
-    mem_free(change);
+    if (host->server) {
+        node_set_join_names(server_node(host->server), options->join_names);
+    }
+    mem_free(options->join_names);
+    mem_free(options);
 }
 
 static void host_reload_tls(void *ctx)
@@ -464,10 +482,12 @@ static void on_reload(void *ctx, int signal_number)
     config_reload(&daemon->config, &newer, &rest);
     config_fini(&newer);
     for (unsigned i = 0; i < daemon->count; i++) {
-        struct level_change *change = MEM_NEW(struct level_change);
-        change->host = &daemon->hosts[i];
-        change->level = daemon->config.log_level;
-        env_uv_post(change->host->env, host_set_level, change);
+        const char *join_names = daemon->config.tls_join_names;
+        struct live_options *options = MEM_NEW(struct live_options);
+        options->host = &daemon->hosts[i];
+        options->level = daemon->config.log_level;
+        options->join_names = join_names ? mem_strdup(join_names) : NULL;
+        env_uv_post(options->host->env, host_take_options, options);
     }
     if (rest.size) {
         LOG_WARN(logger, "reload: a restart is needed for %.*s", (int)rest.size, (char *)rest.data);

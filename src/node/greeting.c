@@ -41,6 +41,10 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     hello.weight = 1 + (node->config.joins_empty ? 0 : node->config.weight);
     hello.zone = (char *)node->config.zone;
     hello.host = (char *)node->config.host;
+    const struct fingerprints *certificate = trust_reported(node->trust, node->id);
+    if (certificate) {
+        hello.certificate = (ProtobufCBinaryData){ sizeof *certificate, (uint8_t *)certificate };
+    }
     struct buf sizes = { 0 };
     balance_tell_sizes(node, &sizes);
     hello.sizes = (ProtobufCBinaryData){ sizes.size, sizes.data };
@@ -184,6 +188,9 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     if (join_is_under_way(node->join)) {
         return join_hear(node->join, hello, refusal, err);
     }
+    if (!node->genesis && refusal == ERR_DENIED) { /* it does not accept this node's certificate */
+        return err_set(err, refusal, "%s", hello->refusal);
+    }
     if (node->genesis) {
         status = judge_cluster(node, link, hello, err);
     } else if (hello->genesis.len > 0) {
@@ -248,6 +255,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     link->reading = hello->reading;
     link->told_us = env_now_us(node->env);
     balance_hear(link, hello);
+    trust_hear(node->trust, hello);
     link->users_version = hello->users_version;
     if (hello->tells_users) {
         node_hear_users(node, span_of(hello->users.data, hello->users.len), hello->users_version);
@@ -273,11 +281,20 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
 
 static void on_join(void *ctx, const Cairn__V1__Hello *hello, struct err *err)
 {
-    join_ask(((struct node *)ctx)->join, hello, err);
+    struct node *node = ctx;
+    trust_hear(node->trust, hello);
+    join_ask(node->join, hello, err);
+}
+
+static int on_admit(void *ctx, const struct conn *conn, const Cairn__V1__Hello *hello,
+                    struct err *err)
+{
+    return trust_admit(((struct node *)ctx)->trust, conn, hello, err);
 }
 
 void node_hear_greetings(struct peer_link_events *events)
 {
+    events->admit = on_admit;
     events->join = on_join;
     events->stranger = on_stranger;
     events->greet = on_greet;

@@ -35,6 +35,7 @@ struct client {
     struct request_origin origin;
     struct principal principal;
     bool is_greeted, is_paused;
+    bool may_become_node; /* its certificate is for a host at which no member is known yet */
 };
 
 static void consider_pause(struct client *client)
@@ -151,6 +152,10 @@ static int judge_hello(struct client *client, const Cairn__V1__Hello *hello)
     if (hello->protocol_min > PROTOCOL_MAX || hello->protocol_max < PROTOCOL_MIN) {
         return ERR_PROTOCOL_VERSION;
     }
+    struct env_identity identity;
+    if (conn_identity(client->conn, &identity) && identity.is_revoked) {
+        return ERR_TLS;
+    }
     if (hello->cluster_id.len != 0 && (!cluster_id || hello->cluster_id.len != 16 ||
                                        memcmp(hello->cluster_id.data, cluster_id, 16) != 0)) {
         return ERR_CLUSTER_MISMATCH;
@@ -168,6 +173,7 @@ static void take_principal(struct client *client, const Cairn__V1__Hello *hello)
     if (conn_identity(client->conn, &identity)) {
         memcpy(principal->certificate, identity.name, sizeof principal->certificate);
         principal->is_node = identity.is_node;
+        client->may_become_node = identity.is_server && !identity.is_node;
     }
     if (principal->has_token) {
         secret_hash(span_of_string(hello->token), principal->token);
@@ -176,11 +182,16 @@ static void take_principal(struct client *client, const Cairn__V1__Hello *hello)
     snprintf(principal->wanted, sizeof principal->wanted, "%s", hello->user);
 }
 
-/* With TLS, nodes know each other by their certificates: a client's doesn't open what nodes tell and believe among themselves. */
-static bool may_be_node(const struct client *client)
+/* The HTTP interface of a new member may connect before this node has heard of that member. The
+ * opposite change needs nothing here: the TLS layer closes the connection. */
+static void promote_if_member(struct client *client)
 {
     struct env_identity identity;
-    return !conn_identity(client->conn, &identity) || identity.is_node;
+    if (conn_identity(client->conn, &identity) && identity.is_node) {
+        client->may_become_node = false;
+        client->principal.is_node = true;
+        client->principal.seen = 0;
+    }
 }
 
 static void on_hello(struct client *client, const struct frame *frame)
@@ -195,6 +206,8 @@ static void on_hello(struct client *client, const struct frame *frame)
         take_principal(client, hello);
         client->origin.level = hello->level;
     }
+    bool is_admitted =
+        is_node && node_admit_peer(client->server->node, client->conn, hello, frame->request_id);
     arena_fini(&arena);
     if (!has_memory) {
         conn_close(client->conn);
@@ -205,8 +218,13 @@ static void on_hello(struct client *client, const struct frame *frame)
         conn_close(client->conn);
         return;
     }
-    if (is_node && !may_be_node(client)) {
-        refuse(client, frame, ERR_DENIED, "a client's certificate is no node's");
+    if (is_node && !is_admitted) {
+        conn_close(client->conn);
+    } else if (status == ERR_TLS) {
+        static const char revoked[] = "the certificate is revoked";
+        LOG_WARN(client->server->logger, "client=%s refused: %s (ERR_TLS)", conn_peer(client->conn),
+                 revoked);
+        send_error(client, frame, FRAME_HELLO_OK, status, revoked);
         conn_close(client->conn);
     } else if (is_node) {
         /* The node takes the connection over, or has answered why not. */
@@ -240,6 +258,9 @@ static void client_on_frame(void *ctx, struct conn *conn, const struct frame *fr
             conn_close(conn);
         }
     } else {
+        if (client->may_become_node) {
+            promote_if_member(client);
+        }
         request_start(node_requests(client->server->node), &client->origin, frame);
         consider_pause(client);
     }

@@ -1,9 +1,14 @@
-/* `cairn cert`: a small authority for clusters that have none. */
+/* `cairn cert`: a small CA for clusters that have none, and the cluster's list of revocations. */
+#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "tools/certificate.h"
 #include "tools/ctl.h"
+#include "wire/tls.h"
+#include "wire/tls_certificate.h"
 
 enum { AUTHORITY_DAYS = 3650, DAYS = 825, DAYS_MAX = 36500 };
 
@@ -51,4 +56,113 @@ int ctl_cert_client(struct ctl *ctl)
                                        .name = ctl->argv[0],
                                        .is_renewal = ctl_flag(ctl, "renew") };
     return make(ctl, &certificate, DAYS);
+}
+
+/* --- Revocations */
+
+struct subject {
+    struct fingerprints fingerprints;
+    char name[TLS_HOST_BYTES];
+};
+
+/* Returns 0, or an exit code after a message. */
+static int read_subject(const char *path, struct subject *out)
+{
+    FILE *file = fopen(path, "rb");
+    struct buf text = { 0 };
+
+    if (!file) {
+        return ctl_usage("cannot read %s: %s (pass a certificate file, or a SHA-256 fingerprint of "
+                         "64 hexadecimal digits)",
+                         path, strerror(errno));
+    }
+    buf_commit(&text, fread(buf_reserve(&text, TLS_FILE_BYTES), 1, TLS_FILE_BYTES, file));
+    fclose(file);
+    struct x509_st *certificate = tls_certificate_read(buf_span(&text));
+    buf_fini(&text);
+    int exit_code = 0;
+    if (!certificate) {
+        exit_code = ctl_usage("%s holds no certificate in PEM format", path);
+    } else if (tls_certificate_is_authority(certificate)) {
+        exit_code = ctl_usage("%s is a CA's certificate: to stop trusting a CA, remove it from the "
+                              "--tls-ca file of every node",
+                              path);
+    } else if (!tls_certificate_fingerprints(certificate, &out->fingerprints)) {
+        exit_code = ctl_fail(CAIRN_FAILED, "cannot compute the fingerprint of %s", path);
+    } else {
+        tls_certificate_name(certificate, out->name, sizeof out->name);
+    }
+    tls_certificate_free(certificate);
+    return exit_code;
+}
+
+int ctl_cert_revoke(struct ctl *ctl)
+{
+    struct subject subject = { 0 };
+    char key[FINGERPRINT_TEXT_BYTES], certificate[FINGERPRINT_TEXT_BYTES], *answer = NULL;
+    bool is_undo = ctl_flag(ctl, "undo");
+    int exit_code = 0;
+
+    if (fingerprint_parse(ctl->argv[0], &subject.fingerprints.key)) {
+        subject.fingerprints.certificate = subject.fingerprints.key;
+    } else if ((exit_code = read_subject(ctl->argv[0], &subject))) {
+        return exit_code;
+    }
+    char *request = mem_printf("%s %s %s", fingerprint_format(&subject.fingerprints.key, key),
+                               fingerprint_format(&subject.fingerprints.certificate, certificate),
+                               subject.name);
+    unsigned what = is_undo ? CAIRN_CERT_UNREVOKE : CAIRN_CERT_REVOKE;
+    what |= ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
+    exit_code = ctl_change_cluster(ctl, request, what, &answer);
+    if (exit_code == 0 && ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s, s:b}", "fingerprint", key, "revoked", !is_undo),
+                       ctl->output == CTL_JSON);
+    } else if (exit_code == 0) {
+        printf("%s\n", answer ? answer : "");
+    }
+    mem_free(request);
+    free(answer);
+    return exit_code;
+}
+
+static void print_row(const char *state, const char *fingerprint, const char *name)
+{
+    printf("%-7s  %-64s  %s\n", state, fingerprint, name);
+}
+
+int ctl_cert_list(struct ctl *ctl)
+{
+    char *answer = NULL;
+    int exit_code = ctl_change_cluster(ctl, "", CAIRN_CERT_LIST, &answer);
+
+    if (exit_code) {
+        return exit_code;
+    }
+    json_t *all = ctl->output == CTL_JSON ? json_array() : NULL;
+    if (!ctl_is_json(ctl)) {
+        print_row("STATE", "FINGERPRINT", "NAME");
+    }
+    for (char *rest = answer, *line; (line = strsep(&rest, "\n"));) {
+        const char *state = strsep(&line, "\t");
+        const char *fingerprint = strsep(&line, "\t");
+        if (!line) {
+            continue;
+        }
+        if (!ctl_is_json(ctl)) {
+            print_row(state, fingerprint, line);
+            continue;
+        }
+        json_t *row =
+            json_pack("{s:s, s:s, s:s}", "state", state, "fingerprint", fingerprint, "name", line);
+        if (all) {
+            json_array_append_new(all, row);
+        } else {
+            ctl_print_json(row, false);
+        }
+    }
+    if (all) {
+        ctl_print_json(all, true);
+    }
+    free(answer);
+    return 0;
 }

@@ -17,18 +17,22 @@
 #include <time.h>
 
 #include "base/check.h"
+#include "base/hash.h"
+#include "wire/tls_certificate.h"
 
 enum {
     RECORD_ALERT = 21,
     RECORD_HANDSHAKE = 22,
     RECORD_MORE_BYTES = 5 + 256, /* of a record beside its text, at most (RFC 8446, 5.2) */
-    NAMES_BYTES = 120,           /* of the names in an error */
-    CHAIN_MAX = 16,              /* issuers that are followed; cross-signed CAs form cycles */
+    NAMES_BYTES = TLS_NAMES_BYTES,
+    CHAIN_MAX = 16, /* issuers that are followed; cross-signed CAs form cycles */
 };
 
 struct tls {
     SSL_CTX *context;
     uint64_t expires_us;
+    struct fingerprints fingerprints;
+    uint64_t authorities_hash;
 };
 
 struct tls_session {
@@ -39,6 +43,9 @@ struct tls_session {
     bool is_client, has_begun, is_open, has_failed;
     char host[256];
     struct err complaint; /* what is wrong with the other side's certificate; code 0: nothing */
+    uint64_t expires_us;  /* see tls_session_expires_us */
+    bool (*is_revoked)(void *ctx, X509 *certificate); /* NULL: nothing is */
+    void *revoked_ctx;
 };
 
 /* --- Certificates and keys */
@@ -200,6 +207,8 @@ static SSL_CTX *context_new(void)
     }
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
                        judge_certificate);
+    /* Every certificate in the CA file is a trust anchor, an intermediate CA too. */
+    X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
@@ -228,7 +237,11 @@ int tls_new(const struct tls_material *material, struct tls **out, struct err *e
     }
     if (!status && has_identity) {
         tls->expires_us = find_chain_expiry(tls->context);
+        if (!tls_certificate_fingerprints(tls_own_certificate(tls), &tls->fingerprints)) {
+            status = err_set(err, ERR_NO_MEMORY, "tls-cert: no memory to read it");
+        }
     }
+    tls->authorities_hash = hash_bytes(material->ca.data, material->ca.size);
     ERR_clear_error();
     if (status) {
         tls_free(tls);
@@ -251,33 +264,27 @@ uint64_t tls_expires_us(const struct tls *tls)
     return tls->expires_us;
 }
 
-/* --- What went wrong, for people */
-
-/* The names that a certificate is for: "127.0.0.1, db1.example". */
-static void list_names(X509 *certificate, char out[NAMES_BYTES])
+X509 *tls_own_certificate(const struct tls *tls)
 {
-    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
-    size_t used = 0;
-
-    snprintf(out, NAMES_BYTES, "no name");
-    for (int i = 0; i < sk_GENERAL_NAME_num(names) && used < NAMES_BYTES; i++) {
-        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
-        const char *text = NULL;
-        char address[INET6_ADDRSTRLEN];
-        if (name->type == GEN_DNS) {
-            text = (const char *)ASN1_STRING_get0_data(name->d.dNSName);
-        } else if (name->type == GEN_IPADD) {
-            int size = ASN1_STRING_length(name->d.iPAddress);
-            text = inet_ntop(size == 4 ? AF_INET : AF_INET6,
-                             ASN1_STRING_get0_data(name->d.iPAddress), address, sizeof address);
-        }
-        if (text) {
-            used +=
-                (size_t)snprintf(out + used, NAMES_BYTES - used, "%s%.80s", used ? ", " : "", text);
-        }
-    }
-    GENERAL_NAMES_free(names);
+    return SSL_CTX_get0_certificate(tls->context);
 }
+
+const struct fingerprints *tls_fingerprints(const struct tls *tls)
+{
+    return &tls->fingerprints;
+}
+
+int tls_authority_count(const struct tls *tls)
+{
+    return sk_X509_NAME_num(SSL_CTX_get_client_CA_list(tls->context));
+}
+
+uint64_t tls_authorities_hash(const struct tls *tls)
+{
+    return tls->authorities_hash;
+}
+
+/* --- What went wrong, for people */
 
 static void format_end(const X509 *certificate, bool is_over, char out[NAMES_BYTES])
 {
@@ -303,7 +310,7 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
         return err_set(err, ERR_TLS, "its certificate %s", text);
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
-        list_names(certificate, text);
+        tls_certificate_list_hosts(certificate, text);
         return err_set(err, ERR_TLS, "its certificate is not for %.80s but for %s", session->host,
                        text);
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
@@ -314,6 +321,8 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
     case X509_V_ERR_CERT_SIGNATURE_FAILURE:
         return err_set(err, ERR_TLS,
                        "its certificate was signed by an unknown authority: none in --tls-ca");
+    case X509_V_ERR_CERT_REVOKED:
+        return err_set(err, ERR_TLS, "its certificate is revoked");
     case X509_V_ERR_INVALID_PURPOSE:
         return err_set(err, ERR_TLS, "its certificate is not one for %s",
                        session->is_client ? "servers" : "clients");
@@ -330,6 +339,11 @@ static int judge_certificate(int is_good, X509_STORE_CTX *judging)
     struct tls_session *session = SSL_get_app_data(ssl);
     X509 *certificate = X509_STORE_CTX_get_current_cert(judging);
 
+    if (is_good && X509_STORE_CTX_get_error_depth(judging) == 0 && session->is_revoked &&
+        session->is_revoked(session->revoked_ctx, certificate)) {
+        X509_STORE_CTX_set_error(judging, X509_V_ERR_CERT_REVOKED);
+        is_good = 0;
+    }
     if (!is_good && !session->complaint.code && certificate) {
         explain_certificate(session, X509_STORE_CTX_get_error(judging), certificate,
                             &session->complaint);
@@ -347,9 +361,10 @@ static const char *refusal_text(int reason)
         return "it refuses this side's certificate: expired, or not valid yet";
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
         return "it refuses this side's certificate: unknown authority";
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
+        return "it refuses this side's certificate: revoked";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
-    case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
         return "it refuses this side's certificate";
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
@@ -378,6 +393,129 @@ static int session_fail(struct tls_session *session, struct err *err)
     }
     ERR_clear_error();
     return status;
+}
+
+/* --- Verifying outside a handshake */
+
+static uint64_t earliest_expiry(STACK_OF(X509) * chain, uint64_t earliest_us)
+{
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        uint64_t end_us = time_us(X509_get0_notAfter(sk_X509_value(chain, i)));
+        earliest_us = end_us < earliest_us ? end_us : earliest_us;
+    }
+    return earliest_us;
+}
+
+/* Verifies a certificate against the CAs of `tls`; wall_us 0 ignores dates. Returns NULL on failure
+ * to allocate, else a context that holds verdict and chain, for X509_STORE_CTX_free. */
+static X509_STORE_CTX *verify(const struct tls *tls, X509 *certificate,
+                              STACK_OF(X509) * intermediates, uint64_t wall_us)
+{
+    X509_STORE_CTX *result = X509_STORE_CTX_new();
+
+    if (!result || !X509_STORE_CTX_init(result, SSL_CTX_get_cert_store(tls->context), certificate,
+                                        intermediates)) {
+        X509_STORE_CTX_free(result);
+        ERR_clear_error();
+        return NULL;
+    }
+    if (wall_us) {
+        X509_STORE_CTX_set_time(result, 0, (time_t)(wall_us / 1000000));
+    } else {
+        X509_STORE_CTX_set_flags(result, X509_V_FLAG_NO_CHECK_TIME);
+    }
+    if (X509_verify_cert(result) <= 0 && X509_STORE_CTX_get_error(result) == X509_V_OK) {
+        X509_STORE_CTX_set_error(result, X509_V_ERR_UNSPECIFIED);
+    }
+    ERR_clear_error();
+    return result;
+}
+
+static int check_issuer(const struct tls *tls, struct err *err)
+{
+    STACK_OF(X509) *intermediates = NULL;
+
+    SSL_CTX_get0_chain_certs(tls->context, &intermediates);
+    X509_STORE_CTX *result = verify(tls, tls_own_certificate(tls), intermediates, 0);
+    int verdict = result ? X509_STORE_CTX_get_error(result) : X509_V_ERR_OUT_OF_MEM;
+    X509_STORE_CTX_free(result);
+    return verdict == X509_V_OK
+               ? 0
+               : err_set(err, ERR_USAGE, "the certificate is not issued by a CA in tls-ca: %s",
+                         X509_verify_cert_error_string(verdict));
+}
+
+static int check_dates(const struct tls *tls, uint64_t wall_us, struct err *err)
+{
+    X509 *certificate = tls_own_certificate(tls);
+    bool is_over = time_us(X509_get0_notAfter(certificate)) <= wall_us;
+    char text[NAMES_BYTES];
+
+    if (is_over || time_us(X509_get0_notBefore(certificate)) > wall_us) {
+        format_end(certificate, is_over, text);
+        return err_set(err, ERR_USAGE, "the certificate %s", text);
+    }
+    return tls->expires_us > wall_us ? 0
+                                     : err_set(err, ERR_USAGE, "the certificate's CA has expired");
+}
+
+static int check_host(X509 *certificate, const char *address, struct err *err)
+{
+    char host[TLS_HOST_BYTES], hosts[TLS_NAMES_BYTES];
+
+    if (!address || tls_certificate_is_for(certificate, address)) {
+        return 0;
+    }
+    tls_host_of(address, host);
+    tls_certificate_list_hosts(certificate, hosts);
+    return err_set(err, ERR_USAGE, "the certificate is not for this node's host %.60s but for %s",
+                   host, hosts);
+}
+
+enum node_check { ISSUER, DATES, SERVER_USE, CLIENT_USE, HOST, EXTENSIONS, NODE_CHECKS };
+
+static int run_check(enum node_check check, const struct tls *tls, const char *address,
+                     uint64_t wall_us, struct err *err)
+{
+    X509 *certificate = tls_own_certificate(tls);
+
+    switch (check) {
+    case ISSUER:
+        return check_issuer(tls, err);
+    case DATES:
+        return check_dates(tls, wall_us, err);
+    case SERVER_USE:
+        return tls_certificate_permits_server(certificate)
+                   ? 0
+                   : err_set(err, ERR_USAGE, "the certificate does not permit the server use");
+    case CLIENT_USE:
+        return tls_certificate_permits_client(certificate)
+                   ? 0
+                   : err_set(err, ERR_USAGE,
+                             "the certificate does not permit the client use, which a node needs "
+                             "to call other nodes");
+    case HOST:
+        return check_host(certificate, address, err);
+    default:
+        return !tls_certificate_is_plain(certificate)
+                   ? 0
+                   : err_set(err, ERR_USAGE,
+                             "the certificate has neither a subject alternative name nor an "
+                             "extended key usage, so nodes cannot tell it from a client's");
+    }
+}
+
+int tls_check_node(const struct tls *tls, const struct tls *current, const char *address,
+                   uint64_t wall_us, struct err *err)
+{
+    CHECK(tls_own_certificate(tls) && (!current || tls_own_certificate(current)));
+    for (enum node_check check = 0; check < NODE_CHECKS; check++) {
+        if (run_check(check, tls, address, wall_us, NULL) != 0 &&
+            (!current || run_check(check, current, address, wall_us, NULL) == 0)) {
+            return run_check(check, tls, address, wall_us, err);
+        }
+    }
+    return 0;
 }
 
 /* --- Sessions */
@@ -469,33 +607,58 @@ void tls_session_free(struct tls_session *session)
     }
 }
 
-static void copy_common_name(X509 *certificate, char *out, size_t room)
+X509 *tls_other_side(const struct tls_session *session)
 {
-    X509_NAME *subject = X509_get_subject_name(certificate);
-    int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-    unsigned char *text = NULL;
-    int size = at < 0 ? -1
-                      : ASN1_STRING_to_UTF8(
-                            &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-
-    out[0] = '\0';
-    if (size > 0 && (size_t)size < room && !memchr(text, 0, (size_t)size)) {
-        memcpy(out, text, (size_t)size);
-        out[size] = '\0';
-    }
-    OPENSSL_free(text);
+    return SSL_get0_peer_certificate(session->ssl);
 }
 
-bool tls_other_side(const struct tls_session *session, char *name, size_t room, bool *is_server)
+void tls_check_revocation(struct tls_session *session,
+                          bool (*is_revoked)(void *ctx, X509 *certificate), void *ctx)
 {
-    X509 *certificate = SSL_get0_peer_certificate(session->ssl);
+    session->is_revoked = is_revoked;
+    session->revoked_ctx = ctx;
+}
 
-    if (certificate) {
-        copy_common_name(certificate, name, room);
-        *is_server = X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
+/* When the certificate expires that this side sent. */
+static uint64_t own_expiry(const struct tls_session *session)
+{
+    X509 *own = SSL_get_certificate(session->ssl);
+
+    return own ? time_us(X509_get0_notAfter(own)) : UINT64_MAX;
+}
+
+uint64_t tls_session_expires_us(const struct tls_session *session)
+{
+    return session->expires_us;
+}
+
+int tls_verify_again(struct tls_session *session, const struct tls *tls, uint64_t wall_us,
+                     struct err *err)
+{
+    X509 *certificate = tls_other_side(session);
+    uint64_t own_us = own_expiry(session);
+
+    CHECK(session->is_open);
+    if (own_us <= wall_us) {
+        return err_set(err, ERR_TLS, "the certificate with which this side opened it has expired");
     }
-    ERR_clear_error();
-    return certificate != NULL;
+    if (!certificate) {
+        return 0;
+    }
+    X509_STORE_CTX *result =
+        verify(tls, certificate, SSL_get_peer_cert_chain(session->ssl), wall_us);
+    if (!result) {
+        return err_set(err, ERR_TLS, "no memory to verify its certificate");
+    }
+    int verdict = X509_STORE_CTX_get_error(result), status = 0;
+    if (verdict == X509_V_OK) {
+        session->expires_us = earliest_expiry(X509_STORE_CTX_get0_chain(result), own_us);
+    } else {
+        X509 *refused = X509_STORE_CTX_get_current_cert(result);
+        status = explain_certificate(session, verdict, refused ? refused : certificate, err);
+    }
+    X509_STORE_CTX_free(result);
+    return status;
 }
 
 struct buf *tls_out(struct tls_session *session)
@@ -530,6 +693,10 @@ static int handshake(struct tls_session *session, struct err *err)
     int result = SSL_do_handshake(session->ssl);
 
     session->is_open = result == 1;
+    if (session->is_open) {
+        session->expires_us =
+            earliest_expiry(SSL_get0_verified_chain(session->ssl), own_expiry(session));
+    }
     return result == 1 || SSL_get_error(session->ssl, result) == SSL_ERROR_WANT_READ
                ? session->is_open
                : session_fail(session, err);

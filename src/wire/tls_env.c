@@ -6,7 +6,9 @@
  *
  *   E1  At most one write is in flight below (is_flying); its bytes are `flying`.
  *   E2  The owner's write is done when all its parts were encrypted and all ciphertext is gone; only then is it told.
- *   E3  After is_closing nothing is told but the close, exactly once; then the conn is freed. */
+ *   E3  After is_closing nothing is told but the close, exactly once; then the conn is freed.
+ *   E4  An open connection passes check_trust before its owner hears of it, and again once a second
+ *       and after each change of the trust. */
 #include "wire/tls_env.h"
 
 #include <stdio.h>
@@ -14,14 +16,19 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "wire/tls.h"
+#include "wire/tls_certificate.h"
 #include "wire/tls_files.h"
+#include "wire/tls_trust.h"
 
 enum {
     PUMP_BYTES = 256 << 10,
     KEEP_BYTES = 256 << 10,        /* a larger buffer is given back when it has become empty */
     NOTICE_US = 600 * 1000 * 1000, /* the same is logged again after */
     NOTICES = 16,
-    HOST_BYTES = 256,
+    HOST_BYTES = TLS_HOST_BYTES,
+    SWEEP_US = 1000 * 1000,
+    SWEEP_SOON_US = 1000,
+    SWEEP_CHECKS = 64, /* connections that are checked in one turn; each may verify signatures */
 };
 
 struct tls_env {
@@ -30,6 +37,11 @@ struct tls_env {
     struct logger *logger;
     struct tls_files *files;
     struct list listeners;
+    struct list conns;
+    struct tls_trust trust;
+    uint64_t trust_version; /* counts its changes, from 1 */
+    bool lets_revoked_servers_connect;
+    struct env_timer sweep;
     struct buf plain;
     struct notice {
         uint64_t hash, told_us;
@@ -47,6 +59,7 @@ struct tls_listener {
 
 /* What owners know as a struct env_conn, which each env defines for itself. */
 struct tls_conn {
+    struct list link;
     struct tls_env *env;
     struct env_conn *below;
     struct tls_session *session; /* NULL: still to be connected */
@@ -57,6 +70,11 @@ struct tls_conn {
     size_t part_at, part_count, part_capacity;
     bool is_flying, is_owner_writing, is_closing, has_failed;
     char host[HOST_BYTES]; /* that was called; "" when it was accepted */
+    /* The trust and the CAs that check_trust saw last; trust_version 0: it has not run. */
+    uint64_t trust_version, authorities_hash;
+    struct env_identity identity; /* as of identity_version; 0: none */
+    uint64_t identity_version;
+    bool was_node, opened_revoked;
 };
 
 static struct tls_env *env_of(struct env *env)
@@ -100,8 +118,8 @@ static void conn_tell(struct tls_conn *conn, const char *text)
 
     snprintf(who, sizeof who, "%.*s", colon ? (int)(colon - peer) : (int)strlen(peer), peer);
     if (is_news(conn->env, who, text)) {
-        LOG_WARN(conn->env->logger, "tls %s=%s no connection: %s (ERR_TLS)",
-                 conn->host[0] ? "to" : "from", who, text);
+        LOG_WARN(conn->env->logger, "tls %s=%s %s: %s (ERR_TLS)", conn->host[0] ? "to" : "from",
+                 who, conn->trust_version ? "connection closed" : "no connection", text);
     }
 }
 
@@ -214,6 +232,126 @@ static int write_tls(struct env_conn *shown, const struct span *parts, size_t co
     return conn->is_closing ? ERR_CLOSED : 0;
 }
 
+/* --- Trust */
+
+static bool identify(const struct tls_env *env, struct x509_st *certificate,
+                     struct env_identity *out)
+{
+    return tls_trust_identify(&env->trust, tls_own_certificate(tls_env_current(env)), certificate,
+                              out);
+}
+
+/* Brings conn->identity up to date. False: the other side sent no certificate, or there is no
+ * memory. */
+static bool update_identity(struct tls_conn *conn)
+{
+    struct x509_st *certificate = tls_other_side(conn->session);
+
+    if (conn->identity_version != conn->env->trust_version) {
+        if (!certificate || !identify(conn->env, certificate, &conn->identity)) {
+            return false;
+        }
+        conn->identity_version = conn->env->trust_version;
+        conn->was_node |= conn->identity.is_node;
+    }
+    return true;
+}
+
+static bool may_open_revoked(const struct tls_conn *conn, const struct env_identity *identity)
+{
+    return conn->env->lets_revoked_servers_connect && !conn->host[0] && identity->is_server;
+}
+
+/* Asked during the handshake, so that the other side gets an alert that names the cause. */
+static bool is_revoked(void *ctx, struct x509_st *certificate)
+{
+    struct tls_conn *conn = ctx;
+    struct env_identity identity;
+
+    return conn->env->trust.revoked.size > 0 && identify(conn->env, certificate, &identity) &&
+           identity.is_revoked && !may_open_revoked(conn, &identity);
+}
+
+/* The connection has its session now. */
+static void watch_trust(struct tls_conn *conn)
+{
+    conn->authorities_hash = tls_authorities_hash(tls_env_current(conn->env));
+    tls_check_revocation(conn->session, is_revoked, conn);
+    list_append(&conn->env->conns, &conn->link);
+}
+
+static bool needs_verifying(const struct tls_conn *conn, uint64_t wall_us)
+{
+    return conn->authorities_hash != tls_authorities_hash(tls_env_current(conn->env)) ||
+           tls_session_expires_us(conn->session) <= wall_us;
+}
+
+/* E4. ERR_TLS: the connection must be closed. */
+static int check_trust(struct tls_conn *conn, uint64_t wall_us, struct err *err)
+{
+    const struct tls *tls = tls_env_current(conn->env);
+    const struct env_identity *identity = &conn->identity;
+
+    if (needs_verifying(conn, wall_us) && tls_verify_again(conn->session, tls, wall_us, err)) {
+        return err->code;
+    }
+    conn->authorities_hash = tls_authorities_hash(tls);
+    if (tls_other_side(conn->session) && !update_identity(conn)) {
+        return err_set(err, ERR_TLS, "no memory to check its certificate");
+    }
+    bool is_first = conn->trust_version == 0;
+    conn->opened_revoked = identity->is_revoked &&
+                           (is_first ? may_open_revoked(conn, identity) : conn->opened_revoked);
+    if (identity->is_revoked && !conn->opened_revoked) {
+        return err_set(err, ERR_TLS, "its certificate is revoked");
+    }
+    if (conn->was_node && !identity->is_node) {
+        return err_set(err, ERR_TLS, "its certificate is no longer for the host of a member");
+    }
+    conn->trust_version = conn->env->trust_version;
+    return 0;
+}
+
+static void sweep_conns(struct env_timer *timer)
+{
+    struct tls_env *env = container_of(timer, struct tls_env, sweep);
+    uint64_t wall_us = env_wall_us(env->below);
+    int checks = 0;
+
+    LIST_FOR(at, &env->conns) /* a connection is freed in a later event */
+    {
+        struct tls_conn *conn = container_of(at, struct tls_conn, link);
+        struct err err;
+        if (conn->is_closing || conn->trust_version == 0 ||
+            (conn->trust_version == env->trust_version && !needs_verifying(conn, wall_us))) {
+            continue;
+        }
+        if (check_trust(conn, wall_us, &err)) {
+            conn_fail(conn, &err);
+        }
+        if (++checks == SWEEP_CHECKS) {
+            break;
+        }
+    }
+    env_timer_start(env->below, timer, checks == SWEEP_CHECKS ? SWEEP_SOON_US : SWEEP_US);
+}
+
+bool tls_env_set_trust(struct tls_env *env, const struct tls_trust *trust)
+{
+    if (tls_trust_equal(trust, &env->trust)) {
+        return false;
+    }
+    tls_trust_copy(trust, &env->trust);
+    env->trust_version++;
+    env_timer_start(env->below, &env->sweep, SWEEP_SOON_US);
+    return true;
+}
+
+void tls_env_let_revoked_servers_connect(struct tls_env *env)
+{
+    env->lets_revoked_servers_connect = true;
+}
+
 /* --- In */
 
 /* What the session has made of the bytes: told, answered, or the end. */
@@ -229,6 +367,13 @@ static void below_data(void *ctx, struct env_conn *below, struct span data)
     }
     buf_clear(plain);
     int status = tls_receive(conn->session, data, plain, &err);
+    /* E4. One read can open the session, bring data and then fail. */
+    bool is_new = conn->trust_version == 0 && (tls_is_open(conn->session) || plain->size);
+    struct err distrust;
+    if (is_new && check_trust(conn, env_wall_us(conn->env->below), &distrust)) {
+        conn_fail(conn, &distrust);
+        return;
+    }
     if (tls_is_open(conn->session) && !was_open && conn->host[0]) {
         conn->events->on_open(conn->ctx, conn_shown(conn));
     }
@@ -246,6 +391,9 @@ static void below_data(void *ctx, struct env_conn *below, struct span data)
 
 static void conn_free(struct tls_conn *conn)
 {
+    if (conn->session) {
+        list_remove(&conn->link);
+    }
     tls_session_free(conn->session);
     buf_fini(&conn->flying);
     mem_free(conn->parts);
@@ -264,6 +412,7 @@ static void below_open(void *ctx, struct env_conn *below)
         env_conn_close(env, below);
         return;
     }
+    watch_trust(conn);
     conn_pump(conn);
 }
 
@@ -304,6 +453,7 @@ static void accept_tls(void *ctx, struct env_conn *below)
     }
     conn->env = env;
     conn->below = below;
+    watch_trust(conn);
     env_conn_attach(env->below, below, &below_events, conn);
     listener->on_accept(listener->ctx, conn_shown(conn));
 }
@@ -314,19 +464,6 @@ static void attach_tls(struct env_conn *shown, const struct env_conn_events *eve
 
     conn->events = events;
     conn->ctx = ctx;
-}
-
-/* "HOST" of "HOST:PORT", "[V6]:PORT". */
-static void cut_host(const char *address, char out[HOST_BYTES])
-{
-    const char *colon = strrchr(address, ':');
-    size_t size = colon ? (size_t)(colon - address) : strlen(address);
-
-    if (address[0] == '[' && size > 1) {
-        address++;
-        size -= 2;
-    }
-    snprintf(out, HOST_BYTES, "%.*s", (int)size, address);
 }
 
 static int connect_tls(struct env *shown, const char *address, const struct env_conn_events *events,
@@ -341,7 +478,7 @@ static int connect_tls(struct env *shown, const char *address, const struct env_
     conn->env = env;
     conn->events = events;
     conn->ctx = ctx;
-    cut_host(address, conn->host);
+    tls_host_of(address, conn->host);
     int status = env_connect(env->below, address, &below_events, conn, &conn->below, err);
     if (status) {
         conn_free(conn);
@@ -366,8 +503,12 @@ static const char *peer_tls(struct env_conn *shown)
 static bool identity_tls(struct env_conn *shown, struct env_identity *out)
 {
     struct tls_conn *conn = conn_of(shown);
-    return conn->session && tls_is_open(conn->session) &&
-           tls_other_side(conn->session, out->name, sizeof out->name, &out->is_node);
+
+    if (conn->trust_version == 0 || !update_identity(conn)) {
+        return false;
+    }
+    *out = conn->identity;
+    return true;
 }
 
 static void close_tls(struct env_conn *shown)
@@ -532,18 +673,21 @@ static const struct env_ops *make_ops(const struct env_ops *below)
 int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths,
                 struct tls_env **out, struct err *err)
 {
-    struct tls_files *files;
-    int status = tls_files_open(below, logger, paths, &files, err);
+    struct tls_env *env = MEM_NEW(struct tls_env);
+    int status = tls_files_open(below, logger, paths, &env->trust, &env->files, err);
 
     if (status) {
+        mem_free(env);
         return status;
     }
-    struct tls_env *env = MEM_NEW(struct tls_env);
     env->env = *below;
     env->env.ops = make_ops(below->ops);
     env->below = below;
     env->logger = logger;
-    env->files = files;
+    env->trust_version = 1;
+    env->sweep.fire = sweep_conns;
+    env_timer_start(below, &env->sweep, SWEEP_US);
+    list_init(&env->conns);
     list_init(&env->listeners);
     *out = env;
     return 0;
@@ -567,6 +711,7 @@ void tls_env_reload(struct tls_env *env)
 void tls_env_stop(struct tls_env *env)
 {
     tls_files_stop(env->files);
+    env_timer_stop(env->below, &env->sweep);
 }
 
 void tls_env_free(struct tls_env *env)
@@ -577,6 +722,7 @@ void tls_env_free(struct tls_env *env)
         mem_free(container_of(link, struct tls_listener, link));
     }
     tls_files_free(env->files);
+    tls_trust_fini(&env->trust);
     buf_fini(&env->plain);
     mem_free((void *)(uintptr_t)env->env.ops);
     mem_free(env);

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "wire/tls.h"
+#include "wire/tls_trust.h"
 
 enum { WATCH_US = 5 * 1000 * 1000 };
 static const uint64_t day_us = 24ull * 3600 * 1000 * 1000;
@@ -23,6 +24,8 @@ struct tls_files {
     struct env *env;
     struct logger *logger;
     char *paths[FILES];
+    char *address; /* NULL: any */
+    const struct tls_trust *trust;
     struct tls *tls;
     struct texts texts; /* that tls was made of */
     struct env_timer watch;
@@ -149,16 +152,38 @@ static void refuse_texts(struct tls_files *files, uint64_t hash, const struct er
     files->refused_hash = hash;
 }
 
-static void take_texts(struct tls_files *files)
+/* Makes a context of the files that were read, if it can replace the one in use. */
+static int make_replacement(struct tls_files *files, struct tls **out, struct err *err)
 {
     struct tls *tls;
+    int status = make_tls(&files->read, &tls, err);
+
+    if (status) {
+        return status;
+    }
+    status = tls_check_node(tls, files->tls, files->address, env_wall_us(files->env), err);
+    if (!status && tls_trust_is_revoked(files->trust, tls_fingerprints(tls)) &&
+        !tls_trust_is_revoked(files->trust, tls_fingerprints(files->tls))) {
+        status = err_set(err, ERR_USAGE, "the certificate is revoked");
+    }
+    if (status) {
+        tls_free(tls);
+        return err_prefix(err, "tls-cert");
+    }
+    *out = tls;
+    return 0;
+}
+
+static void take_texts(struct tls_files *files)
+{
+    struct tls *tls = NULL;
     struct err err;
 
     if (files->read_err.code) {
         refuse_texts(files, 1, &files->read_err);
     } else if (texts_equal(&files->read, &files->texts)) {
         files->refused_hash = files->told_hash = 0;
-    } else if (make_tls(&files->read, &tls, &err)) {
+    } else if (make_replacement(files, &tls, &err)) {
         refuse_texts(files, texts_hash(&files->read), &err);
     } else {
         struct texts old = files->texts;
@@ -167,7 +192,9 @@ static void take_texts(struct tls_files *files)
         files->texts = files->read;
         files->read = old;
         files->refused_hash = files->told_hash = files->warned_us = 0;
-        LOG_INFO(files->logger, "tls certificates reloaded");
+        char key[FINGERPRINT_TEXT_BYTES];
+        LOG_INFO(files->logger, "tls certificates reloaded authorities=%d key=%s",
+                 tls_authority_count(tls), fingerprint_format(&tls_fingerprints(tls)->key, key));
     }
 }
 
@@ -233,7 +260,7 @@ int tls_files_check(struct env *env, const struct tls_paths *paths, struct err *
 }
 
 int tls_files_open(struct env *env, struct logger *logger, const struct tls_paths *paths,
-                   struct tls_files **out, struct err *err)
+                   const struct tls_trust *trust, struct tls_files **out, struct err *err)
 {
     const char *const list[FILES] = { paths->ca, paths->cert, paths->key };
     struct texts texts = { 0 };
@@ -250,6 +277,12 @@ int tls_files_open(struct env *env, struct logger *logger, const struct tls_path
     files->texts = texts;
     for (size_t i = 0; i < FILES; i++) {
         files->paths[i] = mem_strdup(list[i]);
+    }
+    files->address = paths->address ? mem_strdup(paths->address) : NULL;
+    files->trust = trust;
+    struct err doubt;
+    if (tls_check_node(tls, NULL, paths->address, env_wall_us(env), &doubt)) {
+        LOG_WARN(logger, "tls-cert: %s; other nodes or clients may refuse it", doubt.text);
     }
     files->reading.work = read_work;
     files->reading.done = read_done;
@@ -274,6 +307,7 @@ void tls_files_free(struct tls_files *files)
     for (size_t i = 0; i < FILES; i++) {
         mem_free(files->paths[i]);
     }
+    mem_free(files->address);
     texts_fini(&files->texts);
     texts_fini(&files->read);
     tls_free(files->tls);

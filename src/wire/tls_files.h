@@ -1,5 +1,6 @@
-/* The files of a node's certificates, and what was made of them: looked at every few seconds, and taken when they are new and fit each other.
- * Files that don't leave the old ones in use, and a warning. */
+/* A node's certificate files and the TLS context made from them. The files are read every five
+ * seconds. Changed files replace the context only if they can work (tls_check_node) and the new
+ * certificate is not revoked. Otherwise the old context stays in use, and the log says why. */
 #ifndef WIRE_TLS_FILES_H
 #define WIRE_TLS_FILES_H
 
@@ -8,14 +9,18 @@
 
 struct tls;
 struct tls_files;
+struct tls_trust;
 
 /* See struct tls_material for what they hold. */
 struct tls_paths {
     const char *ca, *cert, *key;
+    const char *address; /* HOST:PORT for which the certificate must be valid; NULL: any */
 };
 
-/* Before the env's loop runs: reads the files. The logger must last as long. ERR_USAGE, ERR_IO and the like name the file. */
-int tls_files_open(struct env *env, struct logger *logger, const struct tls_paths *paths, struct tls_files **out, struct err *err);
+/* Reads the files; call before the env's loop runs. `logger` and `trust` must outlive the result.
+ * ERR_USAGE, ERR_IO and the like name the file. */
+int tls_files_open(struct env *env, struct logger *logger, const struct tls_paths *paths,
+                   const struct tls_trust *trust, struct tls_files **out, struct err *err);
 /* For connections that begin now; borrowed until the loop's next turn. */
 struct tls *tls_files_current(struct tls_files *files);
 /* Reads them soon. Loop thread only. */

@@ -700,7 +700,7 @@ static void make_files(const char *folder)
     wish.hosts = "127.0.0.1";
     assert_int_equal(tls_issue(&wish, &signer, &cert, &key, &err), 0);
     files = (struct tls_paths){ store(folder, "ca", &ca), store(folder, "cert", &cert),
-                                store(folder, "key", &key) };
+                                store(folder, "key", &key), "127.0.0.1:1" };
     buf_fini(&ca);
     buf_fini(&ca_key);
     buf_fini(&cert);

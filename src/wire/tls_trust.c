@@ -1,0 +1,89 @@
+/* See tls_trust.h. */
+#include "wire/tls_trust.h"
+
+#include "wire/tls_certificate.h"
+
+void tls_trust_add_address(struct tls_trust *trust, const char *address)
+{
+    buf_append(&trust->addresses, address, strlen(address) + 1);
+}
+
+void tls_trust_add_member_key(struct tls_trust *trust, const struct fingerprint *key)
+{
+    buf_append(&trust->member_keys, key, sizeof *key);
+}
+
+void tls_trust_add_revoked(struct tls_trust *trust, const struct fingerprint *fingerprint)
+{
+    buf_append(&trust->revoked, fingerprint, sizeof *fingerprint);
+}
+
+void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to)
+{
+    tls_trust_fini(to);
+    buf_append_span(&to->addresses, buf_span(&from->addresses));
+    buf_append_span(&to->member_keys, buf_span(&from->member_keys));
+    buf_append_span(&to->revoked, buf_span(&from->revoked));
+}
+
+bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other)
+{
+    return span_equal(buf_span(&one->addresses), buf_span(&other->addresses)) &&
+           span_equal(buf_span(&one->member_keys), buf_span(&other->member_keys)) &&
+           span_equal(buf_span(&one->revoked), buf_span(&other->revoked));
+}
+
+void tls_trust_fini(struct tls_trust *trust)
+{
+    buf_fini(&trust->addresses);
+    buf_fini(&trust->member_keys);
+    buf_fini(&trust->revoked);
+    *trust = (struct tls_trust){ 0 };
+}
+
+static bool is_listed(const struct buf *list, const struct fingerprints *fingerprints)
+{
+    const struct fingerprint *items = (const struct fingerprint *)list->data;
+
+    for (size_t i = 0; i < list->size / sizeof *items; i++) {
+        if (fingerprints_match(fingerprints, &items[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tls_trust_is_revoked(const struct tls_trust *trust, const struct fingerprints *fingerprints)
+{
+    return is_listed(&trust->revoked, fingerprints);
+}
+
+static bool is_for_member(const struct tls_trust *trust, struct x509_st *certificate)
+{
+    for (size_t at = 0; at < trust->addresses.size;) {
+        const char *address = (const char *)trust->addresses.data + at;
+        if (tls_certificate_is_for(certificate, address)) {
+            return true;
+        }
+        at += strlen(address) + 1;
+    }
+    return false;
+}
+
+bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
+                        struct x509_st *certificate, struct env_identity *out)
+{
+    struct fingerprints fingerprints;
+
+    if (!tls_certificate_fingerprints(certificate, &fingerprints)) {
+        return false;
+    }
+    *out = (struct env_identity){ .certificate = certificate };
+    tls_certificate_name(certificate, out->name, sizeof out->name);
+    out->is_revoked = tls_trust_is_revoked(trust, &fingerprints);
+    out->is_server = tls_certificate_permits_server(certificate) &&
+                     (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
+                      is_listed(&trust->member_keys, &fingerprints));
+    out->is_node = out->is_server && !out->is_revoked && is_for_member(trust, certificate);
+    return true;
+}

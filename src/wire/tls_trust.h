@@ -1,0 +1,37 @@
+/* What the cluster knows about certificates beyond their signatures: where its members are, and
+ * which certificates are revoked. The node derives this from the topology (node/trust.c). Each TLS
+ * env has a copy, by which it identifies the other side of its connections.
+ *
+ * A certificate is a node's if it is not revoked, permits the server use, and is valid for the host
+ * of a member. A plain certificate (tls_certificate_is_plain) is a client's whatever its name,
+ * except in a cluster whose nodes use plain ones: see tls_trust_identify. */
+#ifndef WIRE_TLS_TRUST_H
+#define WIRE_TLS_TRUST_H
+
+#include "base/bytes.h"
+#include "base/fingerprint.h"
+#include "env/env.h"
+
+/* Zeroed: no members, nothing revoked. */
+struct tls_trust {
+    struct buf addresses;   /* of the members, each with a NUL */
+    struct buf member_keys; /* struct fingerprint each */
+    struct buf revoked;     /* struct fingerprint each */
+};
+
+void tls_trust_add_address(struct tls_trust *trust, const char *address);
+void tls_trust_add_member_key(struct tls_trust *trust, const struct fingerprint *key);
+void tls_trust_add_revoked(struct tls_trust *trust, const struct fingerprint *fingerprint);
+/* Replaces the content of `to`. */
+void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to);
+bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other);
+void tls_trust_fini(struct tls_trust *trust);
+
+bool tls_trust_is_revoked(const struct tls_trust *trust, const struct fingerprints *fingerprints);
+/* Identifies the holder of `certificate`, which the caller has verified. `own` is this side's
+ * certificate. A plain certificate can be a node's only if `own` is plain too, or if a member is
+ * known to use its key. False if there is no memory. */
+bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
+                        struct x509_st *certificate, struct env_identity *out);
+
+#endif
