@@ -6,10 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
 #include "wire/tls.h"
+#include "wire/tls_certificate.h"
 
 enum {
     FILES = 3,
@@ -23,6 +25,7 @@ struct credentials {
     struct buf texts[FILES];
     struct tls *tls;
     uint64_t looked_us;
+    char *first_address; /* that was dialled; NULL: none yet */
 };
 
 static void texts_fini(struct buf *texts)
@@ -93,6 +96,22 @@ static bool is_changed(const struct credentials *credentials, const struct buf *
     return !is_same;
 }
 
+/* The HTTP interface of a node is a client that uses the node's files and dials that node first. It
+ * must keep a working certificate whenever the node does (wire/tls_files.h). */
+static int check_replacement(const struct credentials *credentials, const struct tls *tls,
+                             struct err *err)
+{
+    const char *address = credentials->first_address;
+    struct x509_st *own = credentials->tls ? tls_own_certificate(credentials->tls) : NULL;
+
+    if (!own || !address || !tls_certificate_is_for(own, address)) {
+        return 0;
+    }
+    return tls_own_certificate(tls)
+               ? tls_check_node(tls, credentials->tls, address, (uint64_t)time(NULL) * 1000000, err)
+               : err_set(err, ERR_USAGE, "tls-cert: the file is empty");
+}
+
 /* Reads the files, and takes them where they are new and right. */
 static int look(struct credentials *credentials, struct err *err)
 {
@@ -104,6 +123,10 @@ static int look(struct credentials *credentials, struct err *err)
         struct tls_material material = { buf_span(&texts[0]), buf_span(&texts[1]),
                                          buf_span(&texts[2]) };
         status = tls_new(&material, &tls, err);
+    }
+    if (tls && (status = check_replacement(credentials, tls, err))) {
+        tls_free(tls);
+        tls = NULL;
     }
     if (tls) {
         tls_free(credentials->tls);
@@ -155,14 +178,18 @@ void credentials_close(struct credentials *credentials)
         }
         texts_fini(credentials->texts);
         tls_free(credentials->tls);
+        mem_free(credentials->first_address);
         mem_free(credentials);
     }
 }
 
-struct tls *credentials_tls(struct credentials *credentials, uint64_t now_us)
+struct tls *credentials_tls(struct credentials *credentials, const char *host, uint64_t now_us)
 {
     struct err ignored;
 
+    if (!credentials->first_address) {
+        credentials->first_address = mem_printf("[%s]:0", host);
+    }
     if (now_us - credentials->looked_us >= LOOK_US) {
         credentials->looked_us = now_us;
         look(credentials, &ignored);

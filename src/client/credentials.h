@@ -16,8 +16,8 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
 /* For one more owner, of the same thread; NULL allowed, for these two. */
 struct credentials *credentials_ref(struct credentials *credentials);
 void credentials_close(struct credentials *credentials);
-/* For a connection that begins now; borrowed until the next call. Files that have become unreadable or don't fit each other leave what was
- * made before in use. */
-struct tls *credentials_tls(struct credentials *credentials, uint64_t now_us);
+/* For a connection to `host` that begins now; borrowed until the next call. Files that have become
+ * unreadable or don't fit each other leave what was made before in use. */
+struct tls *credentials_tls(struct credentials *credentials, const char *host, uint64_t now_us);
 
 #endif

@@ -542,7 +542,8 @@ static void set_shake_hands(struct sockets_set *set)
         struct sock *sock = container_of(list_take_first(&set->waiting), struct sock, in_waiting);
         sock->is_shaking = true;
         set->shaking++;
-        sock_begin_tls(sock, credentials_tls(sock->sockets->credentials, sockets_now_us()));
+        sock_begin_tls(
+            sock, credentials_tls(sock->sockets->credentials, sock->host->name, sockets_now_us()));
     }
 }
 

@@ -13,6 +13,7 @@
 #include "door/node_report.h"
 #include "env/env_uv.h"
 #include "wire/tls_env.h"
+#include "wire/tls_trust.h"
 
 struct door_thread {
     struct env *env;
@@ -60,7 +61,8 @@ static int open_door(struct door_thread *thread, const struct config *config, st
 {
     char *endpoint = own_endpoint(config);
     struct cairn_tls tls = { config->tls_ca, config->tls_cert, config->tls_key };
-    struct tls_paths files = { config->tls_ca, config->tls_cert, config->tls_key };
+    struct tls_paths files = { config->tls_ca, config->tls_cert, config->tls_key,
+                               config->advertise ? config->advertise : config->listen };
     int status =
         config->http_tls ? tls_env_new(thread->env, &thread->logger, &files, &thread->tls, err) : 0;
     struct door_config door_config = {
@@ -164,6 +166,30 @@ static void reload_tls(void *ctx)
 void door_thread_reload_tls(struct door_thread *thread)
 {
     env_uv_post(thread->env, reload_tls, thread);
+}
+
+struct trust_change {
+    struct tls_env *tls;
+    struct tls_trust trust;
+};
+
+static void take_trust(void *ctx)
+{
+    struct trust_change *change = ctx;
+
+    tls_env_set_trust(change->tls, &change->trust);
+    tls_trust_fini(&change->trust);
+    mem_free(change);
+}
+
+void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *trust)
+{
+    if (thread->tls) {
+        struct trust_change *change = MEM_NEW(struct trust_change);
+        change->tls = thread->tls;
+        tls_trust_copy(trust, &change->trust);
+        env_uv_post(thread->env, take_trust, change);
+    }
 }
 
 static void end_loop(void *ctx)

@@ -15,6 +15,8 @@ struct node_facts;
 void door_thread_tell(struct door_thread *thread, const struct node_facts *facts);
 /* Certificates are read again soon. Any thread. */
 void door_thread_reload_tls(struct door_thread *thread);
+/* Hands a copy to the TLS layer of the HTTP listener, if it has one. */
+void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *trust);
 void door_thread_set_level(struct door_thread *thread, enum logger_level level);
 /* Ends it, stopped or not. */
 void door_thread_free(struct door_thread *thread);

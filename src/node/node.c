@@ -537,6 +537,7 @@ static void node_tick(struct env_timer *timer)
     if (node->ticks % NODE_SWEEP_TICKS == 0 || !list_is_empty(&node->requests.parked)) {
         requests_sweep(&node->requests, node->ticks % NODE_SWEEP_TICKS == 0);
     }
+    trust_tick(node->trust);
     watch_tick(node);
     if (node->is_stopping) {
         continue_stop(node);

@@ -14,6 +14,7 @@
 
 struct node;
 struct tls_env;
+struct tls_trust;
 
 /* All strings are borrowed until node_start returns, then copied. Zero and NULL mean the default named in tbl/params.def. */
 struct node_config {
@@ -53,6 +54,7 @@ struct node_config {
     bool is_offline;           /* opens its folder and calls nobody: salvage.h */
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */
     struct tls_env *tls;       /* the TLS layer of the node's env; outlives the node; NULL: no TLS */
+    const char *join_names;    /* --tls-join-names; NULL: any certificate may join */
     uint32_t known_level;      /* the simulator only: as if its build knew no higher feature level; 0: LEVEL_KNOWN */
     /* Every applied entry, for the simulator's checkers; NULL in production. */
     void (*observe)(void *ctx, uint32_t group, uint64_t index, uint64_t term, struct span payload);
@@ -60,6 +62,8 @@ struct node_config {
     void (*observe_image)(void *ctx, uint32_t group, uint64_t index, uint64_t term);
     /* With observe: a replica takes its turn, as it does after everything that happened to its core. */
     void (*observe_turn)(void *ctx, uint32_t group);
+    /* With TLS: members or revocations have changed. `trust` is borrowed for the call. NULL allowed. */
+    void (*on_trust)(void *ctx, const struct tls_trust *trust);
     /* The node stopped: after node_stop (status 0), or by itself because it can't go on (a failed disk, another cluster's data): the
      * process ends with a failure. The node is still to be freed with node_abandon, not inside this call. */
     void (*on_stopped)(void *ctx, int status, const char *text);
@@ -75,6 +79,13 @@ void node_abandon(struct node *node);
 struct conn;
 struct frame;
 bool node_accept_peer(struct node *node, struct conn *conn, const struct frame *frame);
+/* To be asked before node_accept_peer: whether the connection's certificate may send this greeting.
+ * False: a refusal was sent, and the caller closes the connection. */
+struct Cairn__V1__Hello;
+bool node_admit_peer(struct node *node, struct conn *conn, const struct Cairn__V1__Hello *hello,
+                     uint64_t request_id);
+/* Replaces node_config.join_names. */
+void node_set_join_names(struct node *node, const char *patterns);
 /* What serves the requests of clients. */
 struct requests;
 struct requests *node_requests(struct node *node);

@@ -313,6 +313,7 @@ int node_start(struct env *env, struct logger *logger, const struct node_config 
     node->started_us = node->last_write_us = env_now_us(env);
     begin_parts(node);
     node->join = join_new(node);
+    node->trust = trust_new(node);
     take_local_token(node);
     int status = env_dir_make(env, node->config.data, err);
     if (status == 0) {
@@ -351,6 +352,8 @@ void node_abandon(struct node *node)
     images_free(node->images);
     scrub_free(node->scrub);
     join_free(node->join);
+    trust_free(node->trust);
+    mem_free(node->next_revoked);
     salvage_fini(node);
     buf_fini(&node->told_sizes);
     if (node->store) {

@@ -15,8 +15,10 @@
 #include "node/join.h"
 #include "node/node.h"
 #include "replica/replica.h"
+#include "node/revocations.h"
 #include "node/rollback.h"
 #include "node/scrub.h"
+#include "node/trust.h"
 #include "node/vows.h"
 #include "node/watch.h"
 #include "replica/disk_reserve.h"
@@ -61,6 +63,8 @@ struct node {
     struct publications publications;
     uint32_t lifting;   /* commands under way that lift versions: see salvage_lift */
     struct join *join;
+    struct trust *trust;
+    struct topology_revocation *next_revoked; /* revocations.c: the list of the next topology */
     struct recovered *recovered; /* salvage.c; NULL: nothing is to be made up for */
     struct buf told_sizes;  /* balance.c: what the others were told last */
     uint64_t planned_epoch; /* of the newest topology for which there is nothing to plan */

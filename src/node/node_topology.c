@@ -246,6 +246,7 @@ void node_update_topology(struct node *node)
     changed.epoch++;
     bool is_changed = take_words(node, &changed);
     is_changed |= has_wishes && join_change(node->join, &changed);
+    is_changed |= revocations_update(node, &changed);
     is_changed |= balance_replace(node, &changed);
     uint64_t away = balance_away(node, topology);
     /* Who is back may be owed a share that others took meanwhile. */
@@ -304,6 +305,7 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
     buf_append_span(&copy, packed);
     buf_fini(&node->groups.packed);
     node->groups.packed = copy;
+    trust_follow_topology(node->trust);
     if (node->log) {
         LOG_INFO(node->logger, "topology epoch=%lu", topology->epoch);
         use_level(node);

@@ -263,6 +263,11 @@ static int change(struct order *order)
         return plan(order, false);
     case CAIRN__V1__NODE_CHANGE__PARTITION_MOVE:
         return plan(order, true);
+    case CAIRN__V1__NODE_CHANGE__CERT_REVOKE:
+    case CAIRN__V1__NODE_CHANGE__CERT_UNREVOKE:
+    case CAIRN__V1__NODE_CHANGE__CERT_LIST:
+        return revocations_serve(order->node, order->asked, &order->changed, order->text,
+                                 order->err);
     default:
         return err_set(order->err, ERR_UNSUPPORTED,
                        "this node's version of Cairn doesn't know that");
@@ -291,6 +296,7 @@ int orders_take(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *text
         mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
     int status = change(&order);
     if (status == 0 && asked->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
+        asked->change != CAIRN__V1__NODE_CHANGE__CERT_LIST &&
         !node_propose_topology(node, &order.changed)) {
         status = err_set(err, ERR_BUSY, "another change is on its way: try again");
     }

@@ -215,7 +215,8 @@ static void start_node(struct request *request, const struct frame *frame)
     buf_append(&text, "", 1);
     if (status != 0) {
         request_fail(request, status, told.text);
-    } else if (asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
+    } else if (asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN ||
+               asked->change == CAIRN__V1__NODE_CHANGE__CERT_LIST) {
         answer_order(request, (const char *)text.data);
     } else {
         await_order(request, buf_span(&text));

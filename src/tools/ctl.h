@@ -193,6 +193,10 @@ struct cairn_attributes ctl_end_of(const struct cairn_meta *meta);
 /* What a put prints. */
 void ctl_print_version(const struct ctl *ctl, const struct cairn_request *request, uint64_t version);
 
+/* cairn_change_node with retries. Returns 0, and *text is to be freed; or an exit code, after a
+ * message. In ctl_node.c. */
+int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text);
+
 /* --- Commands */
 int ctl_put(struct ctl *ctl);
 int ctl_get(struct ctl *ctl);
@@ -235,6 +239,8 @@ int ctl_completion(struct ctl *ctl);
 int ctl_cert_ca(struct ctl *ctl);
 int ctl_cert_node(struct ctl *ctl);
 int ctl_cert_client(struct ctl *ctl);
+int ctl_cert_revoke(struct ctl *ctl);
+int ctl_cert_list(struct ctl *ctl);
 int ctl_user_add(struct ctl *ctl);
 int ctl_user_list(struct ctl *ctl);
 int ctl_user_show(struct ctl *ctl);

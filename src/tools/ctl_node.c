@@ -114,8 +114,7 @@ static bool may_try_again(int status, unsigned what)
            (status == CAIRN_UNKNOWN_OUTCOME && !is_move);
 }
 
-/* 0, and *text is to be freed; or an exit code, and why was told. */
-static int change(struct ctl *ctl, const char *subject, unsigned what, char **text)
+int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text)
 {
     bool may_have_happened = false;
     long long end_ms = process_now_ms() + ctl->timeout_ms;
@@ -142,7 +141,7 @@ static unsigned forced(const struct ctl *ctl)
 static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
 {
     char *text = NULL;
-    int exit_code = change(ctl, name, what, &text);
+    int exit_code = ctl_change_cluster(ctl, name, what, &text);
     if (exit_code) {
         return exit_code;
     }
@@ -191,8 +190,8 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
         buf_printf(&words, "%s%s", i ? between : "", ctl->argv[i]);
     }
     buf_append(&words, "", 1);
-    int exit_code = change(ctl, (const char *)words.data,
-                           what | (ctl_is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
+    int exit_code = ctl_change_cluster(ctl, (const char *)words.data,
+                                       what | (ctl_is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
     buf_fini(&words);
     if (exit_code) {
         return exit_code;
