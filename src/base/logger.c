@@ -28,6 +28,11 @@ bool logger_parse_level(const char *text, enum logger_level *level)
     return false;
 }
 
+void logger_set_node(struct logger *logger, const char *name)
+{
+    snprintf(logger->node, sizeof logger->node, "%s", name ? name : "");
+}
+
 /* Copies text to the end of line (size bytes used), escaping; returns the new size. Leaves room for
  * "..." and NUL. */
 static size_t logger_append(char *line, size_t size, const char *text)
@@ -66,9 +71,9 @@ void logger_printf(struct logger *logger, enum logger_level level, const char *f
     if (level > logger->level || !logger->write) {
         return;
     }
-    int head = logger->node ? snprintf(text, sizeof text, "%s node=%.64s ",
-                                       logger_level_name(level), logger->node)
-                            : snprintf(text, sizeof text, "%s ", logger_level_name(level));
+    int head = logger->node[0] ? snprintf(text, sizeof text, "%s node=%s ",
+                                          logger_level_name(level), logger->node)
+                               : snprintf(text, sizeof text, "%s ", logger_level_name(level));
     va_start(args, format);
     vsnprintf(text + head, sizeof text - (size_t)head, format, args);
     va_end(args);

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/limits.h"
+
 enum logger_level { LOGGER_ERROR, LOGGER_WARN, LOGGER_INFO, LOGGER_DEBUG };
 
 /* A sink and a threshold; each node has one. Not shared between loop threads. */
@@ -13,8 +15,11 @@ struct logger {
     /* Gets one line without the line feed; level first. */
     void (*write)(void *ctx, enum logger_level level, const char *line);
     void *ctx;
-    const char *node; /* printed as node=…; NULL prints none; borrowed */
+    char node[LIMIT_NAME_BYTES + 1]; /* printed as node=…; empty prints none */
 };
+
+/* Copies the name, so a logger and its copies never point into the caller's memory. NULL: none. */
+void logger_set_node(struct logger *logger, const char *name);
 
 void logger_printf(struct logger *logger, enum logger_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -232,7 +232,7 @@ static void daemon_count_ready(void *ctx)
 static int host_check_data(struct host *host, struct err *err)
 {
     int status = existing_check(host->env, &host->config, &host->has_data, err);
-    host->logger.node = host->config.name; /* the check may have replaced it */
+    logger_set_node(&host->logger, host->config.name); /* the check may have replaced it */
     tell_warnings(&host->logger, &host->config);
     return status;
 }
@@ -513,7 +513,8 @@ static int daemon_make_hosts(struct daemon *daemon, struct err *err)
         } else {
             config_copy(config, &host->config);
         }
-        host->logger = (struct logger){ config->log_level, write_line, host, host->config.name };
+        host->logger = (struct logger){ config->log_level, write_line, host, "" };
+        logger_set_node(&host->logger, host->config.name);
     }
     return 0;
 }

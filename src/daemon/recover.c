@@ -49,7 +49,8 @@ static int folder_open(struct folder *folder, const char *path, struct err *err)
     if (status != 0) {
         return status;
     }
-    folder->logger = (struct logger){ LOGGER_ERROR, write_line, folder, folder->known.name };
+    folder->logger = (struct logger){ LOGGER_ERROR, write_line, folder, "" };
+    logger_set_node(&folder->logger, folder->known.name);
     config_to_node(&folder->config, &config);
     config.name = folder->known.name;
     config.standalone = false;

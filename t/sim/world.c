@@ -143,10 +143,12 @@ void world_note_violation(void *ctx, const char *text)
 
 struct logger world_make_logger(struct world *world, const char *node)
 {
-    return (struct logger){ .level = world->options->trace ? LOGGER_DEBUG : LOGGER_ERROR,
-                            .write = write_line,
-                            .ctx = world,
-                            .node = node };
+    struct logger logger = { .level = world->options->trace ? LOGGER_DEBUG : LOGGER_ERROR,
+                             .write = write_line,
+                             .ctx = world };
+
+    logger_set_node(&logger, node);
+    return logger;
 }
 
 void world_note_fault(struct world *world, enum world_fault fault)

@@ -115,7 +115,13 @@ static void log_lines_are_single_bounded_and_escaped(void **state)
     logger_printf(&logger, LOGGER_DEBUG, "not shown");
     assert_int_equal(lines.count, 2);
     logger.level = LOGGER_DEBUG;
-    logger.node = NULL;
+    char name[] = "n2";
+    logger_set_node(&logger, name);
+    struct logger copy = logger;
+    name[1] = '3'; /* neither the caller's memory nor the original logger affects a copy */
+    logger_set_node(&logger, NULL);
+    LOG_DEBUG(&copy, "shown");
+    assert_string_equal(lines.last, "debug node=n2 shown");
     LOG_DEBUG(&logger, "shown");
     assert_string_equal(lines.last, "debug shown");
 
