@@ -125,6 +125,7 @@ struct env_ops {
     void (*conn_attach)(struct env_conn *conn, const struct env_conn_events *events, void *ctx);
     int (*conn_write)(struct env_conn *conn, const struct span *parts, size_t count);
     void (*conn_pause)(struct env_conn *conn, bool paused);
+    void (*conn_allow_half_close)(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx); /* may be NULL */
     const char *(*conn_peer)(struct env_conn *conn);
     void (*conn_close)(struct env_conn *conn);
     void (*descriptors)(struct env *env, struct env_descriptors *out); /* NULL: without limits */
@@ -292,6 +293,16 @@ static inline int env_conn_write(struct env *env, struct env_conn *conn, const s
 static inline void env_conn_pause(struct env *env, struct env_conn *conn, bool paused)
 {
     env->ops->conn_pause(conn, paused);
+}
+/* By default the end of the peer's input closes the connection. After this call it runs on_eof
+ * once instead, and the owner may keep writing until it closes the connection. An env without
+ * half-close ignores the call. */
+static inline void env_conn_allow_half_close(struct env *env, struct env_conn *conn,
+                                             void (*on_eof)(void *ctx), void *ctx)
+{
+    if (env->ops->conn_allow_half_close) {
+        env->ops->conn_allow_half_close(conn, on_eof, ctx);
+    }
 }
 /* For people and metrics: counts by reading a folder, some 0.1 ms for a thousand. */
 static inline void env_descriptors(struct env *env, struct env_descriptors *out)

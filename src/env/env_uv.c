@@ -431,6 +431,7 @@ static const struct env_ops env_uv_ops = {
     .conn_attach = env_uv_conn_attach,
     .conn_write = env_uv_conn_write,
     .conn_pause = env_uv_conn_pause,
+    .conn_allow_half_close = env_uv_conn_allow_half_close,
     .conn_peer = env_uv_conn_peer,
     .conn_close = env_uv_conn_close,
     .descriptors = env_uv_descriptors,

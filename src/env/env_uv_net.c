@@ -151,7 +151,11 @@ static void read_done(uv_stream_t *stream, ssize_t got, const uv_buf_t *bytes)
 {
     struct env_conn *conn = stream->data;
 
-    if (got < 0) {
+    if (got == UV_EOF && conn->on_eof && conn->state == CONN_OPEN) {
+        conn->has_eof = true;
+        uv_read_stop(stream);
+        conn->on_eof(conn->eof_ctx);
+    } else if (got < 0) {
         env_uv_conn_begin_close(conn, got == UV_EOF ? 0 : ERR_CLOSED);
     } else if (got > 0 && conn->state == CONN_OPEN) {
         conn->events->on_data(conn->ctx, conn, span_of(bytes->base, (size_t)got));
@@ -161,7 +165,7 @@ static void read_done(uv_stream_t *stream, ssize_t got, const uv_buf_t *bytes)
 /* Reads when it should and stops when it should not. */
 static void conn_read_update(struct env_conn *conn)
 {
-    if (conn->state != CONN_OPEN || !conn->events) {
+    if (conn->state != CONN_OPEN || !conn->events || conn->has_eof) {
         return;
     }
     if (conn->is_paused) {
@@ -394,6 +398,12 @@ void env_uv_conn_pause(struct env_conn *conn, bool paused)
         conn->is_paused = paused;
         conn_read_update(conn);
     }
+}
+
+void env_uv_conn_allow_half_close(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx)
+{
+    conn->on_eof = on_eof;
+    conn->eof_ctx = ctx;
 }
 
 const char *env_uv_conn_peer(struct env_conn *conn)

@@ -125,9 +125,11 @@ struct env_conn {
     struct addrinfo *addresses, *next_address; /* of a host name */
     const struct env_conn_events *events;      /* NULL: not attached */
     void *ctx;
+    void (*on_eof)(void *ctx); /* NULL: the end of input closes the connection */
+    void *eof_ctx;
     struct env_task written; /* tells on_written after a write that went out at once */
     enum conn_state state;
-    bool is_resolving, is_retrying, is_paused, is_writing;
+    bool is_resolving, is_retrying, is_paused, is_writing, has_eof;
     int status; /* for on_close */
     char peer[ENV_PEER_BYTES];
 };
@@ -198,6 +200,7 @@ int env_uv_connect(struct env *base, const char *address, const struct env_conn_
 void env_uv_conn_attach(struct env_conn *conn, const struct env_conn_events *events, void *ctx);
 int env_uv_conn_write(struct env_conn *conn, const struct span *parts, size_t count);
 void env_uv_conn_pause(struct env_conn *conn, bool paused);
+void env_uv_conn_allow_half_close(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx);
 const char *env_uv_conn_peer(struct env_conn *conn);
 void env_uv_conn_close(struct env_conn *conn);
 

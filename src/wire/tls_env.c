@@ -357,6 +357,12 @@ static void pause_tls(struct env_conn *shown, bool paused)
     env_conn_pause(conn->env->below, conn->below, paused);
 }
 
+static void allow_half_close_tls(struct env_conn *shown, void (*on_eof)(void *ctx), void *ctx)
+{
+    struct tls_conn *conn = conn_of(shown);
+    env_conn_allow_half_close(conn->env->below, conn->below, on_eof, ctx);
+}
+
 static const char *peer_tls(struct env_conn *shown)
 {
     struct tls_conn *conn = conn_of(shown);
@@ -521,6 +527,7 @@ static const struct env_ops *make_ops(const struct env_ops *below)
     ops->conn_attach = attach_tls;
     ops->conn_write = write_tls;
     ops->conn_pause = pause_tls;
+    ops->conn_allow_half_close = allow_half_close_tls;
     ops->conn_peer = peer_tls;
     ops->conn_identity = identity_tls;
     ops->conn_close = close_tls;
