@@ -398,6 +398,11 @@ struct tls_session *tls_session_accept(struct tls *tls, struct mem_gate *gate, u
     return session;
 }
 
+void tls_session_make_certificate_optional(struct tls_session *session)
+{
+    SSL_set_verify(session->ssl, SSL_VERIFY_PEER, SSL_get_verify_callback(session->ssl));
+}
+
 struct tls_session *tls_session_connect(struct tls *tls, struct mem_gate *gate, const char *host,
                                         uint64_t wall_us)
 {

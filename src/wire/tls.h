@@ -36,6 +36,9 @@ uint64_t tls_expires_us(const struct tls *tls);
  * against. NULL: there is no memory. The first bytes to send stand in tls_out. */
 struct tls_session *tls_session_connect(struct tls *tls, struct mem_gate *gate, const char *host, uint64_t wall_us);
 struct tls_session *tls_session_accept(struct tls *tls, struct mem_gate *gate, uint64_t wall_us);
+/* Lets the client of an accepted session complete the handshake without a certificate. One that it
+ * does send must still be valid. Call before the first tls_receive. */
+void tls_session_make_certificate_optional(struct tls_session *session);
 void tls_session_free(struct tls_session *session); /* NULL allowed */
 
 /* Takes what arrived, however it is cut; the plain text is appended to *plain. ERR_TLS: the text names the cause, and tls_out may hold what

@@ -35,6 +35,7 @@ struct tls_env {
         uint64_t hash, told_us;
     } notices[NOTICES];
     size_t next_notice;
+    bool is_certificate_optional; /* for accepted connections */
 };
 
 /* What the env below tells of connections on one of its listeners; lasts as long as the tls_env. */
@@ -302,6 +303,9 @@ static void accept_tls(void *ctx, struct env_conn *below)
         env_conn_close(env->below, below);
         return;
     }
+    if (env->is_certificate_optional) {
+        tls_session_make_certificate_optional(conn->session);
+    }
     conn->env = env;
     conn->below = below;
     env_conn_attach(env->below, below, &below_events, conn);
@@ -559,6 +563,11 @@ int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths
 struct env *tls_env_base(struct tls_env *env)
 {
     return &env->env;
+}
+
+void tls_env_make_certificate_optional(struct tls_env *env)
+{
+    env->is_certificate_optional = true;
 }
 
 void tls_env_reload(struct tls_env *env)

@@ -18,6 +18,9 @@ struct tls_env;
 int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths, struct tls_env **out, struct err *err);
 /* The env to be used; its network calls are encrypted. Listeners are those of the env below. */
 struct env *tls_env_base(struct tls_env *env);
+/* Accepts clients without a certificate from now on. The owner of the listener must then check
+ * env_conn_identity before it serves anything that is not public. */
+void tls_env_make_certificate_optional(struct tls_env *env);
 /* Reads the files soon. Loop thread only. */
 void tls_env_reload(struct tls_env *env);
 /* Doesn't look at the files any more; before the env below is freed, after its loop has ended. */
