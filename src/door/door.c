@@ -40,17 +40,22 @@ static void library_ready(void *ctx)
 
 /* --- Time */
 
-static void look_at_clock(struct door *door)
+const char *door_date(struct door *door)
 {
-    door->now_us = env_now_us(door->env);
-    http_text_date(env_wall_us(door->env) / 1000000, door->date);
+    uint64_t now_s = env_wall_us(door->env) / 1000000;
+
+    if (now_s != door->date_s || !door->date[0]) {
+        door->date_s = now_s;
+        http_text_date(now_s, door->date);
+    }
+    return door->date;
 }
 
 static void tick(struct env_timer *timer)
 {
     struct door *door = container_of(timer, struct door, tick);
 
-    look_at_clock(door);
+    door->now_us = env_now_us(door->env);
     LIST_FOR_SAFE(link, &door->conns)
     {
         door_conn_tick(container_of(link, struct door_conn, link));
@@ -117,7 +122,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
         door_free(door);
         return status;
     }
-    look_at_clock(door);
+    door->now_us = env_now_us(env);
     env_timer_start(env, &door->tick, TICK_US);
     LOG_INFO(logger, "http listen=%s", env_uv_listener_address(door->listener));
     *out = door;

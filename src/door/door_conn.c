@@ -45,7 +45,7 @@ void door_conn_end(struct door_conn *conn)
     protocol_end(conn);
 }
 
-void door_conn_tick(struct door_conn *conn)
+bool door_wait_is_over(const struct door *door, enum door_wait wait, uint64_t since_us)
 {
     static const uint64_t most[] = {
         [DOOR_WAITS_FOR_REQUEST] = IDLE_US,   [DOOR_WAITS_FOR_BYTES] = REQUEST_US,
@@ -53,8 +53,15 @@ void door_conn_tick(struct door_conn *conn)
         [DOOR_WAITS_FOR_END] = LINGER_US,
     };
 
-    if (conn->door->now_us - conn->since_us > most[conn->wait]) {
+    return door->now_us - since_us > most[wait];
+}
+
+void door_conn_tick(struct door_conn *conn)
+{
+    if (door_wait_is_over(conn->door, conn->wait, conn->since_us)) {
         door_conn_close(conn);
+    } else if (!conn->is_closed && conn->protocol && conn->protocol->on_tick) {
+        conn->protocol->on_tick(conn);
     }
 }
 

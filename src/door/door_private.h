@@ -3,6 +3,7 @@
  *   door.c        listening, the client library's turn, time
  *   door_conn.c   one TCP connection: which protocol it speaks, how long it may take
  *   http1.c, http2.c  the protocols: bytes to exchanges and back
+ *   http1_framing.c  where an HTTP/1 request ends
  *   http_exchange.c  one request and its answer, whatever protocol brought it
  *   serve.c       who serves a request
  *   guard.c       who may ask: no page of another site
@@ -67,7 +68,8 @@ struct door {
     size_t in_flight;  /* exchanges that a handler works on */
     size_t held_bytes; /* bodies that arrive, and contents that wait to be sent */
     uint64_t now_us;   /* as of the last tick */
-    char date[32];     /* for the header of every answer */
+    char date[32];     /* see door_date */
+    uint64_t date_s;   /* the second that it shows */
     bool is_stopping, is_stopped;
     uint64_t stop_us;  /* when it ends at the latest */
     struct door_counters {
@@ -80,6 +82,8 @@ struct door {
 
 /* Something was asked of the client library: it gets its turn at the end of this one. */
 void door_wake(struct door *door);
+/* The present time, for the Date header. Valid until the next call. */
+const char *door_date(struct door *door);
 /* A connection has ended, or an answer was sent: while stopping that may have been the last. */
 void door_consider_end(struct door *door);
 
@@ -115,6 +119,8 @@ struct door_protocol {
     void (*on_stop)(struct door_conn *conn);
     /* The connection is gone; frees what is in conn->state. */
     void (*on_close)(struct door_conn *conn);
+    /* Once a second; may be NULL. */
+    void (*on_tick)(struct door_conn *conn);
 };
 
 struct door_conn {
@@ -139,6 +145,8 @@ struct door_conn {
 void door_conn_accept(struct door *door, struct env_conn *raw);
 /* From now on it waits for this. */
 void door_conn_wait(struct door_conn *conn, enum door_wait wait);
+/* Whether a wait that began at since_us has lasted longer than is allowed. */
+bool door_wait_is_over(const struct door *door, enum door_wait wait, uint64_t since_us);
 /* Closes it when its time is over; once a second. */
 void door_conn_tick(struct door_conn *conn);
 void door_conn_close(struct door_conn *conn);
@@ -148,7 +156,6 @@ void door_conn_end(struct door_conn *conn);
 extern const struct door_protocol http1_protocol, http2_protocol;
 /* False: there is no memory; the connection closes. */
 bool http1_begin(struct door_conn *conn);
-bool http2_begin(struct door_conn *conn);
 bool http2_begin(struct door_conn *conn);
 
 #endif

@@ -13,10 +13,8 @@
 enum {
     PREFIX_BYTES = 5, /* compressed?, and four bytes of length */
     MESSAGE_BYTES_MAX = LIMIT_VALUE_BYTES + (64 << 10),
+    UNSENT_BYTES_MAX = 256 << 10, /* of responses; more: a stream of requests is paused */
 };
-
-static const char too_large_text[] =
-    "messages have at most 8 MiB; PUT /v1/kv/KEY on this port takes larger values";
 
 static const struct grpc_method *const tables[] = { grpc_kv_methods, grpc_text_methods,
                                                     grpc_node_methods, grpc_reflection_methods,
@@ -49,6 +47,12 @@ bool grpc_has_service(struct span name)
 
 /* --- Answering */
 
+static void add_headers(struct exchange *exchange)
+{
+    exchange_head(exchange, "content-type", "application/grpc");
+    exchange_head(exchange, "grpc-accept-encoding", "identity");
+}
+
 void grpc_send(struct grpc_call *call, const ProtobufCMessage *message)
 {
     struct exchange *exchange = call->exchange;
@@ -59,7 +63,7 @@ void grpc_send(struct grpc_call *call, const ProtobufCMessage *message)
     put_u32(to + 1, htonl((uint32_t)size));
     protobuf_c_message_pack(message, to + PREFIX_BYTES);
     if (!exchange->is_answered) {
-        exchange_head(exchange, "content-type", "application/grpc");
+        add_headers(exchange);
         exchange_begin(exchange, 200);
     } else {
         exchange_send(exchange);
@@ -77,24 +81,30 @@ static void add_text(struct buf *out, const char *text)
     buf_append(out, "\r\n", 2);
 }
 
-void grpc_end(struct grpc_call *call, enum grpc_status status, const char *text)
+/* A call that has sent no message ends with a single HEADERS frame ("Trailers-Only"). Clients apply
+ * their retry policy only then: separate response headers commit the call (gRFC A6). */
+static void end_exchange(struct exchange *exchange, enum grpc_status status, const char *text)
 {
-    struct exchange *exchange = call->exchange;
-
     buf_printf(&exchange->trailers, "grpc-status: %d\r\n", (int)status);
     if (text && *text) {
         add_text(&exchange->trailers, text);
     }
-    if (!exchange->is_answered) {
-        exchange_head(exchange, "content-type", "application/grpc");
-        exchange_begin(exchange, 200);
+    if (exchange->is_answered) {
+        exchange_end(exchange);
+    } else {
+        add_headers(exchange);
+        exchange_answer(exchange, 200);
     }
+}
+
+void grpc_end(struct grpc_call *call, enum grpc_status status, const char *text)
+{
+    call->exchange->state = NULL;
+    end_exchange(call->exchange, status, text);
     if (call->request) {
         protobuf_c_message_free_unpacked(call->request, NULL);
     }
     mem_free(call);
-    exchange->state = NULL;
-    exchange_end(exchange);
 }
 
 void grpc_answer(struct grpc_call *call, const ProtobufCMessage *message)
@@ -112,6 +122,7 @@ static enum grpc_status status_of(int code)
         return GRPC_ALREADY_EXISTS;
     case ERR_CONDITION_FAILED:
     case ERR_TOO_OLD:
+    case ERR_CLUSTER_MISMATCH:
         return GRPC_FAILED_PRECONDITION;
     case ERR_KEY_EMPTY:
     case ERR_KEY_TOO_LONG:
@@ -174,8 +185,58 @@ void grpc_fail(struct grpc_call *call, int code, const char *text)
     const struct cairn_error_info *info = cairn_error(code);
     enum grpc_status status = status_of(code);
 
-    text = text ? text : code == ERR_VALUE_TOO_LARGE ? too_large_text : info->text;
+    text = text ? text : exchange_default_detail(code);
+    text = text ? text : info->text;
     add_details(&call->exchange->trailers, status, info->name, text);
+    grpc_end(call, status, text);
+}
+
+/* Adds the details of a refusal that was decided in terms of HTTP, and returns its status. */
+static enum grpc_status take_refusal(struct exchange *exchange,
+                                     const struct exchange_refusal *refusal, const char **text)
+{
+    *text = refusal->detail;
+    if (refusal->code) {
+        const struct cairn_error_info *info = cairn_error(refusal->code);
+        *text = *text ? *text : info->text;
+        add_details(&exchange->trailers, status_of(refusal->code), info->name, *text);
+        return status_of(refusal->code);
+    }
+    switch (refusal->status) {
+    case 403:
+        return GRPC_PERMISSION_DENIED;
+    case 408:
+        return GRPC_DEADLINE_EXCEEDED;
+    case 413:
+    case 431:
+        return GRPC_RESOURCE_EXHAUSTED;
+    case 503:
+        return GRPC_UNAVAILABLE;
+    default:
+        return GRPC_INTERNAL;
+    }
+}
+
+static bool grpc_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    const char *text;
+
+    if (!exchange->is_http2) {
+        return false;
+    }
+    CHECK(!exchange->state); /* a call ends by grpc_end */
+    enum grpc_status status = take_refusal(exchange, refusal, &text);
+    end_exchange(exchange, status, text);
+    return true;
+}
+
+static void grpc_rejected(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    struct grpc_call *call = exchange->state;
+    const char *text;
+
+    CHECK(!call->is_begun); /* a method begins only when the request is whole */
+    enum grpc_status status = take_refusal(exchange, refusal, &text);
     grpc_end(call, status, text);
 }
 
@@ -189,14 +250,6 @@ void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_do
 }
 
 /* --- Being asked */
-
-bool grpc_is_call(const struct exchange *exchange)
-{
-    static const char type[] = "application/grpc";
-
-    return exchange->method == EXCHANGE_POST &&
-           span_has_prefix(exchange_field(exchange, "content-type"), span_of_string(type));
-}
 
 /* "100m": a number and its unit. What is shorter than a ms is one; what is too long for us is the longest. */
 static uint32_t timeout_of(const struct exchange *exchange)
@@ -240,6 +293,8 @@ static void grpc_run(struct exchange *exchange)
         grpc_end(call, GRPC_UNIMPLEMENTED, "messages are protobuf: application/grpc+proto");
     } else if (!call->method) {
         grpc_end(call, GRPC_UNIMPLEMENTED, "no such service or method");
+    } else {
+        exchange->is_duplex = call->method->takes_many;
     }
 }
 
@@ -265,19 +320,32 @@ static bool take_message(struct grpc_call *call, struct span message)
     return true;
 }
 
+static void grpc_describe_limit(const struct exchange *exchange, struct buf *out)
+{
+    buf_printf(out,
+               "a message is limited to %d bytes and a value in it to %d; PUT /v1/kv/KEY on this "
+               "port takes values of up to %llu bytes (--value-bytes)",
+               MESSAGE_BYTES_MAX, LIMIT_VALUE_BYTES,
+               (unsigned long long)exchange->door->config.value_bytes);
+}
+
 static void grpc_take(struct exchange *exchange)
 {
     struct grpc_call *call = exchange->state;
     struct span rest = buf_span(&exchange->body);
 
-    while (rest.size >= PREFIX_BYTES) {
+    while (rest.size >= PREFIX_BYTES && exchange->built.size < UNSENT_BYTES_MAX) {
         size_t size = ntohl(get_u32(rest.data + 1));
         if (rest.data[0]) {
             grpc_end(call, GRPC_UNIMPLEMENTED, "messages must not be compressed");
             return;
         }
         if (size > MESSAGE_BYTES_MAX) {
-            grpc_end(call, GRPC_RESOURCE_EXHAUSTED, too_large_text);
+            struct buf text = { 0 };
+            grpc_describe_limit(exchange, &text);
+            buf_append(&text, "", 1);
+            grpc_end(call, GRPC_RESOURCE_EXHAUSTED, (const char *)text.data);
+            buf_fini(&text);
             return;
         }
         if (rest.size - PREFIX_BYTES < size) {
@@ -289,7 +357,8 @@ static void grpc_take(struct exchange *exchange)
         rest = span_of(rest.data + PREFIX_BYTES + size, rest.size - PREFIX_BYTES - size);
     }
     exchange_take_body(exchange, exchange->body.size - rest.size);
-    if (!exchange->is_whole) {
+    exchange_pause_body(exchange, exchange->built.size >= UNSENT_BYTES_MAX);
+    if (!exchange->is_whole || exchange->is_body_paused) {
         return;
     }
     if (rest.size || (!call->request && !call->method->takes_many)) {
@@ -306,7 +375,9 @@ static void grpc_drained(struct exchange *exchange)
 {
     struct grpc_call *call = exchange->state;
 
-    if (call && call->method->on_drained) {
+    if (exchange->is_body_paused) {
+        grpc_take(exchange);
+    } else if (call && call->method->on_drained) {
         call->method->on_drained(call);
     }
 }
@@ -322,8 +393,24 @@ static void grpc_gone(struct exchange *exchange)
     }
 }
 
-const struct exchange_handler grpc_handler = { .run = grpc_run,
-                                               .take = grpc_take,
-                                               .on_drained = grpc_drained,
-                                               .on_gone = grpc_gone,
-                                               .body_max = MESSAGE_BYTES_MAX + PREFIX_BYTES };
+static const struct exchange_handler call_handler = {
+    .run = grpc_run,
+    .take = grpc_take,
+    .on_drained = grpc_drained,
+    .on_gone = grpc_gone,
+    .on_rejected = grpc_rejected,
+    .answer_refusal = grpc_answer_refusal,
+    .describe_limit = grpc_describe_limit,
+    .body_max = MESSAGE_BYTES_MAX + PREFIX_BYTES,
+};
+
+const struct exchange_handler *grpc_handler_of(const struct exchange *exchange)
+{
+    struct span type = exchange_field(exchange, "content-type");
+
+    if (exchange->method != EXCHANGE_POST ||
+        !span_has_prefix(type, span_of_string("application/grpc"))) {
+        return NULL;
+    }
+    return &call_handler;
+}

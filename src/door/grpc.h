@@ -52,13 +52,12 @@ struct grpc_call {
     void *state;               /* the method's */
 };
 
-extern const struct exchange_handler grpc_handler;
 /* "package.Service" */
 bool grpc_has_service(struct span name);
 /* Once a second: tells those who watch the node's health. */
 void grpc_node_tick(struct door *door);
-/* Whether it wants to be served by it. */
-bool grpc_is_call(const struct exchange *exchange);
+/* The handler for a gRPC call; NULL if the request is not one. */
+const struct exchange_handler *grpc_handler_of(const struct exchange *exchange);
 
 /* Adds a message to the answer; it leaves with the turn. */
 void grpc_send(struct grpc_call *call, const ProtobufCMessage *message);

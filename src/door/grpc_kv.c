@@ -71,12 +71,11 @@ static void get_done(void *arg, struct cairn_result *result)
     Cairn__V1__Meta meta;
     Cairn__V1__Attributes attributes;
 
-    if (result->status) {
-        grpc_fail(call, result->status, NULL);
-        return;
-    }
-    if (!exchange_has_room(call->exchange, result->value_size)) {
-        grpc_fail(call, ERR_BUSY, "too many large answers wait to be read");
+    const char *detail = NULL;
+    int status = result->status ? result->status
+                                : exchange_check_room(call->exchange, result->value_size, &detail);
+    if (status) {
+        grpc_fail(call, status, detail);
         return;
     }
     grpc_meta(&result->meta, &meta, &attributes);
@@ -180,11 +179,12 @@ struct scan {
 static void scan_end(struct grpc_call *call, int status)
 {
     struct scan *scan = call->state;
+    bool has_room = status != CAIRN_BUSY || exchange_has_room(call->exchange, SCAN_BYTES);
 
     cairn_scan_close(scan->scan);
     mem_free(scan);
     if (status) {
-        grpc_fail(call, status, NULL);
+        grpc_fail(call, status, has_room ? NULL : exchange_no_room_text);
     } else {
         grpc_end(call, GRPC_OK, NULL);
     }

@@ -25,10 +25,11 @@ static void get_done(void *arg, struct cairn_result *result)
     Cairn__Grpc__TextEntryIn answer = CAIRN__GRPC__TEXT_ENTRY_IN__INIT;
     Cairn__Grpc__TextEntry entry = CAIRN__GRPC__TEXT_ENTRY__INIT;
 
-    if (result->status) {
-        grpc_fail(call, result->status, NULL);
-    } else if (!exchange_has_room(call->exchange, result->value_size)) {
-        grpc_fail(call, ERR_BUSY, "too many large answers wait to be read");
+    const char *detail = NULL;
+    int status = result->status ? result->status
+                                : exchange_check_room(call->exchange, result->value_size, &detail);
+    if (status) {
+        grpc_fail(call, status, detail);
     } else if (!is_text(span_of(result->value, result->value_size))) {
         grpc_end(call, GRPC_FAILED_PRECONDITION, "the value is no text: ask cairn.v1.KV for it");
     } else {

@@ -1,5 +1,6 @@
 /* HTTP/1.1 on a connection: one request at a time, in order. What arrives behind a request that isn't answered yet waits, up to a
- * bound, then reading pauses.
+ * bound, then reading pauses. http1_framing.c finds the ends of header and body; libhttp_parser
+ * splits the header into its parts.
  *
  *   I1  exchange is the request under way, or that of which nothing has come yet; NULL only without memory.
  *   I2  Between an answer's env_conn_write and on_written its memory stays as it is. */
@@ -8,10 +9,9 @@
 
 #include "base/check.h"
 #include "base/limits.h"
-#include "door/door_private.h"
-#include "door/guard.h"
+#include "door/carrier.h"
+#include "door/http1_framing.h"
 #include "door/http_text.h"
-#include "door/serve.h"
 
 enum {
     PENDING_BYTES_MAX = 64 << 10,
@@ -22,6 +22,7 @@ enum {
 struct http1 {
     struct door_conn *conn;
     http_parser parser;
+    struct http1_framing framing;
     struct exchange *exchange;
     struct buf pending; /* arrived behind the request under way */
     struct buf head;    /* of the answer that is being sent */
@@ -32,7 +33,9 @@ struct http1 {
     bool is_stopping;
     bool is_draining; /* answered before the body has come, which is dropped */
     bool is_stream; /* the answer comes in pieces: it has no length, and ends with the connection */
-    int refusal;    /* found while parsing: what to answer */
+    bool is_in_body;          /* the header has been read, and more of the body is to come */
+    bool is_header_too_large; /* found while parsing */
+    bool has_eof;             /* the client has shut down its sending side */
     bool is_lingering; /* all is said; what still comes is dropped */
 };
 
@@ -53,7 +56,7 @@ static void write_answer(struct http1 *http)
 
     buf_clear(&http->head);
     buf_printf(&http->head, "HTTP/1.1 %d %s\r\ndate: %s\r\n" GUARD_HEADERS "%s", status,
-               http_text_reason(status), door->date, connection);
+               http_text_reason(status), door_date(door), connection);
     if (has_length) {
         buf_printf(&http->head, "content-length: %zu\r\n", exchange->content_size);
     }
@@ -76,8 +79,8 @@ static void write_answer(struct http1 *http)
 /* Who asked whether a body is wanted won't send it, or will: that can't be told from the next request. */
 static bool can_drain(const struct http1 *http)
 {
-    return http->exchange->path.data && !http->refusal && http->parser.http_errno == HPE_OK &&
-           http->parser.content_length <= DRAINED_BYTES_MAX &&
+    return http->is_in_body && !http->is_last && !http->framing.is_chunked &&
+           http->framing.left <= DRAINED_BYTES_MAX &&
            !exchange_field(http->exchange, "expect").data;
 }
 
@@ -88,7 +91,7 @@ static void http1_answer(struct exchange *exchange)
     http->is_draining = !exchange->is_whole && can_drain(http);
     http->is_last |= exchange->goes_on || http->is_stopping ||
                      (!exchange->is_whole && !http->is_draining) ||
-                     !http_should_keep_alive(&http->parser);
+                     !http_should_keep_alive(&http->parser) || http->framing.has_bare_lf;
     http->is_busy = !http->is_draining;
     if (http->is_writing) {
         http->is_waiting = true;
@@ -131,7 +134,34 @@ static void http1_go_on(struct exchange *exchange)
     }
 }
 
-static const struct exchange_carrier carrier = { http1_answer, http1_go_on };
+/* Reading stops while the handler is behind with the body, or too many requests wait. */
+static void pace_reading(struct http1 *http)
+{
+    bool is_paused = http->exchange->is_body_paused || http->pending.size > PENDING_BYTES_MAX;
+
+    env_conn_pause(http->conn->door->env, http->conn->raw, is_paused && !http->is_lingering);
+}
+
+static void http1_pace_body(struct exchange *exchange)
+{
+    struct http1 *http = exchange->carrier_ctx;
+
+    if (http->is_in_body) { /* a pause does not count against the client */
+        door_conn_wait(http->conn,
+                       exchange->is_body_paused ? DOOR_WAITS_FOR_ANSWER : DOOR_WAITS_FOR_BYTES);
+    }
+    pace_reading(http);
+}
+
+static const struct exchange_carrier carrier = { http1_answer, http1_go_on, http1_pace_body };
+
+/* After the end of input, the connection stays only to answer the requests that came whole. */
+static void close_if_finished(struct http1 *http)
+{
+    if (http->has_eof && !http->is_writing && (!http->is_busy || http->is_lingering)) {
+        door_conn_close(http->conn);
+    }
+}
 
 /* The request has come and its answer has gone. */
 static void finish(struct http1 *http)
@@ -141,6 +171,8 @@ static void finish(struct http1 *http)
         return;
     }
     exchange_reset(http->exchange);
+    http_parser_init(&http->parser, HTTP_REQUEST);
+    http->framing = (struct http1_framing){ 0 };
     http->is_busy = http->is_draining = false;
     door_conn_wait(http->conn, DOOR_WAITS_FOR_REQUEST);
 }
@@ -157,6 +189,7 @@ static void http1_on_written(struct door_conn *conn)
         write_more(http);
         return;
     } else if (!http->exchange->is_answered) { /* it was "100 Continue" */
+        close_if_finished(http);
         return;
     } else if (http->exchange->is_whole) {
         finish(http);
@@ -165,42 +198,78 @@ static void http1_on_written(struct door_conn *conn)
     } else {
         /* Closing while something arrives would let the system drop the answer on its way: the other side closes first. */
         http->is_lingering = true;
-        env_conn_pause(conn->door->env, conn->raw, false);
+        pace_reading(http);
         door_conn_wait(conn, DOOR_WAITS_FOR_END);
     }
     if (!http->is_busy && http->pending.size) {
         struct buf pending = http->pending;
         http->pending = (struct buf){ 0 };
-        env_conn_pause(conn->door->env, conn->raw, false);
+        pace_reading(http);
         read_on(http, buf_span(&pending));
         buf_fini(&pending);
     }
+    close_if_finished(http);
 }
 
 /* --- The request */
 
-static int refuse(struct http1 *http, int status)
+/* What a parser callback returns: -1 ends parsing. */
+static int check_fit(struct http1 *http, bool fits)
 {
-    http->refusal = http->refusal ? http->refusal : status;
-    return -1; /* ends parsing */
+    http->is_header_too_large |= !fits;
+    return fits ? 0 : -1;
 }
 
 static int on_url(http_parser *parser, const char *at, size_t size)
 {
     struct http1 *http = parser->data;
-    return exchange_add_target(http->exchange, span_of(at, size)) ? 0 : refuse(http, 431);
+    return check_fit(http, exchange_add_target(http->exchange, span_of(at, size)));
 }
 
 static int on_name(http_parser *parser, const char *at, size_t size)
 {
     struct http1 *http = parser->data;
-    return exchange_add_name(http->exchange, span_of(at, size)) ? 0 : refuse(http, 431);
+    return check_fit(http, exchange_add_name(http->exchange, span_of(at, size)));
 }
 
 static int on_value(http_parser *parser, const char *at, size_t size)
 {
     struct http1 *http = parser->data;
-    return exchange_add_value(http->exchange, span_of(at, size)) ? 0 : refuse(http, 431);
+    return check_fit(http, exchange_add_value(http->exchange, span_of(at, size)));
+}
+
+static int skip_body(http_parser *parser)
+{
+    return 1;
+}
+
+static const http_parser_settings settings = {
+    .on_url = on_url,
+    .on_header_field = on_name,
+    .on_header_value = on_value,
+    .on_headers_complete = skip_body,
+};
+
+/* Where the next request begins is unknown, so the connection ends with this answer. */
+static void reject(struct http1 *http, int status, const char *detail)
+{
+    http->is_last = true;
+    serve_reject(http->exchange, status, detail);
+    http->exchange->is_whole = status == 400; /* then nothing more of it is waited for */
+}
+
+static void reject_malformed(struct http1 *http, const char *problem)
+{
+    char detail[160];
+
+    snprintf(detail, sizeof detail, "malformed HTTP request: %s", problem);
+    reject(http, 400, detail);
+}
+
+static void reject_large_header(struct http1 *http)
+{
+    http->is_last = true;
+    serve_reject_large_header(http->exchange);
 }
 
 /* Whoever asks whether a body is wanted hears it before he sends it. */
@@ -210,103 +279,138 @@ static void tell_continue(struct http1 *http)
     struct span part = span_of(text, sizeof text - 1);
 
     if (http_text_equal(exchange_field(http->exchange, "expect"), "100-continue") &&
-        !http->is_writing) {
+        http->parser.http_minor > 0 && !http->is_writing) {
         http->is_writing = true;
         env_conn_write(http->conn->door->env, http->conn->raw, &part, 1);
     }
 }
 
-static int on_header(http_parser *parser)
+/* RFC 9112, 6.1 and 6.3. False: the request is rejected. */
+static bool check_codings(struct http1 *http, struct span codings)
 {
-    struct http1 *http = parser->data;
+    const uint8_t *comma = memrchr(codings.data, ',', codings.size);
+    size_t before = comma ? (size_t)(comma - codings.data) + 1 : 0;
+    struct span last = http_text_trim(span_of(codings.data + before, codings.size - before));
+
+    if (http->parser.http_minor == 0) {
+        reject_malformed(http, "HTTP/1.0 has no Transfer-Encoding");
+    } else if (exchange_field(http->exchange, "content-length").data) {
+        reject_malformed(http, "it has both Transfer-Encoding and Content-Length");
+    } else if (exchange_field_count(http->exchange, "transfer-encoding") > 1 ||
+               !http_text_equal(last, "chunked")) {
+        reject_malformed(http, "it must have one Transfer-Encoding, which ends in chunked");
+    } else if (comma) {
+        reject(http, 501, "chunked is the only supported Transfer-Encoding");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+/* Finds out how the body is delimited; *length stays 0 for chunks. False: it is rejected. */
+static bool check_head(struct http1 *http, uint64_t *length)
+{
     struct exchange *exchange = http->exchange;
-    const char *method = http_method_str((enum http_method)parser->method);
-    bool has_length = parser->content_length != UINT64_MAX;
-    bool has_body = (has_length && parser->content_length) || (parser->flags & F_CHUNKED);
+    struct span codings = exchange_field(exchange, "transfer-encoding");
+    struct span announced = exchange_field(exchange, "content-length");
+
+    if (http->parser.http_major != 1) {
+        reject(http, 505, "use HTTP/1.0, HTTP/1.1, or HTTP/2 with prior knowledge or ALPN");
+    } else if (http->parser.http_minor > 0 && !exchange_field(exchange, "host").data) {
+        reject_malformed(http, "HTTP/1.1 requires a Host header");
+    } else if (announced.data && (!http_text_number(announced, length) ||
+                                  exchange_field_count(exchange, "content-length") > 1)) {
+        reject_malformed(http, "Content-Length must be one decimal number");
+    } else if (http->framing.has_bare_lf && (*length || codings.data)) {
+        /* A proxy may not have seen the field that announces the body. */
+        reject_malformed(http, "the header lines of a request with a body must end with CR LF");
+    } else {
+        return !codings.data || check_codings(http, codings);
+    }
+    return false;
+}
+
+static void end_request(struct http1 *http)
+{
+    http->is_in_body = false;
+    http->is_busy = true;
+    http->exchange->is_whole = true;
+    if (!http->exchange->is_answered) {
+        door_conn_wait(http->conn, DOOR_WAITS_FOR_ANSWER);
+        serve_whole(http->exchange);
+    } else if (!http->is_writing) {
+        finish(http);
+    }
+}
+
+static void begin_request(struct http1 *http)
+{
+    struct exchange *exchange = http->exchange;
+    const char *method = http_method_str((enum http_method)http->parser.method);
+    uint64_t length = 0;
 
     exchange_set_method(exchange, span_of_string(method));
-    exchange->is_whole = !has_body;
-    door_conn_wait(http->conn, DOOR_WAITS_FOR_BYTES);
-    serve_head(exchange, has_length ? parser->content_length : 0);
-    if (exchange->is_answered) {
-        return exchange->is_whole || http->is_draining ? 0 : -1;
+    if (!check_head(http, &length)) {
+        return;
     }
-    if (has_body) {
+    if (length) {
+        http1_framing_expect_length(&http->framing, length);
+    } else if (exchange_field(exchange, "transfer-encoding").data) {
+        http1_framing_expect_chunks(&http->framing);
+    }
+    http->is_in_body = length || http->framing.is_chunked;
+    exchange->is_whole = !http->is_in_body;
+    door_conn_wait(http->conn, DOOR_WAITS_FOR_BYTES);
+    serve_head(exchange, length);
+    if (!http->is_in_body) {
+        end_request(http);
+    } else if (!exchange->is_answered) {
         tell_continue(http);
     }
-    return 0;
 }
 
-static int on_body(http_parser *parser, const char *at, size_t size)
+static void read_head(struct http1 *http, struct span *data)
 {
-    struct http1 *http = parser->data;
-    bool is_dropped = http->is_draining || http->exchange->is_answered;
-    int status = is_dropped ? 0 : exchange_add_body(http->exchange, span_of(at, size));
+    struct span head;
+    enum http1_framing_result result = http1_framing_head(&http->framing, data, &head);
+
+    if (head.size) { /* size 0 would mean the end of input */
+        http_parser_execute(&http->parser, &settings, (const char *)head.data, head.size);
+    }
+    enum http_errno error = HTTP_PARSER_ERRNO(&http->parser);
+    if (http->is_header_too_large || error == HPE_HEADER_OVERFLOW) {
+        reject_large_header(http);
+    } else if (error != HPE_OK) {
+        reject_malformed(http, http_errno_description(error));
+    } else if (result == HTTP1_FRAMING_MALFORMED) {
+        reject_malformed(http, http->framing.problem);
+    } else if (result == HTTP1_FRAMING_DONE) {
+        begin_request(http);
+    }
+}
+
+static void read_body(struct http1 *http, struct span *data)
+{
+    struct span part;
+    enum http1_framing_result result = http1_framing_body(&http->framing, data, &part);
 
     http->conn->since_us = http->conn->door->now_us;
-    if (status) {
-        return refuse(http, status);
+    if (part.size) {
+        serve_body(http->exchange, part);
     }
-    if (!is_dropped) {
-        serve_part(http->exchange);
+    if (result == HTTP1_FRAMING_TOO_LARGE) {
+        reject_large_header(http);
+    } else if (result == HTTP1_FRAMING_MALFORMED) {
+        reject_malformed(http, http->framing.problem);
+    } else if (result == HTTP1_FRAMING_DONE) {
+        end_request(http);
     }
-    return 0;
 }
-
-static int on_whole(http_parser *parser)
-{
-    http_parser_pause(parser, 1);
-    return 0;
-}
-
-static const http_parser_settings settings = {
-    .on_url = on_url,
-    .on_header_field = on_name,
-    .on_header_value = on_value,
-    .on_headers_complete = on_header,
-    .on_body = on_body,
-    .on_message_complete = on_whole,
-};
 
 static void keep(struct http1 *http, struct span data)
 {
     buf_append_span(&http->pending, data);
-    if (http->pending.size > PENDING_BYTES_MAX) {
-        env_conn_pause(http->conn->door->env, http->conn->raw, true);
-    }
-}
-
-/* What the parser didn't like. */
-static void answer_malformed(struct http1 *http)
-{
-    struct exchange *exchange = http->exchange;
-    enum http_errno error = HTTP_PARSER_ERRNO(&http->parser);
-    int status = http->refusal ? http->refusal : error == HPE_HEADER_OVERFLOW ? 431 : 400;
-
-    if (exchange->is_answered) { /* by its header; what follows is no HTTP */
-        http->is_last = true;
-        if (!http->is_writing) {
-            door_conn_close(http->conn);
-        }
-        return;
-    }
-    exchange->is_whole = status == 400; /* nothing more of it is waited for */
-    http->is_last = true;
-    switch (status) {
-    case 431:
-        exchange_refuse(exchange, 431, "the header is limited to %d KiB and %d fields",
-                        LIMIT_HTTP_HEADER_BYTES >> 10, LIMIT_HTTP_FIELDS);
-        break;
-    case 413:
-        exchange_refuse(exchange, 413, "the body is limited to %zu bytes",
-                        exchange->handler->body_max);
-        break;
-    case 400:
-        exchange_refuse(exchange, 400, "this is no HTTP: %s", http_errno_description(error));
-        break;
-    default:
-        exchange_refuse(exchange, status, "there is no room for the body now");
-    }
+    pace_reading(http);
 }
 
 static void read_on(struct http1 *http, struct span data)
@@ -315,24 +419,11 @@ static void read_on(struct http1 *http, struct span data)
         if (http->conn->wait == DOOR_WAITS_FOR_REQUEST) {
             door_conn_wait(http->conn, DOOR_WAITS_FOR_BYTES);
         }
-        size_t used =
-            http_parser_execute(&http->parser, &settings, (const char *)data.data, data.size);
-        enum http_errno error = HTTP_PARSER_ERRNO(&http->parser);
-        if (error == HPE_PAUSED) {
-            http_parser_pause(&http->parser, 0);
-            http->is_busy = true;
-            http->exchange->is_whole = true;
-            if (!http->exchange->is_answered) {
-                door_conn_wait(http->conn, DOOR_WAITS_FOR_ANSWER);
-                serve_whole(http->exchange);
-            } else if (!http->is_writing) {
-                finish(http);
-            }
-        } else if (error != HPE_OK) {
-            answer_malformed(http);
-            return;
+        if (http->is_in_body) {
+            read_body(http, &data);
+        } else {
+            read_head(http, &data);
         }
-        data = span_of(data.data + used, data.size - used);
     }
     if (data.size && !http->is_last) {
         keep(http, data);
@@ -373,8 +464,16 @@ static void http1_on_close(struct door_conn *conn)
     mem_free(http);
 }
 
+static void http1_on_eof(void *ctx)
+{
+    struct http1 *http = ctx;
+
+    http->has_eof = true;
+    close_if_finished(http);
+}
+
 const struct door_protocol http1_protocol = { http1_on_data, http1_on_written, http1_on_stop,
-                                              http1_on_close };
+                                              http1_on_close, NULL };
 
 bool http1_begin(struct door_conn *conn)
 {
@@ -392,5 +491,6 @@ bool http1_begin(struct door_conn *conn)
     http->parser.data = http;
     conn->state = http;
     conn->protocol = &http1_protocol;
+    env_conn_allow_half_close(conn->door->env, conn->raw, http1_on_eof, http);
     return true;
 }

@@ -3,17 +3,24 @@
  * What the library wants to send is gathered into `out` and written at the end of the turn, in one call for all answers of the turn.
  * The next is gathered when that has gone: so a peer who doesn't read costs one buffer, and contents wait where they are.
  *
- *   I1  A stream's exchange is the library's user data of it, until it closes.
- *   I2  Between env_conn_write and on_written `out` stays as it is. */
+ * Flow control is per stream. A stream's window reopens as its data is accepted, except while its
+ * handler has paused the body. The connection's window always reopens at once and the socket is never
+ * paused, so a slow upload holds up no other stream.
+ *
+ * Time limits are per stream, too (see stream_wait). A connection is idle only without streams.
+ *
+ *   I1  A struct stream is the library's user data of its stream, until that closes. Its exchange may
+ *       live longer.
+ *   I2  Between env_conn_write and on_written `out` stays as it is.
+ *   I3  At most STREAM_WINDOW bytes arrive for a body after it was paused. */
 #include <nghttp2/nghttp2.h>
 #include <stdio.h>
+#include <strings.h>
 
 #include "base/check.h"
 #include "base/limits.h"
-#include "door/door_private.h"
-#include "door/guard.h"
+#include "door/carrier.h"
 #include "door/http_text.h"
-#include "door/serve.h"
 
 enum {
     OUT_BYTES = 256 << 10,
@@ -28,8 +35,25 @@ struct http2 {
     nghttp2_session *session;
     struct buf out;
     struct env_task flush;
-    struct list exchanges;
+    struct list streams;
+    uint64_t idle_us; /* when the last stream closed */
+    uint64_t body_us; /* when body data last arrived, for any stream */
     bool is_writing;
+};
+
+struct stream {
+    struct list link; /* http->streams */
+    struct http2 *http;
+    struct exchange *exchange;
+    int32_t id;
+    size_t unconsumed;       /* body bytes for which the window has not been reopened */
+    size_t dropped;          /* body bytes that came after the answer */
+    size_t sent;             /* of the content */
+    struct env_task drained; /* tells the handler that all content so far was sent */
+    enum door_wait wait;     /* as of the last tick */
+    uint64_t since_us;       /* when that wait began, or last made progress */
+    bool has_head, is_header_too_large, is_reset;
+    bool is_streamed; /* the answer began with exchange_begin: its content is `built` */
 };
 
 /* --- Sending */
@@ -76,7 +100,19 @@ static void http2_on_written(struct door_conn *conn)
     struct http2 *http = conn->state;
 
     http->is_writing = false;
-    door_conn_wait(conn, DOOR_WAITS_FOR_REQUEST);
+    door_conn_wait(conn, DOOR_WAITS_FOR_ANSWER); /* no limit: http2_on_tick has its own */
+    flush_soon(http);
+}
+
+static void stream_reset(struct stream *stream, uint32_t error)
+{
+    struct http2 *http = stream->http;
+
+    if (!stream->is_reset &&
+        nghttp2_submit_rst_stream(http->session, NGHTTP2_FLAG_NONE, stream->id, error)) {
+        door_conn_close(http->conn);
+    }
+    stream->is_reset = true;
     flush_soon(http);
 }
 
@@ -102,82 +138,86 @@ static size_t cut_head(struct span head, nghttp2_nv *out, size_t max)
     return count;
 }
 
-static void send_trailers(struct http2 *http, const struct exchange *exchange)
+static int send_trailers(const struct stream *stream)
 {
     nghttp2_nv fields[HEADERS_MAX];
-    size_t count = cut_head(buf_span(&exchange->trailers), fields, HEADERS_MAX);
+    size_t count = cut_head(buf_span(&stream->exchange->trailers), fields, HEADERS_MAX);
 
-    nghttp2_submit_trailer(http->session, exchange->stream, fields, count);
+    return nghttp2_submit_trailer(stream->http->session, stream->id, fields, count);
 }
 
 /* Gives the library the next piece of a content. */
-static ssize_t read_content(nghttp2_session *session, int32_t stream, uint8_t *to, size_t size,
+static ssize_t read_content(nghttp2_session *session, int32_t id, uint8_t *to, size_t size,
                             uint32_t *flags, nghttp2_data_source *source, void *ctx)
 {
-    struct exchange *exchange = source->ptr;
-    struct span content =
-        exchange->goes_on || exchange->was_begun ? buf_span(&exchange->built) : exchange->content;
-    size_t left = content.size - exchange->sent;
+    struct stream *stream = source->ptr;
+    struct exchange *exchange = stream->exchange;
+    struct span content = stream->is_streamed ? buf_span(&exchange->built) : exchange->content;
+    size_t left = content.size - stream->sent;
+
     size = left < size ? left : size;
     if (size) {
-        memcpy(to, content.data + exchange->sent, size);
-        exchange->sent += size;
+        memcpy(to, content.data + stream->sent, size);
+        stream->sent += size;
+        stream->since_us = exchange->door->now_us;
     }
-    if (exchange->sent < content.size) {
-        return (ssize_t)size;
-    }
-    if (exchange->goes_on && size) {
+    if (stream->sent < content.size) {
         return (ssize_t)size;
     }
     if (exchange->goes_on) {
         buf_clear(&exchange->built);
         exchange_count_built(exchange);
-        exchange->sent = 0;
-        env_defer(exchange->door->env, &exchange->drained);
-        return NGHTTP2_ERR_DEFERRED;
+        stream->sent = 0;
+        env_defer(exchange->door->env, &stream->drained);
+        return size ? (ssize_t)size : NGHTTP2_ERR_DEFERRED;
     }
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (exchange->trailers.size) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-        send_trailers(ctx, exchange);
+        if (send_trailers(stream)) {
+            return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+        }
     }
     return (ssize_t)size;
 }
 
 static void on_drained(struct env_task *task)
 {
-    struct exchange *exchange = container_of(task, struct exchange, drained);
+    struct exchange *exchange = container_of(task, struct stream, drained)->exchange;
 
-    if (exchange->goes_on && exchange->carrier && exchange->handler->on_drained) {
+    if (exchange->goes_on && exchange->built.size == 0 && exchange->handler->on_drained) {
         exchange->handler->on_drained(exchange);
     }
 }
 
 static void http2_answer(struct exchange *exchange)
 {
-    struct http2 *http = exchange->carrier_ctx;
+    struct stream *stream = exchange->carrier_ctx;
+    struct http2 *http = stream->http;
     struct buf head = { 0 };
     nghttp2_nv fields[HEADERS_MAX];
     char status[4];
     bool has_content =
-        exchange->method != EXCHANGE_HEAD && exchange->status != 204 && exchange->status != 304;
-    nghttp2_data_provider content = { .source.ptr = exchange, .read_callback = read_content };
+        exchange->method != EXCHANGE_HEAD && (exchange->goes_on || exchange->content.size > 0);
+    nghttp2_data_provider content = { .source.ptr = stream, .read_callback = read_content };
 
-    exchange->was_begun = exchange->goes_on;
-    exchange->drained.run = on_drained;
+    stream->is_streamed = exchange->goes_on;
     snprintf(status, sizeof status, "%03u", (unsigned)exchange->status % 1000);
     fields[0] = (nghttp2_nv){ .name = (uint8_t *)":status",
                               .namelen = sizeof ":status" - 1,
                               .value = (uint8_t *)status,
                               .valuelen = sizeof status - 1 };
-    buf_printf(&head, "date: %s\r\n" GUARD_HEADERS, exchange->door->date);
+    buf_printf(&head, "date: %s\r\n" GUARD_HEADERS, door_date(exchange->door));
     if ((!exchange->goes_on || exchange->content_size > 0) && !exchange->trailers.size &&
         exchange->status != 204 && exchange->status != 304) {
         buf_printf(&head, "content-length: %zu\r\n", exchange->content_size);
     }
     buf_append_span(&head, buf_span(&exchange->head));
+    if (!has_content) { /* one HEADERS frame ends the stream: gRPC's Trailers-Only */
+        buf_append_span(&head, buf_span(&exchange->trailers));
+    }
     size_t count = 1 + cut_head(buf_span(&head), fields + 1, HEADERS_MAX - 1);
-    if (nghttp2_submit_response(http->session, exchange->stream, fields, count,
+    if (nghttp2_submit_response(http->session, stream->id, fields, count,
                                 has_content ? &content : NULL)) {
         door_conn_close(http->conn);
     }
@@ -187,19 +227,44 @@ static void http2_answer(struct exchange *exchange)
 
 static void http2_go_on(struct exchange *exchange)
 {
-    struct http2 *http = exchange->carrier_ctx;
+    struct stream *stream = exchange->carrier_ctx;
 
-    nghttp2_session_resume_data(http->session, exchange->stream);
+    nghttp2_session_resume_data(stream->http->session, stream->id);
+    flush_soon(stream->http);
+}
+
+/* Reopens the stream's window, unless the body is paused (I3). */
+static void http2_pace_body(struct exchange *exchange)
+{
+    struct stream *stream = exchange->carrier_ctx;
+    struct http2 *http = stream->http;
+
+    if (exchange->is_body_paused || stream->unconsumed == 0) {
+        return;
+    }
+    if (nghttp2_session_consume_stream(http->session, stream->id, stream->unconsumed)) {
+        door_conn_close(http->conn);
+    }
+    stream->unconsumed = 0;
     flush_soon(http);
 }
 
-static const struct exchange_carrier carrier = { http2_answer, http2_go_on };
+static const struct exchange_carrier carrier = { http2_answer, http2_go_on, http2_pace_body };
 
 /* --- Requests */
 
-static struct exchange *exchange_of(nghttp2_session *session, int32_t stream)
+static struct stream *stream_of(nghttp2_session *session, int32_t id)
 {
-    return nghttp2_session_get_stream_user_data(session, stream);
+    return nghttp2_session_get_stream_user_data(session, id);
+}
+
+static void stream_free(struct stream *stream)
+{
+    stream->http->idle_us = stream->http->conn->door->now_us;
+    list_remove(&stream->link);
+    list_remove(&stream->drained.link);
+    exchange_abandon(stream->exchange);
+    mem_free(stream);
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *ctx)
@@ -209,28 +274,47 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         return 0;
     }
-    struct exchange *exchange = exchange_new(http->conn->door, &carrier, http);
+    struct stream *stream = MEM_TRY_NEW(NULL, struct stream);
+    struct exchange *exchange = stream ? exchange_new(http->conn->door, &carrier, stream) : NULL;
     if (!exchange) {
+        mem_free(stream);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     }
-    exchange->stream = frame->hd.stream_id;
     exchange->is_http2 = true;
     exchange->raw = http->conn->raw;
-    list_append(&http->exchanges, &exchange->link);
-    return nghttp2_session_set_stream_user_data(session, frame->hd.stream_id, exchange);
+    stream->http = http;
+    stream->exchange = exchange;
+    stream->id = frame->hd.stream_id;
+    stream->drained.run = on_drained;
+    stream->wait = DOOR_WAITS_FOR_BYTES;
+    stream->since_us = http->conn->door->now_us;
+    list_append(&http->streams, &stream->link);
+    return nghttp2_session_set_stream_user_data(session, stream->id, stream);
+}
+
+/* A request may carry Host beside :authority if they agree (RFC 9113, 8.3.1). */
+static bool repeats_host(const struct exchange *exchange, struct span name, struct span value)
+{
+    if (!span_equal(name, span_of_string("host"))) {
+        return false;
+    }
+    struct span known = exchange_field(exchange, "host");
+    return known.data && known.size == value.size &&
+           strncasecmp((const char *)known.data, (const char *)value.data, value.size) == 0;
 }
 
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_size, const uint8_t *value, size_t value_size, uint8_t flags,
                      void *ctx)
 {
-    struct exchange *exchange = exchange_of(session, frame->hd.stream_id);
+    struct stream *stream = stream_of(session, frame->hd.stream_id);
     struct span key = span_of(name, name_size), text = span_of(value, value_size);
     bool fits = true;
 
-    if (!exchange || exchange->path.data) { /* trailers: nobody asks for them */
+    if (!stream || stream->has_head || stream->is_header_too_large) { /* trailers are ignored */
         return 0;
     }
+    struct exchange *exchange = stream->exchange;
     if (span_equal(key, span_of_string(":method"))) {
         exchange_set_method(exchange, text);
     } else if (span_equal(key, span_of_string(":path"))) {
@@ -238,86 +322,151 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     } else if (span_equal(key, span_of_string(":authority"))) {
         fits = exchange_add_name(exchange, span_of_string("host")) &&
                exchange_add_value(exchange, text);
-    } else if (key.data[0] != ':') {
+    } else if (key.data[0] != ':' && !repeats_host(exchange, key, text)) {
         fits = exchange_add_name(exchange, key) && exchange_add_value(exchange, text);
     }
-    exchange->is_too_large |= !fits;
+    stream->is_header_too_large = !fits;
     return 0;
 }
 
-static void take_head(struct exchange *exchange)
+static void take_head(struct stream *stream)
 {
     uint64_t length = 0;
 
-    if (exchange->is_too_large) {
-        exchange_refuse(exchange, 431, "the header is limited to %d KiB and %d fields",
-                        LIMIT_HTTP_HEADER_BYTES >> 10, LIMIT_HTTP_FIELDS);
+    stream->has_head = true;
+    if (stream->is_header_too_large) {
+        serve_reject_large_header(stream->exchange);
         return;
     }
-    http_text_number(exchange_field(exchange, "content-length"), &length);
-    serve_head(exchange, length);
+    http_text_number(exchange_field(stream->exchange, "content-length"), &length);
+    serve_head(stream->exchange, length);
+}
+
+static bool is_open_for_body(const struct stream *stream)
+{
+    return stream->has_head && !stream->exchange->is_whole;
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *ctx)
 {
-    struct exchange *exchange = exchange_of(session, frame->hd.stream_id);
-    bool is_head = frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
+    struct stream *stream = stream_of(session, frame->hd.stream_id);
 
-    if (!exchange || (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)) {
+    if (!stream || (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)) {
         return 0;
     }
-    exchange->is_whole |= (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (is_head) {
-        take_head(exchange);
+    if (frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
+        take_head(stream);
     }
-    if (exchange->is_whole && (!exchange->is_answered || exchange->goes_on)) {
-        serve_whole(exchange);
+    if (frame->hd.flags & NGHTTP2_FLAG_END_STREAM && is_open_for_body(stream)) {
+        stream->exchange->is_whole = true;
+        serve_whole(stream->exchange);
     }
     return 0;
 }
 
-/* Who was answered before he had sent all may go on for a while: some clients take it for an error when their stream is reset. */
-static int drop(nghttp2_session *session, struct exchange *exchange, size_t size)
+static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
+                         size_t size, void *ctx)
 {
-    exchange->dropped += size;
-    return exchange->dropped > DROPPED_MAX
-               ? nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, exchange->stream,
-                                           NGHTTP2_NO_ERROR)
-               : 0;
+    struct http2 *http = ctx;
+    struct stream *stream = stream_of(session, id);
+
+    if (nghttp2_session_consume_connection(session, size)) {
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
+    if (!stream || !is_open_for_body(stream)) {
+        return 0;
+    }
+    struct exchange *exchange = stream->exchange;
+    http->body_us = http->conn->door->now_us;
+    stream->unconsumed += size;
+    if (!exchange->is_answered || exchange->goes_on) {
+        serve_body(exchange, span_of(data, size));
+    } else if ((stream->dropped += size) > DROPPED_MAX) {
+        /* Not earlier: some clients report a reset as an error, although they have the answer. */
+        stream_reset(stream, NGHTTP2_NO_ERROR);
+    }
+    http2_pace_body(exchange);
+    return 0;
 }
 
-static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t stream,
-                         const uint8_t *data, size_t size, void *ctx)
+static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error, void *ctx)
 {
-    struct exchange *exchange = exchange_of(session, stream);
+    struct stream *stream = stream_of(session, id);
 
-    if (!exchange || (exchange->is_answered && !exchange->goes_on)) {
-        return exchange ? drop(session, exchange, size) : 0;
+    if (stream) {
+        nghttp2_session_set_stream_user_data(session, id, NULL);
+        stream_free(stream);
     }
-    int status = exchange_add_body(exchange, span_of(data, size));
-    if (status && exchange->goes_on) {
-        nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, stream, NGHTTP2_ENHANCE_YOUR_CALM);
-    } else if (status == 413) {
-        exchange_refuse(exchange, 413, "the body is limited to %zu bytes",
-                        exchange->handler->body_max);
-    } else if (status) {
-        exchange_refuse(exchange, status, "there is no room for the body now");
+    return 0;
+}
+
+/* --- Time limits */
+
+/* Whose turn it is. A stream that waits for the node, such as a quiet watch, has no time limit. */
+static enum door_wait stream_wait(const struct stream *stream)
+{
+    const struct exchange *exchange = stream->exchange;
+
+    if (nghttp2_session_get_stream_local_close(stream->http->session, stream->id) == 1) {
+        return DOOR_WAITS_FOR_BYTES; /* all is sent; the client has yet to end its request */
+    }
+    if (exchange->is_answered && (!exchange->goes_on || exchange->built.size > stream->sent)) {
+        return DOOR_WAITS_FOR_READER;
+    }
+    bool is_between_messages = exchange->is_duplex && exchange->body.size == 0;
+    return exchange->is_whole || exchange->is_body_paused || is_between_messages
+               ? DOOR_WAITS_FOR_ANSWER
+               : DOOR_WAITS_FOR_BYTES;
+}
+
+/* Sends GOAWAY; the connection closes when that is written. */
+static void go_away(struct http2 *http, uint32_t error)
+{
+    if (nghttp2_session_terminate_session(http->session, error)) {
+        door_conn_close(http->conn);
+    }
+    flush_soon(http);
+}
+
+static void stream_tick(struct stream *stream)
+{
+    struct http2 *http = stream->http;
+    const struct door *door = http->conn->door;
+    enum door_wait wait = stream_wait(stream);
+    bool is_receiving = wait == DOOR_WAITS_FOR_BYTES && stream->has_head;
+
+    if (wait != stream->wait) {
+        stream->wait = wait;
+        stream->since_us = door->now_us;
+    }
+    /* A client may send its bodies one after another, so data for any stream is progress. */
+    if (!door_wait_is_over(door, wait, stream->since_us) ||
+        (is_receiving && !door_wait_is_over(door, wait, http->body_us))) {
+        return;
+    }
+    if (!stream->has_head) { /* an unfinished header blocks the whole connection */
+        go_away(http, NGHTTP2_ENHANCE_YOUR_CALM);
+    } else if (wait == DOOR_WAITS_FOR_READER) {
+        stream_reset(stream, NGHTTP2_CANCEL);
+    } else if (stream->exchange->is_answered && !stream->exchange->goes_on) {
+        stream_reset(stream, NGHTTP2_NO_ERROR);
     } else {
-        serve_part(exchange);
+        serve_reject(stream->exchange, 408, "no data of the request body arrived for 30 seconds");
     }
-    return 0;
 }
 
-static int on_stream_close(nghttp2_session *session, int32_t stream, uint32_t error, void *ctx)
+static void http2_on_tick(struct door_conn *conn)
 {
-    struct exchange *exchange = exchange_of(session, stream);
+    struct http2 *http = conn->state;
 
-    if (exchange) {
-        nghttp2_session_set_stream_user_data(session, stream, NULL);
-        list_remove(&exchange->link);
-        exchange_abandon(exchange);
+    LIST_FOR(link, &http->streams) /* streams close only when the library sends or receives */
+    {
+        stream_tick(container_of(link, struct stream, link));
     }
-    return 0;
+    if (list_is_empty(&http->streams) &&
+        door_wait_is_over(conn->door, DOOR_WAITS_FOR_REQUEST, http->idle_us)) {
+        go_away(http, NGHTTP2_NO_ERROR);
+    }
 }
 
 /* --- The connection */
@@ -326,7 +475,6 @@ static void http2_on_data(struct door_conn *conn, struct span data)
 {
     struct http2 *http = conn->state;
 
-    door_conn_wait(conn, http->is_writing ? DOOR_WAITS_FOR_READER : DOOR_WAITS_FOR_REQUEST);
     if (nghttp2_session_mem_recv(http->session, data.data, data.size) < 0) {
         door_conn_close(conn);
         return;
@@ -350,8 +498,8 @@ static void http2_on_close(struct door_conn *conn)
 
     list_remove(&http->flush.link);
     struct list *link;
-    while ((link = list_take_first(&http->exchanges))) { /* the library doesn't tell their end */
-        exchange_abandon(container_of(link, struct exchange, link));
+    while ((link = list_take_first(&http->streams))) { /* the library doesn't tell their end */
+        stream_free(container_of(link, struct stream, link));
     }
     nghttp2_session_del(http->session);
     buf_fini(&http->out);
@@ -359,7 +507,7 @@ static void http2_on_close(struct door_conn *conn)
 }
 
 const struct door_protocol http2_protocol = { http2_on_data, http2_on_written, http2_on_stop,
-                                              http2_on_close };
+                                              http2_on_close, http2_on_tick };
 
 static int session_open(struct http2 *http)
 {
@@ -369,16 +517,23 @@ static int session_open(struct http2 *http)
         { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, LIMIT_HTTP_HEADER_BYTES },
     };
     nghttp2_session_callbacks *callbacks;
+    nghttp2_option *option;
 
-    if (nghttp2_session_callbacks_new(&callbacks)) {
+    if (nghttp2_option_new(&option)) {
         return ERR_NO_MEMORY;
     }
+    if (nghttp2_session_callbacks_new(&callbacks)) {
+        nghttp2_option_del(option);
+        return ERR_NO_MEMORY;
+    }
+    nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data_chunk);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
-    int error = nghttp2_session_server_new(&http->session, callbacks, http);
+    int error = nghttp2_session_server_new2(&http->session, callbacks, http, option);
+    nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
     if (!error) {
         error = nghttp2_submit_settings(http->session, NGHTTP2_FLAG_NONE, settings,
@@ -400,7 +555,8 @@ bool http2_begin(struct door_conn *conn)
     }
     http->conn = conn;
     http->flush.run = flush;
-    list_init(&http->exchanges);
+    http->idle_us = conn->door->now_us;
+    list_init(&http->streams);
     if (session_open(http)) {
         nghttp2_session_del(http->session);
         mem_free(http);

@@ -54,8 +54,8 @@ static void buf_keep_small(struct buf *buf)
 /* Takes out of it what outlives a request: memory for the next one. */
 void exchange_reset(struct exchange *exchange)
 {
+    CHECK(!exchange->is_running); /* I2 */
     exchange->door->held_bytes -= exchange->held;
-    list_remove(&exchange->drained.link);
     party_leave(exchange);
     free(exchange->owned);
     buf_keep_small(&exchange->text);
@@ -123,6 +123,23 @@ void exchange_set_method(struct exchange *exchange, struct span name)
 bool exchange_has_room(const struct exchange *exchange, size_t size)
 {
     return exchange->door->held_bytes + size <= LIMIT_HTTP_HELD_BYTES;
+}
+
+_Static_assert(LIMIT_HTTP_HELD_BYTES == 512 << 20 && LIMIT_VALUE_BYTES == 8388608,
+               "the texts in this file name these limits");
+
+const char exchange_no_room_text[] =
+    "the requests and responses in progress fill this node's buffer limit of 512 MiB; retry later";
+
+int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail)
+{
+    if (size > LIMIT_HTTP_HELD_BYTES) {
+        *detail = "the response would exceed this node's buffer limit of 512 MiB; GET /v1/kv/KEY "
+                  "on this port reads values of any size";
+        return ERR_VALUE_TOO_LARGE;
+    }
+    *detail = exchange_no_room_text;
+    return exchange_has_room(exchange, size) ? 0 : ERR_BUSY;
 }
 
 static bool text_add(struct exchange *exchange, struct span part)
@@ -196,18 +213,25 @@ bool exchange_add_value(struct exchange *exchange, struct span part)
     return text_add(exchange, part);
 }
 
-int exchange_add_body(struct exchange *exchange, struct span part)
+bool exchange_add_body(struct exchange *exchange, struct span part)
 {
-    if (exchange->body.size + part.size > exchange->handler->body_max) {
-        return 413;
-    }
     if (!exchange_has_room(exchange, part.size) ||
         !buf_try_reserve(&exchange->body, NULL, part.size)) {
-        return 503;
+        return false;
     }
     buf_append_span(&exchange->body, part);
     hold(exchange, part.size);
-    return 0;
+    return true;
+}
+
+void exchange_pause_body(struct exchange *exchange, bool is_paused)
+{
+    if (exchange->is_body_paused != is_paused) {
+        exchange->is_body_paused = is_paused;
+        if (exchange->carrier) {
+            exchange->carrier->pace_body(exchange);
+        }
+    }
 }
 
 void exchange_take_body(struct exchange *exchange, size_t size)
@@ -250,6 +274,13 @@ size_t exchange_field_count(const struct exchange *exchange, const char *name)
 
 /* --- The answer */
 
+static void handler_done(struct exchange *exchange)
+{
+    exchange->door->in_flight -= exchange->is_running;
+    exchange->is_running = false;
+    exchange_pause_body(exchange, false); /* the carrier discards the rest */
+}
+
 static void answer(struct exchange *exchange, int status)
 {
     struct door *door = exchange->door;
@@ -259,8 +290,7 @@ static void answer(struct exchange *exchange, int status)
     exchange->status = status;
     door->counters.answers[status / 100 % 6]++;
     if (!exchange->goes_on) {
-        door->in_flight -= exchange->is_running;
-        exchange->is_running = false;
+        handler_done(exchange);
     }
     if (exchange->carrier) {
         exchange->carrier->answer(exchange);
@@ -313,8 +343,7 @@ void exchange_end(struct exchange *exchange)
     struct door *door = exchange->door;
 
     exchange->goes_on = false;
-    door->in_flight -= exchange->is_running;
-    exchange->is_running = false;
+    handler_done(exchange);
     if (exchange->carrier) {
         exchange->carrier->go_on(exchange);
     } else {
@@ -325,50 +354,84 @@ void exchange_end(struct exchange *exchange)
 
 /* --- Errors */
 
-/* RFC 9457, with the name of the error and whether a repetition may help beside it. */
-static void answer_problem(struct exchange *exchange, int status, const char *title,
-                           const char *detail, const struct cairn_error_info *info)
+const char *exchange_default_detail(int code)
 {
-    json_t *problem = json_pack("{s:s, s:i}", "title", title, "status", status);
+    switch (code) {
+    case ERR_VALUE_TOO_LARGE:
+        return "this request can store a value of at most 8388608 bytes; PUT /v1/kv/KEY with a "
+               "Content-Length takes values up to --value-bytes";
+    case ERR_STORE_FULL:
+        return "a node's store has reached the size set by its --map-bytes";
+    default:
+        return NULL;
+    }
+}
 
-    if (detail && *detail) {
-        json_object_set_new(problem, "detail", json_string(detail));
+void exchange_format_refusal(const struct exchange_refusal *refusal, struct buf *out)
+{
+    const struct cairn_error_info *info = refusal->code ? cairn_error(refusal->code) : NULL;
+    const char *title = info ? info->text : http_text_reason(refusal->status);
+    json_t *problem = json_pack("{s:s, s:i}", "title", title, "status", refusal->status);
+
+    if (refusal->detail && *refusal->detail) {
+        json_object_set_new(problem, "detail", json_string(refusal->detail));
     }
     if (info) {
         json_object_set_new(problem, "code", json_string(info->name));
     }
     char *text = json_dumps(problem, JSON_COMPACT);
     json_decref(problem);
-    buf_clear(&exchange->built);
-    buf_printf(&exchange->built, "%s\n", text ? text : "{}");
+    buf_printf(out, "%s", text ? text : "{}");
     free(text);
+}
+
+static void add_refusal_headers(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    int code = refusal->code;
+
     exchange_head(exchange, "content-type", "application/problem+json");
-    exchange_answer(exchange, status);
-}
-
-void exchange_refuse_built(struct exchange *exchange, int status)
-{
-    if (status == 503) {
-        exchange_head(exchange, "retry-after", "1");
-    }
-    buf_append(&exchange->built, "", 1);
-    answer_problem(exchange, status, http_text_reason(status), (const char *)exchange->built.data,
-                   NULL);
-}
-
-void exchange_fail(struct exchange *exchange, int code, const char *detail)
-{
-    const struct cairn_error_info *info = cairn_error(code);
-    int status = err_info(code)->http_status;
-
     if (code == ERR_UNKNOWN_OUTCOME || code == ERR_CANCELLED) {
-        status = 504;
         exchange_head(exchange, "cairn-outcome", "unknown");
-    } else if (info->is_retryable) {
+    } else if (code ? cairn_error(code)->is_retryable : refusal->status == 503) {
         exchange_head(exchange, "retry-after", "1");
     } else if (code == ERR_UNAUTHENTICATED) { /* browsers ask people, for a name and a token */
         exchange_head(exchange, "www-authenticate", "Bearer realm=\"cairn\"");
         exchange_head(exchange, "www-authenticate", "Basic realm=\"cairn\", charset=\"UTF-8\"");
     }
-    answer_problem(exchange, status, info->text, detail, info);
+}
+
+void exchange_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    const struct exchange_handler *handler = exchange->handler;
+
+    buf_clear(&exchange->built);
+    if (handler && handler->answer_refusal && handler->answer_refusal(exchange, refusal)) {
+        return;
+    }
+    add_refusal_headers(exchange, refusal);
+    exchange_format_refusal(refusal, &exchange->built);
+    buf_append(&exchange->built, "\n", 1);
+    exchange_answer(exchange, refusal->status);
+}
+
+void exchange_refuse_built(struct exchange *exchange, int status)
+{
+    struct buf detail = exchange->built;
+
+    exchange->built = (struct buf){ 0 };
+    buf_append(&detail, "", 1);
+    struct exchange_refusal refusal = { .status = status, .detail = (const char *)detail.data };
+    exchange_answer_refusal(exchange, &refusal);
+    buf_fini(&detail);
+}
+
+void exchange_fail(struct exchange *exchange, int code, const char *detail)
+{
+    struct exchange_refusal refusal = {
+        .status = code == ERR_CANCELLED ? 504 : err_info(code)->http_status,
+        .code = code,
+        .detail = detail ? detail : exchange_default_detail(code),
+    };
+
+    exchange_answer_refusal(exchange, &refusal);
 }

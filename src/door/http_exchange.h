@@ -8,7 +8,9 @@
  *
  *   I1  A handler answers each exchange once, and doesn't touch it afterwards.
  *   I2  While a handler works on it, it lives, also when the connection has gone: then `carrier` is NULL, and the answer frees it.
- *       Writes that were asked for are made, as if the answer had been lost. */
+ *       Writes that were asked for are made, as if the answer had been lost.
+ *   I3  While a handler is running, only that handler answers. Others report to it through on_rejected
+ *       and on_gone (carrier.h). */
 #ifndef DOOR_HTTP_EXCHANGE_H
 #define DOOR_HTTP_EXCHANGE_H
 
@@ -39,6 +41,15 @@ struct exchange_carrier {
     void (*answer)(struct exchange *exchange);
     /* Of an answer that goes on: there is more content, or its end. */
     void (*go_on)(struct exchange *exchange);
+    /* is_body_paused has changed. */
+    void (*pace_body)(struct exchange *exchange);
+};
+
+/* Why a request failed. */
+struct exchange_refusal {
+    int status;         /* of HTTP */
+    int code;           /* of tbl/errors.def; 0: none */
+    const char *detail; /* for people; may be NULL */
 };
 
 /* Who serves. */
@@ -51,7 +62,15 @@ struct exchange_handler {
     void (*on_drained)(struct exchange *exchange);
     /* The asker has gone before the answer's end; exchange_answer or exchange_end must still come, now or later. NULL: they come anyway. */
     void (*on_gone)(struct exchange *exchange);
-    size_t body_max;
+    /* Required with take: the rest of the body will not be delivered. The handler cancels its work and
+     * finishes its answer before it returns. */
+    void (*on_rejected)(struct exchange *exchange, const struct exchange_refusal *refusal);
+    /* Answers with a refusal in the form that this handler's clients need, also before run. NULL, or
+     * false: it is sent as problem+json. */
+    bool (*answer_refusal)(struct exchange *exchange, const struct exchange_refusal *refusal);
+    /* Appends a sentence that names the limit which a body exceeded. NULL: it names body_max. */
+    void (*describe_limit)(const struct exchange *exchange, struct buf *out);
+    size_t body_max; /* bytes of the body that may be buffered */
     const struct exchange_handler *larger; /* takes a body that is announced with more, in parts; NULL: it is refused */
     /* What it answers this node knows by itself: so it is asked here whether who wants it is a user. Without take. */
     bool is_for_users;
@@ -63,11 +82,8 @@ struct exchange {
     void *carrier_ctx;
     struct env_conn *raw; /* the connection; as long as there is a carrier */
     struct door_party *party; /* who asks, from serve_head on; NULL: nobody has asked yet */
-    struct list link; /* HTTP/2: of the connection */
     struct list waiting; /* among those that wait for the same answer of the cluster: of its party, or of the page */
-    int32_t stream;
-    size_t dropped; /* of a body that came behind the answer */
-    bool is_http2, is_too_large;
+    bool is_http2;
 
     enum exchange_method method;
     struct buf text; /* target and fields */
@@ -76,7 +92,9 @@ struct exchange {
     struct exchange_field *fields;
     size_t field_count, field_capacity;
     struct buf body;
-    bool is_whole; /* all of the body has come */
+    bool is_whole;       /* all of the body has come */
+    bool is_duplex;      /* the body is a stream of messages, with any pauses between them */
+    bool is_body_paused; /* see exchange_pause_body */
 
     const struct exchange_handler *handler;
     void *state;     /* the handler's */
@@ -90,10 +108,7 @@ struct exchange {
     struct span content; /* what is sent: a part of one of them */
     size_t content_size; /* what the header says, also without content (HEAD) */
     bool goes_on;        /* more content may follow: exchange_send, exchange_end */
-    bool was_begun;      /* by exchange_begin: what is sent is `built`, which grows */
-    size_t sent;         /* of the content; HTTP/2 only */
-    struct env_task drained; /* tells the handler that all was sent, and that there may be more */
-    struct buf trailers; /* as head; HTTP/2 only */
+    struct buf trailers; /* as head; HTTP/2 only. Without exchange_begin they go with the head */
     size_t held;         /* bytes of it that the door counts, */
     size_t built_held;   /* and of them, those of `built` */
 };
@@ -113,8 +128,8 @@ bool exchange_add_target(struct exchange *exchange, struct span part);
 /* Pieces of names and values, in order. A piece of a name behind one of a value begins a new field. */
 bool exchange_add_name(struct exchange *exchange, struct span part);
 bool exchange_add_value(struct exchange *exchange, struct span part);
-/* Part of the body; 0, or what the answer says then (413, 503). */
-int exchange_add_body(struct exchange *exchange, struct span part);
+/* For serve_body. False: there is no room for it now. */
+bool exchange_add_body(struct exchange *exchange, struct span part);
 
 /* --- For handlers */
 
@@ -128,12 +143,20 @@ size_t exchange_field_count(const struct exchange *exchange, const char *name);
 
 /* Drops bytes from the front of the body that have been used. */
 void exchange_take_body(struct exchange *exchange, size_t size);
+/* Stops or resumes the client's sending of this body, without affecting other exchanges. What is on its
+ * way still arrives: one read of HTTP/1, one stream window of HTTP/2. Resume only when the buffered body
+ * has been taken, or it grows without bound. The end of the answer resumes it. */
+void exchange_pause_body(struct exchange *exchange, bool is_paused);
 
 /* Bytes were appended to `built`, or dropped: the door counts them. The functions below do that themselves. */
 void exchange_count_built(struct exchange *exchange);
 /* Whether the door may hold so much more until it is sent. False: the exchange is to be refused with 503. To be asked before an answer of
  * some size is made: its size shows only when the cluster has told it. */
 bool exchange_has_room(const struct exchange *exchange, size_t size);
+/* The same for an answer that holds a whole value: 0, ERR_BUSY, or ERR_VALUE_TOO_LARGE if it can never
+ * fit. *detail names the limit. */
+int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail);
+extern const char exchange_no_room_text[];
 
 /* Adds a header to the answer; the name is a constant in small letters, the format too, as printf's. */
 #define exchange_head(exchange, name, ...) exchange_head_((exchange), name ": ", __VA_ARGS__)
@@ -153,6 +176,11 @@ void exchange_answer_size(struct exchange *exchange, int status, size_t size);
 void exchange_refuse_built(struct exchange *exchange, int status);
 /* The same for a code of tbl/errors.def; detail may be NULL. */
 void exchange_fail(struct exchange *exchange, int code, const char *detail);
+void exchange_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal);
+/* A refusal as the JSON of RFC 9457, on one line without a line feed. */
+void exchange_format_refusal(const struct exchange_refusal *refusal, struct buf *out);
+/* The detail of an error that has no better one: the limit that applied. NULL: there is none. */
+const char *exchange_default_detail(int code);
 
 /* An answer in pieces: begins with exchange_begin, goes on with what is appended to `built` and exchange_send, ends with exchange_end,
  * which frees it as exchange_answer does. */

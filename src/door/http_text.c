@@ -89,7 +89,7 @@ void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES])
 
 /* --- Percent-encoding */
 
-static int hex_digit(uint8_t letter)
+int http_text_hex_digit(uint8_t letter)
 {
     letter = small_letter(letter);
     return letter >= '0' && letter <= '9'   ? letter - '0'
@@ -105,8 +105,8 @@ bool http_text_decode(struct span text, struct buf *out)
     for (size_t i = 0; i < text.size; i++) {
         uint8_t byte = text.data[i];
         if (byte == '%') {
-            int high = i + 2 < text.size ? hex_digit(text.data[i + 1]) : -1;
-            int low = i + 2 < text.size ? hex_digit(text.data[i + 2]) : -1;
+            int high = i + 2 < text.size ? http_text_hex_digit(text.data[i + 1]) : -1;
+            int low = i + 2 < text.size ? http_text_hex_digit(text.data[i + 2]) : -1;
             if (high < 0 || low < 0) {
                 return false;
             }

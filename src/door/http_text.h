@@ -17,6 +17,8 @@ enum { HTTP_DATE_BYTES = 30 };
 /* "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110, 5.6.7). */
 void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES]);
 
+/* The value of a hexadecimal digit in either case, or -1. */
+int http_text_hex_digit(uint8_t letter);
 /* Appends the bytes that a part of a target stands for (RFC 3986, 2.1). False: a '%' without two digits. */
 bool http_text_decode(struct span text, struct buf *out);
 /* Appends the bytes so that they are one part of a path or a query; slashes stay. */

@@ -31,6 +31,8 @@ extern const struct exchange_handler rest_content_write;
 
 /* Key and conditions of a PUT or DELETE, whose verb is set. The request borrows the key. False: it is answered. */
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key);
+/* Answers it with an error. */
+void rest_fail_write(struct exchange *exchange, int code);
 /* Answers it; arg is the exchange. */
 void rest_write_done(void *arg, struct cairn_result *result);
 

@@ -2,13 +2,14 @@
  * its size.
  *
  * An answer begins with the first piece: what is wrong until then is told by a status. After that it ends before its announced length. */
+#include "base/check.h"
 #include "base/mem.h"
 #include "door/door_private.h"
 #include "door/rest.h"
 
 enum {
     PIECE_BYTES = 256 << 10,
-    BACKLOG_BYTES = 4 << 20, /* of a body: its connection rests as soon as the cluster is behind */
+    BACKLOG_BYTES = 4 << 20, /* of a paused body: above all that can still be on its way */
 };
 
 /* --- Reading */
@@ -34,7 +35,7 @@ static void end(struct sending *sending, int error)
         exchange_end(exchange);
     } else {
         buf_clear(&exchange->head); /* it told of the value */
-        exchange_fail(exchange, error, NULL);
+        exchange_fail(exchange, error, error == ERR_BUSY ? exchange_no_room_text : NULL);
     }
 }
 
@@ -87,6 +88,10 @@ static void go_on(struct sending *sending)
 void rest_send_content(struct exchange *exchange, int status, const struct cairn_result *result,
                        uint64_t from, uint64_t size)
 {
+    if (!exchange->carrier) { /* on_gone has been called already, and on_drained never will be */
+        exchange_answer(exchange, status);
+        return;
+    }
     struct sending *sending = MEM_TRY_NEW(NULL, struct sending);
     int error = sending
                     ? cairn_content_open(exchange->party->cairn, NULL, 0, result, &sending->content)
@@ -152,15 +157,6 @@ static void stored(void *arg, struct cairn_result *result)
     rest_write_done(exchange, result);
 }
 
-static void rest(const struct receiving *receiving, bool is_paused)
-{
-    struct exchange *exchange = receiving->exchange;
-
-    if (exchange->carrier) {
-        env_conn_pause(exchange->door->env, exchange->raw, is_paused);
-    }
-}
-
 static void take_on(struct receiving *receiving);
 
 static void has_room(void *arg)
@@ -168,7 +164,6 @@ static void has_room(void *arg)
     struct receiving *receiving = arg;
 
     receiving->is_fetching = false;
-    rest(receiving, false);
     take_on(receiving);
 }
 
@@ -186,9 +181,9 @@ static void take_on(struct receiving *receiving)
         }
     }
     door_wake(exchange->door);
+    exchange_pause_body(exchange, taken == ERR_BUSY);
     if (taken == ERR_BUSY) {
         receiving->is_fetching = true;
-        rest(receiving, true);
         cairn_content_fetch(receiving->content, has_room, receiving);
         return;
     }
@@ -199,7 +194,7 @@ static void take_on(struct receiving *receiving)
     }
     if (status) {
         free_receiving(receiving);
-        exchange_fail(exchange, status, NULL);
+        rest_fail_write(exchange, status);
     }
 }
 
@@ -251,6 +246,17 @@ static void receive_gone(struct exchange *exchange)
     }
 }
 
-const struct exchange_handler rest_content_write = {
-    .run = receive_run, .take = receive_take, .on_gone = receive_gone, .body_max = BACKLOG_BYTES
-};
+static void receive_rejected(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    struct receiving *receiving = exchange->state;
+
+    CHECK(!receiving->is_storing); /* that begins only when the body is whole */
+    free_receiving(receiving);
+    exchange_answer_refusal(exchange, refusal);
+}
+
+const struct exchange_handler rest_content_write = { .run = receive_run,
+                                                     .take = receive_take,
+                                                     .on_gone = receive_gone,
+                                                     .on_rejected = receive_rejected,
+                                                     .body_max = BACKLOG_BYTES };

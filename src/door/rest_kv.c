@@ -189,7 +189,7 @@ static void read_done(void *arg, struct cairn_result *result)
         return;
     }
     if (!exchange_has_room(exchange, result->value_size)) {
-        exchange_fail(exchange, ERR_BUSY, "too many large answers wait to be read");
+        exchange_fail(exchange, ERR_BUSY, exchange_no_room_text);
         return;
     }
     tell_meta(exchange, &result->meta);
@@ -228,6 +228,22 @@ const struct exchange_handler rest_kv_read = { .run = read_run,
 
 /* --- Writing */
 
+void rest_fail_write(struct exchange *exchange, int code)
+{
+    char detail[256];
+
+    if (code != ERR_VALUE_TOO_LARGE) {
+        exchange_fail(exchange, code, NULL);
+        return;
+    }
+    /* serve_head has checked this node's own limit, so another node refused. */
+    snprintf(detail, sizeof detail,
+             "another node refused the value: its --value-bytes is below this node's %llu bytes, "
+             "or its version limits values to %d bytes",
+             (unsigned long long)exchange->door->config.value_bytes, LIMIT_VALUE_BYTES);
+    exchange_fail(exchange, code, detail);
+}
+
 void rest_write_done(void *arg, struct cairn_result *result)
 {
     struct exchange *exchange = arg;
@@ -240,7 +256,7 @@ void rest_write_done(void *arg, struct cairn_result *result)
     if (result->status == CAIRN_NOT_FOUND && exchange_field(exchange, "if-match").data) {
         exchange_fail(exchange, ERR_CONDITION_FAILED, "there is no such key");
     } else if (result->status) {
-        exchange_fail(exchange, result->status, NULL);
+        rest_fail_write(exchange, result->status);
     } else if (is_delete && !result->existed) {
         exchange_fail(exchange, ERR_NOT_FOUND, NULL);
     } else {
@@ -322,6 +338,25 @@ static void write_run(struct exchange *exchange)
     buf_fini(&key);
 }
 
+static void write_describe_limit(const struct exchange *exchange, struct buf *out)
+{
+    unsigned long long most = exchange->door->config.value_bytes;
+    struct span length = exchange_field(exchange, "content-length");
+
+    if (exchange->method != EXCHANGE_PUT) {
+        buf_printf(out, "the body of this request is limited to %d bytes", LIMIT_VALUE_BYTES);
+    } else if (length.data) {
+        buf_printf(out, "the value has %.*s bytes; the limit is %llu bytes (--value-bytes)",
+                   (int)length.size, (const char *)length.data, most);
+    } else {
+        buf_printf(out,
+                   "a value sent without a Content-Length is limited to %d bytes; with one, the "
+                   "limit is %llu bytes (--value-bytes)",
+                   LIMIT_VALUE_BYTES, most);
+    }
+}
+
 const struct exchange_handler rest_kv_write = { .run = write_run,
+                                                .describe_limit = write_describe_limit,
                                                 .body_max = LIMIT_VALUE_BYTES,
                                                 .larger = &rest_content_write };

@@ -60,7 +60,15 @@ static void put_run(struct exchange *exchange)
     buf_fini(&value);
 }
 
-const struct exchange_handler rest_v0_put = { .run = put_run, .body_max = LIMIT_HTTP_JSON_BYTES };
+static void put_describe_limit(const struct exchange *exchange, struct buf *out)
+{
+    buf_printf(out, "the JSON body is limited to %d bytes: %s", LIMIT_HTTP_JSON_BYTES,
+               exchange_default_detail(ERR_VALUE_TOO_LARGE));
+}
+
+const struct exchange_handler rest_v0_put = { .run = put_run,
+                                              .describe_limit = put_describe_limit,
+                                              .body_max = LIMIT_HTTP_JSON_BYTES };
 
 /* --- GET, the key in the path */
 
@@ -69,12 +77,11 @@ static void get_done(void *arg, struct cairn_result *result)
     struct exchange *exchange = arg;
     struct buf text = { 0 };
 
-    if (result->status) {
-        exchange_fail(exchange, result->status, NULL);
-        return;
-    }
-    if (!exchange_has_room(exchange, result->value_size * 2)) {
-        exchange_fail(exchange, ERR_BUSY, "too many large answers wait to be read");
+    const char *detail = NULL;
+    int status = result->status ? result->status
+                                : exchange_check_room(exchange, result->value_size * 2, &detail);
+    if (status) {
+        exchange_fail(exchange, status, detail);
         return;
     }
     /* Without jansson: base64 needs no escapes, and a value may have MiB. The key as it was asked for. */

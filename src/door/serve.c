@@ -1,8 +1,10 @@
 /* See serve.h. */
 #include "door/serve.h"
 
+#include <stdio.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
 #include "door/grpc.h"
@@ -102,9 +104,6 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
 {
     unsigned allowed = 0;
 
-    if (grpc_is_call(exchange)) {
-        return &grpc_handler;
-    }
     for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
         if (route_fits(&routes[i], exchange)) {
             if (routes[i].methods & exchange->method && !knows_all(&routes[i], exchange->query)) {
@@ -141,15 +140,57 @@ static void run(struct exchange *exchange)
     }
 }
 
+void serve_reject(struct exchange *exchange, int status, const char *detail)
+{
+    struct exchange_refusal refusal = { .status = status, .detail = detail };
+
+    if (exchange->is_running) { /* before the body is whole, only handlers with `take` run */
+        CHECK(!exchange->is_whole && exchange->carrier);
+        exchange->handler->on_rejected(exchange, &refusal);
+        CHECK(!exchange->is_running);
+    } else if (!exchange->is_answered) {
+        exchange_answer_refusal(exchange, &refusal);
+    }
+}
+
+void serve_reject_large_header(struct exchange *exchange)
+{
+    char detail[96];
+
+    snprintf(detail, sizeof detail, "the header is limited to %d KiB and %d fields",
+             LIMIT_HTTP_HEADER_BYTES >> 10, LIMIT_HTTP_FIELDS);
+    if (!exchange->handler) {
+        exchange->handler = grpc_handler_of(exchange);
+    }
+    serve_reject(exchange, 431, detail);
+}
+
+static void reject_large_body(struct exchange *exchange)
+{
+    const struct exchange_handler *handler = exchange->handler;
+    struct buf detail = { 0 };
+
+    if (handler->describe_limit) {
+        handler->describe_limit(exchange, &detail);
+    } else {
+        buf_printf(&detail, "the body of this request is limited to %zu bytes", handler->body_max);
+    }
+    buf_append(&detail, "", 1);
+    serve_reject(exchange, 413, (const char *)detail.data);
+    buf_fini(&detail);
+}
+
 void serve_head(struct exchange *exchange, uint64_t length)
 {
     struct door *door = exchange->door;
 
     cut_target(exchange);
+    exchange->handler = grpc_handler_of(exchange); /* first: gRPC has its own form of refusal */
     if (!guard_admit(exchange)) {
         return;
     }
-    const struct exchange_handler *handler = find_handler(exchange);
+    const struct exchange_handler *handler =
+        exchange->handler ? exchange->handler : find_handler(exchange);
     if (!handler) {
         return;
     }
@@ -160,31 +201,38 @@ void serve_head(struct exchange *exchange, uint64_t length)
     }
     exchange->handler = handler;
     if (length > handler->body_max) {
-        exchange_refuse(exchange, 413, "the body is limited to %zu bytes", handler->body_max);
+        reject_large_body(exchange);
     } else if (door->is_stopping) {
         exchange_refuse(exchange, 503, "the node is shutting down");
     } else if (door->in_flight >= LIMIT_HTTP_REQUESTS) {
-        exchange_refuse(exchange, 503, "%d requests are under way", LIMIT_HTTP_REQUESTS);
+        exchange_refuse(exchange, 503, "this node is at its limit of %d requests in progress",
+                        LIMIT_HTTP_REQUESTS);
     } else if (!exchange_has_room(exchange, length)) {
-        exchange_refuse(exchange, 503, "requests and answers of %d MiB are under way",
-                        LIMIT_HTTP_HELD_BYTES >> 20);
+        exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
     } else if (party_enter(exchange) && handler->take) {
         run(exchange);
     }
 }
 
-void serve_part(struct exchange *exchange)
+void serve_body(struct exchange *exchange, struct span part)
 {
-    if (exchange->is_running && exchange->handler->take) {
+    if (exchange->is_answered && !exchange->is_running) {
+        return;
+    }
+    if (exchange->body.size + part.size > exchange->handler->body_max) {
+        reject_large_body(exchange);
+    } else if (!exchange_add_body(exchange, part)) {
+        serve_reject(exchange, 503, exchange_no_room_text);
+    } else if (exchange->is_running) {
         exchange->handler->take(exchange);
     }
 }
 
 void serve_whole(struct exchange *exchange)
 {
-    if (exchange->handler->take) {
-        serve_part(exchange);
-    } else {
+    if (exchange->is_running) {
+        exchange->handler->take(exchange);
+    } else if (!exchange->is_answered) {
         run(exchange);
     }
 }

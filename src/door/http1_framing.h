@@ -1,0 +1,45 @@
+/* Finds where the header and the body of an HTTP/1 request end, by the grammar of RFC 9112.
+ *
+ * libhttp_parser, as distributions build it, accepts malformed field names, line ends and chunks. A
+ * proxy that reads such a request differently could be made to pass a second request inside the
+ * first. So the library sees only header bytes that passed this module, and never a body.
+ *
+ * The functions are pure, and their results do not depend on how the input is split. For each
+ * request: zero the struct, call http1_framing_head until it is done, then one of the
+ * http1_framing_expect functions and http1_framing_body if there is a body. */
+#ifndef DOOR_HTTP1_FRAMING_H
+#define DOOR_HTTP1_FRAMING_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+
+enum http1_framing_result {
+    HTTP1_FRAMING_MORE,
+    HTTP1_FRAMING_DONE,
+    HTTP1_FRAMING_MALFORMED, /* see `problem` */
+    HTTP1_FRAMING_TOO_LARGE, /* a chunk's size line or the trailer: over LIMIT_HTTP_HEADER_BYTES */
+};
+
+struct http1_framing {
+    int state;           /* private */
+    bool has_cr;         /* the last byte was a CR */
+    bool has_bare_lf;    /* a line of the header ended without CR, which RFC 9112, 2.2 tolerates */
+    bool is_chunked;     /* the body is */
+    uint64_t left;       /* bytes still to come of the body, or of the current chunk */
+    size_t line_bytes;   /* of a chunked body since its last data */
+    const char *problem; /* a constant text for the client */
+};
+
+/* Moves the well-formed header bytes at the front of *data to *head. */
+enum http1_framing_result http1_framing_head(struct http1_framing *framing, struct span *data,
+                                             struct span *head);
+/* length: at least 1. */
+void http1_framing_expect_length(struct http1_framing *framing, uint64_t length);
+void http1_framing_expect_chunks(struct http1_framing *framing);
+/* Consumes bytes at the front of *data. *part is the body data among them, and may be empty. */
+enum http1_framing_result http1_framing_body(struct http1_framing *framing, struct span *data,
+                                             struct span *part);
+
+#endif
