@@ -97,13 +97,13 @@ int http_text_hex_digit(uint8_t letter)
                                             : -1;
 }
 
-bool http_text_decode(struct span text, struct buf *out)
+static bool decode(struct span text, uint8_t plus, struct buf *out)
 {
     uint8_t *to = buf_reserve(out, text.size);
     size_t size = 0;
 
     for (size_t i = 0; i < text.size; i++) {
-        uint8_t byte = text.data[i];
+        uint8_t byte = text.data[i] == '+' ? plus : text.data[i];
         if (byte == '%') {
             int high = i + 2 < text.size ? http_text_hex_digit(text.data[i + 1]) : -1;
             int low = i + 2 < text.size ? http_text_hex_digit(text.data[i + 2]) : -1;
@@ -117,6 +117,16 @@ bool http_text_decode(struct span text, struct buf *out)
     }
     buf_commit(out, size);
     return true;
+}
+
+bool http_text_decode(struct span text, struct buf *out)
+{
+    return decode(text, '+', out);
+}
+
+bool http_text_decode_query(struct span text, struct buf *out)
+{
+    return decode(text, ' ', out);
 }
 
 static bool is_plain(uint8_t byte)

@@ -21,6 +21,8 @@ void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES]);
 int http_text_hex_digit(uint8_t letter);
 /* Appends the bytes that a part of a target stands for (RFC 3986, 2.1). False: a '%' without two digits. */
 bool http_text_decode(struct span text, struct buf *out);
+/* The same for the value of a query parameter, in which '+' is a space, as form encoders write it. */
+bool http_text_decode_query(struct span text, struct buf *out);
 /* Appends the bytes so that they are one part of a path or a query; slashes stay. */
 void http_text_encode(struct span bytes, struct buf *out);
 /* Takes the next parameter from a query, as it stands there; *value: data NULL without a '='. False: there is none. */

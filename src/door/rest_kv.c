@@ -24,7 +24,7 @@ void rest_submit(struct exchange *exchange, const struct cairn_request *request,
 
 bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out)
 {
-    if (http_text_decode(http_text_parameter(exchange->query, name), out)) {
+    if (http_text_decode_query(http_text_parameter(exchange->query, name), out)) {
         return true;
     }
     exchange_refuse(exchange, 400, "%s: '%%' stands before two hexadecimal digits, itself as %%25",
@@ -73,10 +73,11 @@ void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *r
 static bool take_key(struct exchange *exchange, struct buf *key)
 {
     size_t skipped = sizeof kv_path - 1;
-    struct span text = exchange->path.size < skipped
-                           ? http_text_parameter(exchange->query, "key")
-                           : span_of(exchange->path.data + skipped, exchange->path.size - skipped);
 
+    if (exchange->path.size < skipped) {
+        return rest_parameter(exchange, "key", key);
+    }
+    struct span text = span_of(exchange->path.data + skipped, exchange->path.size - skipped);
     if (!http_text_decode(text, key)) {
         exchange_refuse(exchange, 400,
                         "the key: '%%' stands before two hexadecimal digits, itself as %%25");

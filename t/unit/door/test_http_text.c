@@ -24,6 +24,9 @@ static void test_percent_encoding(void **state)
     buf_clear(&out);
     assert_true(http_text_decode(span_of_string("%41"), &out));
     assert_bytes(&out, "A", 1);
+    buf_clear(&out);
+    assert_true(http_text_decode_query(span_of_string("a+b%2Bc%20"), &out));
+    assert_true(span_equal(buf_span(&out), span_of_string("a b+c ")));
     assert_false(http_text_decode(span_of_string("100%"), &out));
     assert_false(http_text_decode(span_of_string("%4"), &out));
     assert_false(http_text_decode(span_of_string("%4g"), &out));
