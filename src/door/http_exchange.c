@@ -281,6 +281,18 @@ static void handler_done(struct exchange *exchange)
     exchange_pause_body(exchange, false); /* the carrier discards the rest */
 }
 
+/* Without a Cache-Control, caches guess how long an answer stays fresh, also a 404 (RFC 9111, 4.2.2). */
+static void require_revalidation(struct exchange *exchange)
+{
+    static const char name[] = "cache-control:";
+    const struct buf *head = &exchange->head;
+
+    if (exchange->method & (EXCHANGE_GET | EXCHANGE_HEAD) &&
+        !(head->size && memmem(head->data, head->size, name, sizeof name - 1))) {
+        exchange_head(exchange, "cache-control", "no-cache");
+    }
+}
+
 static void answer(struct exchange *exchange, int status)
 {
     struct door *door = exchange->door;
@@ -288,6 +300,7 @@ static void answer(struct exchange *exchange, int status)
     CHECK(!exchange->is_answered);
     exchange->is_answered = true;
     exchange->status = status;
+    require_revalidation(exchange);
     door->counters.answers[status / 100 % 6]++;
     if (!exchange->goes_on) {
         handler_done(exchange);

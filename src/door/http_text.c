@@ -87,6 +87,27 @@ void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES])
              (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
 }
 
+bool http_text_parse_date(struct span text, int64_t *seconds)
+{
+    /* cairnd stays in the C locale, whose names of days and months are those of HTTP. */
+    static const char *const formats[] = { "%a, %d %b %Y %H:%M:%S GMT", "%a, %d-%b-%y %H:%M:%S GMT",
+                                           "%a %b %d %H:%M:%S %Y" };
+    char copy[48] = "";
+
+    if (text.size == 0 || text.size >= sizeof copy) {
+        return false;
+    }
+    memcpy(copy, text.data, text.size);
+    for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
+        struct tm tm = { 0 };
+        if (strptime(copy, formats[i], &tm) == copy + text.size) {
+            *seconds = timegm(&tm);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- Percent-encoding */
 
 int http_text_hex_digit(uint8_t letter)
@@ -302,7 +323,7 @@ bool http_text_tags(struct span list, struct http_tags *out)
     return out->count > 0;
 }
 
-bool http_text_tags_have(struct span list, uint64_t wanted)
+bool http_text_tags_have(struct span list, uint64_t wanted, enum http_comparison comparison)
 {
     list = http_text_trim(list);
     if (http_text_equal(list, "*")) {
@@ -314,7 +335,7 @@ bool http_text_tags_have(struct span list, uint64_t wanted)
         if (!next_tag(&list, &is_weak, &version)) {
             return false;
         }
-        if (version == wanted) {
+        if (version == wanted && (!is_weak || comparison == HTTP_WEAK)) {
             return true;
         }
     }

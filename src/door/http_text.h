@@ -16,6 +16,8 @@ const char *http_text_reason(int status);
 enum { HTTP_DATE_BYTES = 30 };
 /* "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110, 5.6.7). */
 void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES]);
+/* Reads that format and the two obsolete ones, as seconds since 1970. False: it is not a date. */
+bool http_text_parse_date(struct span text, int64_t *seconds);
 
 /* The value of a hexadecimal digit in either case, or -1. */
 int http_text_hex_digit(uint8_t letter);
@@ -45,8 +47,10 @@ struct http_tags {
 };
 /* False: malformed. */
 bool http_text_tags(struct span list, struct http_tags *out);
+/* RFC 9110, 8.8.3.2: in a strong comparison, a weak tag matches nothing. */
+enum http_comparison { HTTP_STRONG, HTTP_WEAK };
 /* Whether one of the list's tags is this version's. */
-bool http_text_tags_have(struct span list, uint64_t version);
+bool http_text_tags_have(struct span list, uint64_t version, enum http_comparison comparison);
 
 /* One range of bytes (RFC 9110, 14.1.2) of a content of this size. 0: there is none that counts, all is to be sent; 206: *from and
  * *size; 416: it lies outside. */

@@ -31,9 +31,15 @@ extern const struct exchange_handler rest_content_write;
 
 /* Key and conditions of a PUT or DELETE, whose verb is set. The request borrows the key. False: it is answered. */
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key);
-/* Answers it with an error. */
+/* The cluster has no condition on dates. For a write with If-Unmodified-Since, rest_fetch_date reads the
+ * key's metadata, and rest_apply_date makes the write conditional on the version that was judged. Both
+ * return 0 or an error, and do not answer. */
+bool rest_write_has_date(const struct exchange *exchange, const struct cairn_request *request);
+int rest_fetch_date(struct exchange *exchange, struct span key, cairn_done done, void *arg);
+int rest_apply_date(const struct exchange *exchange, const struct cairn_result *found, struct cairn_request *request);
+/* Answers the write with an error. */
 void rest_fail_write(struct exchange *exchange, int code);
-/* Answers it; arg is the exchange. */
+/* Answers the write; arg is the exchange. */
 void rest_write_done(void *arg, struct cairn_result *result);
 
 /* Asks for one key; done gets the exchange as its arg. Errors that are found at once are answered here. */

@@ -134,6 +134,7 @@ struct receiving {
     struct exchange *exchange;
     struct cairn_content *content;
     struct cairn_request put; /* without key and value */
+    struct buf key;
     uint64_t at;
     bool is_fetching, is_storing;
 };
@@ -145,7 +146,16 @@ static void free_receiving(struct receiving *receiving)
     exchange->state = NULL;
     cairn_content_close(receiving->content);
     door_wake(exchange->door); /* what was left half-way is to be freed */
+    buf_fini(&receiving->key);
     mem_free(receiving);
+}
+
+static void fail_receiving(struct receiving *receiving, int status)
+{
+    struct exchange *exchange = receiving->exchange;
+
+    free_receiving(receiving);
+    rest_fail_write(exchange, status);
 }
 
 static void stored(void *arg, struct cairn_result *result)
@@ -155,6 +165,20 @@ static void stored(void *arg, struct cairn_result *result)
 
     free_receiving(receiving);
     rest_write_done(exchange, result);
+}
+
+static void date_fetched(void *arg, struct cairn_result *found)
+{
+    struct receiving *receiving = arg;
+    int status = rest_apply_date(receiving->exchange, found, &receiving->put);
+
+    door_wake(receiving->exchange->door);
+    if (status == 0) {
+        status = cairn_content_submit(receiving->content, &receiving->put, stored, receiving);
+    }
+    if (status) {
+        fail_receiving(receiving, status);
+    }
 }
 
 static void take_on(struct receiving *receiving);
@@ -190,11 +214,12 @@ static void take_on(struct receiving *receiving)
     int status = taken < 0 ? (int)taken : 0;
     if (status == 0 && exchange->is_whole) {
         receiving->is_storing = true;
-        status = cairn_content_submit(receiving->content, &receiving->put, stored, receiving);
+        status = rest_write_has_date(exchange, &receiving->put)
+                     ? rest_fetch_date(exchange, buf_span(&receiving->key), date_fetched, receiving)
+                     : cairn_content_submit(receiving->content, &receiving->put, stored, receiving);
     }
     if (status) {
-        free_receiving(receiving);
-        rest_fail_write(exchange, status);
+        fail_receiving(receiving, status);
     }
 }
 
@@ -217,14 +242,12 @@ static void receive_run(struct exchange *exchange)
         cairn_content_open(exchange->party->cairn, key.data, key.size, NULL, &receiving->content);
     receiving->put.key = NULL; /* the content knows it */
     receiving->put.key_size = 0;
-    buf_fini(&key);
-    if (status) {
-        mem_free(receiving);
-        exchange_fail(exchange, status, NULL);
-        return;
-    }
+    receiving->key = key;
     receiving->exchange = exchange;
     exchange->state = receiving;
+    if (status) {
+        fail_receiving(receiving, status);
+    }
 }
 
 static void receive_take(struct exchange *exchange)

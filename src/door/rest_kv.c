@@ -115,6 +115,52 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
     return false;
 }
 
+/* The date of If-Unmodified-Since. False: there is none, or it is to be ignored (RFC 9110, 13.1.4). */
+static bool find_date_condition(const struct exchange *exchange, int64_t *seconds)
+{
+    return http_text_parse_date(exchange_field(exchange, "if-unmodified-since"), seconds) &&
+           !exchange_field(exchange, "if-match").data;
+}
+
+static bool fails_date_condition(const struct exchange *exchange, const struct cairn_meta *meta)
+{
+    int64_t seconds;
+
+    return find_date_condition(exchange, &seconds) && (int64_t)(meta->time_us / 1000000) > seconds;
+}
+
+bool rest_write_has_date(const struct exchange *exchange, const struct cairn_request *request)
+{
+    int64_t seconds;
+
+    /* With If-None-Match: *, the write succeeds only for an absent key, which has no date. */
+    return request->condition == CAIRN_ALWAYS && find_date_condition(exchange, &seconds);
+}
+
+int rest_fetch_date(struct exchange *exchange, struct span key, cairn_done done, void *arg)
+{
+    struct cairn_request request = { .verb = CAIRN_GET_META,
+                                     .key = key.data,
+                                     .key_size = key.size };
+
+    return door_submit(exchange, &request, done, arg);
+}
+
+int rest_apply_date(const struct exchange *exchange, const struct cairn_result *found,
+                    struct cairn_request *request)
+{
+    if (found->status == CAIRN_NOT_FOUND && request->verb == CAIRN_PUT) {
+        request->condition = CAIRN_IF_ABSENT;
+        return 0;
+    }
+    if (found->status) {
+        return found->status;
+    }
+    request->condition = CAIRN_IF_VERSION;
+    request->version = found->meta.version;
+    return fails_date_condition(exchange, &found->meta) ? ERR_CONDITION_FAILED : 0;
+}
+
 static void tell_version(struct exchange *exchange, uint64_t version)
 {
     exchange_head(exchange, "etag", "\"%llu\"", (unsigned long long)version);
@@ -128,16 +174,20 @@ static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
     struct span match = exchange_field(exchange, "if-match");
     struct span none = exchange_field(exchange, "if-none-match");
 
-    return match.data && !http_text_tags_have(match, meta->version) ? 412
-           : none.data && http_text_tags_have(none, meta->version)  ? 304
-                                                                    : 0;
+    if ((match.data && !http_text_tags_have(match, meta->version, HTTP_STRONG)) ||
+        fails_date_condition(exchange, meta)) {
+        return 412;
+    }
+    return none.data && http_text_tags_have(none, meta->version, HTTP_WEAK) ? 304 : 0;
 }
 
 static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
 {
     char date[HTTP_DATE_BYTES];
+    uint64_t now_us = env_wall_us(exchange->door->env);
 
-    http_text_date(meta->time_us / 1000000, date);
+    /* Never later than Date, even if the primary's clock is ahead (RFC 9110, 8.8.2.1). */
+    http_text_date((meta->time_us < now_us ? meta->time_us : now_us) / 1000000, date);
     tell_version(exchange, meta->version);
     exchange_head(exchange, "last-modified", "%s", date);
 }
@@ -149,8 +199,9 @@ static void answer_value(struct exchange *exchange, struct cairn_result *result)
     uint64_t from = 0, all = is_large ? result->meta.size : result->value_size, size = all;
     struct span range = exchange_field(exchange, "range");
     struct span only_if = exchange_field(exchange, "if-range");
-    bool has_range = range.data && exchange->method == EXCHANGE_GET &&
-                     (!only_if.data || http_text_tags_have(only_if, result->meta.version));
+    bool has_range =
+        range.data && exchange->method == EXCHANGE_GET &&
+        (!only_if.data || http_text_tags_have(only_if, result->meta.version, HTTP_STRONG));
     int status = has_range ? http_text_range(range, size, &from, &size) : 0;
 
     if (status == 416) {
@@ -254,7 +305,8 @@ void rest_write_done(void *arg, struct cairn_result *result)
     if (was_refused && result->meta.version) {
         tell_version(exchange, result->meta.version); /* the present one */
     }
-    if (result->status == CAIRN_NOT_FOUND && exchange_field(exchange, "if-match").data) {
+    if (result->status == CAIRN_NOT_FOUND &&
+        (!is_delete || exchange_field(exchange, "if-match").data)) {
         exchange_fail(exchange, ERR_CONDITION_FAILED, "there is no such key");
     } else if (result->status) {
         rest_fail_write(exchange, result->status);
@@ -323,7 +375,10 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
     return true;
 }
 
-static void write_run(struct exchange *exchange)
+static void date_fetched(void *arg, struct cairn_result *found);
+
+/* found: the result of rest_fetch_date; NULL before that. */
+static void submit_write(struct exchange *exchange, const struct cairn_result *found)
 {
     struct buf key = { 0 };
     bool is_delete = exchange->method == EXCHANGE_DELETE;
@@ -333,10 +388,30 @@ static void write_run(struct exchange *exchange)
         .value_size = is_delete ? 0 : exchange->body.size,
     };
 
-    if (rest_take_write(exchange, &request, &key)) {
-        rest_submit(exchange, &request, rest_write_done);
+    if (!rest_take_write(exchange, &request, &key)) {
+        buf_fini(&key);
+        return;
+    }
+    int status = found ? rest_apply_date(exchange, found, &request) : 0;
+    if (status == 0) {
+        status = rest_write_has_date(exchange, &request)
+                     ? rest_fetch_date(exchange, buf_span(&key), date_fetched, exchange)
+                     : door_submit(exchange, &request, rest_write_done, exchange);
+    }
+    if (status) {
+        exchange_fail(exchange, status, NULL);
     }
     buf_fini(&key);
+}
+
+static void date_fetched(void *arg, struct cairn_result *found)
+{
+    submit_write(arg, found);
+}
+
+static void write_run(struct exchange *exchange)
+{
+    submit_write(exchange, NULL);
 }
 
 static void write_describe_limit(const struct exchange *exchange, struct buf *out)

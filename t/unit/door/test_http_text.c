@@ -115,9 +115,10 @@ static void test_tags(void **state)
     assert_false(http_text_tags(span_of_string("\"42"), &tags));
     assert_false(http_text_tags(span_of_string("\"42\" \"43\""), &tags));
     assert_false(http_text_tags(span_of_string(""), &tags));
-    assert_true(http_text_tags_have(span_of_string("W/\"7\", \"8\""), 7));
-    assert_true(http_text_tags_have(span_of_string("\"7\", \"8\""), 8));
-    assert_false(http_text_tags_have(span_of_string("\"7\", \"8\""), 9));
+    assert_true(http_text_tags_have(span_of_string("W/\"7\", \"8\""), 7, HTTP_WEAK));
+    assert_false(http_text_tags_have(span_of_string("W/\"7\", \"8\""), 7, HTTP_STRONG));
+    assert_true(http_text_tags_have(span_of_string("\"7\", \"8\""), 8, HTTP_STRONG));
+    assert_false(http_text_tags_have(span_of_string("\"7\", \"8\""), 9, HTTP_WEAK));
 }
 
 static void test_ranges(void **state)
