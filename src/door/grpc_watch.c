@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "door/door_private.h"
 #include "door/grpc.h"
+#include "door/watch_outage.h"
 #include "proto/service.pb-c.h"
 
 enum {
@@ -12,7 +13,8 @@ enum {
 struct stream {
     struct grpc_call *call;
     struct cairn_watch *watch;
-    struct env_timer timer; /* looks whether the node stops */
+    struct env_timer timer; /* looks whether the node stops, or is cut off */
+    struct watch_outage outage;
     bool is_fetching;
 };
 
@@ -23,6 +25,15 @@ static void stream_free(struct stream *stream)
         cairn_watch_close(stream->watch);
     }
     mem_free(stream);
+}
+
+/* text NULL: that of the error. */
+static void stream_fail(struct stream *stream, int status, const char *text)
+{
+    struct grpc_call *call = stream->call;
+
+    stream_free(stream);
+    grpc_fail(call, status, text);
 }
 
 static void send_change(struct stream *stream, const struct cairn_change *change)
@@ -55,23 +66,29 @@ static void go_on(struct grpc_call *call)
     while (call->exchange->built.size < PIECE_BYTES &&
            (status = cairn_watch_try(stream->watch, &change)) == 1) {
         send_change(stream, &change);
-    }
-    if (status == CAIRN_BUSY && !stream->is_fetching) {
-        stream->is_fetching = cairn_watch_fetch(stream->watch, on_more, call) == 0;
-    } else if (status < 0 && status != CAIRN_BUSY) {
-        stream_free(stream);
-        grpc_fail(call, status, NULL);
-        return;
+        stream->outage.is_ready |= change.kind == CAIRN_CHANGE_READY;
     }
     door_wake(call->exchange->door);
+    if (status == CAIRN_BUSY) {
+        status = stream->is_fetching ? 0 : cairn_watch_fetch(stream->watch, on_more, call);
+        stream->is_fetching = true;
+    }
+    if (status < 0) {
+        stream_fail(stream, status, NULL);
+    }
 }
 
 static void on_more(void *arg, int status)
 {
     struct grpc_call *call = arg;
+    struct stream *stream = call->state;
 
-    ((struct stream *)call->state)->is_fetching = false;
-    go_on(call);
+    stream->is_fetching = false;
+    if (status) {
+        stream_fail(stream, status, NULL);
+    } else {
+        go_on(call);
+    }
 }
 
 static void on_tick(struct env_timer *timer)
@@ -80,8 +97,9 @@ static void on_tick(struct env_timer *timer)
     struct grpc_call *call = stream->call;
 
     if (call->exchange->door->is_stopping) {
-        stream_free(stream);
-        grpc_end(call, GRPC_UNAVAILABLE, "the node is shutting down");
+        stream_fail(stream, ERR_SHUTDOWN, NULL);
+    } else if (watch_outage_tick(&stream->outage, stream->watch, stream->is_fetching)) {
+        stream_fail(stream, ERR_UNAVAILABLE, watch_outage_text);
     } else {
         env_timer_start(call->exchange->door->env, timer, TICK_US);
     }
@@ -112,8 +130,7 @@ static void watch_run(struct grpc_call *call)
     stream->timer.fire = on_tick;
     if (status) {
         stream->watch = NULL;
-        stream_free(stream);
-        grpc_fail(call, status, NULL);
+        stream_fail(stream, status, NULL);
         return;
     }
     call->state = stream;

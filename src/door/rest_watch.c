@@ -9,10 +9,12 @@
 #include "door/door_private.h"
 #include "door/http_text.h"
 #include "door/rest.h"
+#include "door/watch_outage.h"
 
 enum {
     PIECE_BYTES = 64 << 10,
     TICK_US = 1000 * 1000,
+    RETRY_MS = 1000, /* until a browser reconnects after an error */
     MARK_TICKS =
         15, /* proxies and clients give up connections on which nothing comes; the id has moved on, too */
 };
@@ -21,6 +23,7 @@ struct stream {
     struct exchange *exchange;
     struct cairn_watch *watch;
     struct env_timer timer;
+    struct watch_outage outage;
     uint32_t quiet_ticks;
     bool has_begun, is_sending, is_fetching;
 };
@@ -36,7 +39,38 @@ static void stream_free(struct stream *stream)
     mem_free(stream);
 }
 
-static void stream_end(struct stream *stream, int status)
+static void add_headers(struct exchange *exchange)
+{
+    exchange_head(exchange, "content-type", "text/event-stream");
+    exchange_head(exchange, "cache-control", "no-store");
+}
+
+static void add_error(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    buf_printf(&exchange->built, "retry: %d\nevent: error\ndata: ", RETRY_MS);
+    exchange_format_refusal(refusal, &exchange->built);
+    buf_printf(&exchange->built, "\n\n");
+}
+
+/* An EventSource reconnects after a stream that ended, but never after a status other than 200. So it
+ * gets a temporary error as an event. */
+static bool watch_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal)
+{
+    static const char type[] = "text/event-stream";
+    struct span accept = exchange_field(exchange, "accept");
+
+    if (refusal->status != 503 || !accept.data ||
+        !memmem(accept.data, accept.size, type, sizeof type - 1)) {
+        return false;
+    }
+    add_headers(exchange);
+    add_error(exchange, refusal);
+    exchange_answer(exchange, 200);
+    return true;
+}
+
+/* status: an error; a watch has no other end. detail may be NULL. */
+static void stream_end(struct stream *stream, int status, const char *detail)
 {
     struct exchange *exchange = stream->exchange;
     bool has_begun = stream->has_begun;
@@ -47,13 +81,11 @@ static void stream_end(struct stream *stream, int status)
         return;
     }
     if (!has_begun) {
-        exchange_fail(exchange, status, NULL);
+        exchange_fail(exchange, status, detail);
         return;
     }
-    if (status) {
-        buf_printf(&exchange->built, "event: error\ndata: {\"code\":\"%s\",\"title\":\"%s\"}\n\n",
-                   cairn_error(status)->name, cairn_error(status)->text);
-    }
+    struct exchange_refusal refusal = { err_info(status)->http_status, status, detail };
+    add_error(exchange, &refusal);
     exchange_end(exchange);
 }
 
@@ -103,8 +135,7 @@ static void send_piece(struct stream *stream)
         return;
     }
     stream->has_begun = true;
-    exchange_head(exchange, "content-type", "text/event-stream");
-    exchange_head(exchange, "cache-control", "no-store");
+    add_headers(exchange);
     exchange_begin(exchange, 200);
 }
 
@@ -113,7 +144,11 @@ static void on_more(void *arg, int status)
     struct stream *stream = arg;
 
     stream->is_fetching = false;
-    go_on(stream);
+    if (status) {
+        stream_end(stream, status, NULL);
+    } else {
+        go_on(stream);
+    }
 }
 
 /* Adds what there is; asks for more, or waits for the reader. */
@@ -126,16 +161,20 @@ static void go_on(struct stream *stream)
     while (!stream->is_sending && built->size < PIECE_BYTES &&
            (status = cairn_watch_try(stream->watch, &change)) == 1) {
         add_change(stream, &change);
+        stream->outage.is_ready |= change.kind == CAIRN_CHANGE_READY;
     }
     if (status < 0 && status != CAIRN_BUSY) {
-        stream_end(stream, status);
+        stream_end(stream, status, NULL);
         return;
     }
     door_wake(stream->exchange->door); /* the library may ask the nodes on */
     if (!stream->is_sending && built->size > 0) {
         send_piece(stream);
     } else if (!stream->is_sending && !stream->is_fetching) {
-        stream->is_fetching = cairn_watch_fetch(stream->watch, on_more, stream) == 0;
+        stream->is_fetching = true;
+        if ((status = cairn_watch_fetch(stream->watch, on_more, stream))) {
+            stream_end(stream, status, NULL);
+        }
     }
 }
 
@@ -153,7 +192,12 @@ static void on_tick(struct env_timer *timer)
     struct door *door = stream->exchange->door;
 
     if (door->is_stopping) {
-        stream_end(stream, stream->has_begun ? 0 : CAIRN_UNAVAILABLE);
+        stream_end(stream, ERR_SHUTDOWN, NULL);
+        return;
+    }
+    if (watch_outage_tick(&stream->outage, stream->watch, stream->is_fetching)) {
+        add_id(stream);
+        stream_end(stream, ERR_UNAVAILABLE, watch_outage_text);
         return;
     }
     env_timer_start(door->env, timer, TICK_US);
@@ -215,7 +259,7 @@ static void watch_run(struct exchange *exchange)
         };
         int status = cairn_watch_open(exchange->party->cairn, &options, &stream->watch);
         if (status) {
-            stream_end(stream, status);
+            stream_end(stream, status, NULL);
         } else {
             env_timer_start(exchange->door->env, &stream->timer, TICK_US);
             go_on(stream);
@@ -228,4 +272,5 @@ static void watch_run(struct exchange *exchange)
 
 const struct exchange_handler rest_watch = { .run = watch_run,
                                              .on_drained = watch_drained,
-                                             .on_gone = watch_gone };
+                                             .on_gone = watch_gone,
+                                             .answer_refusal = watch_answer_refusal };

@@ -1047,6 +1047,11 @@ const char *cairn_watch_token(struct cairn_watch *watch)
     return "";
 }
 
+uint64_t cairn_watch_silence_ms(const struct cairn_watch *watch)
+{
+    return 0;
+}
+
 void cairn_watch_close(struct cairn_watch *watch)
 {
 }
