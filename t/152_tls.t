@@ -177,7 +177,7 @@ subtest 'HTTP' => sub {
     ok((alice('get', 'large'))[1] eq slurp("$pki/large"), 'are equal');
     is((run_command([@curl, '-T', "$pki/large", "$url/larger"]))[0], 0, 'and go back');
     ok((alice('get', 'larger'))[1] eq slurp("$pki/large"), 'equal');
-    isnt((run_command(['curl', '-sS', '--cacert', "$pki/ca.crt", "$url/users/42"]))[0], 0, 'who shows no certificate is refused');
+    like((run_command(['curl', '-sS', '--cacert', "$pki/ca.crt", "$url/users/42"]))[1], qr/"status":401.*client certificate/, 'a client without a certificate is refused');
     isnt((run_command(['curl', '-sS', "http://127.0.0.1:$port/v1/kv/users/42"]))[0], 0, 'plain text, too');
 };
 

@@ -69,11 +69,15 @@ static int open_door(struct door_thread *thread, const struct config *config, st
         .names = config->http_names,
         .endpoints = endpoint,
         .tls = tls.cert ? &tls : NULL,
+        .requires_certificate = config->http_tls,
         .value_bytes = config->value_bytes,
         .report = thread->report,
         .on_stopped = door_stopped,
         .ctx = thread,
     };
+    if (!status && thread->tls) {
+        tls_env_make_certificate_optional(thread->tls); /* the door checks each request */
+    }
     if (!status) {
         struct env *env = thread->tls ? tls_env_base(thread->tls) : thread->env;
         status = door_open(env, &thread->logger, &door_config, &thread->door, err);

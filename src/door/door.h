@@ -24,6 +24,7 @@ struct door_config {
     const char *names;     /* "NAME[,NAME…]": further hosts by which it may be called; NULL: none */
     const char *endpoints; /* of the cluster, the own node first */
     const struct cairn_tls *tls; /* how they are spoken to (cairn.h); NULL: in plain text. Borrowed for door_open */
+    bool requires_certificate;  /* of the client, for everything but health probes */
     uint64_t value_bytes;       /* largest value that the nodes take; 0: as node.h has it */
     struct node_report *report; /* of the own node; outlives the door */
     /* After door_stop: what was asked has been answered, or has had its time. */

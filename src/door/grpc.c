@@ -13,6 +13,7 @@
 enum {
     PREFIX_BYTES = 5, /* compressed?, and four bytes of length */
     MESSAGE_BYTES_MAX = LIMIT_VALUE_BYTES + (64 << 10),
+    PROBE_BYTES_MAX = 1024,       /* of a health request, which anyone may send */
     UNSENT_BYTES_MAX = 256 << 10, /* of responses; more: a stream of requests is paused */
 };
 
@@ -322,6 +323,10 @@ static bool take_message(struct grpc_call *call, struct span message)
 
 static void grpc_describe_limit(const struct exchange *exchange, struct buf *out)
 {
+    if (exchange->handler == &grpc_probe_handler) {
+        buf_printf(out, "a health request is limited to %d bytes", PROBE_BYTES_MAX);
+        return;
+    }
     buf_printf(out,
                "a message is limited to %d bytes and a value in it to %d; PUT /v1/kv/KEY on this "
                "port takes values of up to %llu bytes (--value-bytes)",
@@ -340,7 +345,7 @@ static void grpc_take(struct exchange *exchange)
             grpc_end(call, GRPC_UNIMPLEMENTED, "messages must not be compressed");
             return;
         }
-        if (size > MESSAGE_BYTES_MAX) {
+        if (size > exchange->handler->body_max - PREFIX_BYTES) {
             struct buf text = { 0 };
             grpc_describe_limit(exchange, &text);
             buf_append(&text, "", 1);
@@ -404,6 +409,16 @@ static const struct exchange_handler call_handler = {
     .body_max = MESSAGE_BYTES_MAX + PREFIX_BYTES,
 };
 
+const struct exchange_handler grpc_probe_handler = {
+    .run = grpc_run,
+    .take = grpc_take,
+    .on_gone = grpc_gone,
+    .on_rejected = grpc_rejected,
+    .answer_refusal = grpc_answer_refusal,
+    .describe_limit = grpc_describe_limit,
+    .body_max = PROBE_BYTES_MAX + PREFIX_BYTES,
+};
+
 const struct exchange_handler *grpc_handler_of(const struct exchange *exchange)
 {
     struct span type = exchange_field(exchange, "content-type");
@@ -412,5 +427,6 @@ const struct exchange_handler *grpc_handler_of(const struct exchange *exchange)
         !span_has_prefix(type, span_of_string("application/grpc"))) {
         return NULL;
     }
-    return &call_handler;
+    bool is_probe = span_has_prefix(exchange->path, span_of_string("/grpc.health.v1.Health/"));
+    return is_probe ? &grpc_probe_handler : &call_handler;
 }

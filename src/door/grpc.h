@@ -56,6 +56,8 @@ struct grpc_call {
 bool grpc_has_service(struct span name);
 /* Once a second: tells those who watch the node's health. */
 void grpc_node_tick(struct door *door);
+/* For grpc.health.v1.Health. */
+extern const struct exchange_handler grpc_probe_handler;
 /* The handler for a gRPC call; NULL if the request is not one. */
 const struct exchange_handler *grpc_handler_of(const struct exchange *exchange);
 

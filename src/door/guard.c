@@ -78,6 +78,15 @@ static struct span authority_of(struct span origin)
     return span_of(origin.data + before, origin.size - before);
 }
 
+bool guard_lacks_certificate(const struct exchange *exchange)
+{
+    struct door *door = exchange->door;
+    struct env_identity identity;
+
+    return door->config.requires_certificate &&
+           !(exchange->carrier && env_conn_identity(door->env, exchange->raw, &identity));
+}
+
 bool guard_admit(struct exchange *exchange)
 {
     const struct door_config *config = &exchange->door->config;

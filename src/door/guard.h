@@ -10,6 +10,8 @@
 
 /* False: it is answered, with 403 or 400. */
 bool guard_admit(struct exchange *exchange);
+/* True if the port requires a client certificate and the connection has none. */
+bool guard_lacks_certificate(const struct exchange *exchange);
 /* Whether the host of "HOST[:PORT]" is one of ours: a loopback name or address, that on which we listen, one of `names` ("A,B", NULL
  * allowed). Listening on all addresses, any address in numbers is: no site can have one as its name. */
 bool guard_knows_host(struct span authority, const char *listen, const char *names);

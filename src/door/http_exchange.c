@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
+#include "door/guard.h"
 #include "door/http_text.h"
 
 enum { KEPT_BYTES = 16 << 10 }; /* of a buffer, from one request to the next */
@@ -409,7 +410,9 @@ static void add_refusal_headers(struct exchange *exchange, const struct exchange
         exchange_head(exchange, "retry-after", "1");
     } else if (code == ERR_UNAUTHENTICATED) { /* browsers ask people, for a name and a token */
         exchange_head(exchange, "www-authenticate", "Bearer realm=\"cairn\"");
-        exchange_head(exchange, "www-authenticate", "Basic realm=\"cairn\", charset=\"UTF-8\"");
+        if (!guard_lacks_certificate(exchange)) { /* else no password would help */
+            exchange_head(exchange, "www-authenticate", "Basic realm=\"cairn\", charset=\"UTF-8\"");
+        }
     }
 }
 

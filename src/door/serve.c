@@ -180,12 +180,30 @@ static void reject_large_body(struct exchange *exchange)
     buf_fini(&detail);
 }
 
+/* Health probes are served to anyone. They do not use the cluster, so they get no party. */
+static bool is_probe(const struct exchange *exchange)
+{
+    if (exchange->handler) {
+        return exchange->handler == &grpc_probe_handler;
+    }
+    return span_equal(exchange->path, span_of_string("/healthz")) ||
+           span_equal(exchange->path, span_of_string("/readyz"));
+}
+
 void serve_head(struct exchange *exchange, uint64_t length)
 {
     struct door *door = exchange->door;
 
     cut_target(exchange);
     exchange->handler = grpc_handler_of(exchange); /* first: gRPC has its own form of refusal */
+    bool is_public = is_probe(exchange);
+    if (!is_public && guard_lacks_certificate(exchange)) {
+        exchange_fail(
+            exchange, ERR_UNAUTHENTICATED,
+            "this port requires a client certificate, even with a token (--http-tls); only "
+            "/healthz, /readyz and gRPC health are served without one");
+        return;
+    }
     if (!guard_admit(exchange)) {
         return;
     }
@@ -209,7 +227,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
                         LIMIT_HTTP_REQUESTS);
     } else if (!exchange_has_room(exchange, length)) {
         exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
-    } else if (party_enter(exchange) && handler->take) {
+    } else if ((is_public || party_enter(exchange)) && handler->take) {
         run(exchange);
     }
 }
