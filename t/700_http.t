@@ -116,6 +116,31 @@ subtest 'conditions' => sub {
     is((request('DELETE', '/v1/kv/c', { 'If-Match' => $second }))[0], 204, 'the present one');
 };
 
+subtest 'dates, weak tags and caches' => sub {
+    my $tag = (request('PUT', '/v1/kv/d', {}, 'one'))[1]{etag};
+    my (undef, $headers) = request('GET', '/v1/kv/d');
+    my $old = { 'If-Unmodified-Since' => 'Sat, 01 Jan 2000 00:00:00 GMT' };
+    is((request($_, '/v1/kv/d', $old))[0], 412, "$_ of a key that was modified since") for qw(GET PUT DELETE);
+    is((request('PUT', '/v1/kv/d', { 'If-Unmodified-Since' => $_ }, 'x'))[0], 412, "obsolete format: $_")
+      for 'Saturday, 01-Jan-00 00:00:00 GMT', 'Sat Jan  1 00:00:00 2000';
+    is((request('GET', '/v1/kv/d', { %$old, 'If-Match' => $tag }))[2], 'one', 'If-Match takes precedence');
+    is((request('GET', '/v1/kv/d', { 'If-Unmodified-Since' => 'soon' }))[0], 200, 'an invalid date is ignored');
+    is((request('GET', '/v1/kv/d', { 'If-Match' => "W/$tag" }))[0], 412, 'If-Match compares strongly');
+    is((request('GET', '/v1/kv/d', { Range => 'bytes=0-0', 'If-Range' => "W/$tag" }))[0], 200, 'If-Range, too');
+    is((request('GET', '/v1/kv/d', { 'If-None-Match' => "W/$tag" }))[0], 304, 'If-None-Match weakly');
+    is((request('PUT', '/v1/kv/d', { 'If-Unmodified-Since' => $headers->{'last-modified'} }, 'two'))[0], 204, 'an unmodified key');
+    is((request('PUT', '/v1/kv/d-new', $old, 'x'))[0], 204, 'an absent key has no date');
+    is((request('GET', $_))[1]{'cache-control'}, 'no-cache', "caches must revalidate $_")
+      for '/v1/kv/d', '/v1/kv/absent', '/v1/kv?prefix=d', '/v0/kv/key/ZA==';
+};
+
+subtest 'a plus' => sub {
+    is((request('PUT', '/v1/kv?key=my+files/a%2B' . $_, {}, 'x'))[0], 204, 'in a query') for 1, 2;
+    is((request('GET', '/v1/kv/my%20files/a+1'))[2], 'x', 'is a space, and in a path a plus');
+    my (undef, @entries) = pages('/v1/kv?prefix=my+files%2F&limit=1');
+    is_deeply([ map { $_->{key} } @entries ], [ 'my files/a+1', 'my files/a+2' ], 'links to the next page keep both');
+};
+
 subtest 'ranges' => sub {
     request('PUT', '/v1/kv/r', {}, '0123456789');
     my ($status, $headers, $body) = request('GET', '/v1/kv/r', { Range => 'bytes=2-4' });
@@ -190,6 +215,8 @@ subtest 'limits' => sub {
     is((request('PUT', '/v1/kv/x', {}, 'x' x ((8 << 20) + 1)))[0], 204, 'a value of 8 MiB and a byte is none');
     is((ask("PUT /v1/kv/x HTTP/1.1\r\nHost: $at\r\nContent-Length: 99999999999\r\n\r\n"))[0], 413, 'one that is only announced');
     is((ask("PUT /v1/kv/x HTTP/1.1\r\nHost: $at\r\nTransfer-Encoding: chunked\r\n\r\n900000\r\n" . 'x' x 0x900000))[0], 413, 'one in chunks');
+    my $value = encode_base64('x' x ((8 << 20) + 1), '');
+    like((request('POST', '/v0/kv', {}, qq({"key":"eA==","value":"$value"})))[2], qr/"status":413.*8388608 bytes/, 'one in JSON, with its limit');
     is((request('GET', '/v1/kv/r', { Cookie => 'x' x 40_000 }))[0], 431, 'a header of 40 KB');
     is((request('GET', '/v1/kv/r', { map { ("X-$_" => 1) } 1 .. 200 }))[0], 431, '200 fields');
     is((request('GET', '/v1/kv/r', { Cookie => 'x' x 20_000 }))[0], 200, 'a header of 20 KB is fine');
@@ -214,6 +241,10 @@ subtest 'one connection' => sub {
     }
     local $/;
     like(readline($socket), qr/\r\n\r\n1$/, 'a request that comes byte by byte');
+    $socket = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $ports[0]) or die;
+    syswrite $socket, "PUT /v1/kv/p HTTP/1.1\r\n${host}Content-Length: 1\r\n\r\n2GET /v1/kv/p HTTP/1.1\r\n$host\r\nGET /unfini";
+    shutdown $socket, 1;
+    like(readline($socket), qr/^HTTP\/1.1 204 .*\r\n\r\n2$/s, 'a client that shuts down its sending side gets its responses');
 };
 
 subtest 'a node dies, a node stops' => sub {

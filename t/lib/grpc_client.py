@@ -1,5 +1,8 @@
 # Asks a node by gRPC with Google's library, and prints what t/720_grpc.t expects: one line a check, "ok NAME" or "not ok NAME: what came".
 # Arguments: H:P, and the folder with the messages' Python code, as protoc makes it.
+import http.client
+import json
+import re
 import sys
 import threading
 import time
@@ -33,6 +36,13 @@ def refused(*arguments, **options):
         return list(answer) if options.get("kind") else answer
     except grpc.RpcError as error:
         return error
+
+
+def responses_sent():
+    """By the node with status 200, as every gRPC response is. Asking adds one."""
+    link = http.client.HTTPConnection(address)
+    link.request("GET", "/metrics")
+    return int(re.search(rb'answers_total{code="2xx"} (\d+)', link.getresponse().read())[1])
 
 
 # The services that Cairn descends from.
@@ -132,6 +142,12 @@ for version in ("v1", "v1alpha"):
 
 # Refusals and deadlines.
 check("an unknown method", refused("/cairn.v1.KV/Nothing", client.GetRequest(), client.GetResponse).code(), grpc.StatusCode.UNIMPLEMENTED)
+policy = {"maxAttempts": 4, "initialBackoff": "0.01s", "maxBackoff": "0.01s", "backoffMultiplier": 1, "retryableStatusCodes": ["NOT_FOUND"]}
+config = json.dumps({"methodConfig": [{"name": [{"service": "cairn.v1.KV"}], "retryPolicy": policy}]})
+with grpc.insecure_channel(address, [("grpc.service_config", config), ("grpc.enable_retries", 1)]) as retrying:
+    before = responses_sent()
+    error = retrying.unary_unary("/cairn.v1.KV/Get").future(client.GetRequest(key=b"absent").SerializeToString(), timeout=20).exception()
+    check("a retry policy makes four attempts", (error.code(), responses_sent() - before - 1), (grpc.StatusCode.NOT_FOUND, 4))
 raw = channel.unary_unary("/cairn.v1.KV/Get")
 try:
     check("a malformed message", raw(b"\xff\xff\xff", timeout=5))

@@ -48,6 +48,66 @@ static void test_pieces(void **state)
     buf_fini(&answer);
 }
 
+#define PUT "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n"
+#define CHUNKED PUT "Transfer-Encoding: chunked\r\n\r\n"
+
+/* Each request is followed by a valid one, which is served only if the first one's end is certain. */
+static void test_framing(void **state)
+{
+    static const struct {
+        const char *request, *statuses;
+    } cases[] = {
+        { CHUNKED "1 ;a=\"b\\\"\"\r\nx\r\n00\r\nX: y\r\n\r\n", "204 200" },
+        { "\r\n" PUT "X:\r\nContent-Length: 1 \r\n\r\nx", "204 200" },
+        { PUT "Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 1\r\n\r\nx", "204 200" },
+        { PUT "Expect: 100-continue\r\nContent-Length: 1\r\n\r\nx", "100 204 200" },
+        { "PUT /v1/kv/a HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\nx", "204" },
+        { "GET /healthz HTTP/1.1\nHost: localhost\n\n", "200" },
+        { PUT "X: y\nContent-Length: 1\r\n\r\nx", "400" },
+        { PUT "If-Match : \"1\"\r\n\r\n", "400" },
+        { PUT "Transfer-Encoding : chunked\r\n\r\n0\r\n\r\n", "400" },
+        { PUT "Transfer-Encoding:\r\n chunked\r\n\r\n0\r\n\r\n", "400" },
+        { PUT "X: y\rZ: y\r\n\r\n", "400" },
+        { PUT "\rX", "400" },
+        { PUT "Content-Length: 1\r\nContent-Length: 1\r\n\r\nx", "400" },
+        { PUT "Content-Length: +1\r\n\r\nx", "400" },
+        { PUT "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "400" },
+        { PUT "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "501" },
+        { PUT "Transfer-Encoding: chunked, gzip\r\n\r\n0\r\n\r\n", "400" },
+        { "PUT /v1/kv/a HTTP/1.0\r\nConnection: keep-alive\r\nTransfer-Encoding: "
+          "chunked\r\n\r\n0\r\n\r\n",
+          "400" },
+        { CHUNKED "1\r\nxyz0\r\n\r\n", "400" },
+        { CHUNKED "1\r\nx\n0\r\n\r\n", "400" },
+        { CHUNKED "1;a\nb\r\nx\r\n0\r\n\r\n", "400" },
+        { CHUNKED "1;a=\"\r\nx\r\n0\r\n\r\n", "400" },
+        { CHUNKED "0x1\r\nx\r\n0\r\n\r\n", "400" },
+        { CHUNKED "10000000000000000\r\n\r\n", "400" },
+        { CHUNKED "0\r\nX : y\r\n\r\n", "400" },
+        { "GET /healthz HTTP/1.1\r\n\r\n", "400" },
+        { "GET /healthz HTTP/3.0\r\nHost: localhost\r\n\r\n", "505" },
+    };
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct buf bytes = { 0 }, statuses = { 0 };
+        buf_printf(&bytes, "%sGET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", cases[i].request);
+        http_input_try(buf_span(&bytes), 1);
+        struct buf answer = http_input_answer(buf_span(&bytes), 0);
+        buf_append(&answer, "", 1);
+        for (const char *at = (char *)answer.data; (at = strstr(at, "HTTP/1.1 ")); at++) {
+            if (at[9] >= '1' && at[9] <= '5') { /* not within an error text */
+                buf_printf(&statuses, "%s%.3s", statuses.size ? " " : "", at + 9);
+            }
+        }
+        if (!span_equal(buf_span(&statuses), span_of_string(cases[i].statuses))) {
+            fail_msg("%s\nwas answered with\n%s", cases[i].request, (char *)answer.data);
+        }
+        buf_fini(&bytes);
+        buf_fini(&statuses);
+        buf_fini(&answer);
+    }
+}
+
 /* What fuzzing begins with, HTTP/2 and gRPC among it. The first byte is the size of a piece. */
 static void read_sample(int number, struct buf *out)
 {
@@ -176,6 +236,139 @@ static void test_slow_clients(void **state)
     assert_int_equal(fixture->door->held_bytes, 0);
 }
 
+/* --- HTTP/2 time limits, with frames written by hand */
+
+enum { H2_DATA = 0, H2_HEADERS = 1, H2_RST_STREAM = 3, H2_SETTINGS = 4, H2_GOAWAY = 7 };
+enum { H2_END_STREAM = 1, H2_END_HEADERS = 4, H2_HEAD_BYTES = 9 };
+
+static void send_frame(struct env_conn *conn, uint8_t type, uint8_t flags, uint8_t stream,
+                       struct span payload)
+{
+    uint8_t head[H2_HEAD_BYTES] = { 0, 0, (uint8_t)payload.size, type, flags, 0, 0, 0, stream };
+
+    fake_conn_send(conn, span_of(head, sizeof head));
+    fake_conn_send(conn, payload);
+}
+
+/* Opens a connection and sends a request's header as stream 1. */
+static struct env_conn *ask_http2(struct fixture *fixture, struct span settings, const char *method,
+                                  const char *path, uint8_t flags)
+{
+    const char *texts[] = {
+        ":method", method,       ":scheme",   "http",         ":path",
+        path,      ":authority", "localhost", "content-type", "application/grpc"
+    };
+    struct env_conn *conn = ask(fixture, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    struct buf block = { 0 };
+
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        buf_append(&block, "", i % 2 == 0); /* a zero starts a literal field */
+        buf_printf(&block, "%c%s", (int)strlen(texts[i]), texts[i]);
+    }
+    send_frame(conn, H2_SETTINGS, 0, 0, settings);
+    send_frame(conn, H2_HEADERS, flags, 1, buf_span(&block));
+    buf_fini(&block);
+    return conn;
+}
+
+static bool has_frame(const struct env_conn *conn, uint8_t type)
+{
+    struct span all = fake_conn_received(conn);
+
+    for (size_t at = 0; at < all.size;
+         at += H2_HEAD_BYTES + ((size_t)all.data[at + 1] << 8 | all.data[at + 2])) {
+        if (all.data[at + 3] == type) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Seconds until the door sends such a frame; 1000 if it does not. */
+static int seconds_until(struct fixture *fixture, const struct env_conn *conn, uint8_t type)
+{
+    int seconds = 0;
+
+    for (; !has_frame(conn, type) && seconds < 1000; seconds++) {
+        fake_env_pass(&fixture->fake, 1000000);
+    }
+    return seconds;
+}
+
+static void test_http2_quiet_stream(void **state)
+{
+    struct fixture *fixture = *state;
+    struct env_conn *conn = ask_http2(fixture, (struct span){ 0 }, "POST",
+                                      "/grpc.health.v1.Health/Watch", H2_END_HEADERS);
+
+    send_frame(conn, H2_DATA, H2_END_STREAM, 1, span_of("\0\0\0\0\0", 5));
+    assert_int_equal(seconds_open(fixture, conn), 1000);
+    assert_int_equal(fixture->door->in_flight, 1);
+    send_frame(conn, H2_RST_STREAM, 0, 1, span_of("\0\0\0\10", 4));
+    assert_in_range(seconds_open(fixture, conn), 295, 310); /* idle only now */
+    assert_true(has_frame(conn, H2_GOAWAY));
+}
+
+static void test_http2_slow_clients(void **state)
+{
+    struct fixture *fixture = *state;
+    struct span defaults = { 0 }, no_window = span_of("\0\4\0\0\0\0", 6);
+
+    struct env_conn *head = ask_http2(fixture, defaults, "GET", "/healthz", 0);
+    assert_in_range(seconds_open(fixture, head), 25, 35);
+    assert_true(has_frame(head, H2_GOAWAY));
+
+    /* The handler of a gRPC call is running while its body stalls. */
+    struct env_conn *body =
+        ask_http2(fixture, defaults, "POST", "/cairn.v1.KV/Put", H2_END_HEADERS);
+    send_frame(body, H2_DATA, 0, 1, span_of("\0\0\0\0\11half", 9));
+    assert_int_equal(fixture->door->in_flight, 1);
+    assert_in_range(seconds_until(fixture, body, H2_HEADERS), 25, 35);
+    assert_int_equal(fixture->door->in_flight, 0);
+    assert_in_range(seconds_until(fixture, body, H2_RST_STREAM), 1, 2); /* it is still silent */
+
+    struct env_conn *deaf =
+        ask_http2(fixture, no_window, "GET", "/healthz", H2_END_HEADERS | H2_END_STREAM);
+    assert_in_range(seconds_until(fixture, deaf, H2_RST_STREAM), 295, 310);
+    assert_int_equal(fixture->door->held_bytes, 0);
+}
+
+/* The door runs out of room while an upload's handler is running. */
+static void test_no_room_during_upload(void **state)
+{
+    struct fixture *fixture = *state;
+    struct env_conn *conn = ask(fixture, PUT "Content-Length: 9000000\r\n\r\nfirst");
+
+    assert_int_equal(fixture->door->in_flight, 1);
+    fixture->door->held_bytes += LIMIT_HTTP_HELD_BYTES;
+    fake_conn_send(conn, span_of_string("second"));
+    fixture->door->held_bytes -= LIMIT_HTTP_HELD_BYTES;
+    fake_env_run(&fixture->fake);
+    struct span answer = fake_conn_received(conn);
+    assert_memory_equal(answer.data, "HTTP/1.1 503", 12);
+    assert_non_null(memmem(answer.data, answer.size, "512 MiB", 7));
+    assert_int_equal(fixture->door->in_flight, 0);
+    assert_int_equal(fake_cairn_keys(fixture->door->cairn), 0);
+}
+
+/* The fake clock is far behind the times of the keys, as a node's may be behind the primary's. */
+static void test_last_modified_is_not_after_date(void **state)
+{
+    struct fixture *fixture = *state;
+
+    ask(fixture, PUT "Content-Length: 1\r\n\r\nx");
+    fake_env_run(&fixture->fake);
+    fixture->fake.now_us = 7000000; /* without a tick */
+    struct env_conn *conn = ask(fixture, "GET /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    fake_env_run(&fixture->fake);
+    struct span answer = fake_conn_received(conn);
+    const char *lines[] = { "date: Thu, 01 Jan 1970 00:00:07 GMT",
+                            "last-modified: Thu, 01 Jan 1970 00:00:07 GMT" };
+    for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
+        assert_non_null(memmem(answer.data, answer.size, lines[i], strlen(lines[i])));
+    }
+}
+
 /* Who leaves before the answer: his write is made, and nothing is left of his request. */
 static void test_gone(void **state)
 {
@@ -265,7 +458,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pieces),
+        cmocka_unit_test(test_framing),
         cmocka_unit_test(test_rubbish),
+        cmocka_unit_test_setup_teardown(test_http2_quiet_stream, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_http2_slow_clients, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_no_room_during_upload, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_last_modified_is_not_after_date, setup, teardown),
         cmocka_unit_test_setup_teardown(test_slow_clients, setup, teardown),
         cmocka_unit_test_setup_teardown(test_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(test_stop, setup, teardown),
