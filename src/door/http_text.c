@@ -87,9 +87,30 @@ void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES])
              (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
 }
 
+bool http_text_parse_date(struct span text, int64_t *seconds)
+{
+    /* cairnd stays in the C locale, whose names of days and months are those of HTTP. */
+    static const char *const formats[] = { "%a, %d %b %Y %H:%M:%S GMT", "%a, %d-%b-%y %H:%M:%S GMT",
+                                           "%a %b %d %H:%M:%S %Y" };
+    char copy[48] = "";
+
+    if (text.size == 0 || text.size >= sizeof copy) {
+        return false;
+    }
+    memcpy(copy, text.data, text.size);
+    for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
+        struct tm tm = { 0 };
+        if (strptime(copy, formats[i], &tm) == copy + text.size) {
+            *seconds = timegm(&tm);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- Percent-encoding */
 
-static int hex_digit(uint8_t letter)
+int http_text_hex_digit(uint8_t letter)
 {
     letter = small_letter(letter);
     return letter >= '0' && letter <= '9'   ? letter - '0'
@@ -97,16 +118,16 @@ static int hex_digit(uint8_t letter)
                                             : -1;
 }
 
-bool http_text_decode(struct span text, struct buf *out)
+static bool decode(struct span text, uint8_t plus, struct buf *out)
 {
     uint8_t *to = buf_reserve(out, text.size);
     size_t size = 0;
 
     for (size_t i = 0; i < text.size; i++) {
-        uint8_t byte = text.data[i];
+        uint8_t byte = text.data[i] == '+' ? plus : text.data[i];
         if (byte == '%') {
-            int high = i + 2 < text.size ? hex_digit(text.data[i + 1]) : -1;
-            int low = i + 2 < text.size ? hex_digit(text.data[i + 2]) : -1;
+            int high = i + 2 < text.size ? http_text_hex_digit(text.data[i + 1]) : -1;
+            int low = i + 2 < text.size ? http_text_hex_digit(text.data[i + 2]) : -1;
             if (high < 0 || low < 0) {
                 return false;
             }
@@ -117,6 +138,16 @@ bool http_text_decode(struct span text, struct buf *out)
     }
     buf_commit(out, size);
     return true;
+}
+
+bool http_text_decode(struct span text, struct buf *out)
+{
+    return decode(text, '+', out);
+}
+
+bool http_text_decode_query(struct span text, struct buf *out)
+{
+    return decode(text, ' ', out);
 }
 
 static bool is_plain(uint8_t byte)
@@ -292,7 +323,7 @@ bool http_text_tags(struct span list, struct http_tags *out)
     return out->count > 0;
 }
 
-bool http_text_tags_have(struct span list, uint64_t wanted)
+bool http_text_tags_have(struct span list, uint64_t wanted, enum http_comparison comparison)
 {
     list = http_text_trim(list);
     if (http_text_equal(list, "*")) {
@@ -304,7 +335,7 @@ bool http_text_tags_have(struct span list, uint64_t wanted)
         if (!next_tag(&list, &is_weak, &version)) {
             return false;
         }
-        if (version == wanted) {
+        if (version == wanted && (!is_weak || comparison == HTTP_WEAK)) {
             return true;
         }
     }

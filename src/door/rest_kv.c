@@ -24,7 +24,7 @@ void rest_submit(struct exchange *exchange, const struct cairn_request *request,
 
 bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out)
 {
-    if (http_text_decode(http_text_parameter(exchange->query, name), out)) {
+    if (http_text_decode_query(http_text_parameter(exchange->query, name), out)) {
         return true;
     }
     exchange_refuse(exchange, 400, "%s: '%%' stands before two hexadecimal digits, itself as %%25",
@@ -73,10 +73,11 @@ void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *r
 static bool take_key(struct exchange *exchange, struct buf *key)
 {
     size_t skipped = sizeof kv_path - 1;
-    struct span text = exchange->path.size < skipped
-                           ? http_text_parameter(exchange->query, "key")
-                           : span_of(exchange->path.data + skipped, exchange->path.size - skipped);
 
+    if (exchange->path.size < skipped) {
+        return rest_parameter(exchange, "key", key);
+    }
+    struct span text = span_of(exchange->path.data + skipped, exchange->path.size - skipped);
     if (!http_text_decode(text, key)) {
         exchange_refuse(exchange, 400,
                         "the key: '%%' stands before two hexadecimal digits, itself as %%25");
@@ -114,6 +115,52 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
     return false;
 }
 
+/* The date of If-Unmodified-Since. False: there is none, or it is to be ignored (RFC 9110, 13.1.4). */
+static bool find_date_condition(const struct exchange *exchange, int64_t *seconds)
+{
+    return http_text_parse_date(exchange_field(exchange, "if-unmodified-since"), seconds) &&
+           !exchange_field(exchange, "if-match").data;
+}
+
+static bool fails_date_condition(const struct exchange *exchange, const struct cairn_meta *meta)
+{
+    int64_t seconds;
+
+    return find_date_condition(exchange, &seconds) && (int64_t)(meta->time_us / 1000000) > seconds;
+}
+
+bool rest_write_has_date(const struct exchange *exchange, const struct cairn_request *request)
+{
+    int64_t seconds;
+
+    /* With If-None-Match: *, the write succeeds only for an absent key, which has no date. */
+    return request->condition == CAIRN_ALWAYS && find_date_condition(exchange, &seconds);
+}
+
+int rest_fetch_date(struct exchange *exchange, struct span key, cairn_done done, void *arg)
+{
+    struct cairn_request request = { .verb = CAIRN_GET_META,
+                                     .key = key.data,
+                                     .key_size = key.size };
+
+    return door_submit(exchange, &request, done, arg);
+}
+
+int rest_apply_date(const struct exchange *exchange, const struct cairn_result *found,
+                    struct cairn_request *request)
+{
+    if (found->status == CAIRN_NOT_FOUND && request->verb == CAIRN_PUT) {
+        request->condition = CAIRN_IF_ABSENT;
+        return 0;
+    }
+    if (found->status) {
+        return found->status;
+    }
+    request->condition = CAIRN_IF_VERSION;
+    request->version = found->meta.version;
+    return fails_date_condition(exchange, &found->meta) ? ERR_CONDITION_FAILED : 0;
+}
+
 static void tell_version(struct exchange *exchange, uint64_t version)
 {
     exchange_head(exchange, "etag", "\"%llu\"", (unsigned long long)version);
@@ -127,16 +174,20 @@ static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
     struct span match = exchange_field(exchange, "if-match");
     struct span none = exchange_field(exchange, "if-none-match");
 
-    return match.data && !http_text_tags_have(match, meta->version) ? 412
-           : none.data && http_text_tags_have(none, meta->version)  ? 304
-                                                                    : 0;
+    if ((match.data && !http_text_tags_have(match, meta->version, HTTP_STRONG)) ||
+        fails_date_condition(exchange, meta)) {
+        return 412;
+    }
+    return none.data && http_text_tags_have(none, meta->version, HTTP_WEAK) ? 304 : 0;
 }
 
 static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
 {
     char date[HTTP_DATE_BYTES];
+    uint64_t now_us = env_wall_us(exchange->door->env);
 
-    http_text_date(meta->time_us / 1000000, date);
+    /* Never later than Date, even if the primary's clock is ahead (RFC 9110, 8.8.2.1). */
+    http_text_date((meta->time_us < now_us ? meta->time_us : now_us) / 1000000, date);
     tell_version(exchange, meta->version);
     exchange_head(exchange, "last-modified", "%s", date);
 }
@@ -148,8 +199,9 @@ static void answer_value(struct exchange *exchange, struct cairn_result *result)
     uint64_t from = 0, all = is_large ? result->meta.size : result->value_size, size = all;
     struct span range = exchange_field(exchange, "range");
     struct span only_if = exchange_field(exchange, "if-range");
-    bool has_range = range.data && exchange->method == EXCHANGE_GET &&
-                     (!only_if.data || http_text_tags_have(only_if, result->meta.version));
+    bool has_range =
+        range.data && exchange->method == EXCHANGE_GET &&
+        (!only_if.data || http_text_tags_have(only_if, result->meta.version, HTTP_STRONG));
     int status = has_range ? http_text_range(range, size, &from, &size) : 0;
 
     if (status == 416) {
@@ -189,7 +241,7 @@ static void read_done(void *arg, struct cairn_result *result)
         return;
     }
     if (!exchange_has_room(exchange, result->value_size)) {
-        exchange_fail(exchange, ERR_BUSY, "too many large answers wait to be read");
+        exchange_fail(exchange, ERR_BUSY, exchange_no_room_text);
         return;
     }
     tell_meta(exchange, &result->meta);
@@ -228,6 +280,22 @@ const struct exchange_handler rest_kv_read = { .run = read_run,
 
 /* --- Writing */
 
+void rest_fail_write(struct exchange *exchange, int code)
+{
+    char detail[256];
+
+    if (code != ERR_VALUE_TOO_LARGE) {
+        exchange_fail(exchange, code, NULL);
+        return;
+    }
+    /* serve_head has checked this node's own limit, so another node refused. */
+    snprintf(detail, sizeof detail,
+             "another node refused the value: its --value-bytes is below this node's %llu bytes, "
+             "or its version limits values to %d bytes",
+             (unsigned long long)exchange->door->config.value_bytes, LIMIT_VALUE_BYTES);
+    exchange_fail(exchange, code, detail);
+}
+
 void rest_write_done(void *arg, struct cairn_result *result)
 {
     struct exchange *exchange = arg;
@@ -237,10 +305,11 @@ void rest_write_done(void *arg, struct cairn_result *result)
     if (was_refused && result->meta.version) {
         tell_version(exchange, result->meta.version); /* the present one */
     }
-    if (result->status == CAIRN_NOT_FOUND && exchange_field(exchange, "if-match").data) {
+    if (result->status == CAIRN_NOT_FOUND &&
+        (!is_delete || exchange_field(exchange, "if-match").data)) {
         exchange_fail(exchange, ERR_CONDITION_FAILED, "there is no such key");
     } else if (result->status) {
-        exchange_fail(exchange, result->status, NULL);
+        rest_fail_write(exchange, result->status);
     } else if (is_delete && !result->existed) {
         exchange_fail(exchange, ERR_NOT_FOUND, NULL);
     } else {
@@ -306,7 +375,10 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
     return true;
 }
 
-static void write_run(struct exchange *exchange)
+static void date_fetched(void *arg, struct cairn_result *found);
+
+/* found: the result of rest_fetch_date; NULL before that. */
+static void submit_write(struct exchange *exchange, const struct cairn_result *found)
 {
     struct buf key = { 0 };
     bool is_delete = exchange->method == EXCHANGE_DELETE;
@@ -316,12 +388,51 @@ static void write_run(struct exchange *exchange)
         .value_size = is_delete ? 0 : exchange->body.size,
     };
 
-    if (rest_take_write(exchange, &request, &key)) {
-        rest_submit(exchange, &request, rest_write_done);
+    if (!rest_take_write(exchange, &request, &key)) {
+        buf_fini(&key);
+        return;
+    }
+    int status = found ? rest_apply_date(exchange, found, &request) : 0;
+    if (status == 0) {
+        status = rest_write_has_date(exchange, &request)
+                     ? rest_fetch_date(exchange, buf_span(&key), date_fetched, exchange)
+                     : door_submit(exchange, &request, rest_write_done, exchange);
+    }
+    if (status) {
+        exchange_fail(exchange, status, NULL);
     }
     buf_fini(&key);
 }
 
+static void date_fetched(void *arg, struct cairn_result *found)
+{
+    submit_write(arg, found);
+}
+
+static void write_run(struct exchange *exchange)
+{
+    submit_write(exchange, NULL);
+}
+
+static void write_describe_limit(const struct exchange *exchange, struct buf *out)
+{
+    unsigned long long most = exchange->door->config.value_bytes;
+    struct span length = exchange_field(exchange, "content-length");
+
+    if (exchange->method != EXCHANGE_PUT) {
+        buf_printf(out, "the body of this request is limited to %d bytes", LIMIT_VALUE_BYTES);
+    } else if (length.data) {
+        buf_printf(out, "the value has %.*s bytes; the limit is %llu bytes (--value-bytes)",
+                   (int)length.size, (const char *)length.data, most);
+    } else {
+        buf_printf(out,
+                   "a value sent without a Content-Length is limited to %d bytes; with one, the "
+                   "limit is %llu bytes (--value-bytes)",
+                   LIMIT_VALUE_BYTES, most);
+    }
+}
+
 const struct exchange_handler rest_kv_write = { .run = write_run,
+                                                .describe_limit = write_describe_limit,
                                                 .body_max = LIMIT_VALUE_BYTES,
                                                 .larger = &rest_content_write };

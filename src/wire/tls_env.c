@@ -47,6 +47,7 @@ struct tls_env {
         uint64_t hash, told_us;
     } notices[NOTICES];
     size_t next_notice;
+    bool is_certificate_optional; /* for accepted connections */
 };
 
 /* What the env below tells of connections on one of its listeners; lasts as long as the tls_env. */
@@ -451,6 +452,9 @@ static void accept_tls(void *ctx, struct env_conn *below)
         env_conn_close(env->below, below);
         return;
     }
+    if (env->is_certificate_optional) {
+        tls_session_make_certificate_optional(conn->session);
+    }
     conn->env = env;
     conn->below = below;
     watch_trust(conn);
@@ -492,6 +496,12 @@ static void pause_tls(struct env_conn *shown, bool paused)
 {
     struct tls_conn *conn = conn_of(shown);
     env_conn_pause(conn->env->below, conn->below, paused);
+}
+
+static void allow_half_close_tls(struct env_conn *shown, void (*on_eof)(void *ctx), void *ctx)
+{
+    struct tls_conn *conn = conn_of(shown);
+    env_conn_allow_half_close(conn->env->below, conn->below, on_eof, ctx);
 }
 
 static const char *peer_tls(struct env_conn *shown)
@@ -662,6 +672,7 @@ static const struct env_ops *make_ops(const struct env_ops *below)
     ops->conn_attach = attach_tls;
     ops->conn_write = write_tls;
     ops->conn_pause = pause_tls;
+    ops->conn_allow_half_close = allow_half_close_tls;
     ops->conn_peer = peer_tls;
     ops->conn_identity = identity_tls;
     ops->conn_close = close_tls;
@@ -701,6 +712,11 @@ struct env *tls_env_base(struct tls_env *env)
 const struct tls *tls_env_current(const struct tls_env *env)
 {
     return tls_files_current(env->files);
+}
+
+void tls_env_make_certificate_optional(struct tls_env *env)
+{
+    env->is_certificate_optional = true;
 }
 
 void tls_env_reload(struct tls_env *env)

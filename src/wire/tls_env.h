@@ -27,6 +27,9 @@ bool tls_env_set_trust(struct tls_env *env, const struct tls_trust *trust);
 void tls_env_let_revoked_servers_connect(struct tls_env *env);
 /* The certificates in use, borrowed until the next turn of the loop. */
 const struct tls *tls_env_current(const struct tls_env *env);
+/* Accepts clients without a certificate from now on. The owner of the listener must then check
+ * env_conn_identity before it serves anything that is not public. */
+void tls_env_make_certificate_optional(struct tls_env *env);
 /* Reads the files soon. Loop thread only. */
 void tls_env_reload(struct tls_env *env);
 /* Doesn't look at the files any more; before the env below is freed, after its loop has ended. */
