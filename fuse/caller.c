@@ -64,6 +64,25 @@ bool caller_is_dying(pid_t thread)
     return caller_status_says_dying(read_about(thread, "status", text, sizeof text));
 }
 
+bool caller_has_group(pid_t thread, gid_t group)
+{
+    static const char label[] = "\nGroups:";
+    char text[16384];
+    const char *at = strstr(read_about(thread, "status", text, sizeof text), label);
+    at = at != NULL ? at + strlen(label) : "";
+    for (;;) {
+        char *end;
+        unsigned long found = strtoul(at, &end, 10);
+        if (end == at || *end == 0) { /* the next line begins, or the text was cut off */
+            return false;
+        }
+        if (found == group) {
+            return true;
+        }
+        at = end;
+    }
+}
+
 /* --- What it asked by */
 
 /* Calls that may be given an empty name behind a descriptor say so in a flag. */

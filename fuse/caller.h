@@ -12,6 +12,9 @@ bool caller_is_dying(pid_t thread);
 /* The same from the text of /proc/TID/status. */
 bool caller_status_says_dying(const char *status);
 
+/* Whether the thread has this supplementary group. False if the thread is gone or not visible. */
+bool caller_has_group(pid_t thread, gid_t group);
+
 /* By what a system call was given its file. */
 enum caller_gave {
     CALLER_GAVE_DESCRIPTOR, /* also where that can't be seen */

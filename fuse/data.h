@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include "client/cairn.h"
+#include "creator.h"
 #include "inode.h"
 
 /* How the bytes differ from the value that was read; greater is harder to reconcile with another
@@ -74,6 +75,9 @@ struct data_pool {
     void (*changed)(struct data_pool *pool, struct data *data, bool is_replaced);
     /* Nobody has the file open any more, and this is what the cluster has as version base_version. True: the bytes are taken over. NULL: nobody wants them. */
     bool (*closed)(struct data_pool *pool, const struct data *data);
+    /* Whether a file created here may continue on this record of another client. NULL: it may. */
+    bool (*may_adopt)(struct data_pool *pool, const struct data *data,
+                      const struct cairn_meta *theirs);
     /* Nobody has a file open any more that owns_xattrs. */
     void (*drop_xattrs)(struct data_pool *pool, const struct data *data);
 };
@@ -117,6 +121,8 @@ struct data {
         bool is_known;
         uint64_t value;
     } base_hash;
+    struct creator creator; /* of a file that was created here without O_EXCL */
+    bool is_late;           /* another client stored that name first, and this file replaces it */
     bool has_meta;
     struct cairn_meta meta; /* as last read or written; of a created file: as it is to be */
     uint64_t changed_us; /* when the bytes changed last, wall clock; 0: not since they were read */

@@ -11,7 +11,7 @@
  *
  * A file that was created here is put if absent. Where another client was faster, what was appended
  * goes behind its value, what was written after truncation replaces it, and a file that nothing was
- * written to is the other's.
+ * written to is the other's. All three need permission to open the other client's file (creator.c).
  */
 #include "data_core.h"
 
@@ -71,7 +71,7 @@ static void take_committed(struct data *data, uint64_t version, uint64_t time_us
     data->meta.size = data->base_size = data->sent_size;
     data->sent_change = DATA_CLEAN;
     data->sent_attributes = (struct cairn_attributes){ 0 };
-    data->is_created = data->is_conflicted = false;
+    data->is_created = data->is_late = data->is_conflicted = false;
     data->unknown_count = 0;
     data_end_draft(data);
     if (data->change == DATA_CLEAN) {
@@ -154,6 +154,22 @@ static bool is_no_file(const struct cairn_result *result)
     return result->status == 0 && meta_type(&result->meta) != 0;
 }
 
+/* Another client stored the name first, and the creator has no permission to use that file. */
+static bool is_forbidden(const struct data *data, const struct cairn_result *result)
+{
+    return (data->is_created || data->is_late) && result->status == 0 &&
+           !key_is_marker(&result->meta) && data->pool->may_adopt != NULL &&
+           !data->pool->may_adopt(data->pool, data, &result->meta);
+}
+
+/* The descriptor keeps its own bytes, as if the file had been deleted, and close(2) fails. */
+static void forbid(struct data *data)
+{
+    data_leave(data);
+    data->is_lost = true;
+    data_finish_first(data, EACCES);
+}
+
 /* The changes that are found to have been applied are no changes any more; what was appended since
  * is. */
 static void take_ours(struct data *data, struct cairn_result *result, size_t size)
@@ -192,6 +208,7 @@ static void find_place(struct data *data);
 static void replace_created(struct data *data)
 {
     data->is_created = data->has_meta = false;
+    data->is_late = true;
     find_place(data);
 }
 
@@ -213,6 +230,9 @@ static void reconcile(struct data *data, struct cairn_result *result)
     int ours = is_gone ? -1 : find_ours(data, result);
     if (ours >= 0) {
         take_ours(data, result, data->unknown[ours].size);
+    } else if (is_forbidden(data, result)) {
+        forbid(data);
+        return;
     } else if (!is_gone && data->is_created && data->size == 0) {
         yield_created(data, result);
     }
@@ -297,6 +317,8 @@ static void place_found(void *arg, struct cairn_result *result)
         data_finish_first(data, data_errno(result->status));
     } else if (is_no_file(result)) {
         refuse(data);
+    } else if (is_forbidden(data, result)) {
+        forbid(data);
     } else {
         data->has_place = true;
         data->place_version = result->status == 0 ? result->meta.version : 0;

@@ -163,6 +163,14 @@ static void drop_xattrs(struct data_pool *pool, const struct data *data)
     xattr_drop(mount_of_pool(pool), &data->meta);
 }
 
+static bool may_adopt(struct data_pool *pool, const struct data *data,
+                      const struct cairn_meta *theirs)
+{
+    struct stat file;
+    mount_stat(mount_of_pool(pool), data->inode, theirs, &file);
+    return creator_may_adopt(&data->creator, &file);
+}
+
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {
     *mount = (struct mount){
@@ -185,6 +193,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     mount->pool.committed = note_committed;
     mount->pool.changed = note_changed;
     mount->pool.closed = keep_value;
+    mount->pool.may_adopt = may_adopt;
     mount->pool.drop_xattrs = drop_xattrs;
     mount->pool.bytes_max = DIRTY_BYTES_MAX;
 }

@@ -338,6 +338,15 @@ bool create_prepare(struct op *op)
     return true;
 }
 
+/* Another process on this host is creating the file, and the kernel has not seen it. */
+static bool may_join(const struct op *op, const struct creator *creator, struct inode *created)
+{
+    struct cairn_meta meta = mount_data_meta(created->data);
+    struct stat file;
+    mount_stat(op->mount, created, &meta, &file);
+    return creator_may_open(creator, &file);
+}
+
 static void create_entered(struct op *op, int error)
 {
     if (!create_prepare(op)) {
@@ -352,10 +361,17 @@ static void create_entered(struct op *op, int error)
         exclusive_put(op, CAIRN_IF_ABSENT, 0);
         return;
     }
+    const struct fuse_ctx *caller = fuse_req_ctx(op->request);
+    struct creator creator = { caller->pid, caller->uid, caller->gid, op->file.flags, op->mode };
+    if (created != NULL && !may_join(op, &creator, created)) {
+        op_fail(op, EACCES);
+        return;
+    }
     create_inode(op);
     if (created == NULL) {
+        op->data->creator = creator;
         data_create(op->data, &op->attributes, op->file.flags & O_TRUNC, clock_wall_us());
-        op->data->author = fuse_req_ctx(op->request)->pid;
+        op->data->author = caller->pid;
         op_note_folder(op, op->data);
     }
     create_reply(op, created != NULL && (op->file.flags & O_TRUNC));

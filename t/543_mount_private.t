@@ -1,0 +1,86 @@
+#!/usr/bin/perl
+# Two users create the same name at the same time, on one mount or on two. The later one gets the
+# file only if its owner and mode allow that, and private data never reaches another user's file.
+use strict;
+use warnings;
+use Test::More;
+use Fcntl;
+use POSIX ();
+use lib 't/lib';
+use Cairn::Cluster;
+use Cairn::Mount qw(read_bytes write_bytes error_of);
+
+plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
+
+my ($OTHER, $GROUP) = (65534, 4242);
+my $cluster = Cairn::Cluster->new(nodes => 1);
+umask 0;
+
+sub as_other {
+    my ($code, @groups) = @_;
+    local $) = join ' ', $OTHER, $OTHER, @groups;
+    local $> = $OTHER;
+    return $code->();
+}
+
+# A child process creates the file and keeps it open and empty while the code runs.
+sub while_created {
+    my ($path, $mode, $code) = @_;
+    pipe(my $ready_in, my $ready_out) && pipe(my $done_in, my $done_out) or die "pipe: $!";
+    my $pid = fork // die "fork: $!";
+    if ($pid == 0) {
+        close $done_out;
+        $) = "$GROUP $GROUP";
+        sysopen(my $file, $path, O_WRONLY | O_CREAT | O_APPEND, $mode) or POSIX::_exit(1);
+        close $ready_out;
+        sysread $done_in, my $byte, 1;
+        syswrite $file, 'first';
+        POSIX::_exit(close $file ? 0 : 1);
+    }
+    close $ready_out;
+    sysread $ready_in, my $byte, 1;
+    my $result = $code->();
+    close $done_out;
+    waitpid $pid, 0;
+    return $? == 0 ? $result : 'the creator failed';
+}
+
+for my $options ('allow_other', 'allow_other,ac') {
+    my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => $options) } 1, 2;
+    chmod 0755, "$_->{folder}" for $m, $n;
+    my $top = $options =~ tr/,/-/r;
+    mkdir $m->path($top), 01777 or die "mkdir: $!";
+
+    my $join = sub {
+        my ($name, $mode, $flags, @groups) = @_;
+        my $path = $m->path($top, $name);
+        my $open = sub { error_of(sub { sysopen my $file, $path, $flags | O_CREAT, 0644 }) };
+        return while_created($path, $mode, sub { as_other($open, @groups) });
+    };
+    is($join->('private', 0600, O_RDWR), 'EACCES', "$options: a new private file is closed");
+    is(read_bytes($m->path($top, 'private')), 'first', 'and keeps its data');
+    is($join->('readable', 0644, O_WRONLY), 'EACCES', 'a readable file cannot be written');
+    is($join->('readable2', 0644, O_RDONLY), 'none', 'but it can be read');
+    is($join->('group', 0660, O_RDWR, $GROUP), 'none', 'a supplementary group counts');
+
+    my %ways = (replace => O_TRUNC, append => O_APPEND);
+    for my $way (sort keys %ways) {
+        for my $case ([0600, 0644, 'EACCES'], [0666, 0600, 'EACCES'], [0666, 0644, 'none']) {
+            my ($first_mode, $late_mode, $error) = @$case;
+            my $name = sprintf '%s-%o-%o', $way, $first_mode, $late_mode;
+            my ($late, $flags) = (undef, O_WRONLY | O_CREAT | $ways{$way});
+            as_other(sub { sysopen $late, $n->path($top, $name), $flags, $late_mode }) or die $!;
+            sysopen my $first, $m->path($top, $name), O_WRONLY | O_CREAT | O_EXCL, $first_mode
+                or die $!;
+            syswrite $first, 'root';
+            close $first or die $!;
+            syswrite $late, 'other';
+            is(error_of(sub { close $late }), $error, "$name: close by the late creator");
+            my $expected = $error ne 'none' ? 'root' : $way eq 'append' ? 'rootother' : 'other';
+            is(($cluster->cairn('get', "$top/$name"))[1], $expected, "the file holds $expected");
+        }
+    }
+    $_->unmount for $m, $n;
+}
+
+done_testing;
