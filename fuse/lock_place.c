@@ -12,29 +12,39 @@
 #include "lock_place.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "base/internal_key.h"
+#include "client/file_access.h"
 #include "ops_file.h"
 
 enum { ATTEMPTS_MAX = 16 /* to number a file that keeps changing; then it is locked by its key */ };
 
 /* --- Places */
 
-static struct lock_id place_of_number(uint32_t number)
+/* The nodes judge a lock table by the user's rights on this key. */
+static struct lock_id place_of_key(const struct mount *mount, const void *key, size_t key_size)
 {
-    char key[XATTR_KEY_BYTES];
-    xattr_key(number, key);
-    return lock_id_of(key, strlen(key));
+    file_access_note_lock_place(mount->cairn, key, key_size);
+    return lock_id_of(key, key_size);
 }
 
 /* The record may be the last one that is known of a file which has lost its name. */
 static struct lock_id place_of(const struct op *op, const struct cairn_meta *meta)
 {
     const struct data *data = op->data;
-    uint64_t nameless[] = { op->mount->started_us, data->inode->number };
-    return xattr_id(meta) != 0 ? place_of_number(xattr_id(meta))
-           : data->is_local    ? lock_id_of(nameless, sizeof nameless)
-                               : lock_id_of(data->key, data->key_size);
+    char key[XATTR_KEY_BYTES];
+    if (xattr_id(meta) != 0) {
+        xattr_key(xattr_id(meta), key);
+    } else if (data->is_local) {
+        snprintf(key, sizeof key, INTERNAL_LOCAL_PLACE "%llx-%llx",
+                 (unsigned long long)op->mount->started_us,
+                 (unsigned long long)data->inode->number);
+    } else {
+        return place_of_key(op->mount, data->key, data->key_size);
+    }
+    return place_of_key(op->mount, key, strlen(key));
 }
 
 static struct lock_id last_place(const struct inode *inode)
@@ -108,7 +118,7 @@ static void give_number(struct op *op, const struct cairn_meta *meta)
     char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
     uint32_t number = xattr_draw_id();
     xattr_key(number, list);
-    locks_key(lock_id_of(data->key, data->key_size), table);
+    locks_key(place_of_key(op->mount, data->key, data->key_size), table);
     struct cairn_check check = { .key = table,
                                  .key_size = strlen(table),
                                  .condition = CAIRN_IF_ABSENT };
@@ -134,12 +144,9 @@ static void give_number(struct op *op, const struct cairn_meta *meta)
 
 static bool may_give_number(const struct op *op, const struct cairn_meta *meta)
 {
-    static const char lists[] = XATTRS_FOLDER "/0";
     const struct mount *mount = op->mount;
     return op->lock.verb == LOCK_TAKE && op->attempts < ATTEMPTS_MAX && !key_is_marker(meta) &&
-           !mount->is_read_only &&
-           cairn_may_write(mount->cairn, op->data->key, op->data->key_size) &&
-           cairn_may_write(mount->cairn, lists, sizeof lists - 1);
+           !mount->is_read_only && cairn_may_write(mount->cairn, op->data->key, op->data->key_size);
 }
 
 static void record_read(struct op *op, struct cairn_result *result)

@@ -11,6 +11,9 @@
  * locks are lost, and who had one gets EIO. So nobody writes under a lock that another one has by now, but for what was on its way for four seconds; and that
  * is stored only if the file is still what it rests on.
  *
+ * A user who may only read the file replaces the table by a transaction that names the old table
+ * and the sessions that have ended, so that a node can check the change (request/lock_change.h).
+ *
  * Records are folders' markers with a value: SQL and listings of files leave those out.
  *
  * Invariants:
@@ -34,6 +37,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#include "client/file_access.h"
 #include "data.h"
 
 enum {
@@ -59,6 +63,8 @@ struct lock_file {
     char key[KEY_MAX];
     uint64_t version;                /* of the record; 0: none, or never looked */
     struct lock_table table, wanted; /* wanted: is being written */
+    char *text, *wanted_text;        /* the same two as stored; NULL: there is no record */
+    size_t text_size, wanted_text_size;
     bool is_busy;
     unsigned tasks;
 };
@@ -74,6 +80,7 @@ struct lock_task {
     void *arg;
     enum task_state state;
     bool has_read, is_interrupted;
+    bool is_reader; /* the user may not write the file */
     bool must_read; /* nobody knows what became of its last write */
     uint64_t pause_us, wake_us;
 };
@@ -130,6 +137,11 @@ void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES])
              (unsigned long long)id.low);
 }
 
+static void name_session(uint64_t session, char key[KEY_MAX])
+{
+    snprintf(key, KEY_MAX, LOCKS_FOLDER "/mount-%016llx/", (unsigned long long)session);
+}
+
 static struct lock_file *find_file(const struct locks *locks, struct lock_id id)
 {
     struct lock_file *file = locks->files;
@@ -159,6 +171,8 @@ static void free_file(struct lock_file *file)
 {
     lock_table_fini(&file->table);
     lock_table_fini(&file->wanted);
+    free(file->text);
+    free(file->wanted_text);
     free(file);
 }
 
@@ -186,8 +200,7 @@ static size_t count_all(const struct locks *locks)
     return count;
 }
 
-static void submit(struct locks *locks, const char *key, struct cairn_request request,
-                   cairn_done done, void *arg)
+static struct cairn_request complete(const char *key, struct cairn_request request)
 {
     request.key = key;
     request.key_size = strlen(key);
@@ -195,6 +208,13 @@ static void submit(struct locks *locks, const char *key, struct cairn_request re
         request.attributes =
             (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
     }
+    return request;
+}
+
+static void submit(struct locks *locks, const char *key, struct cairn_request request,
+                   cairn_done done, void *arg)
+{
+    request = complete(key, request);
     locks->requests++;
     if (cairn_submit(locks->cairn, &request, done, arg, NULL) != 0) {
         abort(); /* keys and values are well below their limits */
@@ -269,6 +289,10 @@ static void fail(struct lock_task *task, int status)
     int error = data_errno(status);
     lock_done done = task->done;
     void *arg = task->arg;
+    if (task->wish.verb == LOCK_RELEASE && status == CAIRN_DENIED) {
+        /* The user has lost the right to the file. The lock ends with the session. */
+        lock_table_drop(&task->file->table, task->locks->session, task->wish.lock.owner);
+    }
     if (task->wish.verb == LOCK_TEST || status == CAIRN_DENIED || !task->locks->is_begun) {
         end(task, status == CAIRN_DENIED ? ENOLCK : error, NULL);
         return;
@@ -314,6 +338,15 @@ static void table_read(void *arg, struct cairn_result *result)
     }
     file->version = is_there ? result->meta.version : 0;
     file->table.count = 0;
+    free(file->text);
+    file->text_size = is_there ? result->value_size : 0;
+    file->text = is_there ? malloc(file->text_size + 1) : NULL;
+    if (is_there && file->text == NULL) {
+        abort();
+    }
+    if (file->text_size > 0) {
+        memcpy(file->text, result->value, file->text_size);
+    }
     task->has_read = true;
     if (is_there && !lock_table_parse(&file->table, result->value, result->value_size)) {
         syslog(LOG_ERR, "not a table of locks key=%s advice=\"delete it\"", file->key);
@@ -338,6 +371,10 @@ static void table_written(void *arg, struct cairn_result *result)
         file->table = file->wanted;
         file->wanted = old;
         file->version = file->table.count > 0 ? result->meta.version : 0;
+        free(file->text);
+        file->text = file->wanted_text;
+        file->text_size = file->wanted_text_size;
+        file->wanted_text = NULL;
         /* Lost while it was taken: it is taken anew. */
         if (task->wish.lock.session == locks->session) {
             end(task, 0, NULL);
@@ -345,10 +382,69 @@ static void table_written(void *arg, struct cairn_result *result)
     } else if (result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED ||
                result->status == CAIRN_NOT_FOUND) {
         read_table(task);
+    } else if (result->status == CAIRN_DENIED && !task->is_reader) {
+        task->is_reader = true;
+        read_table(task);
+    } else if (result->status == CAIRN_ABORTED) {
+        sleep_for(task, LOOK_FIRST_US);
     } else {
         fail(task, result->status);
     }
     run(locks);
+}
+
+static void table_transacted(void *arg, struct cairn_outcome *outcome)
+{
+    table_written(
+        arg, &(struct cairn_result){ .status = outcome->status, .meta.version = outcome->version });
+}
+
+/* Finds the other sessions whose locks the write removes. Returns how many there are. */
+static size_t find_ended(const struct lock_task *task, char keys[PEERS_MAX][KEY_MAX])
+{
+    const struct lock_file *file = task->file;
+    struct lock_table stored = { 0 };
+    size_t count = 0;
+    lock_table_parse(&stored, file->text, file->text_size);
+    while (stored.count > 0 && count < PEERS_MAX) {
+        uint64_t session = stored.locks[0].session;
+        if (session != task->locks->session && lock_table_count(&file->wanted, session, 0) == 0) {
+            name_session(session, keys[count++]);
+        }
+        lock_table_drop(&stored, session, 0);
+    }
+    lock_table_fini(&stored);
+    return count;
+}
+
+static void write_as_reader(struct lock_task *task, struct cairn_request request)
+{
+    struct lock_file *file = task->file;
+    char ended[PEERS_MAX][KEY_MAX];
+    struct cairn_check checks[1 + PEERS_MAX] = { {
+        .key = file->key,
+        .key_size = strlen(file->key),
+        .condition = file->text != NULL ? CAIRN_IF_VALUE : CAIRN_IF_ABSENT,
+        .value = file->text,
+        .value_size = file->text_size,
+    } };
+    size_t count = find_ended(task, ended);
+    for (size_t i = 0; i < count; i++) {
+        checks[1 + i] = (struct cairn_check){ .key = ended[i],
+                                              .key_size = strlen(ended[i]),
+                                              .condition = CAIRN_IF_ABSENT };
+    }
+    request = complete(file->key, request);
+    request.condition = CAIRN_ALWAYS;
+    struct cairn_transaction transaction = {
+        .checks = checks, .check_count = 1 + count, .writes = &request, .write_count = 1
+    };
+    task->state = TASK_BUSY;
+    file->is_busy = true;
+    task->locks->requests++;
+    if (cairn_submit_transaction(task->locks->cairn, &transaction, table_transacted, task) != 0) {
+        abort(); /* as in submit */
+    }
 }
 
 static void write_table(struct lock_task *task)
@@ -368,13 +464,20 @@ static void write_table(struct lock_task *task)
         end(task, ENOLCK, NULL);
         return;
     }
-    char *text = lock_table_print(&file->wanted, &request.value_size);
-    request.value = text;
+    free(file->wanted_text);
+    file->wanted_text = NULL;
     if (file->wanted.count == 0) {
         request.verb = CAIRN_DELETE;
+    } else {
+        request.value = file->wanted_text = lock_table_print(&file->wanted, &request.value_size);
     }
-    ask(task, file->key, request, table_written);
-    free(text);
+    file->wanted_text_size = request.value_size;
+    if (task->is_reader || !cairn_may_write(task->locks->cairn, file->key, strlen(file->key))) {
+        task->is_reader = true;
+        write_as_reader(task, request);
+    } else {
+        ask(task, file->key, request, table_written);
+    }
 }
 
 /* --- Other mounts */
@@ -389,11 +492,6 @@ static struct peer *get_peer(struct locks *locks, uint64_t session)
     struct peer *peer = &locks->peers[locks->next_peer++ % PEERS_MAX];
     *peer = (struct peer){ .session = session };
     return peer;
-}
-
-static void name_session(uint64_t session, char key[KEY_MAX])
-{
-    snprintf(key, KEY_MAX, LOCKS_FOLDER "/mount-%016llx/", (unsigned long long)session);
 }
 
 static void peer_deleted(void *arg, struct cairn_result *result)
@@ -587,6 +685,13 @@ size_t locks_count(const struct locks *locks, struct lock_id id, uint64_t owner)
     return file != NULL ? lock_table_count(&file->table, locks->session, owner) : 0;
 }
 
+void locks_keep_access(const struct locks *locks)
+{
+    for (const struct lock_file *file = locks->files; file != NULL; file = file->next) {
+        file_access_keep(locks->cairn, file->key, strlen(file->key));
+    }
+}
+
 /* --- The session */
 
 static void ignore(void *arg, struct cairn_result *result)
@@ -671,8 +776,8 @@ static void begun(void *arg, struct cairn_result *result)
     if (!locks->is_begun) {
         locks->session = 0;
         if (result->status == CAIRN_DENIED) {
-            syslog(LOG_WARNING,
-                   "no locks advice=\"users need the right to write " LOCKS_FOLDER "/\"");
+            syslog(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
+                                "grant on " LOCKS_FOLDER "/\"");
         }
     }
     while (!locks->is_begun && locks->tasks != NULL) {

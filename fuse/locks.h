@@ -55,6 +55,8 @@ void locks_interrupt(struct locks *locks, const void *arg);
 
 /* How many locks this mount has on a file; owner 0: all together. */
 size_t locks_count(const struct locks *locks, struct lock_id file, uint64_t owner);
+/* Keeps the tickets of all locked files (client/file_access.h). */
+void locks_keep_access(const struct locks *locks);
 /* Rises when locks were lost: who got his lock in an earlier one has none any more. */
 uint32_t locks_generation(struct locks *locks);
 

@@ -339,6 +339,7 @@ static void loop(struct daemon *daemon)
             syslog(LOG_ERR, "waiting failed error=%s", strerror(errno));
             return;
         }
+        mount_keep_access(&daemon->mount);
         if (sources & SOURCE_KERNEL) {
             is_mounted = serve_kernel(daemon);
         }

@@ -22,6 +22,7 @@
 #include <syslog.h>
 
 #include "caller.h"
+#include "client/file_access.h"
 #include "errands.h"
 
 enum {
@@ -285,6 +286,24 @@ void mount_tick(struct mount *mount)
     mount_commit_due(mount, now_us);
     mount_tick_at(mount, mount->pool.due_us);
     mount_tick_at(mount, data_tick(&mount->pool, now_us));
+}
+
+void mount_keep_access(struct mount *mount)
+{
+    uint64_t now_us = clock_now_us();
+    if (now_us < mount->access_kept_us + FILE_ACCESS_KEEP_US) {
+        return;
+    }
+    mount->access_kept_us = now_us;
+    for (const struct data *data = mount->pool.all; data != NULL; data = data->next) {
+        char list[XATTR_KEY_BYTES];
+        xattr_key(xattr_id(&data->meta), list);
+        file_access_keep(mount->cairn, list, strlen(list));
+        file_access_keep(mount->cairn, data->key, data->key_size);
+    }
+    if (mount->locks != NULL) {
+        locks_keep_access(mount->locks);
+    }
 }
 
 int mount_timeout_ms(const struct mount *mount)

@@ -33,6 +33,7 @@ struct ahead {
 
 /* One mount. Everything happens on one thread. */
 struct mount {
+    uint64_t access_kept_us; /* when mount_keep_access last did its work; monotonic */
     struct cairn *cairn;
     struct kept_names *kept; /* NULL: everything is asked for afresh */
     struct errands *errands; /* NULL as well then */
@@ -100,6 +101,8 @@ extern const struct fuse_lowlevel_ops mount_operations;
 /* Does what is due by time, and ends operations whose callers are being killed. Call it after every
  * message of the kernel, and when mount_timeout_ms has passed (-1: not before the next message). */
 void mount_tick(struct mount *mount);
+/* Keeps the tickets of open files (client/file_access.h). Call it whenever the mount wakes up. */
+void mount_keep_access(struct mount *mount);
 int mount_timeout_ms(const struct mount *mount);
 /* Stores what was appended some seconds ago to files that are still open (ops_close.c). */
 void mount_commit_due(struct mount *mount, uint64_t now_us);

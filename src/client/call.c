@@ -23,6 +23,7 @@
 
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/tickets.h"
 
 static void operation_timer_fired(struct core *core, struct timer *timer);
 static void operation_expire(struct core *core, struct operation *operation);
@@ -344,6 +345,7 @@ void operation_finish(struct core *core, struct operation *operation, int status
     core->open_gets -= operation_is_get(operation);
     gather_abandon(operation);
     names_abandon(operation);
+    tickets_abandon(core, operation);
     list_remove(&operation->node);
     timer_clear(core, &operation->timer);
     while (operation->flight_count) {
@@ -590,6 +592,9 @@ static void operation_route(struct core *core, struct operation *operation)
     if (operation_is_too_new(core, operation)) {
         core->topology_wanted = true; /* perhaps it isn't any more */
         operation_finish(core, operation, ERR_UNSUPPORTED);
+        return;
+    }
+    if (core->tickets && tickets_fetch(core, operation, false)) {
         return;
     }
     if (operation->is_write && operation->number == 0) {

@@ -1,5 +1,6 @@
 /* cairn.h: who the caller is, and the list of users. */
 #include "client/client_private.h"
+#include "client/file_access.h"
 #include "client/users.h"
 #include "client/versions.h"
 #include "proto/client.pb-c.h"
@@ -48,6 +49,16 @@ bool cairn_may_write(struct cairn *cairn, const void *key, size_t key_size)
 {
     sockets_touch(cairn->sockets);
     return core_may_write(cairn->core, span_of(key, key_size), sockets_now_us());
+}
+
+void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t place_size)
+{
+    core_note_lock_place(cairn->core, span_of(place, place_size), sockets_now_us());
+}
+
+void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)
+{
+    core_keep_access(cairn->core, span_of(key, key_size), sockets_now_us());
 }
 
 struct waiting_users {

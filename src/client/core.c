@@ -21,6 +21,7 @@
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/keep.h"
+#include "client/tickets.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
 {
@@ -205,6 +206,7 @@ void core_close(struct core *core)
         call_cancel_all(core); /* what a callback submitted just now */
     }
     own_rights_fini(core);
+    tickets_fini(core);
     question_withdraw(&core->topology_question);
     while (!list_is_empty(&core->links)) {
         link_free(core, container_of(core->links.next, struct link, node));

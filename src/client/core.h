@@ -146,6 +146,9 @@ void core_look_forget(struct core_look *look);
 
 /* As cairn_may_write. */
 bool core_may_write(struct core *core, struct span key, uint64_t now_us);
+/* As in file_access.h. */
+void core_note_lock_place(struct core *core, struct span place, uint64_t now_us);
+void core_keep_access(struct core *core, struct span key, uint64_t now_us);
 
 /* --- Scans; see cairn.h */
 

@@ -12,6 +12,7 @@
  *   stage.c    what large ones send before
  *   ask.c      questions to one node
  *   look.c     what stands under a name, and below it
+ *   tickets.c  access to the internal records of files
  *   own_rights.c  what the user may do, for who wants to know before he asks
  *
  * Who points to whom: a call owns its operations; an operation that was sent is named by up to
@@ -264,6 +265,11 @@ struct operation {
     bool is_name; /* a name is wanted itself, not what it names */
     struct gathering *gathering;
     struct following *following;
+    struct {
+        struct core *core;
+        uint64_t id; /* of the reads; 0: none is under way */
+        bool has_begun, has_renewed;
+    } fetch; /* of tickets (tickets.c) */
     uint8_t consistency, ack;
     uint64_t max_staleness_ms; /* or the snapshot's id */
     uint16_t retries;
@@ -499,6 +505,7 @@ struct core {
     struct list looks, looks_done;
     uint64_t look_pause_us, look_again_us; /* none is tried before */
     struct own_rights *own_rights; /* NULL: nobody wants to know */
+    struct tickets *tickets;       /* NULL: no internal record has been seen */
     struct list streams;
     bool streams_dirty; /* a scan may want a page or have something to say */
     struct list locks;

@@ -13,11 +13,13 @@
 #include "base/hlc.h"
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/tickets.h"
 #include "wire/attributes_message.h"
 #include "wire/gets_page.h"
 
 /* The count of a MULTI bounds its message: a key, a session, attributes and the tags between. */
-_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200) < LIMIT_MESSAGE_BYTES,
+_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + 3 * TICKET_BYTES) <
+                   LIMIT_MESSAGE_BYTES,
                "a MULTI's message fits");
 
 /* --- Sending */
@@ -68,21 +70,38 @@ static ProtobufCBinaryData binary(struct span span)
     return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
 }
 
-static void send_chunk_read(struct core *core, struct link *link, struct frame *frame,
-                            const struct operation *operation)
+static struct tickets_shown show(struct core *core, struct link *link,
+                                 const struct operation *operation)
+{
+    return tickets_show(core, link, &operation, 1);
+}
+
+/* A read that the short form of a get cannot express. */
+static bool is_special_read(const struct operation *operation)
+{
+    return operation->space != CAIRN__V1__SPACE__KEYS || internal_key_is_inside(operation->key);
+}
+
+static void send_special_read(struct core *core, struct link *link, struct frame *frame,
+                              const struct operation *operation)
 {
     Cairn__V1__GetRequest get = CAIRN__V1__GET_REQUEST__INIT;
     get.key = binary(operation->key);
     get.consistency = (Cairn__V1__Consistency)operation->consistency;
     get.space = (Cairn__V1__Space)operation->space;
+    get.meta_only = operation->verb == CAIRN_GET_META;
+    get.max_staleness_ms = operation->max_staleness_ms;
+    struct tickets_shown shown = show(core, link, operation);
+    get.tickets = shown.tickets;
+    get.lock_place = shown.lock_place;
     link_send_frame(core, link, frame, &get.base, NULL, 0);
 }
 
 static void send_read(struct core *core, struct link *link, struct frame *frame,
                       const struct operation *operation)
 {
-    if (operation->space != CAIRN__V1__SPACE__KEYS) {
-        send_chunk_read(core, link, frame, operation);
+    if (is_special_read(operation)) {
+        send_special_read(core, link, frame, operation);
         return;
     }
     struct get_question get = { .key = operation->key,
@@ -106,6 +125,9 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     put.ack = (Cairn__V1__Ack)operation->ack;
     put.space = (Cairn__V1__Space)operation->space;
     put.fence = operation->fence;
+    struct tickets_shown shown = show(core, link, operation);
+    put.tickets = shown.tickets;
+    put.lock_place = shown.lock_place;
     link_send_frame(core, link, frame, &put.base, &operation->value, 1);
 }
 
@@ -119,6 +141,9 @@ static void send_delete(struct core *core, struct link *link, struct frame *fram
     delete.session = &write->session;
     delete.ack = (Cairn__V1__Ack)operation->ack;
     delete.fence = operation->fence;
+    struct tickets_shown shown = show(core, link, operation);
+    delete.tickets = shown.tickets;
+    delete.lock_place = shown.lock_place;
     link_send_frame(core, link, frame, &delete.base, NULL, 0);
 }
 
@@ -133,6 +158,7 @@ static void send_setattr(struct core *core, struct link *link, struct frame *fra
     setattr.session = &write->session;
     setattr.ack = (Cairn__V1__Ack)operation->ack;
     setattr.fence = operation->fence;
+    setattr.tickets = show(core, link, operation).tickets;
     link_send_frame(core, link, frame, &setattr.base, NULL, 0);
 }
 
@@ -168,7 +194,33 @@ static void send_txn(struct core *core, struct link *link, struct frame *frame,
         send_staged(core, link, frame, operation, &txn);
         return;
     }
+    struct tickets_shown shown = show(core, link, operation);
+    txn.tickets = shown.tickets;
+    txn.lock_place = shown.lock_place;
     link_send_frame(core, link, frame, &txn.base, &operation->value, 1);
+}
+
+static void send_piece(struct core *core, struct link *link, struct frame *frame,
+                       const struct operation *operation)
+{
+    size_t size = get_u32(operation->value.data);
+    struct span message = span_of(operation->value.data + 4, size);
+    struct span items = span_of(operation->value.data + 4 + size, operation->value.size - 4 - size);
+    ProtobufCBinaryData tickets = show(core, link, operation).tickets;
+    if (tickets.len == 0) {
+        frame->message = message;
+        frame->payload = items;
+        link_send_packed(core, link, frame);
+        return;
+    }
+    Cairn__V1__StageRequest *stage =
+        message_unpack(&cairn__v1__stage_request__descriptor, &core->allocator, message);
+    if (!stage) {
+        link->is_starved = true;
+        return;
+    }
+    stage->tickets = tickets;
+    link_send_frame(core, link, frame, &stage->base, &items, 1);
 }
 
 /* For a link that can't send it now. */
@@ -208,13 +260,9 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
         frame.message = operation->value;
         link_send_packed(core, link, &frame);
         break;
-    case CORE_STAGE: {
-        size_t size = get_u32(operation->value.data);
-        frame.message = span_of(operation->value.data + 4, size);
-        frame.payload = span_of(operation->value.data + 4 + size, operation->value.size - 4 - size);
-        link_send_packed(core, link, &frame);
+    case CORE_STAGE:
+        send_piece(core, link, &frame, operation);
         break;
-    }
     case CAIRN_GET:
     case CAIRN_GET_META:
         send_read(core, link, &frame, operation);
@@ -276,6 +324,8 @@ static void exchange_send_multi(struct core *core, struct link *link, struct ope
         return;
     }
     request.n_operations = count;
+    request.tickets =
+        tickets_show(core, link, (const struct operation *const *)operations, count).tickets;
     size_t payload_count = 0;
     uint32_t longest_ms = 1;
     for (uint32_t i = 0; i < count; i++) {
@@ -298,7 +348,7 @@ static void exchange_send_multi(struct core *core, struct link *link, struct ope
 static bool may_share(const struct operation *operation)
 {
     return operation->verb <= CAIRN_GET_META && operation->call->count == 1 &&
-           operation->consistency < CAIRN_STALE && operation->space == CAIRN__V1__SPACE__KEYS;
+           operation->consistency < CAIRN_STALE && !is_special_read(operation);
 }
 
 /* Sends gets in one frame, which has no id of its own. */
@@ -460,6 +510,9 @@ static bool operation_answer(struct core *core, struct operation *operation,
     result->meta.size = outcome->size;
     if (outcome->meta) {
         exchange_take_meta(outcome->meta, &result->meta);
+        tickets_note_meta(core, operation->key, outcome->meta);
+    } else if (outcome->status == 0 && operation->is_write) {
+        tickets_note_stored(core, operation);
     }
     if (operation->verb == CAIRN_GET && outcome->status == 0 && !must_gather(operation, outcome)) {
         void *value = mem_try_alloc(core->gate, outcome->value.size);
@@ -562,6 +615,8 @@ static void operation_conclude(struct core *core, struct operation *operation,
                (status == ERR_LIMIT || status == ERR_FRAME_TOO_LARGE)) {
         operation->is_alone = true;
         operation_retry(core, operation, status, true);
+    } else if (status == ERR_DENIED && tickets_fetch(core, operation, true)) {
+        /* It is sent again with new tickets. */
     } else if (operation->is_write && operation->flight_count) {
         operation->refusal = status; /* unless another attempt, under way, did better */
     } else { /* this attempt failed for good; what a lost one did stays unknown */
@@ -667,6 +722,7 @@ static int read_put(struct core *core, const struct frame *frame, struct outcome
     out->version = put->version;
     out->time = put->time;
     route_learn(core, put->hint);
+    tickets_note_created(core, put->ticket);
     return 0;
 }
 
@@ -694,6 +750,7 @@ static int read_txn(struct core *core, const struct frame *frame, struct outcome
     out->time = txn->time;
     out->size = (uint64_t)txn->failed_group << 32 | txn->failed;
     route_learn(core, txn->hint);
+    tickets_note_created(core, txn->ticket);
     return 0;
 }
 

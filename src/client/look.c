@@ -5,6 +5,7 @@
  * confirm whom, so the next look mostly succeeds; where it doesn't, none is tried for a while. */
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/tickets.h"
 
 enum {
     PAUSE_MIN_US = 1000,
@@ -98,10 +99,15 @@ static void take(struct core_look *look, const Cairn__V1__LookResponse *response
     if (response->key) {
         result->has_key = true;
         exchange_take_meta(response->key, &result->key);
+        tickets_note_meta(look->core, span_of(look->key, look->key_size), response->key);
     }
     if (response->marker) {
         result->has_marker = true;
         exchange_take_meta(response->marker, &result->marker);
+        uint8_t marker[LIMIT_KEY_BYTES + 1];
+        memcpy(marker, look->key, look->key_size);
+        marker[look->key_size] = '/';
+        tickets_note_meta(look->core, span_of(marker, look->key_size + 1), response->marker);
     }
 }
 

@@ -1,6 +1,7 @@
 /* What the user of this core may do, as the cluster said within the last second: asked for by a timer, from the first question on. It is a hint for
  * people; nodes judge each request. */
 #include "client/core_private.h"
+#include "client/tickets.h"
 #include "cluster/rights.h"
 
 enum {
@@ -58,7 +59,8 @@ bool core_may_write(struct core *core, struct span key, uint64_t now_us)
         ask(core, &own->timer);
     }
     const struct rights *rights = own ? own->rights : NULL;
-    return !rights || rights->count == 0 || rights_allow(&rights->users[0], RIGHTS_WRITE, key);
+    return !rights || rights->count == 0 || rights_allow(&rights->users[0], RIGHTS_WRITE, key) ||
+           tickets_may_write(core, &rights->users[0], key);
 }
 
 void own_rights_fini(struct core *core)

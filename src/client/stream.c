@@ -24,6 +24,7 @@
 #include "base/merge.h"
 #include "base/reference.h"
 #include "client/core_private.h"
+#include "client/tickets.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 
@@ -969,6 +970,7 @@ static void scan_hand_out(struct core_scan *scan, struct page *page, struct cair
     entry->key = from->key.data;
     entry->key_size = from->key.size;
     entry_meta(from, &entry->meta);
+    tickets_note_record(scan->core, from->key, &entry->meta.attributes);
     if (from->flags & SCAN_PAGE_VALUE) {
         entry->value = from->value.data;
         entry->value_size = from->value.size;

@@ -22,6 +22,7 @@
 #include "client/core_private.h"
 #include "client/names.h"
 #include "client/stage.h"
+#include "client/tickets.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; mostly the deadline comes first */
 /* 256 MiB of values, and what is packed around some 100,000 of them. */
@@ -552,7 +553,10 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     txn->timeout_us = (uint64_t)timeout_ms * 1000;
     txn->deadline_us = core->now_us + txn->timeout_us;
     int status = fill(txn, transaction);
-    if (status == 0 && txn->batch.size > core->frame_bytes) {
+    bool is_large =
+        txn->batch.size > core->frame_bytes &&
+        (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
+    if (status == 0 && is_large) {
         txn->rest = buf_span(&txn->batch);
         status = stage_new(core, fill_stage, txn, &txn->stage);
     } else if (status == 0) {

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/internal_key.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "proto/control.pb-c.h"
@@ -65,6 +66,40 @@ static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, struct right
     return 0;
 }
 
+/* An end that is empty lies behind everything. */
+static bool is_before_end(struct span key, struct span end)
+{
+    return end.size == 0 || span_compare(key, end) < 0;
+}
+
+/* The internal directories in order, each with the least key above it. */
+static const char *const internal_ranges[][2] = {
+    { INTERNAL_LINKS, INTERNAL_PREFIX "links0" },
+    { INTERNAL_LOCKS, INTERNAL_PREFIX "locks0" },
+    { INTERNAL_XATTRS, INTERNAL_PREFIX "xattrs0" },
+};
+enum { INTERNAL_RANGES = sizeof internal_ranges / sizeof *internal_ranges };
+
+static void find_listed(const struct rights_ranges *reads, struct rights_ranges *out)
+{
+    out->items = mem_zalloc((reads->count + INTERNAL_RANGES) * sizeof *out->items);
+    for (size_t i = 0; i < reads->count; i++) {
+        struct span prefix = reads->items[i].prefix;
+        struct rights_range rest = reads->items[i];
+        if (internal_key_is_inside(prefix)) {
+            continue;
+        }
+        for (size_t j = 0; j < INTERNAL_RANGES && prefix.size > 0; j++) {
+            struct span directory = span_of_string(internal_ranges[j][0]);
+            if (span_has_prefix(directory, prefix)) {
+                out->items[out->count++] = (struct rights_range){ rest.prefix, directory };
+                rest.prefix = span_of_string(internal_ranges[j][1]);
+            }
+        }
+        out->items[out->count++] = rest;
+    }
+}
+
 static int take_user(const Cairn__Control__User *from, struct rights_user *out, struct err *err)
 {
     if (!rights_is_name(from->name)) {
@@ -81,7 +116,13 @@ static int take_user(const Cairn__Control__User *from, struct rights_user *out, 
         memcpy(out->token_hash, from->token_hash.data, RIGHTS_HASH_BYTES);
     }
     int status = take_ranges(from->reads, from->n_reads, &out->of[RIGHTS_READ], err);
-    return status ? status : take_ranges(from->writes, from->n_writes, &out->of[RIGHTS_WRITE], err);
+    status =
+        status ? status : take_ranges(from->writes, from->n_writes, &out->of[RIGHTS_WRITE], err);
+    if (status == 0) {
+        find_listed(&out->of[RIGHTS_READ], &out->listed);
+        out->grants_mark = hash_u64(rights_mark(out, RIGHTS_READ)) + rights_mark(out, RIGHTS_WRITE);
+    }
+    return status;
 }
 
 static int take_users(const Cairn__Control__Users *message, struct rights *rights, struct err *err)
@@ -124,6 +165,9 @@ int rights_unpack(struct span packed, uint64_t version, struct rights **out, str
     struct rights *rights = MEM_NEW(struct rights);
     rights->version = version;
     rights->message = message;
+    if (message->ticket_secret.len == RIGHTS_SECRET_BYTES) {
+        rights->ticket_secret = message->ticket_secret.data;
+    }
     int status = take_users(message, rights, err);
     if (status) {
         rights_free(rights);
@@ -143,6 +187,7 @@ void rights_free(struct rights *rights)
             }
             mem_free(ranges->items);
         }
+        mem_free(rights->users[i].listed.items);
     }
     if (rights) {
         cairn__control__users__free_unpacked(rights->message, NULL);
@@ -198,14 +243,42 @@ bool rights_allow(const struct rights_user *user, enum rights_kind kind, struct 
     return user->is_admin || (count > 0 && span_has_prefix(key, ranges->items[count - 1].prefix));
 }
 
-bool rights_allow_some(const struct rights_user *user, enum rights_kind kind, struct span prefix)
+bool rights_list(const struct rights_user *user, struct span key)
 {
-    const struct rights_ranges *ranges = &user->of[kind];
-    bool allows = rights_allow(user, kind, prefix);
-    for (size_t i = 0; i < ranges->count && !allows; i++) {
-        allows = span_has_prefix(ranges->items[i].prefix, prefix);
+    size_t count = user->is_admin ? 0 : count_up_to(&user->listed, key);
+    return user->is_admin || (count > 0 && is_before_end(key, user->listed.items[count - 1].end));
+}
+
+bool rights_list_some(const struct rights_user *user, struct span prefix)
+{
+    bool lists = rights_list(user, prefix);
+    for (size_t i = 0; i < user->listed.count && !lists; i++) {
+        lists = span_has_prefix(user->listed.items[i].prefix, prefix);
     }
-    return allows;
+    return lists;
+}
+
+bool rights_is_internal_grant(struct span prefix)
+{
+    struct span internal = span_of_string(INTERNAL_PREFIX);
+    return prefix.size > 0 &&
+           (span_has_prefix(prefix, internal) || span_has_prefix(internal, prefix));
+}
+
+size_t rights_count_internal_grants(const struct rights *rights)
+{
+    size_t count = 0;
+    for (size_t i = 0; rights && i < rights->count; i++) {
+        const struct rights_user *user = &rights->users[i];
+        bool has_grant = false;
+        for (int kind = 0; kind < RIGHTS_KINDS && !user->is_admin; kind++) {
+            for (size_t j = 0; j < user->of[kind].count; j++) {
+                has_grant = has_grant || rights_is_internal_grant(user->of[kind].items[j].prefix);
+            }
+        }
+        count += has_grant;
+    }
+    return count;
 }
 
 uint64_t rights_mark(const struct rights_user *user, enum rights_kind kind)
@@ -219,16 +292,10 @@ uint64_t rights_mark(const struct rights_user *user, enum rights_kind kind)
     return mark | 1;
 }
 
-/* An end that is empty lies behind everything. */
-static bool is_before_end(struct span key, struct span end)
-{
-    return end.size == 0 || span_compare(key, end) < 0;
-}
-
 bool rights_narrow(const struct rights_user *user, bool is_reverse, struct span *from,
                    struct span *to, struct span *next)
 {
-    const struct rights_ranges *ranges = &user->of[RIGHTS_READ];
+    const struct rights_ranges *ranges = &user->listed;
     size_t first = 0, last = ranges->count;
     *next = span_of(NULL, 0);
     if (user->is_admin) {

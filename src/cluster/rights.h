@@ -13,6 +13,7 @@
 
 enum {
     RIGHTS_HASH_BYTES = 32,       /* of a token's hash */
+    RIGHTS_SECRET_BYTES = 32,     /* of the secret that signs tickets */
     RIGHTS_BYTES_MAX = 512 << 10, /* of the packed form: it travels whole */
 };
 
@@ -36,12 +37,17 @@ struct rights_user {
     bool has_token;
     uint8_t token_hash[RIGHTS_HASH_BYTES];
     struct rights_ranges of[RIGHTS_KINDS];
+    /* What scans show: the read ranges without the internal directories, unless the user may read
+     * all keys. Here `prefix` is only the first key of a range. The bytes are borrowed. */
+    struct rights_ranges listed;
+    uint64_t grants_mark; /* changes with any of the user's grants */
 };
 
 struct rights {
     uint64_t version; /* of the record that it was read from */
     struct rights_user *users;
     size_t count;
+    const uint8_t *ticket_secret; /* RIGHTS_SECRET_BYTES; NULL: the list has none yet */
     void *message; /* holds names and prefixes */
 };
 
@@ -63,8 +69,16 @@ const struct rights_user *rights_find_token(const struct rights *rights, const u
 
 /* Whether the user may do this with the key. */
 bool rights_allow(const struct rights_user *user, enum rights_kind kind, struct span key);
-/* Whether the user may do it with some keys that begin so. */
-bool rights_allow_some(const struct rights_user *user, enum rights_kind kind, struct span prefix);
+/* Whether scans and watches show the key to the user. They show internal keys
+ * (base/internal_key.h) only to users who may read all keys. */
+bool rights_list(const struct rights_user *user, struct span key);
+/* Whether they show some keys with this prefix. */
+bool rights_list_some(const struct rights_user *user, struct span prefix);
+
+/* Whether a grant on this prefix covers internal keys without covering all keys. */
+bool rights_is_internal_grant(struct span prefix);
+/* How many users other than administrators have such a grant. `rights` may be NULL. */
+size_t rights_count_internal_grants(const struct rights *rights);
 
 /* What the user may do, as a number that is another one after a change; never 0. */
 uint64_t rights_mark(const struct rights_user *user, enum rights_kind kind);

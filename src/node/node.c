@@ -509,6 +509,7 @@ static void node_tick(struct env_timer *timer)
         }
         if (node->ticks % NODE_USERS_TICKS == 0) {
             node_look_at_users(node);
+            requests_add_ticket_secret(&node->requests);
         }
         node_look_at_budget(node);
         look_at_disks(node);

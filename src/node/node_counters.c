@@ -38,6 +38,7 @@ void node_count(void *ctx, struct counters *out)
         out->peers_unreachable += !node->links.items[i]->peer.conn;
     }
     out->users_version = node_users_version(node);
+    out->users_with_internal_grants = rights_count_internal_grants(node->requests.access.rights);
     out->holders = node->promises.holder_count;
     out->holders_asked = node->promises.asked;
     out->holders_lapsed = node->promises.lapsed;

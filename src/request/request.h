@@ -122,6 +122,9 @@ void requests_admit(struct requests *requests, int status, const char *text);
 void requests_sweep(struct requests *requests, bool is_expiry);
 /* Settles transactions that others left behind in groups that are led here (verb_txn_settle.c). To be called now and then. */
 void requests_settle(struct requests *requests);
+/* Adds the secret that signs tickets to a list of users that release 0.1.0 has stored, if the
+ * control group is led here. To be called now and then. */
+void requests_add_ticket_secret(struct requests *requests);
 /* Proposes the removal of keys whose end has come, in groups that are led here. To be called when store_has_due says so. */
 void requests_expire(struct requests *requests, uint64_t now_us);
 /* The same for the bytes of large values that nothing refers to any more (verb_large.c). */

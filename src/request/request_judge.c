@@ -1,5 +1,6 @@
 /* What clients may do: see request/access.h. Here only where there are users. */
 #include "request/request_private.h"
+#include "request/tickets.h"
 
 static void tell(struct request *request, const char *what, struct span key, int status)
 {
@@ -23,25 +24,34 @@ int request_refuse_asker(struct request *request, const char **text)
     return status;
 }
 
-/* Of a transaction or a range the asker could not tell which key it was. */
-static void note_refused(struct request *request, struct span key)
+/* The error names the key, because a transaction or a range has several. */
+int request_deny(struct request *request, const char *what, struct span key)
 {
     char text[ACCESS_TEXT_BYTES];
     size_t size = strlen(access_escape(key, text)) + 1;
     char *copy = request_try_alloc(request, size);
     request->refused = copy ? memcpy(copy, text, size) : NULL;
+    tell(request, what, key, ERR_DENIED);
+    return ERR_DENIED;
 }
 
-int request_refuse_key(struct request *request, enum rights_kind kind, struct span key)
+/* Here and below, the user was identified when the request arrived, in this turn. */
+int request_refuse_read(struct request *request, struct span key)
 {
-    /* Who it is was found when the request came, in this turn. */
-    const struct rights_user *user = request->origin->principal->user;
-    if (rights_allow(user, kind, key)) {
-        return 0;
+    return tickets_may_read(request, key) ? 0 : request_deny(request, "read", key);
+}
+
+int request_refuse_write(struct request *request, const struct batch_item *write)
+{
+    if (!rights_allow(request->origin->principal->user, RIGHTS_WRITE, write->key) &&
+        !tickets_allow_write(request, write)) {
+        return request_deny(request, "write", write->key);
     }
-    tell(request, kind == RIGHTS_READ ? "read" : "write", key, ERR_DENIED);
-    note_refused(request, key);
-    return ERR_DENIED;
+    if (!tickets_allow_references(request, write)) {
+        return request_deny(request, "link", write->key);
+    }
+    tickets_note_write(request, write);
+    return 0;
 }
 
 /* What lives as long as the users do, for longer. False: there is no memory. */
@@ -64,9 +74,7 @@ int request_narrow(struct request *request, bool is_reverse, struct span *from, 
         return 0;
     }
     if (!rights_narrow(request->origin->principal->user, is_reverse, from, to, next)) {
-        tell(request, "list", asked, ERR_DENIED);
-        note_refused(request, asked);
-        return ERR_DENIED;
+        return request_deny(request, "list", asked);
     }
     return keep(request, from) && keep(request, to) && keep(request, next) ? 0 : ERR_NO_MEMORY;
 }

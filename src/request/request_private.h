@@ -4,7 +4,9 @@
 #ifndef REQUEST_REQUEST_PRIVATE_H
 #define REQUEST_REQUEST_PRIVATE_H
 
+#include "base/batch.h"
 #include "base/hashtab.h"
+#include "base/internal_key.h"
 #include "proto/client.pb-c.h"
 #include "request/request.h"
 #include "request/snapshot.h"
@@ -114,6 +116,8 @@ struct request {
     struct holding *holding;
     struct looking *looking;
     struct ordering *ordering;
+    struct shown *shown;        /* what its tickets prove (tickets.c); NULL: nothing */
+    struct internal_id created; /* the internal record that it creates if it succeeds */
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
     bool may_have_written; /* a write was proposed or passed on */
     bool is_finished;
@@ -164,7 +168,10 @@ static inline bool request_is_elsewhere(int status)
 /* --- request_judge.c: what clients may do; see request/access.h. 0, or the refusal, which is in the log then. */
 
 int request_refuse_asker(struct request *request, const char **text);
-int request_refuse_key(struct request *request, enum rights_kind kind, struct span key);
+int request_refuse_read(struct request *request, struct span key);
+int request_refuse_write(struct request *request, const struct batch_item *write);
+/* Logs and counts a denial, and returns ERR_DENIED. */
+int request_deny(struct request *request, const char *what, struct span key);
 static inline bool request_is_judged(const struct request *request)
 {
     return request_owner(request)->access.is_on && request->origin && !request->origin->is_node;
@@ -179,9 +186,13 @@ static inline int request_judge_asker(struct request *request, const char **text
 {
     return request_is_judged(request) ? request_refuse_asker(request, text) : 0;
 }
-static inline int request_judge_key(struct request *request, enum rights_kind kind, struct span key)
+static inline int request_judge_read(struct request *request, struct span key)
 {
-    return request_is_judged(request) ? request_refuse_key(request, kind, key) : 0;
+    return request_is_judged(request) ? request_refuse_read(request, key) : 0;
+}
+static inline int request_judge_write(struct request *request, const struct batch_item *write)
+{
+    return request_is_judged(request) ? request_refuse_write(request, write) : 0;
 }
 /* Cuts a scan's range down to what may be read of it, in the request's memory; see rights_narrow. ERR_DENIED: nothing; ERR_NO_MEMORY. */
 int request_narrow(struct request *request, bool is_reverse, struct span *from, struct span *to, struct span *next);
@@ -221,8 +232,15 @@ void request_park_first(struct request *request);
 struct request_meta {
     Cairn__V1__Meta meta;
     Cairn__V1__Attributes attributes;
+    uint8_t ticket[TICKET_BYTES];
 };
-Cairn__V1__Meta *request_make_meta(const struct record *record, struct request_meta *room);
+Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
+                                   const struct record *record, struct request_meta *room);
+
+/* --- verb_users.c */
+
+/* A packed list of users without the secret that signs tickets. */
+struct span users_without_secret(struct span packed);
 
 /* --- request_route.c */
 

@@ -1,6 +1,7 @@
 /* Requests on keys when nothing is open any more: what may be read is read, who read alone is judged, then all is answered at once
  * (verb_kv.c). */
 #include "base/name.h"
+#include "request/tickets.h"
 #include "request/verb_kv_private.h"
 
 /* --- Reading */
@@ -106,7 +107,8 @@ static bool judge_alone(struct request *request)
 
 /* --- Answering */
 
-Cairn__V1__Meta *request_make_meta(const struct record *record, struct request_meta *room)
+Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
+                                   const struct record *record, struct request_meta *room)
 {
     Cairn__V1__Meta *meta = &room->meta;
     cairn__v1__meta__init(meta);
@@ -116,6 +118,7 @@ Cairn__V1__Meta *request_make_meta(const struct record *record, struct request_m
     if (record->attributes.mask != 0) {
         attributes_message_pack(&record->attributes, &room->attributes);
         meta->attributes = &room->attributes;
+        meta->ticket = tickets_issue(request, key, record, room->ticket);
     }
     return meta;
 }
@@ -168,6 +171,9 @@ static void answer_single(struct request *request)
 {
     struct operation *operation = &request->operations[0];
     int status = operation->status;
+    if (request->verb == VERB_USERS && operation->has_record) {
+        operation->record.value = users_without_secret(operation->record.value);
+    }
     if (status == 0 && kv_is_read(operation) && operation->record.attributes.mask == 0) {
         answer_get(request);
         return;
@@ -188,7 +194,7 @@ static void answer_single(struct request *request)
     if (kv_is_read(operation)) {
         Cairn__V1__GetResponse response = CAIRN__V1__GET_RESPONSE__INIT;
         struct request_meta meta;
-        response.meta = request_make_meta(&operation->record, &meta);
+        response.meta = request_make_meta(request, operation->key, &operation->record, &meta);
         response.hint = &hint;
         response.staleness_ms = operation->staleness_ms;
         struct conn_piece piece = { operation->record.value, NULL };
@@ -196,7 +202,7 @@ static void answer_single(struct request *request)
         request_answer(request, 0, 0, &response.base, &piece, has_value ? 1 : 0);
         return;
     }
-    if (operation->kind == CAIRN__V1__OPERATION__KIND__DELETE) {
+    if (request->verb == VERB_DELETE) {
         Cairn__V1__DeleteResponse response = CAIRN__V1__DELETE_RESPONSE__INIT;
         response.version = operation->result.version;
         response.existed = operation->result.existed;
@@ -207,6 +213,10 @@ static void answer_single(struct request *request)
     Cairn__V1__PutResponse response = CAIRN__V1__PUT_RESPONSE__INIT;
     response.version = operation->result.version;
     response.time = operation->result.time;
+    uint8_t ticket[TICKET_BYTES];
+    if (status == 0) {
+        response.ticket = tickets_issue_created(request, ticket);
+    }
     response.hint = &hint;
     request_answer(request, status, 0, &response.base, NULL, 0);
 }
@@ -233,7 +243,8 @@ static OperationResult *make_result(const struct operation *operation, struct mu
     }
     *piece = (struct conn_piece){ { NULL, 0 }, NULL };
     if (operation->has_record) {
-        out->meta = request_make_meta(&operation->record, &room->meta);
+        out->meta =
+            request_make_meta(operation->request, operation->key, &operation->record, &room->meta);
         out->version = operation->record.version;
         out->time = operation->record.time;
         if (operation->kind == CAIRN__V1__OPERATION__KIND__GET) {
@@ -380,8 +391,7 @@ static void hide_version(struct request *request, struct operation *operation)
         operation->status != 0 || operation->kind == CAIRN__V1__OPERATION__KIND__DELETE;
     const char *text;
     if (request_is_judged(request) && is_of_others && !kv_is_read(operation) &&
-        (request_judge_asker(request, &text) != 0 ||
-         !rights_allow(request->origin->principal->user, RIGHTS_READ, operation->key))) {
+        (request_judge_asker(request, &text) != 0 || !tickets_may_read(request, operation->key))) {
         operation->result.version = 0;
     }
 }

@@ -1,5 +1,6 @@
 /* Requests on keys as they come in: judged, and taken apart into operations (verb_kv.c). A get in its usual form has a short way. */
 #include "base/name.h"
+#include "request/tickets.h"
 #include "request/verb_kv_private.h"
 
 static int judge_key(size_t size)
@@ -112,8 +113,33 @@ static int judge_operation(const struct request *request, const Operation *from,
     return judge_large(request, from, value);
 }
 
-/* What every operation has; kind, key and consistency are filled. False: it is bad, or was (status), and done with that error. */
-static bool begin_operation(struct request *request, struct operation *operation, int status)
+/* A write is judged like an item of a transaction. */
+static int judge_write(struct request *request, const Operation *from, struct span value)
+{
+    if (!request_is_judged(request)) {
+        return 0;
+    }
+    struct batch_item write = { .kind = from->kind == CAIRN__V1__OPERATION__KIND__PUT ? BATCH_PUT
+                                        : from->kind == CAIRN__V1__OPERATION__KIND__DELETE
+                                            ? BATCH_DELETE
+                                            : BATCH_SETATTR,
+                                .condition = (uint8_t)from->condition,
+                                .version = from->version,
+                                .fence = from->fence,
+                                .key = span_of(from->key.data, from->key.len),
+                                .value = value };
+    attributes_message_unpack(from->attributes, &write.attributes);
+    /* Uploads are for large values, which lists, sessions and lock tables never are. */
+    if (from->space != CAIRN__V1__SPACE__KEYS) {
+        write.attributes.form = FORM_REFERENCE;
+    }
+    return request_judge_write(request, &write);
+}
+
+/* What every operation has; kind, key and consistency are filled. `from` may be NULL for a read.
+ * False: it is bad, or was (status), and done with that error. */
+static bool begin_operation(struct request *request, struct operation *operation,
+                            const Operation *from, struct span value, int status)
 {
     operation->request = request;
     operation->state = OPERATION_NEW;
@@ -123,8 +149,8 @@ static bool begin_operation(struct request *request, struct operation *operation
         status = ERR_BAD_REQUEST;
     }
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {
-        status = request_judge_key(request, kv_is_read(operation) ? RIGHTS_READ : RIGHTS_WRITE,
-                                   operation->key);
+        status = kv_is_read(operation) || !from ? request_judge_read(request, operation->key)
+                                                : judge_write(request, from, value);
     }
     if (status != 0) {
         operation->has_record = false;
@@ -142,6 +168,18 @@ static bool begin_operation(struct request *request, struct operation *operation
 static void take_operation(struct request *request, struct operation *operation,
                            const Operation *from, struct span value)
 {
+    Operation emptying;
+    Cairn__V1__Attributes marker;
+    if (from->kind == CAIRN__V1__OPERATION__KIND__DELETE &&
+        tickets_keep_record(request, span_of(from->key.data, from->key.len))) {
+        attributes_message_pack(
+            &(struct attributes){ .mask = ATTRIBUTE_FLAGS, .flags = RECORD_DIRECTORY }, &marker);
+        emptying = *from;
+        emptying.kind = CAIRN__V1__OPERATION__KIND__PUT;
+        emptying.attributes = &marker;
+        from = &emptying;
+        value = span_of(NULL, 0);
+    }
     operation->kind = from->kind;
     operation->key = span_of(from->key.data, from->key.len);
     operation->consistency = from->consistency;
@@ -149,10 +187,20 @@ static void take_operation(struct request *request, struct operation *operation,
     operation->ack_all = from->ack == CAIRN__V1__ACK__ALL;
     operation->is_control = from->is_control;
     operation->space = from->space;
-    if (begin_operation(request, operation, judge_operation(request, from, value)) &&
+    if (begin_operation(request, operation, from, value, judge_operation(request, from, value)) &&
         !kv_is_read(operation) && !make_command(operation, from, value)) {
         kv_finish(operation, ERR_NO_MEMORY);
     }
+}
+
+static const ProtobufCBinaryData no_place;
+
+/* False: they are malformed, or there is no memory. */
+static bool take_tickets(struct request *request, ProtobufCBinaryData tickets,
+                         ProtobufCBinaryData lock_place)
+{
+    return tickets.len + lock_place.len == 0 ||
+           tickets_take(request, tickets, lock_place, span_of(NULL, 0)) == 0;
 }
 
 static bool take_multi(struct request *request, const Cairn__V1__MultiRequest *message,
@@ -204,7 +252,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->max_staleness_ms = get->max_staleness_ms;
             out->space = get->space;
         }
-        return get != NULL;
+        return get != NULL && take_tickets(request, get->tickets, get->lock_place);
     }
     if (frame->verb == VERB_PUT) {
         Cairn__V1__PutRequest *put =
@@ -220,7 +268,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->fence = put->fence;
             out->space = put->space;
         }
-        return put != NULL;
+        return put != NULL && take_tickets(request, put->tickets, put->lock_place);
     }
     if (frame->verb == VERB_DELETE) {
         Cairn__V1__DeleteRequest *delete =
@@ -234,7 +282,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->ack = delete->ack;
             out->fence = delete->fence;
         }
-        return delete != NULL;
+        return delete != NULL && take_tickets(request, delete->tickets, delete->lock_place);
     }
     Cairn__V1__SetattrRequest *setattr =
         message_unpack(&cairn__v1__setattr_request__descriptor, allocator, frame->message);
@@ -248,7 +296,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
         out->ack = setattr->ack;
         out->fence = setattr->fence;
     }
-    return setattr != NULL;
+    return setattr != NULL && take_tickets(request, setattr->tickets, no_place);
 }
 
 /* A get in its usual form, as most requests are. False: there is no memory for its key. */
@@ -269,7 +317,7 @@ static bool take_get(struct request *request, const struct get_question *get)
     operation->key = span_of(key, get->key.size);
     operation->consistency = (Cairn__V1__Consistency)get->consistency;
     operation->max_staleness_ms = get->max_staleness_ms;
-    begin_operation(request, operation, 0);
+    begin_operation(request, operation, NULL, span_of(NULL, 0), 0);
     return true;
 }
 
@@ -310,7 +358,7 @@ void kv_start(struct request *request, const struct frame *frame)
     if (kv_is_multi(request)) {
         Cairn__V1__MultiRequest *message = message_unpack(&cairn__v1__multi_request__descriptor,
                                                           &request->allocator, frame->message);
-        if (!message) {
+        if (!message || !take_tickets(request, message->tickets, no_place)) {
             request_fail_unpack(request);
             return;
         }

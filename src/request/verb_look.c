@@ -35,7 +35,7 @@ static bool find(struct request *request, struct store_replica *store, struct sp
     }
     int status = store_get(store, key, &record, &err);
     if (status == 0) {
-        *meta = request_make_meta(&record, room);
+        *meta = request_make_meta(request, key, &record, room);
     }
     return status == 0 || status == ERR_NOT_FOUND;
 }

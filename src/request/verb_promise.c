@@ -234,7 +234,7 @@ static int take_folders(struct request *request, const Cairn__V1__HoldRequest *a
     }
     while (promise_next_folder(&folders, &folder)) {
         bool may = !request_is_judged(request) ||
-                   rights_allow_some(request->origin->principal->user, RIGHTS_READ, folder);
+                   rights_list_some(request->origin->principal->user, folder);
         int status = may ? holder_hold(promises, holder, folder) : ERR_DENIED;
         if (status != 0) {
             return status;

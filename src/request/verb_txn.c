@@ -24,6 +24,7 @@
 #include "base/hash.h"
 #include "base/name.h"
 #include "base/reference.h"
+#include "request/tickets.h"
 #include "request/verb_txn_private.h"
 
 enum { SETTLE_TIMEOUT_MS = 3000 };
@@ -65,9 +66,8 @@ static int judge_item(struct request *request, const struct batch_item *item)
         return ERR_UNSUPPORTED;
     }
     bool reads = !batch_writes(item) || item->condition == BATCH_IF_VALUE;
-    int status = reads ? request_judge_key(request, RIGHTS_READ, item->key) : 0;
-    return status || !batch_writes(item) ? status
-                                         : request_judge_key(request, RIGHTS_WRITE, item->key);
+    int status = reads ? request_judge_read(request, item->key) : 0;
+    return status || !batch_writes(item) ? status : request_judge_write(request, item);
 }
 
 /* References to large values on their way from key to key. */
@@ -238,7 +238,7 @@ static bool is_final(int status)
 }
 
 static void fill_response(struct request *request, Cairn__V1__TxnResponse *response,
-                          Cairn__V1__Hint *hint)
+                          Cairn__V1__Hint *hint, uint8_t ticket[TICKET_BYTES])
 {
     const struct txn *txn = request->txn;
     const struct store_result *home = &txn->steps[0].result;
@@ -250,6 +250,7 @@ static void fill_response(struct request *request, Cairn__V1__TxnResponse *respo
     if (txn->status == 0) {
         response->version = txn->step_count == 1 ? home->version : 0;
         response->time = home->time;
+        response->ticket = tickets_issue_created(request, ticket);
     }
 }
 
@@ -264,7 +265,8 @@ static void answer(struct request *request)
                      is_reach ? request_tell_reach(request, request->txn->steps[0].group) : NULL);
         return;
     }
-    fill_response(request, &response, &hint);
+    uint8_t ticket[TICKET_BYTES];
+    fill_response(request, &response, &hint, ticket);
     request_answer(request, status, 0, &response.base, NULL, 0);
 }
 
@@ -299,7 +301,8 @@ static void settle(struct request *request)
     Cairn__V1__TxnResponse response;
     Cairn__V1__Hint hint;
     enum txn_verdict verdict = txn->status == 0 ? TXN_COMMITTED : TXN_ABORTED;
-    fill_response(request, &response, &hint);
+    uint8_t ticket[TICKET_BYTES];
+    fill_response(request, &response, &hint, ticket);
     if (!request_answer_and_stay(request, txn->status, &response.base)) {
         request_starve(request);
         return;
@@ -533,7 +536,10 @@ static void txn_start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_BAD_REQUEST, "a transaction needs a session");
         return;
     }
-    int status = take_txn(request, message, frame->payload);
+    /* A staged transaction ignores the payload, so nothing in it would be checked. */
+    struct span batch = message->staged ? span_of(NULL, 0) : frame->payload;
+    int status = tickets_take(request, message->tickets, message->lock_place, batch);
+    status = status ? status : take_txn(request, message, batch);
     if (status != 0) {
         request_fail(request, status,
                      status == ERR_BAD_REQUEST ? "malformed items, or a key is written twice"
@@ -641,7 +647,9 @@ static void stage_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    int status = judge_items(request, frame->payload, message->group);
+    int status =
+        tickets_take(request, message->tickets, (ProtobufCBinaryData){ 0 }, span_of(NULL, 0));
+    status = status ? status : judge_items(request, frame->payload, message->group);
     if (status != 0) {
         request_fail(request, status, status == ERR_BAD_REQUEST ? "malformed items" : NULL);
         return;

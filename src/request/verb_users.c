@@ -60,12 +60,111 @@ static int judge_list(struct span packed, struct err *err)
     return status;
 }
 
+/* --- The secret that signs tickets
+ *
+ * The node appends it to each list that it stores, as the field ticket_secret of control.proto, and
+ * cuts it off each list that it returns. So clients and backups never contain it. */
+
+static const uint8_t secret_head[] = { 0x92, 0x03, RIGHTS_SECRET_BYTES }; /* field 50, its size */
+enum { SECRET_FIELD_BYTES = sizeof secret_head + RIGHTS_SECRET_BYTES };
+
+struct span users_without_secret(struct span packed)
+{
+    /* Most lists end with the field. Parsing tells it from a prefix that only looks like it. */
+    Cairn__Control__Users *users = cairn__control__users__unpack(NULL, packed.size, packed.data);
+    if (users && users->ticket_secret.len == RIGHTS_SECRET_BYTES &&
+        memcmp(packed.data + packed.size - SECRET_FIELD_BYTES, secret_head, sizeof secret_head) ==
+            0) {
+        packed.size -= SECRET_FIELD_BYTES;
+    }
+    if (users) {
+        cairn__control__users__free_unpacked(users, NULL);
+    }
+    return packed;
+}
+
+/* Appends the cluster's secret, or a new one, in the request's memory. False: there is none. */
+static bool add_secret(struct request *request, struct span *packed)
+{
+    const struct rights *rights = request_owner(request)->access.rights;
+    if (packed->size == 0 || request->host->groups->topology->feature_level < LEVEL_0_2) {
+        return true;
+    }
+    uint8_t *bytes = request_try_alloc(request, packed->size + SECRET_FIELD_BYTES);
+    if (!bytes) {
+        return false;
+    }
+    uint8_t *secret = bytes + packed->size + sizeof secret_head;
+    memcpy(bytes, packed->data, packed->size);
+    memcpy(bytes + packed->size, secret_head, sizeof secret_head);
+    if (rights && rights->ticket_secret) {
+        memcpy(secret, rights->ticket_secret, RIGHTS_SECRET_BYTES);
+    } else {
+        env_random(request->host->env, secret, RIGHTS_SECRET_BYTES);
+    }
+    *packed = span_of(bytes, packed->size + SECRET_FIELD_BYTES);
+    return true;
+}
+
+/* --- Requests */
+
+static const char users_key[] = "users";
+
+static Operation operation_on_users(void)
+{
+    Operation operation = CAIRN__V1__OPERATION__INIT;
+    operation.is_control = true;
+    operation.key = (ProtobufCBinaryData){ sizeof users_key - 1, (uint8_t *)(uintptr_t)users_key };
+    return operation;
+}
+
+/* Replaces the list if it still has this version (0: if there is none). */
+static void replace_users(struct request *request, struct span users, uint64_t version)
+{
+    struct err err;
+    if (!add_secret(request, &users)) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+        return;
+    }
+    if (judge_list(users, &err)) {
+        request_fail(request, err.code, err.text);
+        return;
+    }
+    Operation operation = operation_on_users();
+    operation.kind = CAIRN__V1__OPERATION__KIND__PUT;
+    operation.version = version;
+    operation.condition = version ? CAIRN__V1__CONDITION__VERSION : CAIRN__V1__CONDITION__ABSENT;
+    kv_start_control(request, &operation, users);
+}
+
+void requests_add_ticket_secret(struct requests *requests)
+{
+    enum { TIMEOUT_MS = 1000 };
+    const struct rights *rights = requests->access.rights;
+    const struct replica *control = groups_find(requests->host.groups, 0);
+    if (!rights || rights->count == 0 || rights->ticket_secret || !control ||
+        !replica_is_primary(control) ||
+        requests->host.groups->topology->feature_level < LEVEL_0_2) {
+        return;
+    }
+    struct request *request = request_begin_own(requests, &verb_kv, TIMEOUT_MS);
+    if (!request) {
+        return;
+    }
+    size_t size = cairn__control__users__get_packed_size(rights->message);
+    uint8_t *packed = request_try_alloc(request, size);
+    if (!packed) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+        return;
+    }
+    cairn__control__users__pack(rights->message, packed);
+    replace_users(request, span_of(packed, size), rights->version);
+}
+
 static void users_start(struct request *request, const struct frame *frame)
 {
-    static const char key[] = "users";
     Cairn__V1__UsersRequest *message =
         message_unpack(&cairn__v1__users_request__descriptor, &request->allocator, frame->message);
-    struct err err;
     if (!message) {
         request_fail_unpack(request);
         return;
@@ -83,21 +182,12 @@ static void users_start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_DENIED, "only an administrator may see or change users");
         return;
     }
-    struct span users = span_of(message->users.data, message->users.len);
-    if (message->is_change && judge_list(users, &err)) {
-        request_fail(request, err.code, err.text);
+    if (message->is_change) {
+        replace_users(request, span_of(message->users.data, message->users.len), message->version);
         return;
     }
-    Operation operation = CAIRN__V1__OPERATION__INIT;
-    operation.is_control = true;
-    operation.key = (ProtobufCBinaryData){ sizeof key - 1, (uint8_t *)(uintptr_t)key };
-    if (message->is_change) {
-        operation.kind = CAIRN__V1__OPERATION__KIND__PUT;
-        operation.version = message->version;
-        operation.condition =
-            message->version ? CAIRN__V1__CONDITION__VERSION : CAIRN__V1__CONDITION__ABSENT;
-    }
-    kv_start_control(request, &operation, message->is_change ? users : span_of(NULL, 0));
+    Operation operation = operation_on_users();
+    kv_start_control(request, &operation, span_of(NULL, 0));
 }
 
 const struct request_verb verb_users = { .start = users_start };

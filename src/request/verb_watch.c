@@ -158,7 +158,7 @@ static bool is_wanted(const struct watching *watching, const struct change *chan
             ? span_equal(change->key, span_of(asked->key.data, asked->key.len))
             : span_has_prefix(change->key, span_of(asked->prefix.data, asked->prefix.len));
     return matches && (!request_is_judged(request) ||
-                       rights_allow(request->origin->principal->user, RIGHTS_READ, change->key));
+                       rights_list(request->origin->principal->user, change->key));
 }
 
 /* The value, if it is still known what it was. */
@@ -357,9 +357,9 @@ static int judge_asked(struct request *request, const Cairn__V1__WatchRequest *a
     if (!request_is_judged(request)) {
         return 0;
     }
-    bool is_some =
-        key.size == 0 && rights_allow_some(request->origin->principal->user, RIGHTS_READ, prefix);
-    return is_some ? 0 : request_refuse_key(request, RIGHTS_READ, key.size > 0 ? key : prefix);
+    const struct rights_user *user = request->origin->principal->user;
+    bool is_some = key.size > 0 ? rights_list(user, key) : rights_list_some(user, prefix);
+    return is_some ? 0 : request_deny(request, "read", key.size > 0 ? key : prefix);
 }
 
 static void watch_start(struct request *request, const struct frame *frame)

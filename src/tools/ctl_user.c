@@ -143,6 +143,26 @@ static int edit_rights(const struct ctl *ctl, struct list *list, User *user, boo
                      : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
 }
 
+/* After the grants on the command line have been given. */
+static void warn_of_internal_grants(const struct ctl *ctl)
+{
+    static const char *const options[] = { "read", "write" };
+    for (size_t i = 0; i < sizeof options / sizeof *options && !ctl_flag(ctl, "admin"); i++) {
+        size_t at = 0;
+        for (const char *text; (text = ctl_next_value(ctl, options[i], &at));) {
+            char shown[100];
+            if (rights_is_internal_grant(span_of_string(text))) {
+                ctl_escape(text, strlen(text), shown, sizeof shown);
+                fprintf(stderr,
+                        "cairn: warning: --%s %s gives %s access to other users' hard-linked "
+                        "files, extended attributes and locks. Only clients and nodes older than "
+                        "0.2.0 need it (remove it with: cairn user revoke %s --%s %s)\n",
+                        options[i], shown, ctl->argv[0], ctl->argv[0], options[i], shown);
+            }
+        }
+    }
+}
+
 static int fail_absent(const char *name)
 {
     return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` shows them", name);
@@ -375,6 +395,7 @@ int ctl_user_add(struct ctl *ctl)
         token_drop(&token);
         return exit_code;
     }
+    warn_of_internal_grants(ctl);
     if (addition.is_first) {
         fprintf(stderr,
                 "cairn: everybody else may still read and write everything, as user anonymous; "
@@ -409,7 +430,11 @@ static int check_given(const struct ctl *ctl)
 int ctl_user_grant(struct ctl *ctl)
 {
     int exit_code = check_given(ctl);
-    return exit_code ? exit_code : change_list(ctl, give, NULL);
+    exit_code = exit_code ? exit_code : change_list(ctl, give, NULL);
+    if (!exit_code) {
+        warn_of_internal_grants(ctl);
+    }
+    return exit_code;
 }
 
 int ctl_user_revoke(struct ctl *ctl)

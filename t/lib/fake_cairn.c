@@ -11,6 +11,8 @@
  */
 #include "fake_cairn.h"
 
+#include "client/file_access.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -436,6 +438,15 @@ int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, c
 bool cairn_may_write(struct cairn *cairn, const void *key, size_t key_size)
 {
     return true;
+}
+
+/* Without users there are no tickets to keep. */
+void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t place_size)
+{
+}
+
+void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)
+{
 }
 
 /* Users are for real clusters: t/153_users.t. */

@@ -1,0 +1,16 @@
+/* What a mount tells the client library so that the nodes can judge a file's internal records by
+ * the rights on the file's name (client/tickets.c). Not part of the public interface. */
+#ifndef CLIENT_FILE_ACCESS_H
+#define CLIENT_FILE_ACCESS_H
+
+#include "client/cairn.h"
+
+/* Call this before the lock table that is derived from this lock place is used. */
+void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t place_size);
+
+/* The handle forgets the tickets that are not used for ten minutes. Call this at least every
+ * FILE_ACCESS_KEEP_US for each internal key that may be needed without another lookup. */
+enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
+void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
+
+#endif

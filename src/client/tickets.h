@@ -1,0 +1,40 @@
+/* Tickets in the client: see tickets.c. For the files of the client's core only. */
+#ifndef CLIENT_TICKETS_H
+#define CLIENT_TICKETS_H
+
+#include "base/internal_key.h"
+#include "client/core_private.h"
+#include "cluster/rights.h"
+
+void tickets_fini(struct core *core);
+
+/* The record under `key` has these attributes. Remembers the key if they refer to a record. */
+void tickets_note_record(struct core *core, struct span key,
+                         const struct cairn_attributes *attributes);
+/* The same for a node's answer to a get or a lookup, which may carry a ticket. */
+void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta);
+/* A write has succeeded. The keys under which it has stored references become their sources. */
+void tickets_note_stored(struct core *core, const struct operation *operation);
+/* Keeps the ticket of an answer to a write. It may be empty. */
+void tickets_note_created(struct core *core, ProtobufCBinaryData ticket);
+
+/* What to send with these operations. It is valid until the next call. If there is no memory, the
+ * link is marked as starved. */
+struct tickets_shown {
+    ProtobufCBinaryData tickets, lock_place;
+};
+struct tickets_shown tickets_show(struct core *core, struct link *link,
+                                  const struct operation *const *operations, size_t count);
+
+/* Reads names to get the tickets that the operation lacks or, after a denial, all its tickets
+ * again. Each happens once. True: the operation waits, and is then routed again or finished. */
+bool tickets_fetch(struct core *core, struct operation *operation, bool was_denied);
+void tickets_abandon(struct core *core, struct operation *operation);
+
+/* Whether a transaction creates a content, which a node can check only if it gets all items. */
+bool tickets_need_one_frame(struct span batch);
+
+/* Whether the user may write an internal key, judged by the name under which it was seen last. */
+bool tickets_may_write(const struct core *core, const struct rights_user *user, struct span key);
+
+#endif

@@ -1,0 +1,21 @@
+/* Checks a change to a lock table by a user who may only read the file. As on a local disk, such a
+ * user may take and release its own flock(2) locks and fcntl(2) read locks. It may also remove the
+ * locks of sessions that have ended. fuse/lock_table.c defines the format of a table. */
+#ifndef REQUEST_LOCK_CHANGE_H
+#define REQUEST_LOCK_CHANGE_H
+
+#include "base/bytes.h"
+#include "base/mem.h"
+
+struct lock_change {
+    struct span before, after; /* the table; empty if there is none */
+    const uint64_t *ended;     /* sessions that are known not to exist */
+    size_t ended_count;
+    bool (*owns)(const void *owner, uint64_t session);
+    const void *owner;
+};
+
+/* Also false if a table is malformed or too large, or if there is no memory. `gate` may be NULL. */
+bool lock_change_is_allowed(const struct lock_change *change, struct mem_gate *gate);
+
+#endif

@@ -1,0 +1,35 @@
+/* Tickets in the node: issuing them, and judging a request's internal keys by them. See tickets.c.
+ * Where there are no users, no ticket is issued or needed. */
+#ifndef REQUEST_TICKETS_H
+#define REQUEST_TICKETS_H
+
+#include "base/batch.h"
+#include "base/internal_key.h"
+#include "request/request_private.h"
+
+/* Verifies the tickets that came with a request, and ignores those that are not valid. `batch` is
+ * the whole transaction, or empty; it is borrowed for this turn. The others lie in the request.
+ * Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
+int tickets_take(struct request *request, ProtobufCBinaryData tickets,
+                 ProtobufCBinaryData lock_place, struct span batch);
+
+/* Whether the user may read a key, by a grant or by a ticket. This function, the next two and
+ * tickets_note_write are only for requests that are judged. */
+bool tickets_may_read(const struct request *request, struct span key);
+/* Whether the user may make this write to an internal key on which it has no grant. */
+bool tickets_allow_write(const struct request *request, const struct batch_item *write);
+/* Whether the user may store these attributes, which can refer to internal records. */
+bool tickets_allow_references(const struct request *request, const struct batch_item *write);
+
+/* Whether a delete of this key has to leave an empty record (T3 in tickets.c). */
+bool tickets_keep_record(const struct request *request, struct span key);
+
+/* The ticket to send with a record that the user has read, in `room`; empty if none is due. */
+ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
+                                  const struct record *record, uint8_t room[TICKET_BYTES]);
+/* Notes a write that was allowed. If it creates an attribute list or a session, then
+ * tickets_issue_created returns the ticket, to be sent only when the write has succeeded. */
+void tickets_note_write(struct request *request, const struct batch_item *write);
+ProtobufCBinaryData tickets_issue_created(struct request *request, uint8_t room[TICKET_BYTES]);
+
+#endif
