@@ -21,7 +21,7 @@
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/keep.h"
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
 {

@@ -5,7 +5,7 @@
  * confirm whom, so the next look mostly succeeds; where it doesn't, none is tried for a while. */
 #include "base/level.h"
 #include "client/core_private.h"
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 
 enum {
     PAUSE_MIN_US = 1000,

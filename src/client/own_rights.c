@@ -1,7 +1,7 @@
 /* What the user of this core may do, as the cluster said within the last second: asked for by a timer, from the first question on. It is a hint for
  * people; nodes judge each request. */
 #include "client/core_private.h"
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 #include "cluster/rights.h"
 
 enum {

@@ -24,7 +24,7 @@
 #include "base/merge.h"
 #include "base/reference.h"
 #include "client/core_private.h"
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 

@@ -22,7 +22,7 @@
 #include "client/core_private.h"
 #include "client/names.h"
 #include "client/stage.h"
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; mostly the deadline comes first */
 /* 256 MiB of values, and what is packed around some 100,000 of them. */

@@ -1,6 +1,6 @@
-/* Tickets in the client: see tickets.c. For the files of the client's core only. */
-#ifndef CLIENT_TICKETS_H
-#define CLIENT_TICKETS_H
+/* Tickets in the client: see ticket_cache.c. For the files of the client's core only. */
+#ifndef CLIENT_TICKET_CACHE_H
+#define CLIENT_TICKET_CACHE_H
 
 #include "base/internal_key.h"
 #include "client/core_private.h"

@@ -12,7 +12,7 @@
  * The least recently used entries are forgotten: beyond ENTRIES_KEPT if they have not been used for
  * ENTRY_IDLE_US, and beyond ENTRIES_MAX in any case. A mount keeps those of its open files in use
  * (file_access.h). Without memory an entry is not made, and the node denies the request. */
-#include "client/tickets.h"
+#include "client/ticket_cache.h"
 
 #include "base/batch.h"
 #include "base/hash.h"
