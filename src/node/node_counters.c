@@ -44,6 +44,7 @@ void node_count(void *ctx, struct counters *out)
     if (node->config.tls) {
         out->tls_expiry_time_seconds = tls_expires_us(tls_env_current(node->config.tls)) / 1000000;
     }
+    out->users_with_internal_grants = rights_count_internal_grants(node->requests.access.rights);
     out->holders = node->promises.holder_count;
     out->holders_asked = node->promises.asked;
     out->holders_lapsed = node->promises.lapsed;
