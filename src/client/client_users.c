@@ -1,7 +1,9 @@
 /* cairn.h: who the caller is, and the list of users. */
 #include "client/client_private.h"
+#include "client/core_private.h"
 #include "client/users.h"
 #include "client/versions.h"
+#include "cluster/rights.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 
@@ -118,6 +120,11 @@ int users_replace(struct cairn *cairn, struct span list, uint64_t *version)
 {
     Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;
     struct waiting_users waiting = { 0 };
+    if (list.size > RIGHTS_BYTES_MAX) { /* from 1 MiB on, a node would close the connection */
+        core_set_error(cairn->core, ERR_LIMIT,
+                       "the list of users and their rights has at most 512 KiB");
+        return ERR_LIMIT;
+    }
     request.is_change = true;
     request.users = (ProtobufCBinaryData){ list.size, (uint8_t *)(uintptr_t)list.data };
     request.version = *version;
@@ -150,4 +157,43 @@ int versions_raise(struct cairn *cairn, uint64_t above)
                               raise_done, &raising, sockets_now_us(), &id);
     status = status ? status : client_wait_for(cairn, &raising.is_done, id);
     return status ? status : raising.status;
+}
+
+struct listing {
+    bool is_done;
+    int status;
+    struct fences_position *position;
+    struct buf *page;
+};
+
+static void fences_done(void *arg, int status, const struct frame *frame)
+{
+    struct listing *listing = arg;
+    Cairn__V1__FencesResponse *response =
+        frame ? cairn__v1__fences_response__unpack(NULL, frame->message.size, frame->message.data)
+              : NULL;
+    listing->is_done = true;
+    listing->status = frame && !response ? ERR_PROTOCOL : status;
+    if (response) {
+        *listing->position = (struct fences_position){ response->partition, response->cursor };
+        buf_append_span(listing->page, frame->payload);
+        cairn__v1__fences_response__free_unpacked(response, NULL);
+    }
+}
+
+int fences_read_page(struct cairn *cairn, struct fences_position *position, struct buf *page)
+{
+    Cairn__V1__FencesRequest request = CAIRN__V1__FENCES_REQUEST__INIT;
+    struct listing listing = { .position = position, .page = page };
+    uint8_t packed[24];
+    uint64_t id;
+    request.partition = position->partition;
+    request.cursor = position->cursor;
+    sockets_touch(cairn->sockets);
+    int status = core_ask_any(cairn->core, VERB_FENCES,
+                              span_of(packed, cairn__v1__fences_request__pack(&request, packed)),
+                              fences_done, &listing, sockets_now_us(), &id);
+    status = status ? status : client_wait_for(cairn, &listing.is_done, id);
+    status = status ? status : listing.status;
+    return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
 }

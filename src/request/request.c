@@ -554,6 +554,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_watch VERB_NAME_none
 #define VERB_NAME_users VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
+#define VERB_NAME_fences VERB_NAME_none
 #define VERB_NAME_promise VERB_NAME_none
 #define VERB_NAME_hold VERB_NAME_none
 #define VERB_NAME_look VERB_NAME_none

@@ -113,6 +113,7 @@ struct request {
     struct promising *promising;
     struct holding *holding;
     struct looking *looking;
+    struct fence_listing *fence_listing;
     struct ordering *ordering;
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
     bool may_have_written; /* a write was proposed or passed on */
@@ -132,8 +133,9 @@ struct request_peer {
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
 };
 
-extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage, verb_snapshot, verb_step, verb_pin, verb_topology,
-    verb_status, verb_watch, verb_users, verb_node, verb_raise, verb_promise, verb_hold, verb_look;
+extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
+    verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
+    verb_node, verb_raise, verb_fences, verb_promise, verb_hold, verb_look;
 
 /* Who asks can tell a reference to a large value from a value. */
 static inline bool request_knows_large(const struct request *request)

@@ -87,6 +87,24 @@ struct expiry *expiry_table_find(const struct expiry_table *table, struct span k
     return expiry;
 }
 
+/* The cursor counts with its bits reversed, as in Redis's SCAN. The buckets into which one bucket
+ * splits when the table grows are then adjacent, so none is skipped. */
+const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor)
+{
+    if (table->count == 0) {
+        *cursor = 0;
+        return NULL;
+    }
+    const struct expiry *first = *bucket_of(table, *cursor);
+    uint64_t bit = table->bucket_count / 2;
+    *cursor &= table->bucket_count - 1;
+    for (; *cursor & bit; bit /= 2) {
+        *cursor ^= bit;
+    }
+    *cursor |= bit;
+    return first;
+}
+
 /* --- By time */
 
 static void heap_set(struct expiry_table *table, size_t at, struct expiry *expiry)

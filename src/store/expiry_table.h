@@ -59,6 +59,12 @@ void expiry_table_put(struct expiry_table *table, struct expiry *expiry);
 void expiry_table_remove(struct expiry_table *table, struct expiry *expiry);
 struct expiry *expiry_table_find(const struct expiry_table *table, struct span key);
 
+/* Iterates in steps, between which the table may change. Returns the entries of one bucket (linked
+ * by `next`) and advances *cursor, which is 0 at the start and after the last bucket. An entry that
+ * exists throughout is returned at least once, even if the iteration continues on a table of
+ * another size. */
+const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor);
+
 /* When the next one is due; EXPIRY_NEVER. */
 static inline uint64_t expiry_table_next_us(const struct expiry_table *table)
 {

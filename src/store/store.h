@@ -224,6 +224,10 @@ bool store_txn_is_locked(const struct store_replica *replica, struct span value)
  * Applying takes no notice of time: a key is there until a COMMAND_EXPIRE has removed it, on all replicas at the same place of the log. Whoever reads
  * or writes a key whose end has come waits for that, so that nobody, by whichever primary, sees it again once one was told that it is gone. */
 
+/* Appends the fences of some keys, deleted ones included: fence u64, key size u16, key. Start with
+ * *cursor 0, and call again until it is 0 again; any replica of the partition can continue. Every
+ * fence that exists throughout is listed at least once. False: out of memory. */
+bool store_list_fences(const struct store_replica *replica, uint64_t *cursor, struct buf *page);
 /* Has the key's end come by then? */
 bool store_is_due(const struct store_replica *replica, struct span key, uint64_t by_us);
 /* That of any key of [from, to)? Empty spans are open ends. */

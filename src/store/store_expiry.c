@@ -289,6 +289,31 @@ int store_expiry_apply(struct store_replica *replica, uint64_t index, const stru
     return rc;
 }
 
+/* --- Listing */
+
+bool store_list_fences(const struct store_replica *replica, uint64_t *cursor, struct buf *page)
+{
+    enum { PAGE_BYTES = 256 << 10, PAGE_BUCKETS = 1 << 15, ENTRY_HEAD_BYTES = 10 };
+    struct mem_gate *gate = env_gate(replica->store->config.env, MEM_SCAN);
+    size_t buckets = 0;
+    do {
+        const struct expiry *expiry = expiry_table_step(replica->expiries, cursor);
+        for (; expiry; expiry = expiry->next) {
+            if (expiry->fence == 0) {
+                continue;
+            }
+            if (!buf_try_reserve(page, gate, ENTRY_HEAD_BYTES + expiry->key_size)) {
+                return false;
+            }
+            uint8_t *head = buf_extend(page, ENTRY_HEAD_BYTES);
+            put_u64(head, expiry->fence);
+            put_u16(head + 8, (uint16_t)expiry->key_size);
+            buf_append_span(page, expiry_key(expiry));
+        }
+    } while (*cursor != 0 && page->size < PAGE_BYTES && ++buckets < PAGE_BUCKETS);
+    return true;
+}
+
 /* --- Time */
 
 void store_replica_is_late(struct store_replica *replica, bool is_late)
