@@ -19,6 +19,7 @@
  * than one operation. Nodes are told one that lies a little before it (CORE_WORD_US): a write that
  * they could not apply is answered by then, and ends as not applied. A write is not sent any more
  * when its answer could not come in time, since that alone would make its outcome unknown. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/level.h"
@@ -158,7 +159,8 @@ static int call_submit(struct core *core, const struct cairn_request *requests, 
     for (size_t i = 0; i < count; i++) {
         int status = request_check(&requests[i]);
         if (status) {
-            core_set_error(core, status, status == ERR_VALUE_TOO_LARGE ? "8 MiB" : NULL);
+            core_set_error(core, status,
+                           status == ERR_VALUE_TOO_LARGE ? "8 MiB in one request" : NULL);
             return status;
         }
     }
@@ -584,6 +586,7 @@ static void operation_route(struct core *core, struct operation *operation)
          (operation->is_reference && operation->is_write)) &&
         core->topology->feature_level < LEVEL_LARGE) {
         core->topology_wanted = true; /* it may be that the nodes have learned it just now */
+        snprintf(core->trouble, sizeof core->trouble, "8 MiB until all nodes are upgraded");
         operation_finish(core, operation, ERR_VALUE_TOO_LARGE);
         return;
     }

@@ -334,6 +334,14 @@ static void fail(struct core_content *content, int status)
     content->error = content->error ? content->error : status;
 }
 
+static const char chunks_limit[] = "1048576 chunks (1 TiB), or the nodes' --value-bytes if less";
+
+static int refuse_size(struct core_content *content, const char *limit)
+{
+    core_set_error(content->core, ERR_VALUE_TOO_LARGE, limit);
+    return ERR_VALUE_TOO_LARGE;
+}
+
 static struct transfer *begin_transfer(struct core_content *content, uint32_t cell)
 {
     struct transfer *transfer = MEM_TRY_NEW(content->core->gate, struct transfer);
@@ -727,7 +735,7 @@ static void publish(struct core_content *content)
     request.value = value.data;
     request.value_size = value.size;
     int status = value.size > LIMIT_VALUE_BYTES
-                     ? ERR_VALUE_TOO_LARGE
+                     ? refuse_size(content, "8 MiB for the value, or for the list of its chunks")
                      : call_submit_put(content->core, &request, has_chunks, published, content,
                                        &content->publishing);
     content->is_publishing = status == 0;
@@ -999,7 +1007,7 @@ static int grow(struct core_content *content, uint64_t size)
 {
     uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
     if (count > LIMIT_UPLOAD_CHUNKS) {
-        return ERR_VALUE_TOO_LARGE;
+        return refuse_size(content, chunks_limit);
     }
     while (content->size < size) {
         if (content->count < count) {
@@ -1100,7 +1108,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
             return wait_for_room(content);
         }
         status = status != 0                       ? status
-                 : index >= LIMIT_UPLOAD_CHUNKS    ? ERR_VALUE_TOO_LARGE
+                 : index >= LIMIT_UPLOAD_CHUNKS    ? refuse_size(content, chunks_limit)
                  : !make_cells(content, index + 1) ? ERR_NO_MEMORY
                                                    : 0;
     }

@@ -19,6 +19,7 @@
 
 #include "base/hash.h"
 #include "base/reference.h"
+#include "base/units.h"
 #include "client/core_private.h"
 #include "client/keep.h"
 
@@ -468,8 +469,13 @@ static bool is_repetition(const char *detail, const char *text)
 void core_set_error(struct core *core, int status, const char *detail)
 {
     const struct err_info *info = err_info(status);
+    char size[UNITS_TEXT_BYTES];
     if (detail && detail[0] && !is_repetition(detail, info->text)) {
         snprintf(core->last_error, sizeof core->last_error, "%s: %s", info->text, detail);
+    } else if (status == ERR_VALUE_TOO_LARGE && core->value_bytes > 0) {
+        /* Nodes of 0.1.0 name the limit only when they greet. */
+        snprintf(core->last_error, sizeof core->last_error, "%s: %s (the nodes' --value-bytes)",
+                 info->text, units_format_bytes(core->value_bytes, size));
     } else {
         snprintf(core->last_error, sizeof core->last_error, "%s", info->text);
     }

@@ -529,6 +529,7 @@ static void on_link_counted(void *arg, struct cairn_result *result)
     char room[NAME_COUNT_BYTES];
     uint64_t count = name_read_count(result);
     if (result->status == 0 && count >= NAMES_MAX) {
+        core_set_error(linking->core, ERR_LIMIT, "a file has at most 65000 hard links");
         link_finish(linking, ERR_LIMIT);
         return;
     }

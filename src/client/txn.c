@@ -78,6 +78,15 @@ void cairn_outcome_free(struct cairn_outcome *outcome)
     outcome->reads = NULL;
 }
 
+/* The limit behind a refusal by add_item; NULL: it is no such refusal. */
+static const char *name_limit(int status)
+{
+    if (status == ERR_LIMIT) {
+        return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values";
+    }
+    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a transaction" : NULL;
+}
+
 static void finish(struct core_txn *txn, int status)
 {
     txn->outcome.status = status;
@@ -563,8 +572,7 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
         status = call_submit_question(core, &question, on_tried, txn, &txn->request);
     }
     if (status) {
-        core_set_error(core, status,
-                       status == ERR_LIMIT ? "a transaction of more than 256 MiB" : NULL);
+        core_set_error(core, status, name_limit(status));
         txn_free(txn);
         return status;
     }
@@ -630,8 +638,7 @@ int core_load_add(struct core_txn *txn, const struct cairn_request *write,
     }
     status = status ? status : write ? add_write(txn, write) : add_check(txn, check);
     if (status < 0) {
-        core_set_error(core, status,
-                       status == ERR_LIMIT ? "a transaction of more than 256 MiB" : NULL);
+        core_set_error(core, status, name_limit(status));
     }
     return status;
 }

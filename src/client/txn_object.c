@@ -6,7 +6,8 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/mem.h"
-#include "client/cairn.h"
+#include "client/client_private.h"
+#include "client/core_private.h"
 
 /* What the transaction knows of a key. */
 struct entry {
@@ -139,6 +140,7 @@ int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
     }
     if (status == 0 && request->value_size > CAIRN_VALUE_BYTES_MAX) {
         status = CAIRN_VALUE_TOO_LARGE;
+        core_set_error(txn->cairn->core, status, "8 MiB for a value in a transaction");
     }
     if (status != 0) {
         return status;

@@ -48,7 +48,8 @@ static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, struct right
     out->items = mem_zalloc((count + 1) * sizeof *out->items);
     for (size_t i = 0; i < count; i++) {
         if (prefixes[i].len > LIMIT_KEY_BYTES) {
-            return err_set(err, ERR_BAD_REQUEST, "a prefix is longer than a key");
+            return err_set(err, ERR_BAD_REQUEST, "a prefix is longer than %d bytes",
+                           LIMIT_KEY_BYTES);
         }
         out->items[i].prefix = span_of(prefixes[i].data, prefixes[i].len);
     }

@@ -1,5 +1,8 @@
 /* Requests on keys as they come in: judged, and taken apart into operations (verb_kv.c). A get in its usual form has a short way. */
+#include <stdio.h>
+
 #include "base/name.h"
+#include "base/units.h"
 #include "request/verb_kv_private.h"
 
 static int judge_key(size_t size)
@@ -82,6 +85,25 @@ static int judge_large(const struct request *request, const Operation *from, str
                : 0;
 }
 
+/* The limit by which judge_operation refused a value. NULL: out of memory. */
+static const char *name_value_limit(struct request *request, struct span value)
+{
+    enum { TEXT_BYTES = 80 };
+    char size[UNITS_TEXT_BYTES];
+    if (value.size > LIMIT_VALUE_BYTES) {
+        return "8 MiB in one request";
+    }
+    if (request->host->groups->topology->feature_level < LEVEL_LARGE) {
+        return "8 MiB until all nodes are upgraded";
+    }
+    char *text = request_try_alloc(request, TEXT_BYTES);
+    if (text) {
+        snprintf(text, TEXT_BYTES, "%s (this node's --value-bytes)",
+                 units_format_bytes(request->host->value_bytes_max, size));
+    }
+    return text;
+}
+
 static bool needs_expiry(const Operation *from)
 {
     return from->fence != 0 || (from->attributes && from->attributes->ttl_ms != 0);
@@ -149,9 +171,13 @@ static void take_operation(struct request *request, struct operation *operation,
     operation->ack_all = from->ack == CAIRN__V1__ACK__ALL;
     operation->is_control = from->is_control;
     operation->space = from->space;
-    if (begin_operation(request, operation, judge_operation(request, from, value)) &&
-        !kv_is_read(operation) && !make_command(operation, from, value)) {
+    int status = judge_operation(request, from, value);
+    if (begin_operation(request, operation, status) && !kv_is_read(operation) &&
+        !make_command(operation, from, value)) {
         kv_finish(operation, ERR_NO_MEMORY);
+    }
+    if (status == ERR_VALUE_TOO_LARGE && operation->status == status) {
+        operation->text = name_value_limit(request, value);
     }
 }
 
@@ -160,7 +186,7 @@ static bool take_multi(struct request *request, const Cairn__V1__MultiRequest *m
 {
     if (message->n_operations == 0 || message->n_operations > LIMIT_MULTI_OPERATIONS) {
         request_fail(request, message->n_operations ? ERR_LIMIT : ERR_BAD_REQUEST,
-                     "bad number of operations");
+                     "a batch has 1 to 1024 operations");
         return false;
     }
     uint64_t sum = 0;

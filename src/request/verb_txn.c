@@ -643,7 +643,12 @@ static void stage_start(struct request *request, const struct frame *frame)
     }
     int status = judge_items(request, frame->payload, message->group);
     if (status != 0) {
-        request_fail(request, status, status == ERR_BAD_REQUEST ? "malformed items" : NULL);
+        request_fail(
+            request, status,
+            status == ERR_BAD_REQUEST ? "malformed items"
+            : status == ERR_LIMIT
+                ? "only an administrator may move large values in a transaction of more than 4 MiB"
+                : NULL);
         return;
     }
     if (!txn_make(request, 1) || !buf_try_reserve(&value, gate, size)) {
