@@ -41,9 +41,27 @@ int token_judge(const char *token, struct err *err)
                : err_set(err, ERR_USAGE, "a token has 1 to %d bytes", TOKEN_BYTES_MAX);
 }
 
+/* The first line that is not blank, without what editors and shells put around it: a byte order
+ * mark, white space and quotes. */
+static char *find_token(char *text)
+{
+    text += strncmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    text += strspn(text, " \t\r\n");
+    size_t size = strcspn(text, "\r\n");
+    while (size > 0 && (text[size - 1] == ' ' || text[size - 1] == '\t')) {
+        size--;
+    }
+    if (size >= 2 && (text[0] == '"' || text[0] == '\'') && text[size - 1] == text[0]) {
+        text++;
+        size -= 2;
+    }
+    text[size] = '\0';
+    return text;
+}
+
 int token_file_read(const char *path, struct buf *out, struct err *err)
 {
-    char text[TOKEN_BYTES_MAX + 2];
+    char text[2 * TOKEN_BYTES_MAX];
     struct stat stat;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 || fstat(fd, &stat)) {
@@ -64,11 +82,17 @@ int token_file_read(const char *path, struct buf *out, struct err *err)
         return err_set(err, ERR_USAGE, "%.150s: %s", path, strerrordesc_np(-size));
     }
     text[size] = '\0';
-    text[strcspn(text, "\r\n")] = '\0';
-    int status = token_judge(text, err);
+    if (size >= 4 && memchr(text, '\0', 4)) {
+        return err_set(err, ERR_USAGE, "%.150s: the token file is UTF-16; save it as UTF-8", path);
+    }
+    const char *token = find_token(text);
+    if (token[0] == '\0') {
+        return err_set(err, ERR_USAGE, "%.150s: the token file is empty", path);
+    }
+    int status = token_judge(token, err);
     if (status) {
         return err_prefix(err, "%.150s", path);
     }
-    buf_append(out, text, strlen(text) + 1);
+    buf_append(out, token, strlen(token) + 1);
     return 0;
 }
