@@ -2,7 +2,10 @@
  * taken as it stands between them. A name may stand once.
  *
  * Files come from many editors: a byte order mark is skipped, lines end with LF, CRLF or CR. UTF-16 is named and not converted: what
- * wrote it will write it again. */
+ * wrote it will write it again. Names may be in any case, and a line may also be commented out with `;`.
+ *
+ * A text value that seems to include another format's syntax gets a warning and stays as it is: a
+ * running node may depend on it, for example as the name of its data directory. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -73,22 +76,67 @@ bool config_unquote(char **value)
     return true;
 }
 
+static const char no_break_space[] = "\xc2\xa0"; /* text copied from a web page has them */
+
+static void replace_no_break_spaces(char *text)
+{
+    while ((text = strstr(text, no_break_space))) {
+        text[0] = text[1] = ' ';
+    }
+}
+
+/* What is probably not meant to be part of a text value; NULL: nothing. */
+static const char *find_doubt(const char *value, bool is_quoted)
+{
+    size_t size = strlen(value);
+    for (size_t at = 0, step = 0; at < size; at += step) {
+        step = span_utf8_size(span_of(value + at, size - at));
+        if (step == 0) {
+            return "bytes that are not UTF-8; save the file as UTF-8";
+        }
+    }
+    if (strstr(value, no_break_space)) {
+        return "a no-break space (U+00A0); retype the line";
+    }
+    if (is_quoted || size == 0) {
+        return NULL;
+    }
+    if (value[size - 1] == ';' || value[size - 1] == ',') {
+        return "its final ';' or ','; a line needs no terminator";
+    }
+    if (strstr(value, " ;") || strstr(value, " //")) {
+        return "what looks like a comment; comments start with '#'";
+    }
+    if (value[0] == '\'' || value[0] == '"' || strncmp(value, "\xe2\x80\x98", 3) == 0) {
+        return "its opening quote; use \"straight quotes\" on both sides";
+    }
+    return NULL;
+}
+
 static int set_line(struct config *config, char *line, const char *where, struct err *err)
 {
     char *equals = strchr(line, '=');
 
-    if (is_rest_empty(line)) {
+    if (is_rest_empty(line) || line[strspn(line, " \t")] == ';') {
         return 0;
     }
     if (!equals || memchr(line, '#', (size_t)(equals - line))) {
-        return err_set(err, ERR_USAGE, "%smust be `name = value`", where);
+        return err_set(err, ERR_USAGE, "%smust be `name = value`%s", where,
+                       line[strspn(line, " \t")] == '[' ? "; the file has no [sections]" : "");
     }
     *equals = '\0';
+    replace_no_break_spaces(line);
+    for (char *at = line; *at; at++) {
+        *at = (char)tolower((unsigned char)*at);
+    }
     char *name = trim(line), *plain = trim(equals + 1), *value = plain;
     if (!config_unquote(&value)) {
-        return err_set(err, ERR_USAGE, "%s%.60s: the quoted value has no end", where, name);
+        return err_set(err, ERR_USAGE,
+                       "%s%.60s: the quoted value has no end, or text follows its closing quote",
+                       where, name);
     }
-    if (value == plain) { /* no quotes protect it */
+    bool is_quoted = value != plain;
+    if (!is_quoted) { /* no quotes protect it */
         cut_comment(value);
         value = trim(value);
     }
@@ -98,6 +146,16 @@ static int set_line(struct config *config, char *line, const char *where, struct
     }
     if (config->sources[index] == CONFIG_FILE) {
         return err_set(err, ERR_USAGE, "%s%s: stands in the file twice", where, name);
+    }
+    const char *argument = config_rows[index].argument;
+    bool is_path = argument && (strcmp(argument, "DIR") == 0 || strcmp(argument, "FILE") == 0);
+    if (!is_path && !is_quoted) {
+        replace_no_break_spaces(value);
+        value = trim(value);
+    }
+    const char *doubt = config_rows[index].kind == KIND_TEXT ? find_doubt(value, is_quoted) : NULL;
+    if (doubt) {
+        config_warn(config, "%s%s: the value includes %s", where, name, doubt);
     }
     return config_set(config, index, value, CONFIG_FILE, where, err);
 }

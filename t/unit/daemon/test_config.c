@@ -376,6 +376,8 @@ static void files_come_from_many_editors(void **state)
         "\rlog-level=Debug",
         "\n \n\tname\t=\tz  \ndata = \xe2\x80\x9c/my data\xe2\x80\x9d\nstandalone = on\n"
         "flush-bytes = \"0.125 G\"\nheartbeat-ms = 200 MS\nlog-level = \"debug \"  \n \n",
+        "; copied\nNAME\xc2\xa0=\xc2\xa0z\nData = /my data\nstandalone = y\nflush-bytes = 128MB\n"
+        "heartbeat-ms = 200\xc2\xa0ms\nlog-level = debug\n",
     };
     struct fixture *fixture = *state;
     struct config config;
@@ -392,6 +394,18 @@ static void files_come_from_many_editors(void **state)
         assert_int_equal(config.heartbeat_ms, 200);
         assert_int_equal(config.log_level, LOGGER_DEBUG);
         assert_int_equal(config.warnings.size, 0);
+        config_fini(&config);
+    }
+    static const char *const doubtful[] = { "/d;",    "/d ; old",   "/d // old",
+                                            "/d\xe9", "/d\xc2\xa0", "'/d" };
+    for (size_t i = 0; i < sizeof doubtful / sizeof doubtful[0]; i++) {
+        char text[64];
+        snprintf(text, sizeof text, "standalone = yes\ndata = %s\n", doubtful[i]);
+        write_file(fixture, text);
+        assert_loads(fixture, line, no_environment, &config);
+        assert_string_equal(config.data, doubtful[i]);
+        buf_append(&config.warnings, "", 1);
+        assert_non_null(strstr((char *)config.warnings.data, ":2: data: the value includes"));
         config_fini(&config);
     }
     static const char utf16[][8] = { { '\xff', '\xfe', 'n', 0, '=', 0, 'z', 0 },
