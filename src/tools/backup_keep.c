@@ -6,8 +6,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "tools/backup_fences.h"
 
-static int copy_keys(struct layer_writer *writer, struct backup_walk *walk, struct err *err)
+static int copy_keys(struct layer_writer *writer, struct backup_walk *walk, uint64_t *count,
+                     struct err *err)
 {
     struct buf value = { 0 };
     struct layer_record record;
@@ -16,6 +18,7 @@ static int copy_keys(struct layer_writer *writer, struct backup_walk *walk, stru
                    : 0;
     int got = 0;
     while (code == 0 && (got = backup_walk_next(walk, &record, err)) == 1) {
+        ++*count;
         buf_clear(&value);
         code = backup_walk_value(walk, &record, &value, err);
         code =
@@ -32,13 +35,17 @@ static int make_full(const struct backup_set *set, size_t at, struct err *err)
     struct layer_head head = layer->head;
     struct layer_end end = layer->end;
     struct layer_writer writer = { 0 };
+    struct fences fences = { 0 };
     struct backup_walk walk;
     head.is_full = true;
-    end.added = end.keys;
+    end.added = 0; /* not end.keys, which leaves out the inodes of hard links */
     end.gone = 0;
     int code = backup_walk_open(&walk, set, at, err);
     code = code ? code : layer_create(&writer, set->folder, layer->number, &head, err);
-    code = code ? code : copy_keys(&writer, &walk, err);
+    code = code ? code : copy_keys(&writer, &walk, &end.added, err);
+    code = code ? code : fences_read_layer(&fences, set, at, span_of_string(""), err);
+    code = code ? code : fences_write_layer(&fences, &writer, err);
+    fences_fini(&fences);
     uint64_t old = code ? 0 : walk.readers[walk.count - 1].keys.id;
     code = code ? code : layer_finish(&writer, &end, err);
     if (code == 0) {

@@ -10,6 +10,7 @@
 #include "base/attributes.h"
 #include "base/mem.h"
 #include "base/name.h"
+#include "tools/local_file.h"
 
 enum {
     FORMAT = 1,
@@ -82,7 +83,7 @@ int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key
     buf_clear(record);
     uint8_t *head = buf_extend(record, RECORD_HEAD_BYTES);
     head[0] = (uint8_t)kind;
-    head[1] = 0;
+    head[1] = kind == LAYER_FENCES ? RECORD_MAY_SKIP : 0;
     put_u16(head + 2, (uint16_t)key.size);
     put_u32(head + 4, (uint32_t)body.size);
     buf_append_span(record, key);
@@ -134,9 +135,7 @@ static int add_end(struct layer_writer *writer, const struct layer_end *end, str
 static int sync_folder(const char *folder, struct err *err)
 {
     int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0
-                   ? 0
-                   : err_set(err, ERR_IO, "syncing %s: %s", folder, strerror(errno));
+    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, folder, "syncing");
     if (fd >= 0) {
         close(fd);
     }
@@ -155,11 +154,17 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     }
     char *path = layer_keys_path(writer->folder, writer->number);
     if (rename(writer->keys.path, path) != 0) {
-        code = err_set(err, ERR_IO, "renaming %s: %s", writer->keys.path, strerror(errno));
+        code = local_file_fail(err, writer->keys.path, "renaming");
     }
     mem_free(path);
     writer->is_there = code == 0;
     return code ? code : sync_folder(writer->folder, err);
+}
+
+uint64_t layer_file_bytes(const struct layer_writer *writer)
+{
+    uint64_t blocks = writer->keys.number + writer->values.number;
+    return writer->keys.size + writer->values.size + blocks * STREAM_HEAD_BYTES;
 }
 
 void layer_writer_fini(struct layer_writer *writer)
@@ -343,7 +348,7 @@ int layer_next(struct layer_reader *reader, struct layer_record *record, struct 
         if (code != 0) {
             return code;
         }
-        bool is_known = head[0] >= LAYER_VALUE && head[0] <= LAYER_NAME;
+        bool is_known = head[0] >= LAYER_VALUE && head[0] <= LAYER_FENCES;
         if (!is_known && !(head[1] & RECORD_MAY_SKIP)) {
             return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
                            reader->keys.path);

@@ -41,7 +41,9 @@ enum layer_kind {
     LAYER_VALUE = 1,
     LAYER_GONE = 2,  /* the key is not there any more */
     LAYER_USERS = 3, /* no key; a packed control.proto Users. First of all, if there are any */
-    LAYER_NAME = 4,  /* one of several names of a file. Laid out as a value. Who doesn't know it stops: he would make empty files */
+    LAYER_NAME =
+        4, /* one of several names of a file. Laid out as a value. Who doesn't know it stops: he would make empty files */
+    LAYER_FENCES = 5, /* no key; see backup_fences.h. Readers of 0.1.0 skip it */
 };
 
 struct layer_head {
@@ -89,11 +91,13 @@ int layer_create(struct layer_writer *writer, const char *folder, uint32_t numbe
 /* In the order of the keys. A value, or a name (meta->attributes.form). */
 int layer_add_value(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
                     struct span value, struct err *err);
-/* A record without a value: LAYER_GONE, LAYER_USERS. */
+/* A record without a value: LAYER_GONE, LAYER_USERS, LAYER_FENCES. */
 int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
               struct err *err);
 /* Durable, then there. values_size is filled in. */
 int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err);
+/* After layer_finish: the size of the layer's two files. */
+uint64_t layer_file_bytes(const struct layer_writer *writer);
 /* Frees; what isn't finished is removed. */
 void layer_writer_fini(struct layer_writer *writer);
 

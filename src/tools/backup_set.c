@@ -12,11 +12,12 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "tools/local_file.h"
 
 static int fail(struct err *err, const char *doing, const char *path)
 {
-    return err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%s %s: %s", doing, path,
-                   strerror(errno));
+    return errno == ENOENT ? err_set(err, ERR_NOT_FOUND, "%s %s: %s", doing, path, strerror(errno))
+                           : local_file_fail(err, path, doing);
 }
 
 /* --- Files */
@@ -215,7 +216,10 @@ static void allow_files(size_t layers)
 
 static int advance(struct backup_walk *walk, size_t at, struct err *err)
 {
-    int code = layer_next(&walk->readers[at], &walk->heads[at], err);
+    int code = 0;
+    do {
+        code = layer_next(&walk->readers[at], &walk->heads[at], err);
+    } while (code == 1 && walk->heads[at].kind == LAYER_FENCES);
     if (code == 0) {
         walk->heads[at] = (struct layer_record){ .kind = LAYER_END };
     }

@@ -8,14 +8,9 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "tools/local_file.h"
 
 static const uint32_t last_bit = 1u << 31;
-
-static int fail(struct err *err, const char *path, const char *doing)
-{
-    int code = errno == ENOSPC || errno == EDQUOT ? ERR_DISK_FULL : ERR_IO;
-    return err_set(err, code, "%s %s: %s", doing, path, strerror(errno));
-}
 
 /* --- Writing */
 
@@ -24,7 +19,7 @@ int stream_create(struct stream_writer *writer, const char *path, uint64_t id, s
     *writer = (struct stream_writer){ .path = mem_strdup(path), .id = id };
     writer->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (writer->fd < 0) {
-        return fail(err, path, "creating");
+        return local_file_fail(err, path, "creating");
     }
     writer->block = mem_alloc(STREAM_HEAD_BYTES + STREAM_BLOCK_BYTES);
     return 0;
@@ -41,7 +36,7 @@ static int write_block(struct stream_writer *writer, bool is_last, struct err *e
     for (size_t done = 0; done < size;) {
         ssize_t count = write(writer->fd, block + done, size - done);
         if (count < 0 && errno != EINTR) {
-            return fail(err, writer->path, "writing");
+            return local_file_fail(err, writer->path, "writing");
         }
         done += count > 0 ? (size_t)count : 0;
     }
@@ -73,7 +68,7 @@ int stream_end(struct stream_writer *writer, struct err *err)
 {
     int code = write_block(writer, true, err);
     if (code == 0 && fsync(writer->fd) != 0) {
-        code = fail(err, writer->path, "syncing");
+        code = local_file_fail(err, writer->path, "syncing");
     }
     return code;
 }
@@ -107,7 +102,7 @@ static int read_block(struct stream_reader *reader, uint64_t number, struct err 
     while (got < WHOLE) {
         ssize_t count = pread(reader->fd, block + got, WHOLE - got, (off_t)(number * WHOLE + got));
         if (count < 0 && errno != EINTR) {
-            return fail(err, reader->path, "reading");
+            return local_file_fail(err, reader->path, "reading");
         }
         if (count == 0) {
             break;
@@ -140,7 +135,7 @@ int stream_open(struct stream_reader *reader, const char *path, uint64_t id, str
     reader->fd = open(path, O_RDONLY | O_CLOEXEC);
     if (reader->fd < 0 || fstat(reader->fd, &stat) != 0) {
         return errno == ENOENT ? err_set(err, ERR_NOT_FOUND, "%s is missing", path)
-                               : fail(err, path, "opening");
+                               : local_file_fail(err, path, "opening");
     }
     uint64_t bytes = (uint64_t)stat.st_size, rest = bytes % WHOLE;
     reader->size = bytes / WHOLE * STREAM_BLOCK_BYTES +

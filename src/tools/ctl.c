@@ -4,6 +4,7 @@
  * Everything that the program has lives in struct ctl of main: no globals. */
 #include "tools/ctl.h"
 
+#include "base/err.h"
 #include "base/units.h"
 #include "base/version.h"
 
@@ -40,6 +41,10 @@ int ctl_fail_last(struct ctl *ctl, int code)
 {
     const char *text = cairn_last_error(ctl->cairn);
     const char *plain = cairn_error(code)->text;
+    if (code == ERR_UNKNOWN_VERB) {
+        return ctl_fail(code, "a node runs a version of Cairn that is too old for this command; "
+                              "upgrade all nodes first");
+    }
     bool is_about_it = strncmp(text, plain, strlen(plain)) == 0;
     return ctl_fail(code, "%s", is_about_it ? text : plain);
 }

@@ -20,6 +20,7 @@
 #include "tools/backup_keep.h"
 #include "tools/ctl.h"
 #include "tools/ctl_batch.h"
+#include "tools/ctl_fences.h"
 #include "tools/ctl_follow.h"
 #include "tools/ctl_outage.h"
 #include "tools/ctl_progress.h"
@@ -58,6 +59,8 @@ struct run {
     bool is_local;                  /* what failed was the folder */
     bool has_begun;                 /* a layer of this run is there */
     struct layer_end all;           /* what all of its layers have added */
+    uint64_t file_bytes;            /* the size of their files */
+    bool lacks_fences;              /* the cluster could not list them */
     time_t until;                   /* the cluster is waited for */
     char outage[OUTAGE_TEXT_BYTES]; /* why it is not; empty: no such reason is known */
     struct err err;
@@ -128,6 +131,20 @@ static int add_users(struct run *run)
     }
     buf_fini(&users);
     return status;
+}
+
+/* Runs after the keys were read. By then every transaction of the snapshot has been applied, with
+ * its fences. */
+static int add_fences(struct run *run)
+{
+    struct fences fences = { .is_known = true };
+    int status = fences_read_cluster(run->ctl, &fences);
+    if (status == 0) {
+        status = local(run, fences_write_layer(&fences, &run->writer, &run->err));
+    }
+    fences_fini(&fences);
+    run->lacks_fences = status == CAIRN_UNSUPPORTED;
+    return run->lacks_fences ? 0 : status;
 }
 
 /* --- Keys */
@@ -347,6 +364,7 @@ static int run_once(struct run *run)
     if (status == 0) {
         run->end.moment_us = now_us();
         status = walk_cluster(run);
+        status = status ? status : add_fences(run);
     }
     cairn_snapshot_close(run->ctl->snapshot);
     run->ctl->snapshot = NULL;
@@ -359,6 +377,7 @@ static int run_once(struct run *run)
         int code = local(run, layer_finish(&run->writer, &run->end, &run->err));
         status = code ? code : status;
         run->has_begun = true;
+        run->file_bytes += layer_file_bytes(&run->writer);
         run->all.added += run->end.added;
         run->all.gone += run->end.gone;
         run->all.values_size += run->end.values_size;
@@ -383,7 +402,11 @@ static int thin_out(struct run *run, uint64_t keep)
 static int tell(const struct run *run, uint32_t number)
 {
     const struct layer_end *end = &run->end;
-    char all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES], when[40];
+    char all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES], files[UNITS_TEXT_BYTES], when[40];
+    if (run->lacks_fences) {
+        fprintf(stderr, "cairn: warning: this backup has all keys but no fences, because a node is "
+                        "older than 0.2.0; upgrade all nodes to back up fences\n");
+    }
     if (run->ctl->output == CTL_JSON || run->ctl->output == CTL_JSONL) {
         json_t *object = json_object();
         ctl_format_time((int64_t)end->moment_us, when);
@@ -394,13 +417,17 @@ static int tell(const struct run *run, uint32_t number)
         json_object_set_new(object, "changed", json_integer((json_int_t)run->all.added));
         json_object_set_new(object, "gone", json_integer((json_int_t)run->all.gone));
         json_object_set_new(object, "bytes_added", json_integer((json_int_t)run->all.values_size));
+        json_object_set_new(object, "bytes_written", json_integer((json_int_t)run->file_bytes));
+        json_object_set_new(object, "has_fences", json_boolean(!run->lacks_fences));
         ctl_print_json(object, run->ctl->output == CTL_JSON);
         return ctl_finish_output(0);
     }
-    printf("backup %u: %llu keys, %s; %llu changed, %llu gone, %s added\n", number,
-           (unsigned long long)end->keys, units_format_bytes(end->bytes, all),
+    printf("backup %u: %llu keys, %s of values; %llu changed, %llu gone, %s of values added; "
+           "%s written to disk\n",
+           number, (unsigned long long)end->keys, units_format_bytes(end->bytes, all),
            (unsigned long long)run->all.added, (unsigned long long)run->all.gone,
-           units_format_bytes(run->all.values_size, added));
+           units_format_bytes(run->all.values_size, added),
+           units_format_bytes(run->file_bytes, files));
     return ctl_finish_output(0);
 }
 
@@ -413,6 +440,10 @@ static int fail_run(struct run *run, int status)
         return ctl_fail(status,
                         "interrupted; the last backup is as it was, and the next run need not "
                         "fetch again what this one has");
+    }
+    if (status == ERR_UNKNOWN_VERB || status == CAIRN_UNSUPPORTED) {
+        return ctl_fail(status, "cannot back up: a node runs a version of Cairn without snapshots; "
+                                "upgrade all nodes first");
     }
     return run->outage[0] ? ctl_fail(CAIRN_UNAVAILABLE, "%s", run->outage)
                           : ctl_fail_last(run->ctl, status);

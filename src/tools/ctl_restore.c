@@ -13,15 +13,14 @@
 #include "base/units.h"
 #include "client/lock.h"
 #include "client/names.h"
-#include "client/users.h"
 #include "client/versions.h"
-#include "cluster/rights.h"
-#include "proto/control.pb-c.h"
 #include "tools/backup_links.h"
 #include "tools/ctl.h"
+#include "tools/ctl_fences.h"
 #include "tools/ctl_follow.h"
 #include "tools/ctl_load.h"
 #include "tools/ctl_progress.h"
+#include "tools/ctl_restore_users.h"
 #include "tools/ctl_verify.h"
 #include "tools/iso_time.h"
 #include "tools/xattrs.h"
@@ -108,6 +107,7 @@ struct restore {
     struct span prefix;
     struct backup_walk walk;
     struct backup_links links;
+    struct fences fences; /* of the backup and of the cluster */
     struct load load;
     struct progress progress;
     uint64_t seen, expired;
@@ -135,6 +135,22 @@ static int check_target(struct restore *restore)
                : 0;
 }
 
+/* A lock's fence is a version of its key, which may have been deleted before the backup. So a fence
+ * can exceed all versions in the backup, and new locks must get greater ones. A number far beyond
+ * all versions was chosen by an application, and no lock could write under it before either. */
+static uint64_t include_fences(const struct fences *fences, uint64_t version)
+{
+    const uint64_t reach = 1ULL << 40; /* more log entries than a partition ever has */
+    uint64_t greatest = version;
+    for (size_t i = 0; i < fences->count; i++) {
+        uint64_t number = fences->items[i].number;
+        if (number > greatest && number - version < reach) {
+            greatest = number;
+        }
+    }
+    return greatest;
+}
+
 /* Within the cluster that was backed up versions go on rising by themselves. */
 static int lift_versions(const struct restore *restore)
 {
@@ -158,7 +174,7 @@ static int lift_versions(const struct restore *restore)
     }
     above = above > moment->end.moment_us ? above : moment->end.moment_us; /* a clock that is off */
     above = above > moment->end.version_max ? above : moment->end.version_max;
-    return versions_raise(ctl_open(restore->ctl), above + 1);
+    return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
 }
 
 /* What a value that can't be read means: an exit code, or 0: the others are restored. */
@@ -279,6 +295,11 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
 static int restore_key(struct restore *restore, const struct layer_record *record,
                        struct buf *value, struct err *err)
 {
+    /* The fence of a hard link belongs to its inode, and the key is about to get another inode. */
+    struct fence *fence = fences_find(&restore->fences, record->key);
+    if (fence && (fence->is_linked || record->kind == LAYER_NAME)) {
+        fence->is_in_cluster = false;
+    }
     if (record->kind == LAYER_NAME) {
         return restore_name(restore, record, value, err);
     }
@@ -311,63 +332,40 @@ static int restore_keys(struct restore *restore)
     return exit_code ? exit_code : load_flush(&restore->load);
 }
 
-/* Those whose names are not there yet. What the cluster has stays: among them is who restores. */
-static int merge_users(struct ctl *ctl, struct span list, size_t *added)
+/* Reads the fences of the backup and of the cluster. 0 or an exit code. */
+static int read_fences(struct restore *restore, size_t last)
 {
-    struct buf present = { 0 }, packed = { 0 };
-    uint64_t version;
-    int status = users_read(ctl_open(ctl), false, &present, &version);
-    Cairn__Control__Users *ours = cairn__control__users__unpack(NULL, present.size, present.data);
-    Cairn__Control__Users *theirs = cairn__control__users__unpack(NULL, list.size, list.data);
-    *added = 0;
-    if (status == 0 && ours && theirs) {
-        Cairn__Control__Users all = CAIRN__CONTROL__USERS__INIT;
-        all.users = mem_alloc((ours->n_users + theirs->n_users) * sizeof *all.users);
-        for (size_t i = 0; i < ours->n_users; i++) {
-            all.users[all.n_users++] = ours->users[i];
-        }
-        for (size_t i = 0; i < theirs->n_users; i++) {
-            size_t j = 0;
-            while (j < ours->n_users && strcmp(ours->users[j]->name, theirs->users[i]->name) != 0) {
-                j++;
-            }
-            if (j == ours->n_users) {
-                all.users[all.n_users++] = theirs->users[i];
-                (*added)++;
-            }
-        }
-        cairn__control__users__pack(
-            &all, buf_extend(&packed, cairn__control__users__get_packed_size(&all)));
-        status = *added ? users_replace(ctl_open(ctl), buf_span(&packed), &version) : 0;
-        mem_free(all.users);
-    } else if (status == 0) {
-        status = CAIRN_CORRUPT;
+    struct err err = { 0 };
+    int code = fences_read_layer(&restore->fences, &restore->set, last, restore->prefix, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
     }
-    if (ours) {
-        cairn__control__users__free_unpacked(ours, NULL);
+    if (!restore->fences.is_known) {
+        fprintf(stderr,
+                "cairn: warning: backup %u has no fences, because it was made before the upgrade "
+                "to 0.2.0; stop the former holders of locks before they can write again\n",
+                restore->moment->number);
     }
-    if (theirs) {
-        cairn__control__users__free_unpacked(theirs, NULL);
-    }
-    buf_fini(&present);
-    buf_fini(&packed);
-    return status;
+    /* Nodes of 0.1.0 cannot list their fences, but they accept those of the backup. */
+    int status = fences_read_cluster(restore->ctl, &restore->fences);
+    return status && status != CAIRN_UNSUPPORTED ? ctl_fail_last(restore->ctl, status) : 0;
 }
 
-/* Last of all: from then on the cluster asks who one is. */
-static int restore_users(struct restore *restore)
+/* Fences come before the keys, so that a former holder of a lock cannot overwrite a restored key.
+ * Users come last, because they may lock out the caller. */
+static int restore_all(struct restore *restore)
 {
-    size_t added;
-    if (restore->prefix.size > 0 || restore->walk.users.size == 0) {
-        return 0;
+    struct ctl *ctl = restore->ctl;
+    bool is_asked = ctl_flag(ctl, "users");
+    int exit_code = fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
+    progress_begin(&restore->progress, "restoring", "keys", restore->moment->end.keys);
+    exit_code = exit_code ? exit_code : restore_keys(restore);
+    progress_end(&restore->progress);
+    exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
+    if (exit_code == 0 && restore->walk.users.size > 0 && (is_asked || restore->prefix.size == 0)) {
+        exit_code = restore_users(ctl, buf_span(&restore->walk.users), is_asked);
     }
-    int status = merge_users(restore->ctl, buf_span(&restore->walk.users), &added);
-    if (status == 0 && added > 0) {
-        fprintf(stderr,
-                "cairn: %zu user%s restored: from now on the cluster asks for their tokens\n",
-                added, added == 1 ? " is" : "s are");
-    }
-    return status ? ctl_fail_last(restore->ctl, status) : 0;
+    return exit_code;
 }
 
 /* All but the last steps may be repeated, so a run that ended early is repeated with --merge. */
@@ -393,6 +391,10 @@ static int run(struct restore *restore)
     if (code != 0) {
         return ctl_fail(code, "%s", err.text);
     }
+    exit_code = read_fences(restore, last);
+    if (exit_code != 0) {
+        return exit_code;
+    }
     int status = lift_versions(restore);
     if (status != 0) {
         return ctl_fail_last(restore->ctl, status);
@@ -403,10 +405,7 @@ static int run(struct restore *restore)
     }
     load_begin(&restore->load, restore->ctl);
     restore->load.over = ctl_flag(restore->ctl, "merge") ? LOAD_AS_WAS : LOAD_INTO_NOTHING;
-    progress_begin(&restore->progress, "restoring", "keys", restore->moment->end.keys);
-    exit_code = restore_keys(restore);
-    progress_end(&restore->progress);
-    exit_code = exit_code ? exit_code : restore_users(restore);
+    exit_code = restore_all(restore);
     if (exit_code != 0) {
         fprintf(stderr,
                 "cairn: %llu keys were restored; the same command with --merge does it all\n",
@@ -441,6 +440,7 @@ int ctl_restore(struct ctl *ctl)
     }
     backup_walk_fini(&restore.walk);
     backup_links_fini(&restore.links);
+    fences_fini(&restore.fences);
     backup_set_fini(&restore.set);
     return exit_code;
 }

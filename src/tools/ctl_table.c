@@ -136,7 +136,10 @@ const struct ctl_command ctl_commands[] = {
       { { "format", 0, "FORMAT",
           "tsv (default): lines KEY<TAB>VALUE, escaped as scan prints them; jsonl, json: what scan "
           "prints with -o jsonl or -o json" },
-        { "atomic", 0, NULL, "all keys or none, in one transaction; no key twice" } },
+        { "atomic", 0, NULL, "all keys or none, in one transaction; no key twice" },
+        { "encoding", 0, "NAME",
+          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
+          "says" } },
       "Prints how many were stored. Without --atomic each key is stored or not by itself." },
     { "txn",
       "[FILE|-]",
@@ -148,7 +151,10 @@ const struct ctl_command ctl_commands[] = {
       { { "outcome", 0, "ID", "says what became of a transaction whose answer was lost" },
         { "fence", 0, "N",
           "the number of the lock under which all of it is written; exit 4 if a key has seen a "
-          "greater one" } },
+          "greater one" },
+        { "encoding", 0, "NAME",
+          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
+          "says" } },
       "Reads lines, with fields between tabs, or between spaces in a line without tabs; keys and "
       "values are "
       "escaped as by scan:\n"
@@ -522,7 +528,7 @@ const struct ctl_command ctl_commands[] = {
         { "limit", 'n', "N", "ends after N changes" },
         { "exec", 'x', "CMD",
           "runs it for each change: CAIRN_KIND, CAIRN_KEY and CAIRN_VERSION "
-          "say which, the value is its input" } },
+          "say which, the value is its input. A key with a NUL byte is skipped with a warning" } },
       "A line for each change: put, delete or meta (mode, owner, times), with --initial also "
       "present; the key; the value, separated by tabs. With -o jsonl programs get all that is "
       "known, \"ready\" once nothing will be missed, and a token (\"since\") in each line. Each "
@@ -566,10 +572,12 @@ const struct ctl_command ctl_commands[] = {
       false,
       { { "full", 0, NULL, "stores everything anew, and needs nothing of what is there" },
         { "keep", 0, "N", "the last N stay; older ones are removed when they are as many again" } },
-      "The cluster goes on serving. Stores what has changed since the folder's last backup: "
-      "values, "
-      "modes, owners, times, expiry, users and their rights. A run that ends early leaves the "
-      "former backups whole. Where there are users, only an administrator sees all." },
+      "The cluster keeps serving. Stores what has changed since the last backup in DIR: values, "
+      "modes, owners, times and expiry, and all fences and users. It reports the size of the "
+      "values "
+      "and the bytes written to disk. A run that ends early leaves the earlier backups intact. If "
+      "the cluster has users, run it as an administrator. Exit 5: the cluster is unavailable; "
+      "exit 1: a local error, such as a full disk." },
     { "verify",
       "DIR",
       "compares backups with their checksums",
@@ -593,12 +601,16 @@ const struct ctl_command ctl_commands[] = {
           "local time); else the newest" },
         { "merge", 0, NULL,
           "into a cluster that holds keys: those of the backup are replaced, others stay" },
+        { "users", 0, NULL,
+          "also in a cluster that has users: adds those of the backup that it lacks, even if they "
+          "were removed on purpose" },
         { "skip-damaged", 0, NULL,
           "restores what is whole of a damaged backup, and names the rest; exit 1 if there is "
           "any" } },
-      "The cluster may have any number of nodes and partitions. With PREFIX only keys that begin "
-      "so are restored, and no users. Keys get new versions, above all that the lost cluster may "
-      "have told: conditions on those fail." },
+      "The cluster may have any number of nodes and partitions. With PREFIX only the keys that "
+      "begin with it are restored. Users are restored if the cluster has none and no PREFIX is "
+      "given, or with --users. Fences are restored, and never lowered. Keys get new versions, so a "
+      "condition on a version from before the restore fails." },
     { "export",
       "FILE [PREFIX]",
       "writes keys into a text file",
@@ -607,7 +619,10 @@ const struct ctl_command ctl_commands[] = {
       ctl_export,
       false,
       { { "format", 0, "FORMAT", "jsonl (one JSON object a line) or csv; else by the file's name" },
-        { "resume", 0, NULL, "goes on with what the same command left when it ended early" } },
+        { "resume", 0, NULL, "goes on with what the same command left when it ended early" },
+        { "escape-formulas", 0, NULL,
+          "CSV: puts an apostrophe before cells that a spreadsheet would run as a formula; import "
+          "removes it" } },
       "All of one moment, with versions, modes, owners and times. Bytes that are no UTF-8 stand in "
       "key_b64 and value_b64. FILE may be -." },
     { "import",
@@ -622,9 +637,12 @@ const struct ctl_command ctl_commands[] = {
         { "prefix", 0, "PREFIX", "put before each key" },
         { "from-line", 0, "N", "begins there: goes on after a run that ended early" },
         { "key", 0, "COLUMN", "of a CSV file: what the column of keys is called" },
-        { "value", 0, "COLUMN", "the same of values" } },
+        { "value", 0, "COLUMN", "the same of values" },
+        { "encoding", 0, "NAME",
+          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
+          "says" } },
       "Takes what export and `scan -o jsonl` write, and CSV as spreadsheets save it, with the "
-      "columns' names in the first row; in UTF-8, or UTF-16 with a byte order mark. Keys that are "
+      "columns' names in the first row. Keys that are "
       "there are replaced. They get new versions; "
       "modes, owners and times are those of the file, where it has them. Times may be written as "
       "export, PostgreSQL or `date` write them (2026-01-31 12:34:56+01). FILE may be -." },

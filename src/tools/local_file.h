@@ -1,0 +1,21 @@
+/* Errors of files on the machine where the command runs. */
+#ifndef TOOLS_LOCAL_FILE_H
+#define TOOLS_LOCAL_FILE_H
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/err.h"
+
+/* Describes errno as "DOING PATH: REASON" and returns ERR_IO. A full disk is ERR_IO too:
+ * ERR_DISK_FULL and its exit code 5 tell a script that the cluster is unavailable. */
+static inline int local_file_fail(struct err *err, const char *path, const char *doing)
+{
+    if (errno == ENOSPC || errno == EDQUOT) {
+        return err_set(err, ERR_IO, "the local disk is full, not the cluster's: %s %s: %s", doing,
+                       path, strerror(errno));
+    }
+    return err_set(err, ERR_IO, "%s %s: %s", doing, path, strerror(errno));
+}
+
+#endif
