@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "client/users.h"
 #include "cluster/rights.h"
+#include "base/mem.h"
 #include "tools/ctl.h"
 #include "tools/ctl_follow.h"
 #include "tools/mirror.h"
@@ -44,12 +45,16 @@ static void run_command(struct syncing *syncing)
 {
     char count[24];
     snprintf(count, sizeof count, "%llu", (unsigned long long)syncing->changed);
+    /* The command would take a leading dash for an option. */
+    char *directory =
+        mem_printf("%s%s", syncing->directory[0] == '-' ? "./" : "", syncing->directory);
     const struct follow_variable variables[] = {
-        { "CAIRN_DIR", syncing->directory, strlen(syncing->directory) },
+        { "CAIRN_DIR", directory, strlen(directory) },
         { "CAIRN_CHANGES", count, strlen(count) },
         { 0 },
     };
     int status = follow_run(syncing->command, variables, "", 0);
+    mem_free(directory);
     if (status != 0 && !follow_is_over()) {
         fprintf(stderr, "cairn: the command ended with status %d\n", status);
     }
