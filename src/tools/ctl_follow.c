@@ -2,6 +2,7 @@
 #include "tools/ctl_follow.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,8 @@
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#include "base/check.h"
 
 static volatile sig_atomic_t is_over;
 
@@ -49,17 +52,29 @@ static int make_input(const void *input, size_t size)
     return fd;
 }
 
-static void set_variables(const struct follow_variable *variables)
+/* False: see errno. */
+static bool set_variable(const struct follow_variable *variable)
 {
+    char *text = strndup(variable->value, variable->size);
+    CHECK(!text || strlen(text) == variable->size);
+    bool is_set = text && setenv(variable->name, text, 1) == 0;
+    free(text);
+    return is_set;
+}
+
+/* In the child. Returns only if it fails: see errno. */
+static void execute(const char *command, const struct follow_variable *variables, int input)
+{
+    signal(SIGINT, SIG_DFL);
+    signal(SIGTERM, SIG_DFL);
     for (; variables->name; variables++) {
-        char *text = malloc(variables->size + 1);
-        unsetenv(variables->name);
-        if (text && !memchr(variables->value, '\0', variables->size)) {
-            memcpy(text, variables->value, variables->size);
-            text[variables->size] = '\0';
-            setenv(variables->name, text, 1);
+        if (!set_variable(variables)) {
+            return;
         }
-        free(text);
+    }
+    /* If our own stdin was closed, the input may be descriptor 0 already, and close on exec. */
+    if (dup2(input, STDIN_FILENO) == STDIN_FILENO && fcntl(STDIN_FILENO, F_SETFD, 0) == 0) {
+        execl("/bin/sh", "sh", "-c", "--", command, (char *)NULL);
     }
 }
 
@@ -74,11 +89,12 @@ int follow_run(const char *command, const struct follow_variable *variables, con
     fflush(stdout);
     pid_t pid = fork();
     if (pid == 0) {
-        signal(SIGINT, SIG_DFL);
-        signal(SIGTERM, SIG_DFL);
-        set_variables(variables);
-        dup2(fd, STDIN_FILENO);
-        execl("/bin/sh", "sh", "-c", command, (char *)NULL);
+        execute(command, variables, fd);
+    }
+    if (pid <= 0) {
+        fprintf(stderr, "cairn: cannot run the command: %s\n", strerror(errno));
+    }
+    if (pid == 0) {
         _exit(127);
     }
     close(fd);

@@ -72,8 +72,27 @@ static void print_text(const struct watching *watching, const struct cairn_chang
     printf("%s\n", is_cut ? "…" : "");
 }
 
+/* Why the command would misunderstand this change; NULL: it would not. */
+static const char *find_obstacle(const struct cairn_change *change)
+{
+    if (memchr(change->key, '\0', change->key_size)) {
+        return "CAIRN_KEY cannot hold its NUL byte (-o jsonl shows such keys)";
+    }
+    if (change->kind != CAIRN_CHANGE_DELETE && !change->value && change->meta.size > 0) {
+        return "its large value was replaced before it could be read; that change follows";
+    }
+    return NULL;
+}
+
 static void run_command(struct watching *watching, const struct cairn_change *change)
 {
+    const char *obstacle = find_obstacle(change);
+    if (obstacle) {
+        char key[100];
+        fprintf(stderr, "cairn: warning: the command is not run for key %s: %s\n",
+                ctl_escape(change->key, change->key_size, key, sizeof key), obstacle);
+        return;
+    }
     char version[24];
     snprintf(version, sizeof version, "%llu", (unsigned long long)change->meta.version);
     const struct follow_variable variables[] = {
