@@ -5,3 +5,6 @@ $(BUILD)/embedded/%.bash.h: src/tools/%.bash
 
 $(BUILD)/obj/src/tools/ctl_describe.o: $(BUILD)/embedded/completion.bash.h
 tidy: | $(BUILD)/embedded/completion.bash.h
+
+# The reader of text input parses JSON.
+$(BUILD)/t/tools/%: LIBS += -ljansson

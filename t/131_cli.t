@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 use Test::More;
+use File::Temp qw(tempdir);
 use JSON::PP;
 use Cairn::Cluster qw(run_command bin);
 
@@ -31,6 +32,9 @@ cairn('del', '--prefix', 'types/');
 my $bom = "\xef\xbb\xbf";
 my %stored = (
     'a table that Windows saved'    => ['tsv', "${bom}first\tone\r\nsecond\ttwo\r\n\r\n", 2],
+    'lines of spaces'               => ['tsv', "first\tone\n  \nsecond\ttwo\n \n\t\n", 2],
+    'lines that end with CR'        => ['tsv', "first\tone\rsecond\ttwo\r", 2],
+    'UTF-16 as PowerShell saves it' => ['tsv', "\xff\xfe" . "first\tone\r\nsecond\ttwo\r\n" =~ s/(.)/$1\0/gsr, 2],
     'lines without a last end'      => ['tsv', "first\tone\nsecond\ttwo", 2],
     'JSON lines that Windows saved' => ['jsonl', qq({"key":"first","value":"one"}\r\n\r\n{"key":"second","value":"two"}\r\n), 2],
     'one JSON document'             => ['json', qq($bom [{"key":"first","value":"one"},\n {"key":"second","value":"two"}]\n), 2],
@@ -43,13 +47,14 @@ for my $what (sort keys %stored) {
     is((cairn('mget', 'first', 'second'))[0], "0 first\tone\nsecond\ttwo\n", 'keys and values as they were meant');
 }
 my %refused = (
-    'an empty line within a table' => ['tsv', "a\tone\n\nb\ttwo\n", qr/line 2 is empty/],
-    'UTF-16'                       => ['tsv', "\xff\xfea\0\t\0b\0\n\0", qr/UTF-16.*save it as UTF-8/],
+    'UTF-16 without its mark'      => ['tsv', "a\0\t\0b\0\n\0", qr/UTF-16.*--encoding.*save it as UTF-8/],
+    'CSV'                          => ['tsv', "a;b\n", qr/line 1 has no tab.*cairn import/],
+    'a member that is given twice' => ['jsonl', qq({"key":"a","key":"b","value":""}\n), qr/line 1: duplicate/],
     'JSON as a table'              => ['tsv', qq({"key":"a","value":"b"}\n), qr/--format jsonl/],
     'a document that is cut'       => ['json', '[{"key":"a"', qr/not JSON: line 1/],
     'an element without a value'   => ['json', '[{"key":"a","value":"b"},{"key":"c"}]', qr/element 2 is not an object/],
     'a Windows path'               => ['tsv', "path\tC:\\data\n", qr/line 1: a backslash may only stand before/],
-    'a line without an end'        => ['tsv', 'x' x (65 << 20), qr/line 1 is longer than/],
+    'a line without an end'        => ['tsv', 'x' x (65 << 20), qr/line 1 is longer than the limit of 64 MiB/],
 );
 for my $what (sort keys %refused) {
     my ($format, $input, $why) = @{ $refused{$what} };
@@ -57,6 +62,47 @@ for my $what (sort keys %refused) {
     is($out, "2 0\n", "$what is refused");
     like($err, $why, 'and told') or diag $err;
 }
+my %doubted = (
+    "a\tone\n\nb\ttwo\n" => qr/line 3 follows a blank line/,
+    "key\tvalue\n"       => qr/line 1 looks like a header/,
+    qq("a"\t"one"\n)     => qr/line 1 is quoted like CSV/,
+    "a\tone\tremark\n"   => qr/line 1 has more than two columns/,
+    "a \tone\n"          => qr/line 1 has a space at the start or end of its key/,
+    "a\tcaf\xe9\n"       => qr/line 1 is not UTF-8.*--encoding/,
+);
+for my $input (sort keys %doubted) {
+    like(join('', cairn('mput', { input => $input })), qr/^0 \d\ncairn: warning: $doubted{$input}/, 'doubtful input gets a warning');
+}
+cairn('mput', '--encoding', 'windows-1252', { input => "a\tcaf\xe9\n" });
+is((cairn('get', 'a'))[0], "0 caf\xc3\xa9", 'mput --encoding');
+cairn('del', 'a', 'b', 'key', '"a"', 'a ');
+
+# --- txn
+cairn('mput', { input => "t/old\t1\nt/old \t2\n" });
+is(join('', cairn('txn', { input => "if t/a absent \n  \n  put t/a 1\nput t/b \ndelete t/old \nttl t/a 1h \nelse t/a \n" })),
+    '0 ', 'txn takes indentation, trailing spaces and lines of spaces');
+is((cairn('scan', 't/'))[0], "0 t/a\t1\nt/b\t\nt/old \t2\n", 'and means the keys without them');
+like(join('', cairn('txn', { input => "if t/a value 1\nput t/a 2 \ndelete\tt/old \n" })),
+    qr/^0 cairn: warning: line 2 ends with a space[^\n]*\n\z/, 'a value that ends with a space gets a warning');
+is((cairn('scan', 't/'))[0], "0 t/a\t2 \nt/b\t\n", 'it keeps the space, and so does a key behind a tab');
+like(join('', cairn('txn', { input => '{"if":[{"key":"t/a","absent":true}],"if":[],"then":[{"key":"t/a","value":""}]}' })),
+    qr/^2 .*duplicate/, 'a second "if" does not replace the first');
+like((cairn('txn', { input => 'put t/a ' . 'x' x (9 << 20) }))[1], qr/limit: 8 MiB for a value in a transaction/, 'txn names its limit');
+cairn('del', '--prefix', 't/');
+
+# --- --exec
+my $hostile = q{-x/$(echo no) `echo no` "'; *};
+cairn('mput', { input => "-x/\\x00\tnever\n$hostile\t$hostile\n" });
+my ($ran, $warned) = cairn('watch', '--initial', '-n', 2, '--exec', 'printf "[%s]" "$CAIRN_KEY"; cat', '--', '-x/');
+is($ran, "0 [$hostile]$hostile", 'keys and values stay text for a command');
+like($warned, qr/not run for key -x\/\\x00: .*NUL/, 'which is not run for a key with a NUL byte');
+cairn('del', '--prefix', '-x/');
+my $folder = tempdir(CLEANUP => 1);
+cairn('put', 'synced/a', 1);
+is((run_command(['sh', '-c', 'cd "$0" && exec "$@"', $folder, bin('cairn'), '--endpoints', $cluster->endpoints,
+    'sync', '--once', '--exec', 'ls "$CAIRN_DIR"', '--', 'synced', '-d']))[1], "a\n", 'CAIRN_DIR is never an option');
+cairn('del', 'synced/a');
+
 cairn('put', "odd\t\r\n\x01", "\r\n\\");
 my ($document) = ($cluster->cairn('scan', '-o', 'json'))[1];
 cairn('del', '--prefix', '', '--yes');
@@ -70,7 +116,7 @@ cairn('put', '--', 'dash', '-', { input => 'from stdin' });
 is((cairn('get', 'dash'))[0], '0 from stdin', 'with -- before the key, - is stdin');
 my ($exit, $out, $err) = run_command(['sh', '-c', "yes | head -c 2000000000 | '@{[bin('cairn')]}' --endpoints @{[$cluster->endpoints]} put large -"]);
 is($exit, 1, 'a value of 2 GB is refused');
-like($err, qr/larger than the limit \(ERR_VALUE_TOO_LARGE\)/, 'and the limit named');
+like($err, qr/larger than the limit: .*16 MiB \(this node's --value-bytes\) \(ERR_VALUE_TOO_LARGE\)/, 'and the limit named');
 
 # --- Options
 for my $timeout ('5s', '5 s', '1.5S', '2 min', '500 ms') {
@@ -135,6 +181,21 @@ cairn('bench', '--duration', '100ms', '--warmup', '100ms', '--clients', 2, '--pr
 is((cairn('ls', '-R', 'b/'))[0], "0 b/mine\n", 'and deletes no others with --clean');
 ($exit, $out, $err) = run_command(['timeout', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2]);
 cmp_ok(decode_json($out)->{ops}, '>', 0, 'Ctrl-C reports what was measured');
+
+# --- Token files. This comes last: the cluster has users from here on.
+cairn('user', 'add', 'root', '--admin', '--save', "$folder/token");
+my ($token) = (run_command(['cat', "$folder/token"]))[1] =~ /(\S+)/;
+like((cairn('--token-file', "$folder/token", 'user', 'add', 'many', map { ('--read', $_ . 'x' x 500) } 1 .. 1100))[1],
+    qr/list of users .* at most 512 KiB/, 'the limit of the list of users is named');
+sub show_user {
+    open my $file, '>:raw', "$folder/token" or die;
+    print $file @_;
+    close $file;
+    return join '', cairn('--token-file', "$folder/token", 'user', 'show');
+}
+like(show_user($_), qr/^0 .*root/s, 'a token as an editor saves it') for "$bom$token\r\n", "\n $token \t\n", qq("$token"\r);
+like(show_user("\xff\xfe" . $token =~ s/(.)/$1\0/gr), qr/^2 .*is UTF-16/, 'a token in UTF-16');
+like(show_user("\n"), qr/^2 .*is empty/, 'an empty token file');
 
 is($cluster->stop(1), 0, 'stopped');
 done_testing;

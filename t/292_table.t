@@ -57,7 +57,7 @@ for my $time ('2026-12-24 03:00:00+00', '2026-12-24 03:00:00.25+00', '2026-12-24
     my $found = decode_json((cairn('get', '-o', 'json', "import/$number/a"))[1])->{mtime};
     is($found, $time =~ /25/ ? '2026-12-24T03:00:00.250000Z' : '2026-12-24T03:00:00.000000Z', 'is kept');
 }
-refuses("key,value\na,1\nb,caf\xe9\n", qr/line 3 .*Latin-1/, 'Latin-1');
+refuses("key,value\na,1\nb,caf\xe9\n", qr/line 3 .*--encoding windows-1252/, 'Latin-1');
 refuses(qq({"key":"a","value":"1"}\n{"key":"b","value":"caf\xe9"}\n), qr/line 2\b.*Latin-1/, 'Latin-1 in JSON');
 for my $encoding ('UTF-16LE', 'UTF-16BE') {
     my ($text, $bytes) = ("\x{e4}\x{20ac}\x{1f600}" x 20_000, "\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80" x 20_000);
@@ -66,9 +66,15 @@ for my $encoding ('UTF-16LE', 'UTF-16BE') {
     takes(encode($encoding, qq(\x{feff}{"key":"a","value":"1"}\r\n)), 'a=1', 'and as JSON lines');
 }
 my $wide = encode('UTF-16LE', "\x{feff}key,value\na,1");
-refuses($wide . $_, qr/line 2 has half a character/, 'UTF-16 that is cut or damaged') for '2', "\x3d\xd8", "\x00\xde\n\0";
+refuses($wide . $_, qr/line 2 is not valid UTF-16LE.*cut off/, 'UTF-16 that is cut or damaged') for '2', "\x3d\xd8", "\x00\xde\n\0";
 refuses(encode('UTF-16LE', "key,value\na,1\n"), qr/without a byte order mark/, 'UTF-16 that does not say so');
-refuses(encode('UTF-32LE', "\x{feff}key,value\na,1\n"), qr/UTF-32/, 'UTF-32');
+takes(encode('UTF-32LE', "\x{feff}key,value\na,1\n"), 'a=1', 'UTF-32');
+takes("key;value\r\na;\x80 caf\xe9\r\n", "a=\xe2\x82\xac caf\xc3\xa9", 'Windows-1252', '--encoding', 'windows-1252');
+like((import_text("key,value\na,caf\xc3\xa9\n", '--encoding', 'cp1252'))[2], qr/looks like UTF-8/, 'a wrong --encoding gets a warning');
+takes("sep=;\rkey;value\ra;1\r", 'a=1', 'a named separator, and CR');
+takes("key,value,uid\na,1,5.0\n", 'a=1', 'a whole number with a point');
+refuses("key,value,Value\na,1,2\n", qr/two columns are named "value"/, 'a column that is there twice');
+like((import_text(''))[2], qr/warning: .*no rows/, 'an empty file gets a warning');
 refuses("\x1f\x8b\x08\0\xe9", qr/compressed.*zcat/, 'what gzip has packed');
 refuses("PK\3\4\xe9", qr/workbook.*as CSV/, 'a workbook');
 refuses(qq({"key":"a","value":5}\n), qr/line 1: its value is JSON.*tostring.*\ncairn: nothing was stored\n\z/, 'a number');
@@ -125,6 +131,26 @@ is((cairn('export', '--format', 'xml', "$folder/x"))[0], 2, 'no such format');
     is((cairn('export', "$folder/fifo", $prefix))[0], 0, 'is written to');
     is(scalar(() = <$reader>), 7, 'and read');
     ok(-p "$folder/fifo", 'and stays one');
+}
+
+like(join(' ', (cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local disk is full/, 'a full disk is no outage');
+
+# --- Formulas
+{
+    srand 1;
+    my @letters = (qw(' ' = + - @ 1 a " ;), ',', ' ', '\t', '\r', '\n', '\xfb');
+    my $cell = sub { join '', map { $letters[rand @letters] } 0 .. rand 5 };
+    my $other = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+    $other->cairn('mput', { input => join '', "=key\t=1+1\n", map { $cell->() . "k\t" . $cell->() . "\n" } 1 .. 2000 });
+    my (undef, $all) = $other->cairn('scan');
+    for my $escapes (0, 1) {
+        my (undef, $text, $said) = $other->cairn('export', '--format', 'csv', '-', ('--escape-formulas') x $escapes);
+        like($text, $escapes ? qr/^'=key,'=1\+1,.*,true\r$/m : qr/^=key,=1\+1,/m, $escapes ? 'formulas are escaped' : 'formulas are kept');
+        like($said, $escapes ? qr/\A\z/ : qr/formula.*--escape-formulas/, 'only live formulas get a warning');
+        $other->cairn('del', '--prefix', '', '--yes');
+        $other->cairn('import', '-', { input => $text });
+        ok(length $all > 10_000 && ($other->cairn('scan'))[1] eq $all, 'import gives back the same keys and values');
+    }
 }
 
 # --- Interrupted

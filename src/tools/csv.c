@@ -32,8 +32,8 @@ void csv_begin(struct csv *csv, struct input *input)
     const char *line = input->bytes ? input->bytes + input->at : "";
     if (left > 5 && memcmp(line, "sep=", 4) == 0 && (line[5] == '\r' || line[5] == '\n')) {
         csv->separator = line[4];
-        while (take(csv) != '\n' && peek(csv) != at_end) {
-        }
+        input->at += left > 6 && line[5] == '\r' && line[6] == '\n' ? 7 : 6;
+        csv->next++;
         return;
     }
     bool is_quoted = false;
@@ -150,22 +150,6 @@ static bool is_blank(const struct csv *csv)
     return at == csv->bytes.size;
 }
 
-/* The line of the first byte that is no UTF-8; 0: there is none. */
-static uint64_t find_foreign(const struct csv *csv)
-{
-    struct span rest = buf_span(&csv->bytes);
-    uint64_t line = csv->line;
-    while (rest.size > 0) {
-        size_t size = span_utf8_size(rest);
-        if (size == 0) {
-            return line;
-        }
-        line += *rest.data == '\n';
-        rest = span_of(rest.data + size, rest.size - size);
-    }
-    return 0;
-}
-
 int csv_next(struct csv *csv, struct err *err)
 {
     do {
@@ -177,10 +161,8 @@ int csv_next(struct csv *csv, struct err *err)
             return code;
         }
     } while (is_blank(csv));
-    uint64_t foreign = find_foreign(csv);
-    return foreign ? err_set(err, ERR_USAGE, "line %llu %s", (unsigned long long)foreign,
-                             input_why_no_text(csv->input))
-                   : 1;
+    int code = input_check_text(csv->input, buf_span(&csv->bytes), csv->line, err);
+    return code ? code : 1;
 }
 
 void csv_fini(struct csv *csv)

@@ -18,7 +18,7 @@ struct csv {
     struct buf bytes;
 };
 
-/* Behind input_begin. Takes the separator from the first line: what it has most of. A line "sep=;" says it, and is left out. */
+/* Behind input_open. Takes the separator from the first line: what it has most of. A line "sep=;" says it, and is left out. */
 void csv_begin(struct csv *csv, struct input *input);
 /* The next row that isn't empty: 1; 0: no more; ERR_USAGE with a text that names the line. Cells are UTF-8. */
 int csv_next(struct csv *csv, struct err *err);

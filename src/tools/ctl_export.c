@@ -13,10 +13,12 @@
 #include "tools/ctl_follow.h"
 #include "tools/ctl_outage.h"
 #include "tools/ctl_progress.h"
+#include "tools/local_file.h"
 #include "tools/table.h"
 #include "tools/xattrs.h"
 
 enum { WRITE_BYTES = 1 << 20 };
+static const char escaped_csv[] = "csv --escape-formulas";
 
 struct export
 {
@@ -27,7 +29,7 @@ struct export
     char *note;  /* beside the part: the format's name, a line feed, the prefix */
     const char *prefix;
     FILE *file;
-    enum table_format format;
+    struct table_writer writer;
     struct buf text, last; /* to be written; the last key */
     uint64_t rows;
     struct progress progress;
@@ -35,12 +37,10 @@ struct export
 
 static int fail_file(const struct export *export, const char *doing)
 {
-    bool is_stdout = strcmp(export->path, "-") == 0;
-    return ctl_fail(errno == ENOSPC ? CAIRN_DISK_FULL : -4, "%s %s: %s", doing,
-                    export->part ? export->part
-                    : is_stdout  ? "stdout"
-                                 : export->path,
-                    strerror(errno));
+    struct err err;
+    const char *path = strcmp(export->path, "-") == 0 ? "stdout" : export->path;
+    int code = local_file_fail(&err, export->part ? export->part : path, doing);
+    return ctl_fail(code, "%s", err.text);
 }
 
 /* Only whole rows. */
@@ -55,7 +55,10 @@ static int write_text(struct export *export)
 
 static const char *format_name(const struct export *export)
 {
-    return export->format == TABLE_CSV ? "csv" : "jsonl";
+    if (export->writer.escapes_formulas) {
+        return escaped_csv;
+    }
+    return export->writer.format == TABLE_CSV ? "csv" : "jsonl";
 }
 
 static int write_note(const struct export *export)
@@ -69,7 +72,7 @@ static int write_note(const struct export *export)
 /* Whether the part was begun by the same command: else the file would pass for whole, and hold other keys. 0 or an exit code. */
 static int check_note(const struct export *export)
 {
-    char text[sizeof "jsonl\n" + CAIRN_KEY_BYTES_MAX] = "", shown[100];
+    char text[sizeof escaped_csv + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
     FILE *file = fopen(export->note, "re");
     if (file) {
         text[fread(text, 1, sizeof text - 1, file)] = '\0';
@@ -95,7 +98,7 @@ static int find_last(struct export *export)
     struct table_row row;
     struct err err;
     uint64_t good = 0;
-    int code = table_open(&reader, export->file, export->format, &err);
+    int code = table_open(&reader, export->file, export->writer.format, &err);
     good = table_position(&reader);
     while (code == 0 && table_next(&reader, &row, &err) == 1) {
         uint64_t position = table_position(&reader);
@@ -191,7 +194,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     status =
         status ? status : xattrs_read(export->ctl, &entry->meta, export->ctl->snapshot, &xattrs);
     if (status == 0) {
-        table_write(&export->text, export->format, entry, xattrs, link);
+        table_write(&export->writer, &export->text, entry, xattrs, link);
     }
     cairn_result_free(&found[0]);
     cairn_result_free(&found[1]);
@@ -260,7 +263,7 @@ static int run(struct export *export)
     }
     bool is_begun = export->rows > 0;
     if (!is_begun) {
-        table_write_head(&export->text, export->format);
+        table_write_head(&export->writer, &export->text);
     }
     progress_begin(&export->progress, "exporting", "keys", 0);
     while (status == CAIRN_SNAPSHOT_LOST && exit_code == 0) {
@@ -293,12 +296,22 @@ int ctl_export(struct ctl *ctl)
     struct export export = { .ctl = ctl,
                              .path = ctl->argv[0],
                              .prefix = ctl->argc > 1 ? ctl->argv[1] : "" };
-    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.format)) {
+    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.writer.format)) {
         return CTL_USAGE_EXIT;
     }
-    export.format = export.format ? export.format : TABLE_JSONL;
+    export.writer.format = export.writer.format ? export.writer.format : TABLE_JSONL;
+    export.writer.escapes_formulas = ctl_flag(ctl, "escape-formulas");
+    if (export.writer.escapes_formulas && export.writer.format != TABLE_CSV) {
+        return ctl_usage("--escape-formulas needs CSV: add --format csv");
+    }
     follow_until_signal();
     int exit_code = run(&export);
+    if (export.writer.formulas > 0) {
+        fprintf(stderr,
+                "cairn: warning: a spreadsheet would run %llu cell%s of this file as a formula "
+                "(text that starts with =, +, - or @); --escape-formulas prevents that\n",
+                (unsigned long long)export.writer.formulas, export.writer.formulas == 1 ? "" : "s");
+    }
     if (export.file && export.file != stdout) {
         fclose(export.file);
     }

@@ -133,7 +133,9 @@ static int run(struct import *import, FILE *file, enum table_format format)
     if (ferror(file)) {
         exit_code = ctl_fail(-4, "reading %s: %s", import->ctl->argv[0], strerror(errno));
     }
-    if (exit_code && !import->is_check && import->rows == 0) {
+    if (exit_code == 0 && import->rows == 0) {
+        fprintf(stderr, "cairn: warning: the input has no rows to import\n");
+    } else if (exit_code && !import->is_check && import->rows == 0) {
         fprintf(stderr, "cairn: nothing was stored\n");
     } else if (exit_code && !import->is_check && import->open_line > 1) {
         fprintf(stderr, "cairn: all before line %llu is stored; --from-line %llu goes on there\n",
@@ -156,6 +158,7 @@ int ctl_import(struct ctl *ctl)
     }
     import.reader.key_name = ctl_option(ctl, "key");
     import.reader.value_name = ctl_option(ctl, "value");
+    import.reader.encoding = ctl_option(ctl, "encoding");
     FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
     if (!file) {
         return ctl_fail(errno == ENOENT ? CAIRN_NOT_FOUND : -4, "opening %s: %s", path,

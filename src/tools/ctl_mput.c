@@ -1,7 +1,7 @@
 /* mput: many keys from stdin, as lines KEY<TAB>VALUE or as JSON.
  *
- * Empty lines at the end, which editors and spreadsheets add, are no part of keys and values. An empty line within a table is refused: more
- * likely a value was torn there. */
+ * Blank lines are skipped. In the middle of a table they get a warning, because they may be the end of
+ * a value whose line feed was not escaped. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -47,10 +47,12 @@ static int add_object(struct mput *mput, const json_t *object, const char *what,
     return exit_code;
 }
 
-static int add_json_line(struct mput *mput, const char *line, size_t size, uint64_t number)
+static int add_json_line(struct mput *mput, struct input *input, struct span line)
 {
-    json_t *object = json_loadb(line, size, JSON_ALLOW_NUL, NULL);
-    int exit_code = add_object(mput, object, "line", number);
+    struct err err;
+    json_t *object = input_json_line(input, line, &err);
+    int exit_code =
+        object ? add_object(mput, object, "line", input->line) : ctl_usage("%s", err.text);
     json_decref(object);
     return exit_code;
 }
@@ -81,8 +83,10 @@ static int mput_added(struct mput *mput, const char *what, uint64_t number)
                : request->value_size > CAIRN_VALUE_BYTES_MAX ? CAIRN_VALUE_TOO_LARGE
                                                              : 0;
     if (code) {
-        return ctl_fail(code, "%s %llu: %s%s", what, (unsigned long long)number,
-                        cairn_error(code)->text, code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB" : "");
+        return ctl_fail(
+            code, "%s %llu: %s%s", what, (unsigned long long)number, cairn_error(code)->text,
+            code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB in mput; put and import take larger ones"
+                                          : "");
     }
     int exit_code = 0;
     if (batch_is_full(&mput->batch)) {
@@ -94,47 +98,90 @@ static int mput_added(struct mput *mput, const char *what, uint64_t number)
 
 static int refuse_line(const struct input *input, const char *line, size_t size)
 {
-    bool looks_like_json = size > 0 && (*line == '{' || *line == '[');
+    const char *hint = "";
     if (memchr(line, '\t', size)) {
         return ctl_refuse_escape(input->line);
     }
-    return ctl_usage("line %llu is not KEY<TAB>VALUE%s", (unsigned long long)input->line,
-                     looks_like_json ? "; JSON needs --format jsonl" : "");
+    if (*line == '{' || *line == '[') {
+        hint = "; JSON needs --format jsonl";
+    } else if (memchr(line, ',', size) || memchr(line, ';', size)) {
+        hint = "; `cairn import` reads CSV";
+    }
+    return ctl_usage("line %llu has no tab, so it is not KEY<TAB>VALUE%s",
+                     (unsigned long long)input->line, hint);
+}
+
+static bool is_quoted(const char *text, size_t size)
+{
+    return size >= 2 && text[0] == '"' && text[size - 1] == '"';
+}
+
+/* What a spreadsheet or an editor may have added to this line; NULL: nothing. Keys and values are
+ * arbitrary bytes, so the line is stored as it stands. */
+static const char *find_doubt(struct span line, bool is_first, bool follows_blank)
+{
+    static const char head[] = "key\tvalue";
+    const char *text = (const char *)line.data, *tab = memchr(text, '\t', line.size);
+    if (!tab) {
+        return NULL;
+    }
+    size_t key_size = (size_t)(tab - text), value_size = line.size - key_size - 1;
+    if (is_first && line.size == strlen(head) && strncasecmp(text, head, line.size) == 0) {
+        return "looks like a header, but is stored as a key; `cairn import` reads headers";
+    }
+    if (is_quoted(text, key_size) ||
+        (is_quoted(tab + 1, value_size) && memmem(tab + 2, value_size - 2, "\"\"", 2))) {
+        return "is quoted like CSV, but the quotes are stored too; `cairn import` removes them";
+    }
+    if (memchr(tab + 1, '\t', value_size)) {
+        return "has more than two columns; all after the first tab is stored as the value";
+    }
+    if (key_size > 0 && (text[0] == ' ' || text[key_size - 1] == ' ')) {
+        return "has a space at the start or end of its key, which is stored as part of the key";
+    }
+    if (follows_blank && !is_first) {
+        return "follows a blank line, which was skipped; write a line feed in a value as \\n";
+    }
+    return NULL;
 }
 
 static int mput_lines(struct mput *mput, struct input *input, bool is_json)
 {
+    struct err err;
     char *line;
     size_t size;
-    uint64_t empty = 0; /* number of the first empty line, if nothing came behind it */
-    int exit_code = 0, got;
-    while (exit_code == 0 && (got = input_line(input, &line, &size)) != 0) {
-        if (got < 0) {
-            return ctl_usage("line %llu is longer than 64 MiB", (unsigned long long)input->line);
+    uint64_t previous = 0; /* the number of the last line that was not blank */
+    bool has_warned = is_json;
+    int exit_code = 0, got = 0;
+    while (exit_code == 0 && (got = input_line(input, &line, &size, &err)) == 1) {
+        struct span text = span_of(line, size);
+        const char *doubt =
+            has_warned ? NULL : find_doubt(text, previous == 0, input->line > previous + 1);
+        if (doubt) {
+            fprintf(stderr, "cairn: warning: line %llu %s\n", (unsigned long long)input->line,
+                    doubt);
+            has_warned = true;
         }
-        if (size == 0) {
-            empty = empty ? empty : input->line;
-        } else if (empty && !is_json) {
-            return ctl_usage("line %llu is empty, and others follow", (unsigned long long)empty);
-        } else if (is_json) {
-            exit_code = add_json_line(mput, line, size, input->line);
-            exit_code = exit_code ? exit_code : mput_added(mput, "line", input->line);
-        } else if (add_tsv_line(&mput->batch, line, size)) {
-            exit_code = mput_added(mput, "line", input->line);
-        } else {
-            return refuse_line(input, line, size);
+        previous = input->line;
+        if (is_json) {
+            exit_code = add_json_line(mput, input, text);
+        } else if (input_check_text(input, text, input->line, &err) != 0) {
+            exit_code = ctl_usage("%s", err.text);
+        } else if (!add_tsv_line(&mput->batch, line, size)) {
+            exit_code = refuse_line(input, line, size);
         }
+        exit_code = exit_code ? exit_code : mput_added(mput, "line", input->line);
     }
-    return exit_code;
+    return got < 0 ? ctl_usage("%s", err.text) : exit_code;
 }
 
 /* One document: an array of objects, as scan -o json prints it, or one object. */
 static int mput_document(struct mput *mput, struct input *input)
 {
-    json_error_t error;
-    json_t *document = json_load_callback(input_read, input, JSON_ALLOW_NUL, &error);
+    struct err err;
+    json_t *document = input_json_document(input, &err);
     if (!document) {
-        return ctl_usage("stdin is not JSON: line %d: %s", error.line, error.text);
+        return ctl_usage("%s", err.text);
     }
     size_t count = json_is_array(document) ? json_array_size(document) : 1;
     int exit_code = 0;
@@ -156,10 +203,13 @@ int ctl_mput(struct ctl *ctl)
         return ctl_usage("--format: \"%s\" is none of tsv, jsonl, json", format);
     }
     struct mput mput = { .ctl = ctl };
-    struct input input = { .file = stdin };
+    struct input input = { .file = stdin,
+                           .encoding = ctl_option(ctl, "encoding"),
+                           .allows_binary = true };
+    struct err err;
     batch_init(&mput.batch);
     mput.batch.is_whole = ctl_flag(ctl, "atomic");
-    int exit_code = input_begin(&input);
+    int exit_code = input_open(&input, &err) ? ctl_usage("%s", err.text) : 0;
     if (exit_code == 0) {
         exit_code = is_json && (!is_lines || input_begins_with(&input, '['))
                         ? mput_document(&mput, &input)
@@ -172,7 +222,7 @@ int ctl_mput(struct ctl *ctl)
         exit_code = mput.batch.is_whole ? batch_send_whole(ctl, &mput.batch, &mput.stored)
                                         : batch_send(ctl, &mput.batch, &mput.stored);
     }
-    free(input.bytes);
+    input_fini(&input);
     json_decref(mput.strange);
     batch_fini(&mput.batch);
     return ctl_print_count(ctl, "stored", mput.stored, exit_code);

@@ -1,7 +1,8 @@
 /* txn, cas and incr: what happens to several keys, or depends on what a key holds, at one moment.
  *
  * A transaction as text: a line each, its fields between tabs, or (in a line without tabs) between spaces, where the last one takes the rest.
- * Keys and values are escaped as scan prints them.
+ * Keys and values are escaped as scan prints them. Indentation and trailing spaces are ignored,
+ * except that a value keeps its trailing spaces, and so does a key that follows a tab.
  *
  *   if KEY absent | present | version N | value VALUE
  *   put KEY VALUE
@@ -207,35 +208,74 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
     return most == 2 || line.count == 3 ? LINE_GOOD : LINE_UNKNOWN;
 }
 
+/* Where the value of a `put` or an `if KEY value` starts; NULL: the line has none. */
+static const char *find_value(const char *line, size_t size)
+{
+    const char *end = line + size;
+    char between = memchr(line, '\t', size) ? '\t' : ' ';
+    const char *key = memchr(line, between, size);
+    const char *third = key ? memchr(key + 1, between, (size_t)(end - key - 1)) : NULL;
+    if (third && strncmp(line, "put", 3) == 0) {
+        return third + 1;
+    }
+    bool is_compared = third && strncmp(line, "if", 2) == 0 &&
+                       strncmp(third + 1, "value", 5) == 0 && third[6] == between;
+    return is_compared ? third + 7 : NULL;
+}
+
+/* Removes the white space around a line that is not part of its data, and ends it with a NUL. */
+static char *trim_line(char *line, size_t *size, uint64_t number)
+{
+    line[*size] = '\0'; /* in place of the line's end */
+    size_t indentation = strspn(line, " \t");
+    line += indentation;
+    *size -= indentation;
+    const char *value = find_value(line, *size);
+    if (value) {
+        if (*value && line[*size - 1] == ' ' && !memchr(line, '\t', *size)) {
+            fprintf(stderr,
+                    "cairn: warning: line %" PRIu64
+                    " ends with a space, which is part of its value\n",
+                    number);
+        }
+        return line;
+    }
+    bool is_key_exact = strncmp(line, "delete\t", 7) == 0 || strncmp(line, "else\t", 5) == 0;
+    while (*size > 0 && (line[*size - 1] == '\t' || (line[*size - 1] == ' ' && !is_key_exact))) {
+        line[--*size] = '\0';
+    }
+    return line;
+}
+
 static int gather_lines(struct gathered *gathered, struct input *input)
 {
+    struct err err;
     char *line;
     size_t size;
     int got;
-    while ((got = input_line(input, &line, &size)) != 0) {
-        if (got < 0) {
-            return ctl_usage("line %" PRIu64 " is longer than 64 MiB", input->line);
+    while ((got = input_line(input, &line, &size, &err)) == 1) {
+        line = trim_line(line, &size, input->line);
+        if (size == 0 || line[0] == '#') {
+            continue;
         }
-        if (size > 0 && line[0] != '#') {
-            char kept = line[size];
-            line[size] = '\0'; /* the input has room for it */
-            int wrong = add_line(gathered, line, size);
-            line[size] = kept;
-            if (wrong == LINE_ESCAPE) {
-                return ctl_refuse_escape(input->line);
-            }
-            if (wrong == LINE_TOLD) {
-                return CTL_USAGE_EXIT;
-            }
-            if (wrong) {
-                return ctl_usage("line %" PRIu64
-                                 " is none of: if KEY absent|present|version N|value VALUE; put "
-                                 "KEY VALUE; delete KEY; ttl KEY DURATION; else KEY",
-                                 input->line);
-            }
+        if (input_check_text(input, span_of(line, size), input->line, &err) != 0) {
+            return ctl_usage("%s", err.text);
+        }
+        int wrong = add_line(gathered, line, size);
+        if (wrong == LINE_ESCAPE) {
+            return ctl_refuse_escape(input->line);
+        }
+        if (wrong == LINE_TOLD) {
+            return CTL_USAGE_EXIT;
+        }
+        if (wrong) {
+            return ctl_usage("line %" PRIu64
+                             " is none of: if KEY absent|present|version N|value VALUE; put "
+                             "KEY VALUE; delete KEY; ttl KEY DURATION; else KEY",
+                             input->line);
         }
     }
-    return 0;
+    return got < 0 ? ctl_usage("%s", err.text) : 0;
 }
 
 /* --- JSON */
@@ -327,10 +367,10 @@ static int gather_array(struct gathered *gathered, const json_t *document, const
 
 static int gather_json(struct gathered *gathered, struct input *input)
 {
-    json_error_t error;
-    json_t *document = json_load_callback(input_read, input, JSON_ALLOW_NUL, &error);
+    struct err err;
+    json_t *document = input_json_document(input, &err);
     if (!document) {
-        return ctl_usage("the input is not JSON: line %d: %s", error.line, error.text);
+        return ctl_usage("%s", err.text);
     }
     int exit_code = json_is_object(document) ? 0 : ctl_usage("the input is no JSON object");
     const char *name;
@@ -470,7 +510,10 @@ int ctl_txn(struct ctl *ctl)
 {
     const char *id = ctl_option(ctl, "outcome");
     struct gathered gathered = { 0 };
-    struct input input = { .file = stdin };
+    struct input input = { .file = stdin,
+                           .encoding = ctl_option(ctl, "encoding"),
+                           .allows_binary = true };
+    struct err err;
     if (id) {
         return tell_outcome(ctl, id);
     }
@@ -480,7 +523,7 @@ int ctl_txn(struct ctl *ctl)
             return ctl_fail(-4, "%s: %s", ctl->argv[0], strerror(errno));
         }
     }
-    int exit_code = input_begin(&input);
+    int exit_code = input_open(&input, &err) ? ctl_usage("%s", err.text) : 0;
     if (exit_code == 0) {
         exit_code = input_begins_with(&input, '{') ? gather_json(&gathered, &input)
                                                    : gather_lines(&gathered, &input);
@@ -496,7 +539,7 @@ int ctl_txn(struct ctl *ctl)
     if (input.file != stdin) {
         fclose(input.file);
     }
-    free(input.bytes);
+    input_fini(&input);
     gathered_fini(&gathered);
     return exit_code;
 }

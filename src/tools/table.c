@@ -7,16 +7,17 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "tools/csv_formula.h"
 #include "tools/iso_time.h"
 
-static const char *const columns[] = { "key",        "value",     "version", "modified_at",
-                                       "mode",       "uid",       "gid",     "mtime",
-                                       "expires_at", "directory", "type",    "size",
-                                       "key_b64",    "value_b64", "xattrs",  "link" };
+static const char *const columns[] = { "key",  "value",  "version", "modified_at", "mode",
+                                       "uid",  "gid",    "mtime",   "expires_at",  "directory",
+                                       "type", "size",   "key_b64", "value_b64",   "xattrs",
+                                       "link", "escaped" };
 enum {
     COLUMN_COUNT = sizeof columns / sizeof *columns,
     WRITTEN_COUNT =
-        COLUMN_COUNT - 1, /* as CSV: older versions refuse a column that they don't know */
+        COLUMN_COUNT - 2, /* as CSV: older versions refuse a column that they don't know */
 };
 
 static bool has_end(const char *text, const char *end)
@@ -41,21 +42,41 @@ bool table_choose(const char *option, const char *path, enum table_format *out)
 
 /* --- Writing */
 
-void table_write_head(struct buf *out, enum table_format format)
+void table_write_head(const struct table_writer *writer, struct buf *out)
 {
-    for (size_t i = 0; i < WRITTEN_COUNT && format == TABLE_CSV; i++) {
+    if (writer->format != TABLE_CSV) {
+        return;
+    }
+    for (size_t i = 0; i < WRITTEN_COUNT; i++) {
         buf_printf(out, "%s%s", i ? "," : "", columns[i]);
     }
-    if (format == TABLE_CSV) {
-        buf_append(out, "\r\n", 2);
-    }
+    buf_printf(out, "%s\r\n", writer->escapes_formulas ? ",escaped" : "");
 }
 
-static void write_cell(struct buf *out, const json_t *value)
+/* True: the cell was escaped. */
+static bool write_text(struct table_writer *writer, struct buf *out, struct span text)
+{
+    if (!writer->escapes_formulas || !csv_needs_escape(text)) {
+        writer->formulas += csv_is_formula(text);
+        csv_write(out, text);
+        return false;
+    }
+    struct buf escaped = { 0 };
+    buf_append(&escaped, "'", 1);
+    buf_append_span(&escaped, text);
+    csv_write(out, buf_span(&escaped));
+    buf_fini(&escaped);
+    return true;
+}
+
+/* True: the cell was escaped. */
+static bool write_cell(struct table_writer *writer, struct buf *out, const json_t *value)
 {
     if (json_is_string(value)) {
-        csv_write(out, span_of(json_string_value(value), json_string_length(value)));
-    } else if (json_is_integer(value)) {
+        return write_text(writer, out,
+                          span_of(json_string_value(value), json_string_length(value)));
+    }
+    if (json_is_integer(value)) {
         buf_printf(out, "%lld", (long long)json_integer_value(value));
     } else if (json_is_true(value)) {
         buf_append(out, "true", 4);
@@ -64,9 +85,25 @@ static void write_cell(struct buf *out, const json_t *value)
         csv_write(out, span_of_string(text));
         free(text);
     }
+    return false;
 }
 
-void table_write(struct buf *out, enum table_format format, const struct cairn_entry *entry,
+static void write_cells(struct table_writer *writer, struct buf *out, const json_t *row)
+{
+    bool is_escaped = false;
+    for (size_t i = 0; i < WRITTEN_COUNT; i++) {
+        if (i) {
+            buf_append(out, ",", 1);
+        }
+        is_escaped |= write_cell(writer, out, json_object_get(row, columns[i]));
+    }
+    if (writer->escapes_formulas) {
+        buf_printf(out, ",%s", is_escaped ? "true" : "");
+    }
+    buf_append(out, "\r\n", 2);
+}
+
+void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link)
 {
     json_t *row = json_object();
@@ -79,14 +116,8 @@ void table_write(struct buf *out, enum table_format format, const struct cairn_e
     if (link) {
         json_object_set_new(row, "link", json_sprintf("%016llx", (unsigned long long)link));
     }
-    if (format == TABLE_CSV) {
-        for (size_t i = 0; i < WRITTEN_COUNT; i++) {
-            if (i) {
-                buf_append(out, ",", 1);
-            }
-            write_cell(out, json_object_get(row, columns[i]));
-        }
-        buf_append(out, "\r\n", 2);
+    if (writer->format == TABLE_CSV) {
+        write_cells(writer, out, row);
     } else {
         char *text = json_dumps(row, JSON_COMPACT);
         buf_append(out, text, strlen(text));
@@ -159,6 +190,19 @@ static bool is_head(struct table_reader *reader, struct span *strange)
     return has_key && has_value;
 }
 
+/* A column that the first row names twice; NULL: there is none. */
+static const char *find_repeated(const struct table_reader *reader)
+{
+    for (size_t i = 0; i < reader->name_count; i++) {
+        for (size_t j = 0; reader->names[i] && j < i; j++) {
+            if (reader->names[j] && strcmp(reader->names[i], reader->names[j]) == 0) {
+                return reader->names[i];
+            }
+        }
+    }
+    return NULL;
+}
+
 /* Columns that mean nothing here are passed over only where somebody has said which ones count. */
 static int take_names(struct table_reader *reader, struct err *err)
 {
@@ -173,6 +217,12 @@ static int take_names(struct table_reader *reader, struct err *err)
         reader->line = reader->csv.line;
         first = i == 0 ? reader->line : first;
         if (is_head(reader, &strange)) {
+            const char *repeated = find_repeated(reader);
+            if (repeated) {
+                return err_set(err, ERR_USAGE,
+                               "line %llu: two columns are named \"%s\"; rename or remove one",
+                               (unsigned long long)reader->line, repeated);
+            }
             struct span second = csv_cell(&reader->csv, 1);
             reader->csv.skips_spaces = second.size > 0 && *second.data == ' ';
             bool is_chosen = reader->key_name || reader->value_name;
@@ -189,41 +239,15 @@ static int take_names(struct table_reader *reader, struct err *err)
     return refuse_head(reader, first, err);
 }
 
-/* What the file is by its first bytes, if no text that can be read here; else NULL. */
-static const char *find_other_kind(const struct input *input)
-{
-    static const char packed[] =
-        "the file is compressed; unpack it on the way, as in `zcat FILE | cairn import -`";
-    static const char workbook[] = "the file is a workbook or an archive; save the sheet as CSV";
-    static const struct {
-        const char *magic, *text;
-    } kinds[] = {
-        { "\x1f\x8b", packed },           /* gzip */
-        { "\x28\xb5\x2f\xfd", packed },   /* zstd */
-        { "\3757zXZ", packed },           /* xz */
-        { "PK\3\4", workbook },           /* zip: xlsx, ods */
-        { "\xd0\xcf\x11\xe0", workbook }, /* xls */
-    };
-    struct span begin = span_of(input->bytes, input->filled);
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-        if (span_has_prefix(begin, span_of_string(kinds[i].magic))) {
-            return kinds[i].text;
-        }
-    }
-    return begin.size >= 2 && (begin.data[0] == 0 || begin.data[1] == 0)
-               ? "the file is perhaps UTF-32, or UTF-16 without a byte order mark; save it as UTF-8"
-               : NULL;
-}
-
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err)
 {
     /* A value of 1 GiB as JSON, each of its bytes escaped ("\u0000"), and some more. */
-    reader->input =
-        (struct input){ .file = file, .line_bytes_max = (size_t)7 << 30, .takes_utf16 = true };
-    input_begin(&reader->input); /* which refuses nothing but UTF-16 */
-    const char *other = find_other_kind(&reader->input);
-    if (other) {
-        return err_set(err, ERR_USAGE, "%s", other);
+    reader->input = (struct input){ .file = file,
+                                    .encoding = reader->encoding,
+                                    .line_bytes_max = (size_t)7 << 30 };
+    int code = input_open(&reader->input, err);
+    if (code != 0) {
+        return code;
     }
     if (format == TABLE_UNKNOWN) {
         format = input_begins_with(&reader->input, '{') || input_begins_with(&reader->input, '[')
@@ -241,16 +265,8 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
         return 0;
     }
     csv_begin(&reader->csv, &reader->input);
-    int code = take_names(reader, err);
+    code = take_names(reader, err);
     return code < 0 ? code : 0;
-}
-
-static bool is_blank(const char *line, size_t size)
-{
-    while (size > 0 && (line[size - 1] == ' ' || line[size - 1] == '\t')) {
-        size--;
-    }
-    return size == 0;
 }
 
 /* 1: an object; 0: no more. */
@@ -260,29 +276,29 @@ static int next_object(struct table_reader *reader, json_t **out, struct err *er
     size_t size;
     int got;
     do {
-        got = input_line(&reader->input, &line, &size);
+        got = input_line(&reader->input, &line, &size, err);
         reader->line = reader->input.line;
-    } while (got == 1 && (is_blank(line, size) || reader->line < reader->from_line));
+    } while (got == 1 && reader->line < reader->from_line);
     if (got <= 0) {
-        return got == 0 ? 0 : refuse(reader, err, "it is longer than any value");
+        return got;
     }
-    for (struct span rest = span_of(line, size); rest.size > 0;) {
-        size_t more = span_utf8_size(rest);
-        if (more == 0) {
-            return err_set(err, ERR_USAGE, "line %llu %s", (unsigned long long)reader->line,
-                           input_why_no_text(&reader->input));
+    *out = input_json_line(&reader->input, span_of(line, size), err);
+    return *out ? 1 : ERR_USAGE;
+}
+
+/* Whether the row's cells are in escaped form. False: its cell "escaped" says neither. */
+static bool read_escaped(const struct table_reader *reader, bool *is_escaped)
+{
+    *is_escaped = false;
+    for (size_t i = 0; i < reader->name_count; i++) {
+        struct span cell = csv_cell(&reader->csv, i);
+        char text[16] = "";
+        if (cell.size > 0 && reader->names[i] && strcmp(reader->names[i], "escaped") == 0) {
+            memcpy(text, cell.data, cell.size < sizeof text ? cell.size : 0);
+            return units_parse_flag(text, is_escaped);
         }
-        rest = span_of(rest.data + more, rest.size - more);
     }
-    json_error_t error;
-    *out = json_loadb(line, size, JSON_ALLOW_NUL, &error);
-    if (!json_is_object(*out)) {
-        json_decref(*out);
-        return err_set(err, ERR_USAGE, "line %llu is no JSON object: %.100s",
-                       (unsigned long long)reader->line,
-                       *out ? "it is something else" : error.text);
-    }
-    return 1;
+    return true;
 }
 
 static int next_cells(struct table_reader *reader, json_t **out, struct err *err)
@@ -296,9 +312,13 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
     if (code <= 0) {
         return code;
     }
+    bool is_escaped;
+    if (!read_escaped(reader, &is_escaped)) {
+        return refuse(reader, err, "escaped is neither true nor false");
+    }
     json_t *row = json_object();
     for (size_t i = 0; i < csv->count; i++) {
-        struct span cell = csv_cell(csv, i);
+        struct span cell = is_escaped ? csv_unescape(csv_cell(csv, i)) : csv_cell(csv, i);
         const char *name = i < reader->name_count ? reader->names[i] : NULL;
         if (i >= reader->name_count && cell.size > 0) {
             json_decref(row);
@@ -329,10 +349,15 @@ static bool take_number(const json_t *value, int base, uint32_t *out)
     char text[32], *end;
     if (json_is_integer(value) && base == 10) {
         snprintf(text, sizeof text, "%lld", (long long)json_integer_value(value));
+    } else if (json_is_real(value) && base == 10) {
+        snprintf(text, sizeof text, "%.17g", json_real_value(value));
     } else {
         snprintf(text, sizeof text, "%s", json_is_string(value) ? json_string_value(value) : "");
     }
     unsigned long long number = strtoull(text, &end, base);
+    if (*end == '.') { /* data frames write 5.0 in a column that has gaps */
+        end += 1 + strspn(end + 1, "0");
+    }
     *out = (uint32_t)number;
     return text[0] >= '0' && text[0] <= '9' && *end == '\0' && number <= UINT32_MAX;
 }
@@ -507,7 +532,7 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
 uint64_t table_position(const struct table_reader *reader)
 {
     off_t read = ftello(reader->input.file);
-    uint64_t left = reader->input.filled - reader->input.at;
+    uint64_t left = reader->input.filled - reader->input.at + reader->input.raw.size;
     return read > 0 && (uint64_t)read > left ? (uint64_t)read - left : 0;
 }
 
@@ -524,5 +549,5 @@ void table_fini(struct table_reader *reader)
     csv_fini(&reader->csv);
     mem_free(reader->names);
     json_decref(reader->strange);
-    free(reader->input.bytes);
+    input_fini(&reader->input);
 }

@@ -12,9 +12,17 @@ bool table_choose(const char *option, const char *path, enum table_format *out);
 
 /* --- Writing: appends the text */
 
-void table_write_head(struct buf *out, enum table_format format);
+struct table_writer {
+    enum table_format format;
+    /* CSV: escapes formulas (csv_formula.h). An extra column, "escaped", marks the rows in which it
+     * did, so that the reader needs no option. */
+    bool escapes_formulas;
+    uint64_t formulas; /* counts the cells that were written as live formulas */
+};
+
+void table_write_head(const struct table_writer *writer, struct buf *out);
 /* xattrs: of the file (xattrs.h), or NULL. link: the same for all names of a file; 0: it has one. CSV has no place for that. */
-void table_write(struct buf *out, enum table_format format, const struct cairn_entry *entry,
+void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link);
 
 /* --- Reading */
@@ -26,6 +34,7 @@ struct table_reader {
     const char **names;              /* of the columns; NULL: not of interest */
     size_t name_count;
     const char *key_name, *value_name; /* columns that are called otherwise; NULL: key, value */
+    const char *encoding;              /* as in struct input */
     uint64_t from_line;              /* rows that begin before it are passed over, right or wrong */
     uint64_t line;                   /* where the row began */
     json_t *strange;                 /* fields that mean nothing here, and were told */
@@ -38,7 +47,7 @@ struct table_row {
     uint64_t link;  /* as table_write had it */
 };
 
-/* TABLE_UNKNOWN: as it looks. key_name, value_name and from_line are set before. 0, or ERR_USAGE with a text. */
+/* TABLE_UNKNOWN: as it looks. key_name, value_name, encoding and from_line are set before. 0, or ERR_USAGE with a text. */
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err);
 /* 1: a row; 0: no more; ERR_USAGE with a text that names the line. */
 int table_next(struct table_reader *reader, struct table_row *row, struct err *err);
