@@ -64,6 +64,7 @@ enum {
     CAIRN_LINKED = -55,
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
+    CAIRN_CLUSTER_MISMATCH = -84, /* another cluster has taken over the addresses: open a new handle */
     CAIRN_UNAUTHENTICATED = -90,
     CAIRN_DENIED = -91,
 };
@@ -504,7 +505,9 @@ void cairn_scan_close(struct cairn_scan *scan);
  * where one transaction made them. Only what is committed is told: whoever reads after that sees it. Nobody waits for a watcher: nodes remember the
  * last changes, and who comes too late is told so (CAIRN_TOO_OLD) and begins anew.
  *
- * A watch that has begun (CAIRN_CHANGE_READY) survives any outage; cairn_watch_silence_ms tells of one. Before that it fails as other calls do. */
+ * A watch that has begun (CAIRN_CHANGE_READY) waits through an outage of any length, which
+ * cairn_watch_silence_ms reports. It ends with CAIRN_CLUSTER_MISMATCH if another cluster replaces
+ * its own. Before it has begun it fails as other calls do. */
 
 enum cairn_change_kind {
     CAIRN_CHANGE_PUT = 1,
@@ -543,8 +546,12 @@ int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int
 /* Event-driven, as with scans: cairn_watch_try returns CAIRN_BUSY when there is nothing; cairn_watch_fetch calls back once when there is. */
 int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change);
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg);
-/* Behind the change that came last; moves on by itself where only other keys change. For `since` of any later watch. "": what was there is still being
- * told. Valid until the next call on the watch. */
+/* The position after the last change that was returned, for `since` of a later watch. It also
+ * advances when only other keys change. Valid until the next call on the watch.
+ *
+ * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
+ * With `initial` it can stay "" for a moment longer if many keys changed during the initial scan
+ * (docs/WATCHES.md). It is also "" if memory runs out. Never save "" over an earlier token. */
 const char *cairn_watch_token(struct cairn_watch *watch);
 /* 1: all was told that lies before a token of another watch on the same keys; 0: not yet; CAIRN_USAGE: it is no token. So who opens a watch without
  * `since` first, and takes its token, knows when another has told all that there was by then. */

@@ -23,6 +23,7 @@
 
 #include "base/attributes.h"
 #include "base/check.h"
+#include "base/hashtab.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/name.h"
@@ -433,10 +434,21 @@ struct watch_place {
     uint32_t seen;
     uint64_t from; /* 0: not known yet */
 };
-/* The places (by group) of a cluster as a text, for people to keep; appended with an end mark that does not count. False: there is no memory. */
-bool watch_token_make(struct mem_gate *gate, const uint8_t *cluster_id, const struct watch_place *places, size_t count, struct buf *out);
-/* The places that the text has (mem_free), by group. ERR_USAGE: it is no such text; ERR_NO_MEMORY. *cluster: compare with watch_token_cluster. */
-int watch_token_read(struct mem_gate *gate, const char *text, struct watch_place **places, size_t *count, uint32_t *cluster);
+/* The contents of a watch token. */
+struct watch_token {
+    uint32_t cluster;           /* watch_token_cluster of the cluster's id */
+    struct watch_place *places; /* sorted by group */
+    size_t place_count;
+    /* Versions that an initial scan has delivered and that lie beyond the places, by key hash. */
+    struct hashtab known;
+};
+/* Entries in `known`, at most: tokens must fit into an HTTP header. */
+enum { WATCH_TOKEN_KNOWN_MAX = 128 };
+/* Appends the token as text, with a terminating NUL that out->size excludes. False: no memory. */
+bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, struct buf *out);
+/* Fills *out, which the caller passes to watch_token_fini. ERR_USAGE: not a token; ERR_NO_MEMORY. */
+int watch_token_read(struct mem_gate *gate, const char *text, struct watch_token *out);
+void watch_token_fini(struct watch_token *token);
 uint32_t watch_token_cluster(const uint8_t *cluster_id);
 
 /* --- The whole */

@@ -1,17 +1,32 @@
-/* A watch's place in a cluster as a text: base64 (the alphabet for names, RFC 4648, 5) of
+/* A watch's position as text: unpadded base64url (RFC 4648, section 5) of these fields.
  *
- *   format 1, which cluster 4, partitions (varint), then each partition:
- *     its group's distance to the one before less 1 (varint),
- *     the version's distance to the one before, whose lowest bits are: changes of that version were seen; it is less (varint),
- *     how many (varint), if any were
- *   CRC32C 4 of all that
+ *   format      1 byte
+ *   cluster     4 bytes: CRC32C of the cluster id
+ *   count       varint: the number of partitions
+ *   for each partition, relative to the previous one:
+ *     group     varint: the difference, minus 1
+ *     version   varint: the absolute difference << 2 | (seen > 0) << 1 | (it is negative)
+ *     seen      varint, if it is not 0
+ *   in format 2 only:
+ *     count     varint: the number of known keys, from 1 to WATCH_TOKEN_KNOWN_MAX
+ *     for each: the key's hash in 8 bytes, its version as a varint
+ *   checksum    4 bytes: CRC32C of all the above
  *
- * Versions of a cluster's partitions are mostly near to each other: so each takes a byte or two. */
+ * The versions of a cluster's partitions are usually close together, so each takes a byte or two.
+ * Format 1 is written unless there are known keys. Release 0.1.0 reads only format 1. */
 #include "base/hash.h"
 #include "client/core_private.h"
 #include "wire/varint.h"
 
-enum { FORMAT = 1, CLUSTER_BYTES = 4, SUM_BYTES = 4, PLACE_BYTES_MAX = 30 };
+enum {
+    FORMAT_PLACES = 1,
+    FORMAT_KNOWN = 2,
+    CLUSTER_BYTES = 4,
+    SUM_BYTES = 4,
+    COUNT_BYTES_MAX = 10,
+    PLACE_BYTES_MAX = 30,
+    KNOWN_BYTES_MAX = 18,
+};
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -59,21 +74,35 @@ static int64_t decode(const char *text, uint8_t *out)
 
 /* --- Places */
 
-bool watch_token_make(struct mem_gate *gate, const uint8_t *cluster_id,
-                      const struct watch_place *places, size_t count, struct buf *out)
+static uint8_t *put_known(uint8_t *at, const struct hashtab *known)
 {
-    size_t bytes_max = 1 + CLUSTER_BYTES + 10 + count * PLACE_BYTES_MAX + SUM_BYTES;
+    size_t position = 0;
+    uint64_t hash;
+    at = put_varint(at, known->count);
+    for (void *version; (version = hashtab_next(known, &position, &hash));) {
+        put_u64(at, hash);
+        at = put_varint(at + sizeof hash, (uintptr_t)version);
+    }
+    return at;
+}
+
+bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, struct buf *out)
+{
+    CHECK(token->known.count <= WATCH_TOKEN_KNOWN_MAX);
+    size_t count = token->place_count;
+    size_t bytes_max = 1 + CLUSTER_BYTES + 2 * COUNT_BYTES_MAX + count * PLACE_BYTES_MAX +
+                       token->known.count * KNOWN_BYTES_MAX + SUM_BYTES;
     struct buf packed = { 0 };
     if (!buf_try_reserve(&packed, gate, bytes_max)) {
         return false;
     }
     uint8_t *begin = buf_reserve(&packed, bytes_max), *at = begin;
-    *at++ = FORMAT;
-    put_u32(at, watch_token_cluster(cluster_id));
+    *at++ = token->known.count > 0 ? FORMAT_KNOWN : FORMAT_PLACES;
+    put_u32(at, token->cluster);
     at = put_varint(at + CLUSTER_BYTES, count);
     struct watch_place before = { 0 };
     for (size_t i = 0; i < count; i++) {
-        const struct watch_place *place = &places[i];
+        const struct watch_place *place = &token->places[i];
         bool is_less = place->from < before.from;
         uint64_t distance = is_less ? before.from - place->from : place->from - before.from;
         at = put_varint(at, place->group - before.group - 1);
@@ -81,6 +110,7 @@ bool watch_token_make(struct mem_gate *gate, const uint8_t *cluster_id,
         at = place->seen > 0 ? put_varint(at, place->seen) : at;
         before = *place;
     }
+    at = token->known.count > 0 ? put_known(at, &token->known) : at;
     put_u32(at, hash_crc32c(0, begin, (size_t)(at - begin)));
     struct span whole = span_of(begin, (size_t)(at - begin) + SUM_BYTES);
     size_t text_size = (whole.size * 4 + 2) / 3 + 1;
@@ -124,37 +154,73 @@ static bool read_places(struct reader *reader, struct watch_place *places, uint6
         }
         before = places[i];
     }
-    return !reader->bad && reader->left == 0;
+    return !reader->bad;
 }
 
-int watch_token_read(struct mem_gate *gate, const char *text, struct watch_place **places,
-                     size_t *count, uint32_t *cluster)
+static int read_known(struct mem_gate *gate, struct reader *reader, struct hashtab *known)
 {
-    size_t size = strlen(text);
-    *places = NULL;
-    uint8_t *bytes = mem_try_alloc(gate, size + 1);
+    uint64_t count = take_varint(reader);
+    if (count == 0 || count > WATCH_TOKEN_KNOWN_MAX) {
+        return ERR_USAGE;
+    }
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t hash = reader_u64(reader);
+        uint64_t version = take_varint(reader);
+        if (reader->bad || version == 0) {
+            return ERR_USAGE;
+        }
+        if (!hashtab_try_reserve(known, gate)) {
+            return ERR_NO_MEMORY;
+        }
+        hashtab_put(known, hash, (void *)(uintptr_t)version);
+    }
+    return 0;
+}
+
+/* Reads everything before the checksum. */
+static int read_fields(struct mem_gate *gate, struct span bytes, struct watch_token *token)
+{
+    struct reader reader = reader_of(bytes);
+    uint8_t format = reader_u8(&reader);
+    token->cluster = reader_u32(&reader);
+    uint64_t count = take_varint(&reader);
+    if ((format != FORMAT_PLACES && format != FORMAT_KNOWN) || count == 0 ||
+        count > LIMIT_PARTITIONS_MAX) {
+        return ERR_USAGE;
+    }
+    token->places = mem_try_alloc(gate, count * sizeof *token->places);
+    if (!token->places) {
+        return ERR_NO_MEMORY;
+    }
+    token->place_count = count;
+    if (!read_places(&reader, token->places, count)) {
+        return ERR_USAGE;
+    }
+    int status = format == FORMAT_KNOWN ? read_known(gate, &reader, &token->known) : 0;
+    return status == 0 && reader.left != 0 ? ERR_USAGE : status;
+}
+
+int watch_token_read(struct mem_gate *gate, const char *text, struct watch_token *out)
+{
+    uint8_t *bytes = mem_try_alloc(gate, strlen(text) + 1);
     if (!bytes) {
         return ERR_NO_MEMORY;
     }
-    int64_t found = decode(text, bytes);
-    if (found < 1 + CLUSTER_BYTES + SUM_BYTES || bytes[0] != FORMAT ||
-        get_u32(bytes + found - SUM_BYTES) != hash_crc32c(0, bytes, (size_t)found - SUM_BYTES)) {
-        mem_free(bytes);
-        return ERR_USAGE;
-    }
-    struct reader reader = reader_of(span_of(bytes + 1, (size_t)found - 1 - SUM_BYTES));
-    *cluster = reader_u32(&reader);
-    uint64_t number = take_varint(&reader);
-    int status = number == 0 || number > LIMIT_PARTITIONS_MAX ? ERR_USAGE : 0;
-    *places = status == 0 ? mem_try_alloc(gate, number * sizeof **places) : NULL;
-    if (status == 0 && !*places) {
-        status = ERR_NO_MEMORY;
-    } else if (status == 0 && !read_places(&reader, *places, number)) {
-        mem_free(*places);
-        *places = NULL;
-        status = ERR_USAGE;
-    }
-    *count = (size_t)number;
+    struct watch_token token = { 0 };
+    int64_t size = decode(text, bytes) - SUM_BYTES;
+    bool is_intact = size > 0 && get_u32(bytes + size) == hash_crc32c(0, bytes, (size_t)size);
+    int status = is_intact ? read_fields(gate, span_of(bytes, (size_t)size), &token) : ERR_USAGE;
     mem_free(bytes);
-    return status;
+    if (status != 0) {
+        watch_token_fini(&token);
+        return status;
+    }
+    *out = token;
+    return 0;
+}
+
+void watch_token_fini(struct watch_token *token)
+{
+    mem_free(token->places);
+    hashtab_fini(&token->known);
 }

@@ -22,6 +22,7 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "wire/change_page.h"
@@ -73,16 +74,14 @@ struct core_watch {
     size_t source_count;
     uint64_t epoch;            /* of that */
     size_t turn;               /* whose page comes next */
-    struct watch_place *since; /* what a token said, until the topology is known */
-    size_t since_count;
-    uint32_t since_cluster;
+    struct watch_token since;  /* of a resumed watch; else zeroed */
     uint8_t *last; /* the page of the change that was handed out last, */
     uint8_t *lent; /* if it is this one, it only waits for the next call (W3) */
     struct core_scan *scan;
     bool is_scan_fetched; /* its next page: scan_has_more will be called */
     struct hashtab
         known; /* versions that the scan has shown, and that will come as changes, by the key's hash */
-    struct buf token;
+    struct buf token; /* as returned last; until a resumed watch is ready, the one that it was given */
     void (*done)(void *arg, int status);
     void *arg;
     uint64_t called_step;
@@ -185,9 +184,9 @@ static bool make_sources(struct core_watch *watch)
 /* The place that a token names for a group; false: none. */
 static bool find_since(const struct core_watch *watch, uint32_t group, struct watch_place *out)
 {
-    for (size_t i = 0; i < watch->since_count; i++) {
-        if (watch->since[i].group == group) {
-            *out = watch->since[i];
+    for (size_t i = 0; i < watch->since.place_count; i++) {
+        if (watch->since.places[i].group == group) {
+            *out = watch->since.places[i];
             return true;
         }
     }
@@ -218,8 +217,8 @@ static int make_parts(struct core_watch *watch)
     for (size_t i = 0; i < watch->part_count; i++) {
         struct part *part = &watch->parts[i];
         part->place.group = topology->partitions[first + i].group;
-        if (watch->since && !find_since(watch, part->place.group, &part->place)) {
-            return watch->since_count == 1 ? ERR_USAGE : ERR_TOO_OLD;
+        if (watch->since.places && !find_since(watch, part->place.group, &part->place)) {
+            return watch->since.place_count == 1 ? ERR_USAGE : ERR_TOO_OLD;
         }
     }
     qsort(watch->parts, watch->part_count, sizeof *watch->parts, compare_parts);
@@ -243,8 +242,8 @@ static void watch_build(struct core_watch *watch)
 {
     struct core *core = watch->core;
     int status = 0;
-    if (watch->since && core->has_cluster &&
-        watch->since_cluster != watch_token_cluster(core->cluster_id)) {
+    if (watch->since.places && core->has_cluster &&
+        watch->since.cluster != watch_token_cluster(core->cluster_id)) {
         watch_fail(watch, ERR_USAGE, "the token is of another cluster");
         return;
     }
@@ -696,6 +695,37 @@ int watch_callbacks(struct core *core)
 
 /* --- The caller's side */
 
+/* Continues from a token. On failure the caller frees what was filled in. */
+static int resume(struct core *core, struct core_watch *watch, const char *token)
+{
+    size_t size = strlen(token) + 1;
+    int status = watch_token_read(core->gate, token, &watch->since);
+    if (status == ERR_USAGE) {
+        core_set_error(core, status, "malformed token");
+    }
+    if (status != 0) {
+        return status;
+    }
+    watch->known = watch->since.known;
+    watch->since.known = (struct hashtab){ 0 };
+    if (!buf_try_reserve(&watch->token, core->gate, size)) {
+        return ERR_NO_MEMORY;
+    }
+    buf_append(&watch->token, token, size);
+    return 0;
+}
+
+static void watch_free(struct core_watch *watch)
+{
+    hashtab_fini(&watch->known);
+    watch_token_fini(&watch->since);
+    buf_fini(&watch->filter);
+    buf_fini(&watch->token);
+    mem_free(watch->lent);
+    mem_free(watch->parts);
+    mem_free(watch);
+}
+
 int core_watch_open(struct core *core, const struct cairn_watch_options *options, uint64_t now_us,
                     struct core_watch **out)
 {
@@ -713,21 +743,15 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     struct core_watch *watch = MEM_TRY_NEW(core->gate, struct core_watch);
     int status = watch && buf_try_reserve(&watch->filter, core->gate, size + 1) ? 0 : ERR_NO_MEMORY;
     if (status == 0 && options->since) {
-        status = watch_token_read(core->gate, options->since, &watch->since, &watch->since_count,
-                                  &watch->since_cluster);
-        if (status == ERR_USAGE) {
-            core_set_error(core, status, "malformed token");
-        }
+        status = resume(core, watch, options->since);
     }
     if (status == 0 && !timers_reserve(core, 1)) {
-        mem_free(watch->since);
         status = ERR_NO_MEMORY;
     }
     if (status != 0) {
         if (watch) {
-            buf_fini(&watch->filter);
+            watch_free(watch);
         }
-        mem_free(watch);
         return status;
     }
     buf_append(&watch->filter, filter, size);
@@ -746,6 +770,7 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     return 0;
 }
 
+/* Tokens contain these hashes, so the function must not change. */
 static uint64_t hash_of(struct span key)
 {
     return hash_key(0x5eed, key);
@@ -940,39 +965,52 @@ void core_watch_unfetch(struct core_watch *watch)
     watch->done = NULL;
 }
 
+/* Whether a token can hold the known keys. Below LEVEL_0_2 a node's HTTP interface may not read it. */
+static bool can_make_token(const struct core_watch *watch)
+{
+    return watch->known.count == 0 || (watch->known.count <= WATCH_TOKEN_KNOWN_MAX &&
+                                       watch->core->topology->feature_level >= LEVEL_0_2);
+}
+
 const char *core_watch_token(struct core_watch *watch)
 {
     struct core *core = watch->core;
-    struct watch_place *places =
-        mem_try_alloc(core->gate, (watch->part_count + 1) * sizeof *places);
-    buf_clear(&watch->token);
-    bool is_known_now = watch->is_ready && watch->known.count == 0;
-    for (size_t i = 0; places && i < watch->part_count; i++) {
-        places[i] = watch->parts[i].place;
+    if (!watch->is_ready) {
+        return watch->since.places ? (const char *)watch->token.data : "";
     }
-    bool is_made =
-        places && is_known_now &&
-        watch_token_make(core->gate, core->cluster_id, places, watch->part_count, &watch->token);
-    mem_free(places);
+    if (!can_make_token(watch)) {
+        return "";
+    }
+    struct watch_token token = {
+        .cluster = watch_token_cluster(core->cluster_id),
+        .places = mem_try_alloc(core->gate, watch->part_count * sizeof *token.places),
+        .place_count = watch->part_count,
+        .known = watch->known, /* borrowed */
+    };
+    for (size_t i = 0; token.places && i < watch->part_count; i++) {
+        token.places[i] = watch->parts[i].place;
+    }
+    buf_clear(&watch->token);
+    bool is_made = token.places && watch_token_make(core->gate, &token, &watch->token);
+    mem_free(token.places);
     return is_made ? (const char *)watch->token.data : "";
 }
 
 int core_watch_has_reached(struct core_watch *watch, const char *token)
 {
-    struct watch_place *places;
-    size_t count;
-    uint32_t cluster;
-    int status = watch_token_read(watch->core->gate, token, &places, &count, &cluster);
+    struct watch_token other;
+    int status = watch_token_read(watch->core->gate, token, &other);
     if (status != 0) {
         return status;
     }
     bool has = watch->is_ready;
-    for (size_t i = 0; i < count && has; i++) {
-        const struct part *part = find_part(watch, places[i].group);
-        has = part && (part->place.from > places[i].from ||
-                       (part->place.from == places[i].from && part->place.seen >= places[i].seen));
+    for (size_t i = 0; i < other.place_count && has; i++) {
+        const struct watch_place *place = &other.places[i];
+        const struct part *part = find_part(watch, place->group);
+        has = part && (part->place.from > place->from ||
+                       (part->place.from == place->from && part->place.seen >= place->seen));
     }
-    mem_free(places);
+    watch_token_fini(&other);
     return has;
 }
 
@@ -996,11 +1034,5 @@ void core_watch_close(struct core_watch *watch)
     timer_clear(core, &watch->timer);
     timers_release(core, 1);
     list_remove(&watch->node);
-    hashtab_fini(&watch->known);
-    buf_fini(&watch->filter);
-    buf_fini(&watch->token);
-    mem_free(watch->lent);
-    mem_free(watch->parts);
-    mem_free(watch->since);
-    mem_free(watch);
+    watch_free(watch);
 }
