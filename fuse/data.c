@@ -30,9 +30,11 @@
 #include "data_core.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <syslog.h>
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -61,6 +63,16 @@ static void *must(void *memory)
     return memory;
 }
 
+/* Applications see only EPROTO, so the log says why. Every request fails alike: once is enough. */
+static void log_cluster_mismatch(void)
+{
+    static atomic_flag is_logged = ATOMIC_FLAG_INIT;
+    if (!atomic_flag_test_and_set(&is_logged)) {
+        syslog(LOG_ERR, "another cluster answers at the addresses of the mounted one "
+                        "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
+    }
+}
+
 int data_errno(int code)
 {
     switch (code) {
@@ -70,6 +82,9 @@ int data_errno(int code)
         return EIO;
     case CAIRN_ABORTED:
         return EBUSY;
+    case CAIRN_CLUSTER_MISMATCH:
+        log_cluster_mismatch();
+        return cairn_error(code)->errno_value;
     default:
         return cairn_error(code)->errno_value;
     }

@@ -288,6 +288,23 @@ void call_cancel_all(struct core *core)
     }
 }
 
+void call_fail_all(struct core *core, int status)
+{
+    size_t at = 0;
+    struct call *call;
+    while ((call = slots_next(&core->calls, &at))) {
+        for (size_t i = 0; i < call->count; i++) {
+            struct operation *operation = &call->operations[i];
+            /* An operation that waits for calls of its own ends with their result. */
+            if (operation->state != OPERATION_DONE && !operation->gathering &&
+                !operation->following) {
+                operation_finish(core, operation,
+                                 operation->may_have_happened ? ERR_UNKNOWN_OUTCOME : status);
+            }
+        }
+    }
+}
+
 static void call_free(struct core *core, struct call *call)
 {
     slots_take(&core->calls, call->id);

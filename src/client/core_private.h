@@ -2,6 +2,7 @@
  *
  *   core.c     open, close, step, timers, the session, errors for people
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer
+ *   mismatch.c decides when another cluster has replaced this one
  *   route.c    topology, primaries, which link a key goes to
  *   call.c     the life of an operation: submitted, routed, repeated, finished
  *   exchange.c operations to frames, frames to results
@@ -165,6 +166,8 @@ struct link {
     uint64_t number; /* the transport's name of the present connection */
     const char *waits_for; /* CONNECTING; NULL: the other side */
     uint32_t failures;
+    uint64_t refused_us; /* when the last attempt to connect failed; 0: it succeeded, or none was made */
+    bool is_foreign;     /* that attempt reached a node of another cluster */
     uint64_t heard_us;  /* when an answer last came or the first unanswered frame was sent; */
     uint64_t alive_us;  /* the same, where any byte is enough */
     bool is_cut_off;    /* by its last sign of life, the node knows no primary of some partition */
@@ -229,6 +232,10 @@ void link_fini(struct core *core);
 void link_flush_all(struct core *core);
 void question_ask(struct core *core, struct question *question, struct link *link);
 void question_withdraw(struct question *question);
+
+/* mismatch.c: an attempt to connect has failed; is_foreign: it reached another cluster. Ends all
+ * requests if that cluster has replaced this one. */
+void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign);
 
 /* --- Operations */
 
@@ -333,6 +340,8 @@ uint64_t operation_answer_due_us(const struct operation *operation);
 bool operation_may_fly(const struct core *core, const struct operation *operation,
                        const struct link *link);
 void call_cancel_all(struct core *core);
+/* Ends all operations with this status. No link may be READY. */
+void call_fail_all(struct core *core, int status);
 void call_fini(struct core *core);
 int call_callbacks(struct core *core);
 /* Sends every READY operation on its way: onto a link's queue, or to wait for what is missing. */
@@ -418,7 +427,9 @@ void own_rights_fini(struct core *core);
 int stream_callbacks(struct core *core);
 void stream_topology_came(struct core *core);
 void stream_refused(struct core *core, int status);
+void stream_fail_all(struct core *core, int status);
 void watches_refused(struct core *core, int status);
+void watches_fail_all(struct core *core, int status);
 void stream_drive(struct core *core);
 
 /* --- Locks: those that are being given back end here. */
@@ -478,6 +489,7 @@ struct core {
     struct list links;
     uint64_t next_link, next_ask;
     bool was_reached; /* some node answered a hello once */
+    uint64_t replaced_us; /* since when only another cluster has answered (mismatch.c); 0: not so */
 
     uint8_t cluster_id[16];
     bool has_cluster;

@@ -22,6 +22,7 @@ enum { LINK_BUF_KEEP_BYTES = 256 << 10 };
 
 static void flight_free(struct core *core, struct flight *flight);
 static void link_flush(struct core *core, struct link *link);
+static void link_close(struct core *core, struct link *link, const char *reason);
 
 /* --- A sign of life */
 
@@ -163,7 +164,7 @@ struct link *link_find_number(struct core *core, uint64_t number)
 void link_free(struct core *core, struct link *link)
 {
     if (link->state != LINK_IDLE && link->state != LINK_BACKOFF) {
-        link_fail(core, link, "closing");
+        link_close(core, link, "closing");
     }
     CHECK(list_is_empty(&link->queue) && list_is_empty(&link->questions) &&
           list_is_empty(&link->sent) && list_is_empty(&link->patient));
@@ -248,7 +249,8 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
                        struct err *err)
 {
     if (frame->type == FRAME_HELLO_OK && frame->status) {
-        return err_set(err, ERR_CONNECT, "refused: %s", err_info(frame->status)->text);
+        return err_set(err, frame->status == ERR_CLUSTER_MISMATCH ? frame->status : ERR_CONNECT,
+                       "refused: %s", err_info(frame->status)->text);
     }
     Cairn__V1__Hello *hello =
         message_unpack(&cairn__v1__hello__descriptor, &core->allocator, frame->message);
@@ -279,11 +281,15 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
 static void hello_answered(struct core *core, struct link *link, const struct frame *frame)
 {
     struct err err;
-    if (hello_judge(core, link, frame, &err)) {
+    int status = hello_judge(core, link, frame, &err);
+    if (status) {
         link->failures += 4; /* it will say the same again soon */
-        link_fail(core, link, err.text);
+        link_close(core, link, err.text);
+        mismatch_note_failure(core, link, status == ERR_CLUSTER_MISMATCH);
         return;
     }
+    link->refused_us = core->replaced_us = 0;
+    link->is_foreign = false;
     link->state = LINK_READY;
     link->is_cut_off = false;
     link->failures = 0;
@@ -315,7 +321,7 @@ static void link_forget_bytes(struct link *link)
     memset(&link->in, 0, sizeof link->in);
 }
 
-void link_fail(struct core *core, struct link *link, const char *reason)
+static void link_close(struct core *core, struct link *link, const char *reason)
 {
     CHECK(link->state != LINK_BACKOFF);
     if (core->told_us == 0 || core->now_us - core->told_us > CORE_TOLD_US) {
@@ -356,6 +362,15 @@ void link_fail(struct core *core, struct link *link, const char *reason)
         struct operation *operation = container_of(link->queue.next, struct operation, node);
         operation->avoid = link->node_id;
         operation_retry(core, operation, status, true);
+    }
+}
+
+void link_fail(struct core *core, struct link *link, const char *reason)
+{
+    bool was_ready = link->state == LINK_READY;
+    link_close(core, link, reason);
+    if (!was_ready) {
+        mismatch_note_failure(core, link, false);
     }
 }
 

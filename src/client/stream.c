@@ -704,6 +704,16 @@ void stream_refused(struct core *core, int status)
     }
 }
 
+void stream_fail_all(struct core *core, int status)
+{
+    LIST_FOR(at, &core->streams)
+    {
+        struct core_scan *scan = container_of(at, struct core_scan, node);
+        timer_clear(core, &scan->timer);
+        scan_fail(scan, status);
+    }
+}
+
 static void scan_drive(struct core *core, struct core_scan *scan)
 {
     if (scan->status || scan_is_full(scan)) {

@@ -43,6 +43,7 @@ struct part {
     uint32_t failures;
     uint64_t retry_us; /* homeless until then */
     uint64_t heard_us;
+    uint64_t too_old_us; /* when the first node since then said "too old"; 0: none has */
     bool is_heard; /* some node has said that it goes on from this place */
 };
 
@@ -110,6 +111,14 @@ void watches_refused(struct core *core, int status)
         if (!watch->is_built) {
             watch_fail(watch, status, NULL);
         }
+    }
+}
+
+void watches_fail_all(struct core *core, int status)
+{
+    LIST_FOR(at, &core->watches)
+    {
+        watch_fail(container_of(at, struct core_watch, node), status, NULL);
     }
 }
 
@@ -316,8 +325,9 @@ static void deal_out(struct core_watch *watch, uint32_t number)
         source->is_changed = true;
         return;
     }
-    /* Who might remember may be away for good. */
-    bool is_over = part->too_old != 0 && core->now_us - part->heard_us > watch->timeout_us;
+    /* A replica that may remember gets the watch's timeout to come back, but it may be gone for good.
+     * The outage before does not count: only a partition with a majority says "too old". */
+    bool is_over = part->too_old != 0 && core->now_us - part->too_old_us > watch->timeout_us;
     if (!remember || is_over) {
         watch_fail(watch, ERR_TOO_OLD, "begin anew");
         return;
@@ -460,6 +470,9 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
         if (place->verdict != CAIRN__V1__WATCH_PLACE__VERDICT__WELL) {
             bool is_too_old = place->verdict == CAIRN__V1__WATCH_PLACE__VERDICT__TOO_OLD;
             part->too_old |= is_too_old ? bit : 0;
+            if (is_too_old && part->too_old_us == 0) {
+                part->too_old_us = watch->core->now_us;
+            }
             is_elsewhere = is_elsewhere || !is_too_old;
             make_homeless(watch, part);
             continue;
@@ -468,7 +481,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
         if (part->place.from == 0) { /* the page has nothing of what it begins with */
             part->place = part->next;
         }
-        part->tried = part->too_old = 0;
+        part->tried = part->too_old = part->too_old_us = 0;
         part->failures = 0;
         part->heard_us = watch->core->now_us;
         part->is_heard = true;
@@ -911,10 +924,12 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
             take_places(source);
             watch->core->watches_dirty = true;
         }
-        if (is_given) {
-            return 1; /* the same node's others follow */
+        if (!source->memory) {
+            watch->turn++; /* after each page, or a busy node would starve the others */
         }
-        watch->turn++;
+        if (is_given) {
+            return 1;
+        }
     }
     return ERR_BUSY;
 }

@@ -151,8 +151,11 @@ static int judge_hello(struct client *client, const Cairn__V1__Hello *hello)
     if (hello->protocol_min > PROTOCOL_MAX || hello->protocol_max < PROTOCOL_MIN) {
         return ERR_PROTOCOL_VERSION;
     }
-    if (hello->cluster_id.len != 0 && (!cluster_id || hello->cluster_id.len != 16 ||
-                                       memcmp(hello->cluster_id.data, cluster_id, 16) != 0)) {
+    if (hello->cluster_id.len != 0 && !cluster_id) {
+        return ERR_UNAVAILABLE; /* this node has no cluster yet, and may be joining the client's */
+    }
+    if (hello->cluster_id.len != 0 &&
+        (hello->cluster_id.len != 16 || memcmp(hello->cluster_id.data, cluster_id, 16) != 0)) {
         return ERR_CLUSTER_MISMATCH;
     }
     return 0;

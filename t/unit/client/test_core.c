@@ -126,9 +126,38 @@ static void another_clusters_node_is_refused(void **state)
     struct cairn_request put = fake_request(CAIRN_PUT, "a", "2");
     put.timeout_ms = 1000;
     struct cairn_result result;
-    assert_int_equal(fake_call(fake, &put, &result), CAIRN_UNAVAILABLE);
+    assert_int_equal(fake_call(fake, &put, &result), CAIRN_CLUSTER_MISMATCH);
     assert_non_null(strstr(core_last_error(fake->core), "another cluster"));
     assert_int_equal(fake->applied, 1);
+    fake_free(fake);
+}
+
+static void one_stray_node_counts_only_when_no_member_answers(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_request get = fake_request(CAIRN_GET, "a", NULL);
+    struct cairn_result result;
+    bool never = false;
+    assert_int_equal(fake_put(fake, "a", "1"), 0);
+    fake_kill(fake, 0);
+    fake->is_down[0] = false;
+    memset(fake->cluster_ids[0], 9, 16);
+    for (int group = 0; group <= FAKE_PARTITIONS; group++) {
+        fake->leaders[group] = 1;
+    }
+    for (int i = 0; i < 10; i++) {
+        assert_int_equal(fake_put(fake, "a", "2"), 0);
+        fake_run(fake, &never, 1000);
+    }
+    fake_kill(fake, 1);
+    fake_kill(fake, 2);
+    get.timeout_ms = 2000; /* the members may only be restarting */
+    assert_int_equal(fake_call(fake, &get, &result), CAIRN_UNAVAILABLE);
+    get.timeout_ms = 10000;
+    assert_int_equal(fake_call(fake, &get, &result), CAIRN_CLUSTER_MISMATCH);
+    fake->is_down[1] = fake->is_down[2] = false;
+    fake_run(fake, &never, 2000);
+    assert_int_equal(fake_put(fake, "a", "3"), 0);
     fake_free(fake);
 }
 
@@ -1322,6 +1351,7 @@ int main(void)
         cmocka_unit_test(a_node_that_has_moved_is_found),
         cmocka_unit_test(cores_beside_each_other_hold_one_topology),
         cmocka_unit_test(another_clusters_node_is_refused),
+        cmocka_unit_test(one_stray_node_counts_only_when_no_member_answers),
         cmocka_unit_test(endpoints_are_tried_in_turn),
         cmocka_unit_test(malformed_endpoints_are_told),
         cmocka_unit_test(a_lost_answer_is_asked_for_again_under_the_same_number),
