@@ -160,13 +160,15 @@ static void begin_flush(struct node *node)
     node->flush_is_waiting = true;
     node->flush_is_wanted = false;
     node->marked_us = 0;
+    requests_advance_watchers(&node->requests);
     node_flush_continue(node);
 }
 
 static void consider_flush(struct node *node)
 {
     node_flush_continue(node); /* there may have been no memory when the log was ready */
-    bool is_due = !node->flush_is_waiting && is_flush_due(node);
+    /* A stopping node refuses watchers, so it could not advance them past the flush. */
+    bool is_due = !node->flush_is_waiting && !node->is_stopping && is_flush_due(node);
     store_prefer_flush(node->store, is_due);
     if (is_due && !store_is_flushing(node->store)) {
         begin_flush(node);

@@ -130,6 +130,8 @@ void requests_free_large(struct requests *requests);
 void requests_pin(struct requests *requests);
 /* Tells watchers what has changed since the last call. To be called when entries were applied, at the turn's end. */
 void requests_tell_watchers(struct requests *requests);
+/* A flush begins: sends waiting watchers their new places, which stay valid across a restart. */
+void requests_advance_watchers(struct requests *requests);
 /* The same for those who keep what they read: what they are to drop (verb_promise.c). Before frames leave, since others wait for their answers. */
 void requests_tell_holders(struct requests *requests);
 /* Gives back the memory of requests that are kept for reuse. */

@@ -1,16 +1,25 @@
-/* The verb watch: what has changed behind a place in each of the asked partitions. Any replica answers, from the node's ring of changes
- * (store/changes.h): what is applied is committed, and whoever reads later sees it.
+/* The verb watch: returns the changes that follow a position ("place") in each requested partition.
  *
- *   start → judged → looked at: something matches, or there is news of the places → answer
- *                               nothing yet → waits → a turn applied something that matches → answer
- *                                                   → the deadline → answer without changes, with the places
+ * Any current replica answers, from the node's ring of changes (store/changes.h). What a replica has
+ * applied is committed, so a later read sees it. A request waits until there is something to report:
  *
- * So a watcher is one question, and between two of them nothing of it is here. How much one answer looks at is bounded: it may hold nothing but
- * places that have moved, and whoever comes from far behind asks again and again.
+ *   start → judge each partition → a change matches, or a verdict is not WELL → answer
+ *                                → wait → a turn applies a change that matches → answer
+ *                                       → a flush begins, or the deadline passes → answer with places
  *
- * What is told must move on with the log: a replica that is cut off, or waits for an image, says so (`elsewhere`), and the asker goes to another.
- * "From now on" is said by a primary that holds its lease: what anybody acknowledged before is behind that place, what anybody asks for later is
- * not. */
+ * The node keeps nothing of a watcher between two requests. The work for one answer is bounded, so a
+ * watcher that is far behind asks repeatedly, and may get answers that only advance its places.
+ *
+ * Invariants
+ *   A1  The verdict WELL requires proof that the replica is current (is_current), whatever its role.
+ *       It is checked when the request arrives and again at its deadline. Otherwise the verdict is
+ *       ELSEWHERE, and the watcher asks another replica or reports an outage.
+ *   A2  No request waits at a place that the replica has not reached. If the place does not exist in
+ *       the partition's log at all, the watcher would otherwise wait silently for ever.
+ *   A3  No request waits at a place that a flush has passed. A node that restarts remembers only the
+ *       changes after its last flush, so the watcher must hold a later place by then.
+ *   A4  "From now on" is answered by a primary that holds its lease: every write acknowledged earlier
+ *       is before that place, and every write sent later is after it. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/reference.h"
@@ -20,7 +29,7 @@
 
 enum {
     LOOK_MAX = 8192,                /* changes that one answer looks at: some 100 µs */
-    STALENESS_MAX_MS = 3000,        /* of a follower; an election is over before */
+    STALENESS_MAX_MS = 3000,        /* A1; longer than an election */
     PAGE_BYTES_FIRST = 1024,        /* it grows */
     WAIT_MAX_US = 10 * 1000 * 1000, /* whoever is gone is forgotten by then */
 };
@@ -34,6 +43,7 @@ typedef Cairn__V1__WatchPlace__Verdict Verdict;
 /* A partition, by its place in the question. */
 struct watched {
     Verdict verdict;
+    uint64_t base;  /* the version base that `index` is relative to; it may rise meanwhile */
     uint64_t index; /* the next change wanted: this or a later entry's, */
     uint32_t seen;  /* after so many of it */
 };
@@ -96,24 +106,34 @@ static bool has_ordered(const struct replica *replica)
     return replica_is_primary(replica) && replica_raft(replica)->lease.was_ordered;
 }
 
+/* A1 */
+static bool is_current(const struct replica *replica)
+{
+    return replica && replica_is_readable(replica) &&
+           replica_staleness_ms(replica) <= STALENESS_MAX_MS;
+}
+
 static Verdict judge(struct watching *watching, size_t slot)
 {
     const Place *place = watching->asked->places[slot];
     struct watched *watched = &watching->watched[slot];
     struct replica *replica = groups_find(watching->request->host->groups, place->group);
-    if (!replica || !replica_is_readable(replica) ||
-        (!replica_is_primary(replica) && replica_staleness_ms(replica) > STALENESS_MAX_MS)) {
+    if (!is_current(replica)) {
         return ELSEWHERE;
     }
     struct store_replica *store = replica_store(replica);
-    uint64_t base = store_replica_partition(store)->version_base, at;
+    uint64_t next = store_replica_applied(store) + 1, at;
+    watched->base = store_replica_partition(store)->version_base;
     watching->changes = store_replica_changes(store);
     if (place->from == 0) {
-        watched->index = store_replica_applied(store) + 1;
+        watched->index = next;
         return replica_has_lease(replica) || has_ordered(replica) ? WELL : ELSEWHERE;
     }
-    watched->index = place->from > base ? place->from - base : 0;
+    watched->index = place->from > watched->base ? place->from - watched->base : 0;
     watched->seen = place->seen;
+    if (watched->index > next) { /* A2. No replica is ahead of a primary that holds its lease. */
+        return replica_has_lease(replica) ? TOO_OLD : ELSEWHERE;
+    }
     if (!changes_seek(watching->changes, place->group, watched->index, watched->seen, &at)) {
         return TOO_OLD;
     }
@@ -136,10 +156,9 @@ static void answer(struct watching *watching, struct buf *page)
     for (size_t i = 0; i < asked->n_places; i++) {
         Place *place = asked->places[i];
         const struct watched *watched = &watching->watched[i];
-        const struct store_replica *store = store_of(watching, i);
-        place->verdict = store ? watched->verdict : ELSEWHERE;
+        place->verdict = watched->verdict;
         if (place->verdict == WELL) {
-            place->from = store_replica_partition(store)->version_base + watched->index;
+            place->from = watched->base + watched->index;
             place->seen = watched->seen;
         }
     }
@@ -183,15 +202,13 @@ static bool find_value(const struct watching *watching, const struct change *cha
 static struct change_page_entry make_entry(const struct watching *watching,
                                            const struct change *change, size_t slot)
 {
-    const struct store_replica *store = store_of(watching, slot);
     struct change_page_entry made = {
         .kind = (uint8_t)change->kind,
         .group = change->group,
         .seen = change->ordinal + 1,
         .entry = { .flags = SCAN_PAGE_META,
                    .key = change->key,
-                   .version =
-                       (store ? store_replica_partition(store)->version_base : 0) + change->index,
+                   .version = watching->watched[slot].base + change->index,
                    .time = change->time,
                    .size = change->value_size },
     };
@@ -318,6 +335,31 @@ void requests_tell_watchers(struct requests *requests)
     }
 }
 
+/* A3: whether a restart after the newest flush would make one of the requested places too old. */
+static bool is_passed_by_flush(const struct watching *watching)
+{
+    for (size_t i = 0; i < watching->asked->n_places; i++) {
+        const struct store_replica *store = store_of(watching, i);
+        if (store && watching->asked->places[i]->from <=
+                         watching->watched[i].base + store_replica_frozen(store)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void requests_advance_watchers(struct requests *requests)
+{
+    LIST_FOR_SAFE(at, &requests->watching)
+    {
+        struct watching *watching = container_of(at, struct watching, link);
+        if (is_passed_by_flush(watching)) {
+            watching->has_news = true;
+            look(watching);
+        }
+    }
+}
+
 /* --- Beginning */
 
 /* 0, or what is wrong with the question. */
@@ -400,6 +442,7 @@ static void watch_start(struct request *request, const struct frame *frame)
         watching->has_news = watching->has_news || asked->places[i]->from == 0 ||
                              watching->watched[i].verdict != WELL;
     }
+    watching->has_news = watching->has_news || is_passed_by_flush(watching);
     if (watching->changes) {
         uint64_t end = changes_end(watching->changes);
         watching->at = watching->at < end ? watching->at : end;
@@ -410,8 +453,14 @@ static void watch_start(struct request *request, const struct frame *frame)
 
 static void watch_expire(struct request *request)
 {
+    struct watching *watching = request->watching;
+    for (size_t i = 0; i < watching->asked->n_places; i++) {
+        if (!is_current(groups_find(request->host->groups, watching->asked->places[i]->group))) {
+            watching->watched[i].verdict = ELSEWHERE; /* A1 */
+        }
+    }
     struct buf none = { 0 };
-    answer(request->watching, &none);
+    answer(watching, &none);
 }
 
 static void watch_drop(struct request *request)
