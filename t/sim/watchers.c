@@ -12,21 +12,29 @@
 #include "store/changes.h"
 
 enum {
-    WATCHES = 4,
+    WATCHES = 6,
+    STEADY_WATCHES = 2, /* of these */
     GROUPS_MAX = 66, /* of 64 partitions, and the control group, which nobody watches */
     PREFIX_MAX = 16,
     TOKEN_KEPT_PERCENT = 30,
     READ_PERCENT = 5,
     LEAVE_PERCENT = 1,
+    RESUME_PERCENT = 30,
     LIFE_US = 3 * 1000 * 1000, /* of a watch, typically, until it begins anew */
     BREAK_PERCENT = 30,
     AGAIN_US = 20 * 1000,
     TIMEOUT_MS = 4000,
+    POLL_US = 250 * 1000,
+    OUTAGE_MS = 2500,      /* a longer core_watch_silence_ms reports an outage */
+    LATE_US = 1000 * 1000, /* a change that is delivered later belongs to a backlog */
+    /* A replica may be 3 s stale, and its last answer counts for OUTAGE_MS. Clocks drift. */
+    SILENT_MAX_US = 8 * 1000 * 1000,
 };
 
 /* A change as the first node noted it that applied its entry. */
 struct truth {
     uint64_t version, index;
+    uint64_t applied_us;
     uint32_t ordinal;
     uint8_t kind;
     bool has_value;
@@ -51,7 +59,8 @@ struct viewer {
     struct watchers *all;
     struct core_watch *core;
     char prefix[PREFIX_MAX];
-    bool is_initial, is_ready;
+    bool is_initial, is_ready, is_steady;
+    uint64_t excused_us; /* V6: when it last had a reason to be behind */
     struct places places;
     struct hashtab versions; /* of an initial one: by the key's hash, what it was told last */
     char *token;             /* of some time ago, NULL: none is kept */
@@ -65,6 +74,8 @@ struct watchers {
     struct random random;
     struct truth_group groups[GROUPS_MAX];
     struct viewer watches[WATCHES];
+    struct env_timer poll;
+    uint64_t ended_us, ended_before_us; /* the last two moments at which processes ended */
     bool is_ending;
     uint64_t told, begun, too_old;
 };
@@ -108,7 +119,8 @@ static const struct truth *find_truth(const struct truth_group *group, uint64_t 
     return NULL;
 }
 
-static void add_truth(struct truth_group *group, const struct change *change, uint64_t version)
+static void add_truth(struct truth_group *group, const struct change *change, uint64_t version,
+                      uint64_t now_us)
 {
     if (group->count == group->capacity) {
         group->capacity = group->capacity ? 2 * group->capacity : 64;
@@ -117,6 +129,7 @@ static void add_truth(struct truth_group *group, const struct change *change, ui
     group->items[group->count++] = (struct truth){
         .version = version,
         .index = change->index,
+        .applied_us = now_us,
         .ordinal = change->ordinal,
         .kind = (uint8_t)change->kind,
         .has_value = change->value.size == change->value_size,
@@ -161,7 +174,7 @@ void watchers_applied(struct watchers *all, struct node *node, uint32_t number, 
             fail(all, "entry %lu of group %u lacks a change", index, number);
         }
         if (is_first) {
-            add_truth(group, &change, version);
+            add_truth(group, &change, version, all->config.schedule->now_us);
         } else {
             compare_truth(all, group, &change);
         }
@@ -221,6 +234,65 @@ static void hear_in_order(struct viewer *watch, uint32_t group, const struct cai
         return;
     }
     watch->places.at[group] = at + 1;
+    uint64_t now_us = watch->all->config.schedule->now_us;
+    if (now_us - truth->applied_us > LATE_US) {
+        watch->excused_us = now_us;
+    }
+}
+
+static uint64_t silence_ms(const struct viewer *watch)
+{
+    return core_watch_silence_ms(watch->core, caller_now_us(&watch->all->caller));
+}
+
+/* V6 */
+static void check_not_silent(struct viewer *watch)
+{
+    uint64_t now_us = watch->all->config.schedule->now_us;
+    if (!watch->core || !watch->is_ready || watch->is_initial || silence_ms(watch) > OUTAGE_MS) {
+        watch->excused_us = now_us;
+    }
+    if (now_us - watch->excused_us <= SILENT_MAX_US) {
+        return;
+    }
+    for (uint32_t group = 1; group < GROUPS_MAX; group++) {
+        size_t at;
+        const struct truth *truth = find_next(watch, group, &at);
+        watch->places.at[group] = at; /* the next poll need not pass other keys again */
+        if (truth && now_us - truth->applied_us > SILENT_MAX_US) {
+            fail(watch->all, "\"%s\" is silent about version %lu of group %u, and reports no outage",
+                 watch->prefix, truth->version, group);
+            return;
+        }
+    }
+}
+
+static void on_poll(struct env_timer *timer)
+{
+    struct watchers *all = container_of(timer, struct watchers, poll);
+    for (int i = 0; i < WATCHES; i++) {
+        check_not_silent(&all->watches[i]);
+    }
+    env_timer_start(&all->caller.env->env, timer, POLL_US);
+}
+
+void watchers_node_ended(struct watchers *all)
+{
+    if (all->ended_us != all->config.schedule->now_us) {
+        all->ended_before_us = all->ended_us;
+        all->ended_us = all->config.schedule->now_us;
+    }
+}
+
+/* V7. A watch may be lost if the nodes restart again before it has caught up with the last restart. */
+static void check_may_end(struct viewer *watch)
+{
+    struct watchers *all = watch->all;
+    uint64_t calm_us = all->ended_before_us + SILENT_MAX_US;
+    if (all->config.has_only_restarts && watch->is_steady && watch->is_ready &&
+        all->ended_us > calm_us) {
+        fail(all, "\"%s\" was running, and did not survive a restart of all nodes", watch->prefix);
+    }
 }
 
 /* V4 */
@@ -274,12 +346,11 @@ static void read_key(struct watchers *all, uint32_t group, const struct cairn_ch
 static void take_places(struct viewer *watch)
 {
     struct watchers *all = watch->all;
-    struct watch_place *places;
-    size_t count;
-    uint32_t cluster;
-    int status = watch_token_read(NULL, core_watch_token(watch->core), &places, &count, &cluster);
+    struct watch_token token;
+    int status = watch_token_read(NULL, core_watch_token(watch->core), &token);
     CHECK(status == 0);
-    for (size_t i = 0; i < count; i++) {
+    const struct watch_place *places = token.places;
+    for (size_t i = 0; i < token.place_count; i++) {
         const struct truth_group *group = &all->groups[places[i].group];
         size_t at = 0;
         while (at < group->count && group->items[at].version < places[i].from) {
@@ -292,7 +363,7 @@ static void take_places(struct viewer *watch)
         watch->places.at[places[i].group] = at;
     }
     watch->places.at[0] = 1;
-    mem_free(places);
+    watch_token_fini(&token);
 }
 
 static void hear(struct viewer *watch, const struct cairn_change *change)
@@ -338,6 +409,39 @@ static void keep_token(struct viewer *watch)
     }
 }
 
+static void on_changes(void *arg, int status);
+
+static void open_watch(struct viewer *watch, const char *since, bool is_initial)
+{
+    struct caller *caller = &watch->all->caller;
+    struct cairn_watch_options options = { .prefix = watch->prefix,
+                                           .prefix_size = strlen(watch->prefix),
+                                           .since = since,
+                                           .initial = is_initial,
+                                           .timeout_ms = TIMEOUT_MS };
+    watch->is_ready = false;
+    int status = core_watch_open(caller->core, &options, caller_now_us(caller), &watch->core);
+    CHECK(status == 0);
+    CHECK(strcmp(core_watch_token(watch->core), since ? since : "") == 0);
+    status = core_watch_fetch(watch->core, on_changes, watch, caller_now_us(caller));
+    CHECK(status == 0);
+    caller_wake(caller);
+}
+
+/* Replaces a watch that has just finished its initial scan by one that resumes from its token. V4
+ * holds across the two. Returns false if there is no token yet. */
+static bool resume_after_scan(struct viewer *watch)
+{
+    char *token = mem_strdup(core_watch_token(watch->core));
+    bool has_token = token[0] != 0;
+    if (has_token) {
+        core_watch_close(watch->core);
+        open_watch(watch, token, false);
+    }
+    mem_free(token);
+    return has_token;
+}
+
 static void on_changes(void *arg, int status)
 {
     struct viewer *watch = arg;
@@ -348,7 +452,11 @@ static void on_changes(void *arg, int status)
     struct cairn_change change;
     while ((status = core_watch_try(watch->core, &change)) == 1) {
         hear(watch, &change);
-        if (watch->is_ready && !watch->is_initial && !all->is_ending &&
+        if (change.kind == CAIRN_CHANGE_READY && watch->is_initial &&
+            random_percent(&all->random, RESUME_PERCENT) && resume_after_scan(watch)) {
+            return;
+        }
+        if (watch->is_ready && !watch->is_initial && !watch->is_steady && !all->is_ending &&
             random_percent(&all->random, LEAVE_PERCENT)) { /* in the middle of what has come */
             keep_token(watch);
             core_watch_close(watch->core);
@@ -359,6 +467,7 @@ static void on_changes(void *arg, int status)
     }
     if (status != ERR_BUSY) {
         all->too_old += status == ERR_TOO_OLD;
+        check_may_end(watch);
         if (status != ERR_TOO_OLD && !err_info(status)->retry) {
             fail(all, "ended with %s", err_info(status)->name);
         }
@@ -382,27 +491,17 @@ static void begin(struct viewer *watch)
     struct random *random = &all->random;
     hashtab_fini(&watch->versions);
     watch->versions = (struct hashtab){ 0 };
-    watch->is_ready = false;
-    watch->is_initial = !watch->token && random_percent(random, 50);
-    if (!watch->token) {
+    watch->excused_us = all->config.schedule->now_us;
+    watch->is_initial = !watch->token && !watch->is_steady && random_percent(random, 50);
+    if (!watch->token && !watch->is_steady) {
         size_t count = sizeof prefixes / sizeof *prefixes;
         strcpy(watch->prefix, prefixes[random_below(random, count)]);
     }
     watch->places = watch->token ? watch->token_places : (struct places){ { 0 } };
-    struct cairn_watch_options options = { .prefix = watch->prefix,
-                                           .prefix_size = strlen(watch->prefix),
-                                           .since = watch->token,
-                                           .initial = watch->is_initial,
-                                           .timeout_ms = TIMEOUT_MS };
-    uint64_t now_us = caller_now_us(&all->caller);
-    int status = core_watch_open(all->caller.core, &options, now_us, &watch->core);
-    CHECK(status == 0);
+    open_watch(watch, watch->token, watch->is_initial);
     LOG_INFO(all->config.logger, "watch \"%s\" begins%s%s", watch->prefix,
              watch->is_initial ? " with what is there" : "", watch->token ? " from a token" : "");
     all->begun++;
-    status = core_watch_fetch(watch->core, on_changes, watch, now_us);
-    CHECK(status == 0);
-    caller_wake(&all->caller);
     env_timer_start(&all->caller.env->env, &watch->again, random_delay(random, LIFE_US));
 }
 
@@ -411,7 +510,7 @@ static void on_again(struct env_timer *timer)
 {
     struct viewer *watch = container_of(timer, struct viewer, again);
     struct watchers *all = watch->all;
-    if (watch->core && all->is_ending) {
+    if (watch->core && (all->is_ending || watch->is_steady)) {
         return;
     }
     if (watch->core && random_percent(&all->random, BREAK_PERCENT)) {
@@ -472,7 +571,8 @@ bool watchers_are_done(const struct watchers *all)
     for (int i = 0; i < WATCHES; i++) {
         const struct truth *missing;
         const struct viewer *watch = &all->watches[i];
-        if (!watch->core || !watch->is_ready || !is_told(watch, &missing)) {
+        if (!watch->core || !watch->is_ready || silence_ms(watch) > OUTAGE_MS ||
+            !is_told(watch, &missing)) {
             return false;
         }
     }
@@ -484,7 +584,8 @@ void watchers_tell(const struct watchers *all)
     for (int i = 0; i < WATCHES; i++) {
         const struct truth *missing = NULL;
         const struct viewer *watch = &all->watches[i];
-        bool is_done = watch->core && watch->is_ready && is_told(watch, &missing);
+        bool is_done = watch->core && watch->is_ready && is_told(watch, &missing) &&
+                       silence_ms(watch) <= OUTAGE_MS;
         LOG_INFO(all->config.logger, "watch \"%s\"%s: %s%s %.*s version %lu", watch->prefix,
                  watch->is_initial ? " (initial)" : "", is_done ? "done" : "not done",
                  watch->is_ready ? "" : ", not ready", missing ? (int)missing->key_size : 0,
@@ -510,12 +611,17 @@ struct watchers *watchers_new(const struct watchers_config *config)
     for (int i = 0; i < WATCHES; i++) {
         all->watches[i].all = all;
         all->watches[i].again.fire = on_again;
+        all->watches[i].is_steady = i < STEADY_WATCHES;
     }
+    /* One steady watch sees every change, the other none: only its places move. */
+    strcpy(all->watches[1].prefix, "zzz");
+    all->poll.fire = on_poll;
     return all;
 }
 
 void watchers_begin(struct watchers *all)
 {
+    env_timer_start(&all->caller.env->env, &all->poll, POLL_US);
     for (int i = 0; i < WATCHES; i++) {
         env_timer_start(&all->caller.env->env, &all->watches[i].again,
                         random_delay(&all->random, LIFE_US));
@@ -524,6 +630,7 @@ void watchers_begin(struct watchers *all)
 
 void watchers_rest(struct watchers *all)
 {
+    env_timer_stop(&all->caller.env->env, &all->poll);
     for (int i = 0; i < WATCHES; i++) {
         env_timer_stop(&all->caller.env->env, &all->watches[i].again);
         if (all->watches[i].core) {

@@ -174,6 +174,12 @@ static void bend_run(struct world *world, struct random *draw)
         world->flush_bytes = 64 << 10;
         world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2 * SECOND_US);
         return;
+    case BIAS_RESTARTS:
+        allow_only(world, 1ull << FAULT_CRASH_ALL | 1ull << FAULT_POWER_ALL);
+        world->mix = 1u << WORKLOAD_RECREATE | 1u << WORKLOAD_REGISTER;
+        world->flush_bytes = 64 << 10;
+        world->fault_interval_us = 10 * SECOND_US;
+        return;
     case BIAS_EXPIRY:
         /* One wrong clock does no harm to lives that are measured, nor does a start or an absence to those that are dated; both together may.
          * Leadership moves with the clocks: whose is wrong hands it over. Who has no memory for connections is absent. */
@@ -323,7 +329,9 @@ static void draw_watchers(struct world *world)
     struct random draw =
         random_stream(world->options->seed, 5); /* runs without any are what they were */
     world->watch_bytes = 1ull << random_between(&draw, 12, world->bias == BIAS_WATCHES ? 14 : 20);
-    if (!random_percent(&draw, WATCHERS_PERCENT) && world->bias != BIAS_WATCHES &&
+    bool has_only_restarts = world->bias == BIAS_RESTARTS;
+    world->watch_bytes = has_only_restarts ? 8 << 20 : world->watch_bytes;
+    if (!random_percent(&draw, WATCHERS_PERCENT) && world->bias != BIAS_WATCHES && !has_only_restarts &&
         world->bias != BIAS_EXPIRY) {
         return;
     }
@@ -333,6 +341,7 @@ static void draw_watchers(struct world *world)
                                                               .machine = NETWORK_MACHINES_MAX - 1,
                                                               .seed = world->options->seed,
                                                               .endpoints = world->endpoints,
+                                                              .has_only_restarts = has_only_restarts,
                                                               .violated = world_note_violation,
                                                               .ctx = world });
 }
@@ -426,7 +435,7 @@ void world_init(struct world *world)
     }
     draw_builds(world);
     struct random guests = random_stream(seed, 3); /* runs without one are what they were */
-    if (world->node_count > 1 && random_percent(&guests, GUEST_PERCENT)) {
+    if (world->node_count > 1 && world->bias != BIAS_RESTARTS && random_percent(&guests, GUEST_PERCENT)) {
         world_init_guest(world);
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);

@@ -71,6 +71,9 @@ void world_end_process(struct world_node *node, enum env_sim_end end)
 {
     env_sim_kill(node->env, end);
     checker_node_ended(&node->world->checker, node->number);
+    if (node->world->watchers) {
+        watchers_node_ended(node->world->watchers);
+    }
     if (node->server) {
         server_abandon(node->server);
         node->server = NULL;
