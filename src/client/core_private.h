@@ -2,6 +2,7 @@
  *
  *   core.c     open, close, step, timers, the session, errors for people
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer
+ *   mismatch.c decides when another cluster has replaced this one
  *   route.c    topology, primaries, which link a key goes to
  *   call.c     the life of an operation: submitted, routed, repeated, finished
  *   exchange.c operations to frames, frames to results
@@ -24,6 +25,7 @@
 
 #include "base/attributes.h"
 #include "base/check.h"
+#include "base/hashtab.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/name.h"
@@ -165,6 +167,8 @@ struct link {
     uint64_t number; /* the transport's name of the present connection */
     const char *waits_for; /* CONNECTING; NULL: the other side */
     uint32_t failures;
+    uint64_t refused_us; /* when the last attempt to connect failed; 0: it succeeded, or none was made */
+    bool is_foreign;     /* that attempt reached a node of another cluster */
     uint64_t heard_us;  /* when an answer last came or the first unanswered frame was sent; */
     uint64_t alive_us;  /* the same, where any byte is enough */
     bool is_cut_off;    /* by its last sign of life, the node knows no primary of some partition */
@@ -229,6 +233,10 @@ void link_fini(struct core *core);
 void link_flush_all(struct core *core);
 void question_ask(struct core *core, struct question *question, struct link *link);
 void question_withdraw(struct question *question);
+
+/* mismatch.c: an attempt to connect has failed; is_foreign: it reached another cluster. Ends all
+ * requests if that cluster has replaced this one. */
+void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign);
 
 /* --- Operations */
 
@@ -338,6 +346,8 @@ uint64_t operation_answer_due_us(const struct operation *operation);
 bool operation_may_fly(const struct core *core, const struct operation *operation,
                        const struct link *link);
 void call_cancel_all(struct core *core);
+/* Ends all operations with this status. No link may be READY. */
+void call_fail_all(struct core *core, int status);
 void call_fini(struct core *core);
 int call_callbacks(struct core *core);
 /* Sends every READY operation on its way: onto a link's queue, or to wait for what is missing. */
@@ -423,7 +433,9 @@ void own_rights_fini(struct core *core);
 int stream_callbacks(struct core *core);
 void stream_topology_came(struct core *core);
 void stream_refused(struct core *core, int status);
+void stream_fail_all(struct core *core, int status);
 void watches_refused(struct core *core, int status);
+void watches_fail_all(struct core *core, int status);
 void stream_drive(struct core *core);
 
 /* --- Locks: those that are being given back end here. */
@@ -439,10 +451,21 @@ struct watch_place {
     uint32_t seen;
     uint64_t from; /* 0: not known yet */
 };
-/* The places (by group) of a cluster as a text, for people to keep; appended with an end mark that does not count. False: there is no memory. */
-bool watch_token_make(struct mem_gate *gate, const uint8_t *cluster_id, const struct watch_place *places, size_t count, struct buf *out);
-/* The places that the text has (mem_free), by group. ERR_USAGE: it is no such text; ERR_NO_MEMORY. *cluster: compare with watch_token_cluster. */
-int watch_token_read(struct mem_gate *gate, const char *text, struct watch_place **places, size_t *count, uint32_t *cluster);
+/* The contents of a watch token. */
+struct watch_token {
+    uint32_t cluster;           /* watch_token_cluster of the cluster's id */
+    struct watch_place *places; /* sorted by group */
+    size_t place_count;
+    /* Versions that an initial scan has delivered and that lie beyond the places, by key hash. */
+    struct hashtab known;
+};
+/* Entries in `known`, at most: tokens must fit into an HTTP header. */
+enum { WATCH_TOKEN_KNOWN_MAX = 128 };
+/* Appends the token as text, with a terminating NUL that out->size excludes. False: no memory. */
+bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, struct buf *out);
+/* Fills *out, which the caller passes to watch_token_fini. ERR_USAGE: not a token; ERR_NO_MEMORY. */
+int watch_token_read(struct mem_gate *gate, const char *text, struct watch_token *out);
+void watch_token_fini(struct watch_token *token);
 uint32_t watch_token_cluster(const uint8_t *cluster_id);
 
 /* --- The whole */
@@ -472,6 +495,7 @@ struct core {
     struct list links;
     uint64_t next_link, next_ask;
     bool was_reached; /* some node answered a hello once */
+    uint64_t replaced_us; /* since when only another cluster has answered (mismatch.c); 0: not so */
 
     uint8_t cluster_id[16];
     bool has_cluster;

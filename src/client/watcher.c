@@ -22,6 +22,7 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "wire/change_page.h"
@@ -42,6 +43,7 @@ struct part {
     uint32_t failures;
     uint64_t retry_us; /* homeless until then */
     uint64_t heard_us;
+    uint64_t too_old_us; /* when the first node since then said "too old"; 0: none has */
     bool is_heard; /* some node has said that it goes on from this place */
 };
 
@@ -73,16 +75,14 @@ struct core_watch {
     size_t source_count;
     uint64_t epoch;            /* of that */
     size_t turn;               /* whose page comes next */
-    struct watch_place *since; /* what a token said, until the topology is known */
-    size_t since_count;
-    uint32_t since_cluster;
+    struct watch_token since;  /* of a resumed watch; else zeroed */
     uint8_t *last; /* the page of the change that was handed out last, */
     uint8_t *lent; /* if it is this one, it only waits for the next call (W3) */
     struct core_scan *scan;
     bool is_scan_fetched; /* its next page: scan_has_more will be called */
     struct hashtab
         known; /* versions that the scan has shown, and that will come as changes, by the key's hash */
-    struct buf token;
+    struct buf token; /* as returned last; until a resumed watch is ready, the one that it was given */
     void (*done)(void *arg, int status);
     void *arg;
     uint64_t called_step;
@@ -111,6 +111,14 @@ void watches_refused(struct core *core, int status)
         if (!watch->is_built) {
             watch_fail(watch, status, NULL);
         }
+    }
+}
+
+void watches_fail_all(struct core *core, int status)
+{
+    LIST_FOR(at, &core->watches)
+    {
+        watch_fail(container_of(at, struct core_watch, node), status, NULL);
     }
 }
 
@@ -185,9 +193,9 @@ static bool make_sources(struct core_watch *watch)
 /* The place that a token names for a group; false: none. */
 static bool find_since(const struct core_watch *watch, uint32_t group, struct watch_place *out)
 {
-    for (size_t i = 0; i < watch->since_count; i++) {
-        if (watch->since[i].group == group) {
-            *out = watch->since[i];
+    for (size_t i = 0; i < watch->since.place_count; i++) {
+        if (watch->since.places[i].group == group) {
+            *out = watch->since.places[i];
             return true;
         }
     }
@@ -218,8 +226,8 @@ static int make_parts(struct core_watch *watch)
     for (size_t i = 0; i < watch->part_count; i++) {
         struct part *part = &watch->parts[i];
         part->place.group = topology->partitions[first + i].group;
-        if (watch->since && !find_since(watch, part->place.group, &part->place)) {
-            return watch->since_count == 1 ? ERR_USAGE : ERR_TOO_OLD;
+        if (watch->since.places && !find_since(watch, part->place.group, &part->place)) {
+            return watch->since.place_count == 1 ? ERR_USAGE : ERR_TOO_OLD;
         }
     }
     qsort(watch->parts, watch->part_count, sizeof *watch->parts, compare_parts);
@@ -243,8 +251,8 @@ static void watch_build(struct core_watch *watch)
 {
     struct core *core = watch->core;
     int status = 0;
-    if (watch->since && core->has_cluster &&
-        watch->since_cluster != watch_token_cluster(core->cluster_id)) {
+    if (watch->since.places && core->has_cluster &&
+        watch->since.cluster != watch_token_cluster(core->cluster_id)) {
         watch_fail(watch, ERR_USAGE, "the token is of another cluster");
         return;
     }
@@ -317,8 +325,9 @@ static void deal_out(struct core_watch *watch, uint32_t number)
         source->is_changed = true;
         return;
     }
-    /* Who might remember may be away for good. */
-    bool is_over = part->too_old != 0 && core->now_us - part->heard_us > watch->timeout_us;
+    /* A replica that may remember gets the watch's timeout to come back, but it may be gone for good.
+     * The outage before does not count: only a partition with a majority says "too old". */
+    bool is_over = part->too_old != 0 && core->now_us - part->too_old_us > watch->timeout_us;
     if (!remember || is_over) {
         watch_fail(watch, ERR_TOO_OLD, "begin anew");
         return;
@@ -461,6 +470,9 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
         if (place->verdict != CAIRN__V1__WATCH_PLACE__VERDICT__WELL) {
             bool is_too_old = place->verdict == CAIRN__V1__WATCH_PLACE__VERDICT__TOO_OLD;
             part->too_old |= is_too_old ? bit : 0;
+            if (is_too_old && part->too_old_us == 0) {
+                part->too_old_us = watch->core->now_us;
+            }
             is_elsewhere = is_elsewhere || !is_too_old;
             make_homeless(watch, part);
             continue;
@@ -469,7 +481,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
         if (part->place.from == 0) { /* the page has nothing of what it begins with */
             part->place = part->next;
         }
-        part->tried = part->too_old = 0;
+        part->tried = part->too_old = part->too_old_us = 0;
         part->failures = 0;
         part->heard_us = watch->core->now_us;
         part->is_heard = true;
@@ -696,6 +708,37 @@ int watch_callbacks(struct core *core)
 
 /* --- The caller's side */
 
+/* Continues from a token. On failure the caller frees what was filled in. */
+static int resume(struct core *core, struct core_watch *watch, const char *token)
+{
+    size_t size = strlen(token) + 1;
+    int status = watch_token_read(core->gate, token, &watch->since);
+    if (status == ERR_USAGE) {
+        core_set_error(core, status, "malformed token");
+    }
+    if (status != 0) {
+        return status;
+    }
+    watch->known = watch->since.known;
+    watch->since.known = (struct hashtab){ 0 };
+    if (!buf_try_reserve(&watch->token, core->gate, size)) {
+        return ERR_NO_MEMORY;
+    }
+    buf_append(&watch->token, token, size);
+    return 0;
+}
+
+static void watch_free(struct core_watch *watch)
+{
+    hashtab_fini(&watch->known);
+    watch_token_fini(&watch->since);
+    buf_fini(&watch->filter);
+    buf_fini(&watch->token);
+    mem_free(watch->lent);
+    mem_free(watch->parts);
+    mem_free(watch);
+}
+
 int core_watch_open(struct core *core, const struct cairn_watch_options *options, uint64_t now_us,
                     struct core_watch **out)
 {
@@ -713,21 +756,15 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     struct core_watch *watch = MEM_TRY_NEW(core->gate, struct core_watch);
     int status = watch && buf_try_reserve(&watch->filter, core->gate, size + 1) ? 0 : ERR_NO_MEMORY;
     if (status == 0 && options->since) {
-        status = watch_token_read(core->gate, options->since, &watch->since, &watch->since_count,
-                                  &watch->since_cluster);
-        if (status == ERR_USAGE) {
-            core_set_error(core, status, "malformed token");
-        }
+        status = resume(core, watch, options->since);
     }
     if (status == 0 && !timers_reserve(core, 1)) {
-        mem_free(watch->since);
         status = ERR_NO_MEMORY;
     }
     if (status != 0) {
         if (watch) {
-            buf_fini(&watch->filter);
+            watch_free(watch);
         }
-        mem_free(watch);
         return status;
     }
     buf_append(&watch->filter, filter, size);
@@ -746,6 +783,7 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     return 0;
 }
 
+/* Tokens contain these hashes, so the function must not change. */
 static uint64_t hash_of(struct span key)
 {
     return hash_key(0x5eed, key);
@@ -886,10 +924,12 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
             take_places(source);
             watch->core->watches_dirty = true;
         }
-        if (is_given) {
-            return 1; /* the same node's others follow */
+        if (!source->memory) {
+            watch->turn++; /* after each page, or a busy node would starve the others */
         }
-        watch->turn++;
+        if (is_given) {
+            return 1;
+        }
     }
     return ERR_BUSY;
 }
@@ -940,39 +980,52 @@ void core_watch_unfetch(struct core_watch *watch)
     watch->done = NULL;
 }
 
+/* Whether a token can hold the known keys. Below LEVEL_0_2 a node's HTTP interface may not read it. */
+static bool can_make_token(const struct core_watch *watch)
+{
+    return watch->known.count == 0 || (watch->known.count <= WATCH_TOKEN_KNOWN_MAX &&
+                                       watch->core->topology->feature_level >= LEVEL_0_2);
+}
+
 const char *core_watch_token(struct core_watch *watch)
 {
     struct core *core = watch->core;
-    struct watch_place *places =
-        mem_try_alloc(core->gate, (watch->part_count + 1) * sizeof *places);
-    buf_clear(&watch->token);
-    bool is_known_now = watch->is_ready && watch->known.count == 0;
-    for (size_t i = 0; places && i < watch->part_count; i++) {
-        places[i] = watch->parts[i].place;
+    if (!watch->is_ready) {
+        return watch->since.places ? (const char *)watch->token.data : "";
     }
-    bool is_made =
-        places && is_known_now &&
-        watch_token_make(core->gate, core->cluster_id, places, watch->part_count, &watch->token);
-    mem_free(places);
+    if (!can_make_token(watch)) {
+        return "";
+    }
+    struct watch_token token = {
+        .cluster = watch_token_cluster(core->cluster_id),
+        .places = mem_try_alloc(core->gate, watch->part_count * sizeof *token.places),
+        .place_count = watch->part_count,
+        .known = watch->known, /* borrowed */
+    };
+    for (size_t i = 0; token.places && i < watch->part_count; i++) {
+        token.places[i] = watch->parts[i].place;
+    }
+    buf_clear(&watch->token);
+    bool is_made = token.places && watch_token_make(core->gate, &token, &watch->token);
+    mem_free(token.places);
     return is_made ? (const char *)watch->token.data : "";
 }
 
 int core_watch_has_reached(struct core_watch *watch, const char *token)
 {
-    struct watch_place *places;
-    size_t count;
-    uint32_t cluster;
-    int status = watch_token_read(watch->core->gate, token, &places, &count, &cluster);
+    struct watch_token other;
+    int status = watch_token_read(watch->core->gate, token, &other);
     if (status != 0) {
         return status;
     }
     bool has = watch->is_ready;
-    for (size_t i = 0; i < count && has; i++) {
-        const struct part *part = find_part(watch, places[i].group);
-        has = part && (part->place.from > places[i].from ||
-                       (part->place.from == places[i].from && part->place.seen >= places[i].seen));
+    for (size_t i = 0; i < other.place_count && has; i++) {
+        const struct watch_place *place = &other.places[i];
+        const struct part *part = find_part(watch, place->group);
+        has = part && (part->place.from > place->from ||
+                       (part->place.from == place->from && part->place.seen >= place->seen));
     }
-    mem_free(places);
+    watch_token_fini(&other);
     return has;
 }
 
@@ -996,11 +1049,5 @@ void core_watch_close(struct core_watch *watch)
     timer_clear(core, &watch->timer);
     timers_release(core, 1);
     list_remove(&watch->node);
-    hashtab_fini(&watch->known);
-    buf_fini(&watch->filter);
-    buf_fini(&watch->token);
-    mem_free(watch->lent);
-    mem_free(watch->parts);
-    mem_free(watch->since);
-    mem_free(watch);
+    watch_free(watch);
 }
