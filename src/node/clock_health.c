@@ -53,6 +53,7 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
     if (distance((int64_t)began_us, (int64_t)clocks->own_began_us) > LEAP_US) {
         memset(clocks->ears, 0, sizeof clocks->ears);
         clocks->correct_us = 0; /* perhaps it was put right */
+        clocks->is_confirmed = false;
     }
     clocks->own_began_us = began_us;
 }
@@ -65,6 +66,7 @@ void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_u
     struct clock_ear *ear = &clocks->ears[other];
     int64_t behind_us = (int64_t)(own_wall_us - wall_us);
     turn_period(ear, now_us);
+    ear->last_us = behind_us;
     if (!ear->is_known[0] || behind_us < ear->least_us[0]) {
         ear->least_us[0] = behind_us;
         ear->is_known[0] = true;
@@ -174,6 +176,19 @@ void clock_health_remove(struct clock_health *clocks, size_t other, size_t count
     clocks->agrees[last] = false;
 }
 
+/* Remembers the range of a majority of clocks. It contains at least one that is right, and the
+ * monotonic clock carries it on when wall clocks jump or the other nodes fall silent. */
+static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_t last_us)
+{
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    clocks->agreed = (struct clock_date){ own_us + first_us, own_us + last_us };
+    if (first_us >= -AGREE_US && last_us <= AGREE_US) {
+        clocks->is_confirmed = true;
+    } else if (clocks->own.is_wrong) {
+        clocks->is_confirmed = false;
+    }
+}
+
 enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     struct sight sights[LIMIT_NODES + 1];
@@ -182,6 +197,7 @@ enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, 
     if (first == known) {
         return known > 1 ? look_at_split(clocks, now_us, sights, known) : CLOCK_NO_NEWS;
     }
+    note_agreement(clocks, sights[first].at_us, sights[first + majority - 1].at_us);
     int64_t middle_us = sights[first + majority / 2].at_us;
     for (size_t i = 0; i < known; i++) {
         if (sights[i].other < LIMIT_NODES) {
@@ -197,4 +213,87 @@ enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, 
         return clocks->own.is_wrong ? CLOCK_WRONG : CLOCK_RIGHT;
     }
     return was_split ? CLOCK_UNITED : CLOCK_NO_NEWS;
+}
+
+/* --- The date */
+
+/* What each source says of the date. Both bounds are sorted, each on its own. */
+struct votes {
+    int64_t earliest_us[LIMIT_NODES + 2], latest_us[LIMIT_NODES + 2];
+    size_t count;
+};
+
+static void insert_sorted(int64_t *values, size_t count, int64_t value)
+{
+    for (; count > 0 && values[count - 1] > value; count--) {
+        values[count] = values[count - 1];
+    }
+    values[count] = value;
+}
+
+static void vote(struct votes *votes, struct clock_date date)
+{
+    insert_sorted(votes->earliest_us, votes->count, date.earliest_us);
+    insert_sorted(votes->latest_us, votes->count, date.latest_us);
+    votes->count++;
+}
+
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* A frame that looks much older than the ones before it was delayed, or its sender's clock was set
+ * back. The two bounds cover both cases. */
+static struct clock_date date_heard(const struct clock_ear *ear, int64_t own_us)
+{
+    int64_t least_us = least(ear);
+    int64_t most_us = ear->last_us > least_us + LEAP_US ? ear->last_us : least_us;
+    return (struct clock_date){ own_us - most_us, own_us - least_us };
+}
+
+/* The own clock is in doubt, so it is one vote among the clocks that are heard and the last
+ * agreement. More than half of the votes are at or after the earliest date, and more than half are
+ * at or before the latest, so a minority cannot move either bound to the unsafe side. */
+static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_us, size_t count,
+                                      bool needs_witness)
+{
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    struct votes votes = { .count = 0 };
+    bool has_agreed = clocks->agreed.latest_us != 0;
+    vote(&votes, (struct clock_date){ own_us, own_us });
+    if (has_agreed) {
+        vote(&votes, clocks->agreed);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct clock_ear *ear = &clocks->ears[i];
+        turn_period(ear, now_us);
+        if (ear->is_known[0] || ear->is_known[1]) {
+            vote(&votes, date_heard(ear, own_us));
+        }
+    }
+    if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
+        return (struct clock_date){ 0, later(own_us, clocks->told_latest_us) };
+    }
+    int64_t latest_us = votes.latest_us[votes.count / 2];
+    /* Delayed frames make all other clocks look slow. Only an agreement overrules the own one. */
+    return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
+                                has_agreed ? latest_us : later(latest_us, own_us) };
+}
+
+struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us,
+                                    uint64_t own_wall_us, size_t count, bool needs_witness)
+{
+    CHECK(count <= LIMIT_NODES);
+    note_leap(clocks, now_us, own_wall_us);
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    struct clock_date date = clocks->agreed;
+    if (clocks->is_confirmed) {
+        date.earliest_us = own_us < date.earliest_us ? own_us : date.earliest_us;
+        date.latest_us = later(own_us, date.latest_us);
+    } else {
+        date = date_by_vote(clocks, now_us, count, needs_witness);
+    }
+    clocks->told_latest_us = date.latest_us;
+    return date;
 }

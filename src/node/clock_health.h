@@ -17,7 +17,15 @@
 struct clock_ear {
     int64_t least_us[2]; /* of the period at hand, and of the one before */
     uint64_t begun_us;   /* when the one at hand began; 0: nothing was heard yet */
+    int64_t last_us;     /* of the newest frame */
     bool is_known[2];
+};
+
+/* Bounds on the true date, each as the date at which the own monotonic clock was 0 (µs since 1970).
+ * They hold while most of the clocks that this node hears are right. */
+struct clock_date {
+    int64_t earliest_us; /* 0: unknown */
+    int64_t latest_us;
 };
 
 /* What was found of one node. Zeroed: right. */
@@ -35,6 +43,9 @@ struct clock_health {
     int64_t off_us;             /* the own clock against the majority's, or where there is none, against the farthest; ahead is positive */
     bool agrees[LIMIT_NODES];   /* who is that */
     int64_t correct_us;         /* what is to be taken from the own clock: a majority says so. 0: it is as good as theirs */
+    struct clock_date agreed;   /* the range of the last majority that agreed; zeroed: none yet */
+    bool is_confirmed;          /* the own clock agreed with a majority and has not jumped since */
+    int64_t told_latest_us;     /* the last result of clock_health_date */
 };
 
 /* Another node's clock showed wall_us when it sent what arrives now. */
@@ -46,5 +57,11 @@ void clock_health_remove(struct clock_health *clocks, size_t other, size_t count
 enum clock_news { CLOCK_NO_NEWS, CLOCK_WRONG, CLOCK_RIGHT, CLOCK_SPLIT, CLOCK_UNITED };
 /* From the tick; count: of the other nodes. What has changed for the own clock. */
 enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, size_t count);
+
+/* Returns bounds on the date. A TTL starts at the latest date and is compared with the earliest,
+ * so a wrong clock can delay an expiry but cannot advance it. `count` is the number of other nodes.
+ * With `needs_witness`, the own clock alone establishes no earliest date. */
+struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us,
+                                    uint64_t own_wall_us, size_t count, bool needs_witness);
 
 #endif

@@ -472,7 +472,7 @@ static void tick_partitions(struct node *node)
 static void expire_keys(struct node *node)
 {
     uint64_t now_us = env_now_us(node->env);
-    store_tell_date(node->store, hlc_wall(&node->hlc, env_wall_us(node->env)), now_us);
+    store_tell_date(node->store, now_us + (uint64_t)node_date(node).earliest_us, now_us);
     if (store_has_due(node->store, now_us)) {
         requests_expire(&node->requests, now_us);
     }

@@ -26,6 +26,17 @@ void node_tell_clock(struct node *node)
     }
 }
 
+struct clock_date node_date(struct node *node)
+{
+    /* The primary of a replicated partition always hears another node. */
+    bool needs_witness = node->groups.topology->partitions[1].replica_count > 1;
+    uint64_t wall_us = env_wall_us(node->env);
+    struct clock_date date = clock_health_date(&node->clocks, env_now_us(node->env), wall_us,
+                                               node->links.count, needs_witness);
+    node->hlc.ahead_us = node->clocks.correct_us;
+    return date;
+}
+
 bool node_is_clock_wrong(const struct node *node, uint64_t node_id)
 {
     const struct peer_link *link =
@@ -62,6 +73,7 @@ void node_look_at_clocks(struct node *node)
     if (node->ticks % LOOK_TICKS != 0) {
         return;
     }
+    node_date(node); /* notices a jump of the own clock, also where no other node is heard */
     enum clock_news news =
         clock_health_look(&node->clocks, env_now_us(node->env), node->links.count);
     node->hlc.ahead_us = node->clocks.correct_us;

@@ -111,6 +111,13 @@ static bool on_unfit_asked(void *ctx, uint64_t node_id)
     return is_slow || node_is_clock_wrong(node, node_id);
 }
 
+static uint64_t on_latest_date_asked(void *ctx)
+{
+    struct node *node = ctx;
+    int64_t latest_us = node_date(node).latest_us;
+    return env_now_us(node->env) + (uint64_t)latest_us;
+}
+
 static void on_partition_wake(void *ctx, struct replica *replica)
 {
     struct node *node = ctx;
@@ -229,6 +236,7 @@ void node_hear_partitions(struct node *node, struct replica_host *host)
     host->image_offered = on_image_offered;
     host->undecided = on_undecided;
     host->is_unfit = on_unfit_asked;
+    host->latest_date_us = on_latest_date_asked;
     host->failed = on_partition_failed;
     host->ctx = node;
 }

@@ -264,6 +264,8 @@ void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t w
 /* The frames that leave now say what the own one shows: those of one turn in a millisecond. */
 void node_tell_clock(struct node *node);
 void node_look_at_clocks(struct node *node);
+/* Bounds on the date, as of this moment. */
+struct clock_date node_date(struct node *node);
 bool node_is_clock_wrong(const struct node *node, uint64_t node_id);
 
 /* All counters, those included that are kept elsewhere; ctx: the node. */

@@ -106,6 +106,8 @@ struct replica_host {
     void (*undecided)(void *ctx, struct replica *replica);
     /* The node's disk is slow, or its clock wrong: who leads there is to hand over, and nobody hands over to it. */
     bool (*is_unfit)(void *ctx, uint64_t node_id);
+    /* The latest that the date can be now, in µs since 1970: a TTL starts there. */
+    uint64_t (*latest_date_us)(void *ctx);
     /* Entries cannot be read or applied: the node must stop. */
     void (*failed)(void *ctx, struct replica *replica, const struct err *err);
     void *ctx;

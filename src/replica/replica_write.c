@@ -6,6 +6,7 @@
 #include "base/hlc.h"
 
 enum { PROPOSE_ENTRIES_MAX = 1024 }; /* of one turn; the rest goes in the next */
+enum { DATE_SLACK_US = 50 * 1000 };  /* see moment_us; well below EXPIRY_MARGIN_US */
 
 bool replica_cannot_serve(const struct replica *replica)
 {
@@ -123,6 +124,15 @@ static bool date(const struct replica *replica, struct replica_write *write)
     return dated != NULL;
 }
 
+/* The date of a write, at which its TTL starts. Replicas that restart know only this date, so it
+ * must not be early. It is the date of the entry, `entry_us`, unless a wrong clock has moved that
+ * away from `latest_us`, the latest that the date can be. */
+static uint64_t moment_us(uint64_t entry_us, uint64_t latest_us)
+{
+    bool is_right = entry_us + DATE_SLACK_US >= latest_us && entry_us <= latest_us + HLC_DATED_US;
+    return is_right ? entry_us : latest_us;
+}
+
 void replica_propose_queued(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
@@ -135,6 +145,7 @@ void replica_propose_queued(struct replica *replica)
         list_is_empty(&replica->queued)) {
         return; /* I3; they wait */
     }
+    uint64_t latest_us = replica->host->latest_date_us(replica->host->ctx);
     uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
     uint64_t now_us = env_now_us(replica->host->env);
     hlc_hear(replica->host->hlc, store_replica_time(replica->store), wall_us, now_us); /* I3 */
@@ -177,7 +188,8 @@ void replica_propose_queued(struct replica *replica)
         struct replica_write *write =
             container_of(list_take_first(&replica->queued), struct replica_write, link);
         uint64_t time = hlc_next(replica->host->hlc, wall_us, now_us, is_dated);
-        command_set_time(write->payload, time, is_dated ? wall_us : hlc_to_us(time));
+        command_set_time(write->payload, time,
+                         moment_us(is_dated ? wall_us : hlc_to_us(time), latest_us));
         write->index = first + i;
         write->term = raft->term;
         replica_count_unapplied(replica, sizes[i] + BUDGET_ENTRY_BYTES, 0);

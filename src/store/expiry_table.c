@@ -162,6 +162,7 @@ void expiry_table_visit(const struct expiry_table *table, uint64_t by_us,
 uint64_t expiry_due_us(const struct expiry *expiry, int64_t date_us)
 {
     int64_t due_us = (int64_t)expiry->expires_at_us - date_us;
+    due_us += expiry->is_exact || due_us > INT64_MAX - EXPIRY_MARGIN_US ? 0 : EXPIRY_MARGIN_US;
     uint64_t dated_us = due_us > 0 ? (uint64_t)due_us : 0;
     return dated_us < expiry->latest_us ? dated_us : expiry->latest_us;
 }

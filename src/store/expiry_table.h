@@ -17,12 +17,17 @@
 
 #define EXPIRY_NEVER UINT64_MAX
 
+/* Correct clocks differ a little. A date that one node derived from a TTL is therefore due this
+ * much later on another node. */
+enum { EXPIRY_MARGIN_US = 250 * 1000 };
+
 struct expiry {
     struct expiry *next;    /* in its bucket */
     uint64_t hash;
     size_t heap_at;         /* while due_us says a time */
     uint64_t due_us;        /* by the own monotonic clock; EXPIRY_NEVER */
     bool is_dated;          /* due_us follows from expires_at_us, */
+    bool is_exact;          /* without EXPIRY_MARGIN_US, because the client gave that date, */
     uint64_t latest_us;     /* and is no later than this */
     /* What is replicated. */
     bool is_gone;           /* the key was deleted: its fence is remembered until then */

@@ -235,7 +235,7 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
 bool store_take_due(struct store_replica *replica, uint64_t now_us, struct buf *out);
 /* Whether there is any, in whatever replica. */
 bool store_has_due(struct store *store, uint64_t now_us);
-/* What the wall clock shows, as far as it is known to be right. To be told every tick. */
+/* `wall_us` is the earliest that the date can be at `now_us`. Call it at every tick. */
 void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us);
 /* What is applied from now on was committed long ago: what remains of a life can't be measured from now. */
 void store_replica_is_late(struct store_replica *replica, bool is_late);

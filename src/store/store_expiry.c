@@ -24,9 +24,10 @@
 enum {
     HEAD_BYTES = 25,
     STATE_KEY_BYTES = 17,
-    LEAP_US = 100 * 1000, /* of a wall clock; slewing does less between two ticks */
-    SETTLED_US =
-        1000 * 1000, /* a clock that leapt is believed, unless others contradict in that time */
+    /* The store's date lags the one that it is told by up to LAG_MAX_US and is never ahead. Each
+     * change sorts all keys again, so it leaves LAG_US of room for jitter. */
+    LAG_US = 2 * 1000,
+    LAG_MAX_US = 20 * 1000,
     ASK_US = 1000 * 1000,  /* an expiry that wasn't applied in that time is proposed again */
     TAKE_BYTES = 64 << 10, /* about, of one entry */
 };
@@ -131,6 +132,7 @@ static void find_next(const struct expiry *old, uint64_t index, const struct com
         out->expires_at_us = old->expires_at_us;
         out->due_us = old->due_us;
         out->is_dated = old->is_dated;
+        out->is_exact = old->is_exact;
         out->latest_us = old->latest_us;
     } else if (command->type != COMMAND_DELETE && sets_end(command)) {
         out->index = index;
@@ -144,6 +146,7 @@ static void measure(const struct store_replica *replica, const struct command *c
 {
     uint64_t life_us = expiry->is_gone ? FENCE_US : attributes_ttl_us(command->attributes.ttl);
     uint64_t latest_us = env_now_us(replica->store->config.env) + life_us;
+    expiry->is_exact = life_us == 0;
     expiry->is_dated = life_us == 0 || replica->is_late;
     expiry->latest_us = life_us == 0 ? EXPIRY_NEVER : latest_us;
     expiry->due_us = expiry->is_dated ? expiry_due_us(expiry, replica->store->date_us) : latest_us;
@@ -178,6 +181,7 @@ bool store_expiry_plan(struct store_replica *replica, uint64_t index, struct sto
     expiry->is_gone = next.is_gone;
     expiry->due_us = next.due_us;
     expiry->is_dated = next.is_dated;
+    expiry->is_exact = next.is_exact;
     expiry->latest_us = next.latest_us;
     if (next.expires_at_us != 0 && next.index == index) {
         measure(replica, command, expiry);
@@ -298,12 +302,12 @@ void store_replica_is_late(struct store_replica *replica, bool is_late)
 
 void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us)
 {
-    int64_t date_us = (int64_t)(wall_us - now_us), off_us = date_us - store->date_us;
-    if (off_us < LEAP_US && off_us > -LEAP_US) {
+    int64_t told_us = (int64_t)(wall_us - now_us);
+    if (told_us >= store->date_us && told_us <= store->date_us + LAG_MAX_US) {
         return;
     }
+    int64_t date_us = told_us - LAG_US;
     store->date_us = date_us;
-    store->dated_us = now_us;
     store->next_due_us = 0;
     LIST_FOR(link, &store->replicas)
     {
@@ -379,16 +383,13 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
 
 struct taking {
     const struct store_replica *replica;
-    uint64_t now_us;
     struct buf *out;
 };
 
 static bool take_due(void *ctx, const struct expiry *expiry)
 {
     struct taking *taking = ctx;
-    bool is_certain =
-        !expiry->is_dated || taking->now_us - taking->replica->store->dated_us >= SETTLED_US;
-    if (is_certain && !store_is_locked(taking->replica, expiry_key(expiry), true, UINT64_MAX)) {
+    if (!store_is_locked(taking->replica, expiry_key(expiry), true, UINT64_MAX)) {
         expiry_pack(taking->out, expiry);
     }
     return taking->out->size < TAKE_BYTES;
@@ -397,7 +398,7 @@ static bool take_due(void *ctx, const struct expiry *expiry)
 bool store_take_due(struct store_replica *replica, uint64_t now_us, struct buf *out)
 {
     struct expiry_table *expiries = replica->expiries;
-    struct taking taking = { replica, now_us, out };
+    struct taking taking = { replica, out };
     if (expiries->asked_us != 0 && now_us - expiries->asked_us < ASK_US) {
         return false;
     }

@@ -282,7 +282,6 @@ struct store {
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
     int64_t date_us;       /* what the wall clock shows when the monotonic one is 0 */
-    uint64_t dated_us;     /* since when, by the monotonic one */
     uint64_t next_due_us;  /* nothing is due before */
     struct store_stats stats;
 };

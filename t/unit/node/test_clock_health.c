@@ -14,6 +14,8 @@
 
 enum { OTHERS_MAX = 4, STEP_US = 100000 };
 
+static const uint64_t wall_us = 1700000000000000;
+
 struct play {
     struct clock_health clocks;
     uint64_t now_us;
@@ -32,7 +34,6 @@ static struct play begin(size_t count)
 
 static void pass(struct play *play, uint64_t us)
 {
-    const uint64_t wall_us = 1700000000000000;
     for (uint64_t end_us = play->now_us + us; play->now_us < end_us; play->now_us += STEP_US) {
         for (size_t i = 0; i < play->count; i++) {
             if (!play->is_silent[i]) {
@@ -146,6 +147,96 @@ static void what_comes_late_is_no_offset(void **state)
     assert_in_range(play.clocks.off_us + 2000, 0, 4000);
 }
 
+/* The bounds on the date, relative to the true one. */
+static struct clock_date date_error(struct play *play)
+{
+    struct clock_date date =
+        clock_health_date(&play->clocks, play->now_us,
+                          wall_us + play->now_us + (uint64_t)play->own_us, play->count, true);
+    return (struct clock_date){ date.earliest_us - (int64_t)wall_us,
+                                date.latest_us - (int64_t)wall_us };
+}
+
+static void assert_date_is_safe(struct play *play)
+{
+    struct clock_date error = date_error(play);
+    assert_true(error.earliest_us <= 0 && error.latest_us >= -1000);
+}
+
+static void assert_date_is_exact(struct play *play)
+{
+    struct clock_date error = date_error(play);
+    assert_date_is_safe(play);
+    assert_true(error.earliest_us >= -1000 && error.latest_us <= 0);
+}
+
+/* Each clock in turn jumps, by each amount, with each number of other nodes heard, both before and
+ * after a majority has agreed. The bounds hold from the moment of the jump. */
+static void one_wrong_clock_never_moves_the_date_to_the_unsafe_side(void **state)
+{
+    (void)state;
+    static const int64_t jumps_us[] = { 300000, -300000, 900000, -900000, HOUR_US, -HOUR_US };
+    for (size_t story = 0; story < (size_t)6 * OTHERS_MAX * 2 * 2; story++) {
+        struct play play = begin(OTHERS_MAX);
+        size_t heard = 1 + story / 6 % OTHERS_MAX;
+        bool is_own = story / 24 % 2, has_agreed = story / 48;
+        pass(&play, has_agreed ? SECOND_US : 0);
+        for (size_t i = heard; i < OTHERS_MAX; i++) {
+            play.is_silent[i] = true;
+        }
+        pass(&play, 5 * SECOND_US);
+        assert_date_is_exact(&play);
+        *(is_own ? &play.own_us : &play.off_us[0]) = jumps_us[story % 6];
+        for (int step = 0; step < 100; step++) {
+            assert_date_is_safe(&play);
+            pass(&play, STEP_US);
+        }
+        if (has_agreed && story % 6 >= 4) {
+            assert_date_is_exact(&play);
+        }
+    }
+}
+
+static void a_node_that_starts_alone_knows_no_date(void **state)
+{
+    (void)state;
+    struct play play = begin(2);
+    play.own_us = HOUR_US;
+    assert_true(date_error(&play).earliest_us == -(int64_t)wall_us);
+    play.is_silent[1] = true;
+    pass(&play, STEP_US);
+    assert_date_is_safe(&play);
+    play.is_silent[1] = false;
+    pass(&play, STEP_US);
+    assert_date_is_exact(&play);
+}
+
+/* For some seconds both look fast, because the least delay of each is remembered. */
+static void two_clocks_that_are_fast_in_turn_are_no_majority(void **state)
+{
+    (void)state;
+    struct play play = begin(2);
+    play.off_us[0] = HOUR_US;
+    pass(&play, 2 * SECOND_US + STEP_US);
+    play.off_us[0] = 0;
+    play.off_us[1] = HOUR_US;
+    for (int step = 0; step < 100; step++) {
+        pass(&play, STEP_US);
+        assert_date_is_safe(&play);
+    }
+}
+
+static void the_date_follows_when_all_clocks_are_set(void **state)
+{
+    (void)state;
+    struct play play = begin(2);
+    play.own_us = play.off_us[0] = play.off_us[1] = -HOUR_US;
+    pass(&play, SECOND_US);
+    play.own_us = play.off_us[0] = play.off_us[1] = 0;
+    pass(&play, STEP_US);
+    assert_date_is_exact(&play);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -154,6 +245,10 @@ int main(void)
         cmocka_unit_test(without_a_majority_nobody_is_wrong),
         cmocka_unit_test(few_say_nothing),
         cmocka_unit_test(what_comes_late_is_no_offset),
+        cmocka_unit_test(one_wrong_clock_never_moves_the_date_to_the_unsafe_side),
+        cmocka_unit_test(a_node_that_starts_alone_knows_no_date),
+        cmocka_unit_test(two_clocks_that_are_fast_in_turn_are_no_majority),
+        cmocka_unit_test(the_date_follows_when_all_clocks_are_set),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

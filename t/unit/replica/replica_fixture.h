@@ -62,6 +62,11 @@ static inline bool world_is_unfit(void *ctx, uint64_t node_id)
     return false;
 }
 
+static inline uint64_t world_latest_date_us(void *ctx)
+{
+    return env_wall_us(((struct world *)ctx)->host.env);
+}
+
 static inline void world_on_durable(void *ctx, uint32_t group, uint64_t index, uint64_t term)
 {
     struct world *world = ctx;
@@ -209,6 +214,7 @@ static inline void world_init(struct world *world, int entries, const struct top
                                            .are_chunks_awaited = &world->are_chunks_awaited,
                                            .quiet_until_ms = world->quiet_until_ms,
                                            .is_unfit = world_is_unfit,
+                                           .latest_date_us = world_latest_date_us,
                                            .spoke = world_on_partition,
                                            .wake = world_on_wake,
                                            .read_wanted = world_on_partition,

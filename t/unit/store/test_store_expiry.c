@@ -184,7 +184,7 @@ static void the_same_date_keeps_a_life(void **state)
     assert_false(is_due(fixture, "a"));
 }
 
-/* After a start only the date is known. A clock that has just leapt hides the key, but removes it only if it stays so. */
+/* After a start only the date is known. It counts with a margin for differences between clocks. */
 static void after_a_restart_the_date_counts(void **state)
 {
     struct fixture *fixture = *state;
@@ -197,10 +197,11 @@ static void after_a_restart_the_date_counts(void **state)
     store_tell_date(fixture->store, date_us + fixture->env.now_us + 3600ull * SECOND,
                     fixture->env.now_us);
     assert_true(is_due(fixture, "a"));
-    assert_int_equal(expire(fixture), 0);
     store_tell_date(fixture->store, date_us + fixture->env.now_us, fixture->env.now_us);
     assert_false(is_due(fixture, "a"));
-    fixture->env.now_us += 60 * SECOND;
+    fixture->env.now_us += 60 * SECOND + EXPIRY_MARGIN_US - 1;
+    assert_false(is_due(fixture, "a"));
+    fixture->env.now_us += SECOND / 50;
     assert_true(is_due(fixture, "a"));
     assert_true(expire(fixture) > 0);
     assert_false(exists(fixture, "a"));
