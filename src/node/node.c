@@ -403,9 +403,32 @@ static uint64_t probe_pause_us(const struct node *node)
 static void probe_disk(struct node *node, uint64_t now_us)
 {
     bool is_due = now_us - node->probed_us >= probe_pause_us(node);
-    if (is_due && !node_log_is_full(node)) { /* else there is no room for what nobody asked for */
+    bool has_room = !node_log_is_full(node) && !node->disks.room.is_full;
+    if (is_due && has_room) {
         node->probed_us = now_us;
         log_probe(node->log);
+    }
+}
+
+void node_tell_room(struct node *node)
+{
+    if (node->disks.room.is_full) {
+        LOG_WARN(node->logger, "event=room_short the disk or the store is full: primaries are "
+                               "handed over where the other replicas have room");
+    } else {
+        LOG_INFO(node->logger, "event=room_found primaries may return");
+    }
+}
+
+static void look_at_room(struct node *node, uint64_t now_us)
+{
+    uint64_t bytes = slow_disk_room_wanted(&node->disks, now_us);
+    int store = store_admit(node->store, bytes);
+    bool is_full = store == ERR_STORE_FULL || store == ERR_DISK_FULL ||
+                   log_admit(node->log, bytes) == ERR_DISK_FULL ||
+                   disk_reserve_refuses(node->reserve, bytes);
+    if (slow_disk_look_room(&node->disks, now_us, !is_full)) {
+        node_tell_room(node);
     }
 }
 
@@ -423,6 +446,7 @@ static void look_at_disks(struct node *node)
     if (slow_disk_look_log(&node->disks, now_us, log_us, logs_us, node->links.count)) {
         tell_verdict(node, "disk", &node->disks.log, log_us);
     }
+    look_at_room(node, now_us);
     probe_disk(node, now_us);
     if (slow_disk_look_flush(&node->disks, now_us, flush_us, node_flush_is_felt(node), flushes_us,
                              node->links.count)) {
@@ -433,7 +457,7 @@ static void look_at_disks(struct node *node)
             .log_us = u32_at_most(log_us),
             .flush_us = u32_at_most(flush_us),
             /* Who stops should lead as little: else the others hand back what it has handed over. */
-            .is_slow = slow_disk_is_slow(&node->disks) || node->is_stopping,
+            .is_slow = slow_disk_is_unfit(&node->disks) || node->is_stopping,
         };
     }
 }

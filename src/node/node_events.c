@@ -106,9 +106,17 @@ static bool on_unfit_asked(void *ctx, uint64_t node_id)
 {
     struct node *node = ctx;
     struct peer_link *link = node_id == node->id ? NULL : peer_links_find(&node->links, node_id);
-    bool is_slow = node_id == node->id ? slow_disk_is_slow(&node->disks) || node->is_stopping
-                                       : link && link->peer.disk.is_slow;
-    return is_slow || node_is_clock_wrong(node, node_id);
+    bool is_unfit = node_id == node->id ? slow_disk_is_unfit(&node->disks) || node->is_stopping
+                                        : !link || !link->peer.conn || link->peer.disk.is_slow;
+    return is_unfit || node_is_clock_wrong(node, node_id);
+}
+
+static void on_no_room(void *ctx, size_t bytes)
+{
+    struct node *node = ctx;
+    if (slow_disk_note_refusal(&node->disks, env_now_us(node->env), bytes)) {
+        node_tell_room(node);
+    }
 }
 
 static uint64_t on_latest_date_asked(void *ctx)
@@ -237,6 +245,7 @@ void node_hear_partitions(struct node *node, struct replica_host *host)
     host->undecided = on_undecided;
     host->is_unfit = on_unfit_asked;
     host->latest_date_us = on_latest_date_asked;
+    host->no_room = on_no_room;
     host->failed = on_partition_failed;
     host->ctx = node;
 }

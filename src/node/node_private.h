@@ -173,6 +173,8 @@ void node_link_up(struct node *node, struct peer_link *link);
 void node_hear_links(struct peer_link_events *events);
 /* Sets the callbacks of turn and tick. */
 void node_arm(struct node *node);
+/* Logs that the node has become full, or has room again. */
+void node_tell_room(struct node *node);
 
 /* node_open.c */
 

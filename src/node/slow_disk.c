@@ -15,6 +15,9 @@ enum {
     SLOW_US = 1500 * 1000,
     WELL_US = 10 * 1000 * 1000,
     STALL_US = 500 * 1000, /* what is shorter is one, where it is to be well */
+    ROOM_US = 5 * 1000 * 1000, /* a full node must have room this long before primaries return */
+    ROOM_BYTES = 64 << 10,     /* a full store may still take a few bytes */
+    REFUSAL_US = 60 * 1000 * 1000, /* a larger write that was refused must fit, for this long */
 };
 
 /* Far: by the factor, and by so much more at least, because what is less nobody feels. Near: by either. */
@@ -102,6 +105,36 @@ bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own
     flush->middle_us = median(own_us, others_us, count);
     return judge(flush, now_us, is_felt && is_far(&flush_lines, own_us, flush->middle_us),
                  is_near(&flush_lines, own_us, flush->middle_us));
+}
+
+uint64_t slow_disk_room_wanted(const struct slow_disk *disks, uint64_t now_us)
+{
+    const struct slow_disk_room *room = &disks->room;
+    bool is_recent = now_us - room->refused_us < REFUSAL_US;
+    return is_recent && room->refused_bytes > ROOM_BYTES ? room->refused_bytes : ROOM_BYTES;
+}
+
+bool slow_disk_look_room(struct slow_disk *disks, uint64_t now_us, bool has_room)
+{
+    struct slow_disk_room *room = &disks->room;
+    bool was_full = room->is_full;
+    room->full_us = has_room ? room->full_us : now_us;
+    room->is_full = !has_room || (was_full && now_us - room->full_us < ROOM_US);
+    return room->is_full != was_full;
+}
+
+bool slow_disk_note_refusal(struct slow_disk *disks, uint64_t now_us, uint64_t bytes)
+{
+    if (bytes >= slow_disk_room_wanted(disks, now_us)) {
+        disks->room.refused_bytes = bytes;
+        disks->room.refused_us = now_us;
+    }
+    return slow_disk_look_room(disks, now_us, false);
+}
+
+bool slow_disk_is_unfit(const struct slow_disk *disks)
+{
+    return slow_disk_is_slow(disks) || disks->room.is_full;
 }
 
 bool slow_disk_is_slow(const struct slow_disk *disks)

@@ -308,13 +308,29 @@ static void send_beats(struct replica *replica)
     }
 }
 
+/* An unfit replica lets the others campaign first, unless they are unfit as well: then waiting
+ * would only leave the group without a primary for longer. */
+static bool gives_way(const struct replica *replica)
+{
+    const struct replica_host *host = replica->host;
+    if (!host->is_unfit(host->ctx, replica->self_node_id)) {
+        return false;
+    }
+    for (int i = 0; i < replica->group.replica_count; i++) {
+        if (!host->is_unfit(host->ctx, replica->group.replicas[i].node_id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void replica_tick(struct replica *replica, uint64_t now_ms)
 {
     if (replica->is_starved) {
         replica->is_starved = false;
         replica_wake(replica);
     }
-    replica->raft.is_unfit = replica->host->is_unfit(replica->host->ctx, replica->self_node_id);
+    replica->raft.is_unfit = gives_way(replica);
     raft_tick(&replica->raft, now_ms);
     send_beats(replica);
     replica_tick_follows(replica);
@@ -736,6 +752,12 @@ static uint64_t find_successor(const struct replica *replica, bool is_unfit, boo
                                   replica->target.replicas[0].node_id; /* else on its way */
     return first_successor(replica, is_unfit ? replica->group.replica_count : is_preferred_there,
                            now_ms);
+}
+
+bool replica_will_hand_over(const struct replica *replica)
+{
+    return replica->raft.role != RAFT_LEADER || replica->raft.transfer_to != 0 ||
+           is_dispensable(replica, *replica->host->now_ms);
 }
 
 bool replica_prefer(struct replica *replica, uint64_t now_ms)

@@ -104,8 +104,11 @@ struct replica_host {
     /* Replicas hold different content at the same index, and there is no majority that says which is right: this one is to be
      * scrubbed soon. */
     void (*undecided)(void *ctx, struct replica *replica);
-    /* The node's disk is slow, or its clock wrong: who leads there is to hand over, and nobody hands over to it. */
+    /* The node should not lead: its disk is slow or full, its clock is wrong, or it is not
+     * connected. Its primaries hand over, and no primary hands over to it. */
     bool (*is_unfit)(void *ctx, uint64_t node_id);
+    /* A write of this size did not fit on the disk or in the store. The node is unfit from now. */
+    void (*no_room)(void *ctx, size_t bytes);
     /* The latest that the date can be now, in µs since 1970: a TTL starts there. */
     uint64_t (*latest_date_us)(void *ctx);
     /* Entries cannot be read or applied: the node must stop. */

@@ -112,6 +112,8 @@ void replica_hear_leave(struct replica *replica, uint64_t node_id, const struct 
 void replica_stamp(struct replica *replica, struct blob *payload);
 /* Nothing more can be applied here, and no other replica could help. */
 bool replica_cannot_serve(const struct replica *replica);
+/* For a replica on an unfit node: whether another replica leads, or soon will. */
+bool replica_will_hand_over(const struct replica *replica);
 /* Takes it from its list; it is told at the end of the turn. */
 void replica_finish_write(struct replica *replica, struct replica_write *write, int status);
 /* All of a list. */

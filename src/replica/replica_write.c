@@ -90,6 +90,11 @@ void replica_write(struct replica *replica, struct replica_write *write)
 {
     list_append(&replica->queued, &write->link);
     int status = admit(replica, write);
+    if (status == ERR_DISK_FULL || status == ERR_STORE_FULL) {
+        replica->host->no_room(replica->host->ctx, write->payload->size);
+        /* The next primary has room, so the caller waits for it. */
+        status = replica_will_hand_over(replica) ? ERR_NOT_PRIMARY : status;
+    }
     if (status != 0) {
         replica_finish_write(replica, write, status);
     }

@@ -67,6 +67,10 @@ static inline uint64_t world_latest_date_us(void *ctx)
     return env_wall_us(((struct world *)ctx)->host.env);
 }
 
+static inline void world_on_no_room(void *ctx, size_t bytes)
+{
+}
+
 static inline void world_on_durable(void *ctx, uint32_t group, uint64_t index, uint64_t term)
 {
     struct world *world = ctx;
@@ -214,6 +218,7 @@ static inline void world_init(struct world *world, int entries, const struct top
                                            .are_chunks_awaited = &world->are_chunks_awaited,
                                            .quiet_until_ms = world->quiet_until_ms,
                                            .is_unfit = world_is_unfit,
+                                           .no_room = world_on_no_room,
                                            .latest_date_us = world_latest_date_us,
                                            .spoke = world_on_partition,
                                            .wake = world_on_wake,
