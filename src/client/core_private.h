@@ -378,6 +378,9 @@ void route_want_topology(struct core *core, struct link *from);
 void route_link_failed(struct core *core, struct link *link);
 void route_learn(struct core *core, const Cairn__V1__Hint *hint);
 void route_learn_primary(struct core *core, uint32_t group, uint64_t node_id);
+/* The node could not reach the partition's primary. If it was believed to be the primary, the next
+ * replica is believed to be from now on. */
+void route_pass_over(struct core *core, size_t partition, uint64_t node_id);
 /* The link for a key of this partition, not that of node `avoid` unless there is no other; NULL:
  * none usable now. */
 struct link *route_choose(struct core *core, size_t partition, uint64_t avoid);

@@ -410,7 +410,8 @@ Cairn__V1__ErrorInfo *exchange_error_info(struct core *core, const struct link *
     bool is_of_node = link && frame->status != ERR_DENIED; /* all say the same of rights */
     snprintf(core->trouble, sizeof core->trouble, "%s%s%s", is_of_node ? link->address : "",
              is_of_node ? ": " : "", text);
-    core->told_us = frame->status == ERR_NOT_PRIMARY ? 0 : core->now_us;
+    bool is_redirect = frame->status == ERR_NOT_PRIMARY && !(info && info->text[0]);
+    core->told_us = is_redirect ? 0 : core->now_us;
     if (info) {
         route_learn(core, info->hint);
     }
@@ -512,8 +513,11 @@ static void operation_refused(struct core *core, struct operation *operation,
         operation_late(core, operation);
         return;
     }
+    size_t partition = topology_locate(core->topology, operation->key);
+    if (status == ERR_NOT_PRIMARY || status == ERR_UNKNOWN_OUTCOME) {
+        route_pass_over(core, partition, link->node_id);
+    }
     if (status == ERR_NOT_PRIMARY) {
-        size_t partition = topology_locate(core->topology, operation->key);
         const struct link *hinted = route_node_link(core, route_preferred(core, partition));
         at_once = hinted->node_id != link->node_id && link_is_usable(hinted);
     } else if (status == ERR_WRONG_PARTITION) {
@@ -772,7 +776,7 @@ static void exchange_note_trouble(struct core *core, const struct link *link,
     if (!err_is_answer(status)) {
         snprintf(core->trouble, sizeof core->trouble, "%s: %s", link->address,
                  outcome->text ? outcome->text : err_info(status)->text);
-        core->told_us = status == ERR_NOT_PRIMARY ? 0 : core->now_us;
+        core->told_us = status == ERR_NOT_PRIMARY && !outcome->text ? 0 : core->now_us;
     }
 }
 

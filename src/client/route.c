@@ -490,6 +490,45 @@ struct link *route_choose_home(struct core *core, size_t partition)
     return has_replica && is_well && link->failures == 0 ? link : NULL;
 }
 
+/* The node of the replica that comes `steps` after the one on `node_id` in the partition's list.
+ * After a node that has no replica comes the first one. */
+static size_t replica_after(const struct core *core, size_t partition, uint64_t node_id, int steps)
+{
+    const struct topology_partition *of = &core->topology->partitions[partition];
+    int at = of->replica_count - 1;
+    while (at >= 0 && of->replicas[at].node_id != node_id) {
+        at--;
+    }
+    const struct topology_node *node =
+        topology_find_node(core->topology, of->replicas[(at + steps) % of->replica_count].node_id);
+    return node ? (size_t)(node - core->topology->nodes) : 0;
+}
+
+void route_pass_over(struct core *core, size_t partition, uint64_t node_id)
+{
+    if (core->topology->nodes[route_preferred(core, partition)].id == node_id) {
+        core->primaries[partition] = (int32_t)replica_after(core, partition, node_id, 1);
+    }
+}
+
+/* The replicas are tried in turn. A majority of them is on the working side of a network split,
+ * and only they learn of a new primary without asking. NULL: none looks reachable. */
+static struct link *choose_next_replica(struct core *core, size_t partition, uint64_t avoid,
+                                        const struct link *preferred)
+{
+    /* A client that cannot connect to the primary may reach only its endpoints. */
+    bool may_connect = preferred->state == LINK_READY;
+    for (int i = 1; i <= core->topology->partitions[partition].replica_count; i++) {
+        struct link *link =
+            core->node_links[replica_after(core, partition, avoid ? avoid : preferred->node_id, i)];
+        if (link_is_usable(link) && !link_is_doubtful(core, link) && link->node_id != avoid &&
+            (link->state == LINK_READY || may_connect)) {
+            return link;
+        }
+    }
+    return NULL;
+}
+
 struct link *route_choose(struct core *core, size_t partition, uint64_t avoid)
 {
     struct link *preferred = core->node_links[route_preferred(core, partition)];
@@ -498,6 +537,10 @@ struct link *route_choose(struct core *core, size_t partition, uint64_t avoid)
         return preferred;
     }
     link_probe(core, preferred);
+    struct link *replica = choose_next_replica(core, partition, avoid, preferred);
+    if (replica) {
+        return replica;
+    }
     size_t count = core->topology->node_count;
     size_t start = core_random(core) % count;
     struct link *last = link_is_usable(preferred) ? preferred : NULL;

@@ -3,8 +3,9 @@
  *
  *   request_start → its verb's start → (parked, look_again)* → (request_tell)* → request_answer
  *
- * A request that finds no primary is parked and looked at again every tick until its deadline:
- * elections are over before most deadlines are. Each request has an arena; finished structs are kept
+ * A request that finds no primary is parked and looked at again every tick. If the node may be on
+ * the wrong side of a network split, the request is expired early with ERR_NOT_PRIMARY, on which
+ * clients of every release try another node. Each request has an arena; finished structs are kept
  * for reuse. */
 #include "base/check.h"
 #include "base/hlc.h"
@@ -319,6 +320,7 @@ void request_fail(struct request *request, int status, const char *text)
     Cairn__V1__ErrorInfo info = CAIRN__V1__ERROR_INFO__INIT;
     text = text || status != ERR_DENIED ? text : request->refused;
     info.text = (char *)(text ? text : "");
+    status = status == ERR_UNAVAILABLE && request->is_given_up ? ERR_NOT_PRIMARY : status;
     request_answer(request, status, 0, &info.base, NULL, 0);
 }
 
@@ -599,6 +601,11 @@ void requests_sweep(struct requests *requests, bool is_expiry)
     LIST_FOR_SAFE(at, &requests->all)
     {
         struct request *request = container_of(at, struct request, link);
+        if (now_us < request->deadline_us && request->origin && request->handler->is_stranded &&
+            request->handler->is_stranded(request)) {
+            request->is_given_up = true;
+            request->deadline_us = now_us;
+        }
         if (now_us >= request->deadline_us) {
             request->handler->expire(request);
         }

@@ -26,6 +26,9 @@ struct request_verb {
     void (*lost)(struct forward *forward);
     /* Its deadline has passed: it is to be answered with what is known. */
     void (*expire)(struct request *request);
+    /* Optional. Whether it waits only for groups that request_is_stranded names, and the client
+     * may safely repeat it at another node. If so, it is expired before its deadline. */
+    bool (*is_stranded)(const struct request *request);
     /* It is about to be freed. */
     void (*drop)(struct request *request);
 };
@@ -116,6 +119,7 @@ struct request {
     struct ordering *ordering;
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
     bool may_have_written; /* a write was proposed or passed on */
+    bool is_given_up;      /* expired early: ERR_UNAVAILABLE is reported as ERR_NOT_PRIMARY */
     bool is_finished;
     struct operation single; /* room for the common case, */
     uint8_t small_key[64];   /* and for its key */
@@ -233,8 +237,12 @@ struct peer_link *request_link_to_replica(struct request *request, uint32_t grou
 struct peer_link *request_link_to(struct request *request, uint32_t group, int *status);
 /* To who holds the group in a snapshot, or knows who does; as request_link_to. */
 struct peer_link *request_link_to_snapshot(struct request *request, uint64_t id, uint32_t group, int *status);
+/* Whether this node has no route to a primary of the group and should stop waiting for one. */
+bool request_is_stranded(const struct request *request, uint32_t group);
 /* Why the group has no primary, for people. */
 const char *request_tell_reach(struct request *request, uint32_t group);
+/* The other node could not reach the primary of the forward's group. Call after noting its hints. */
+void request_forward_refused(const struct forward *forward);
 /* Nodes that say nothing any more: what another one can answer by now is asked there. */
 void request_leave_silent(struct requests *requests, uint64_t now_us);
 /* group: one of those that it is about. NULL: there is no memory, nothing was sent. */

@@ -9,6 +9,8 @@ enum {
     /* A connection that broke comes back at once. Else the node is gone, and its snapshots with it: who asks does better to begin with a new one. */
     HOLDER_AWAITED_US = 1000 * 1000,
     FORWARD_AHEAD_US = 100 * 1000, /* see left_ms */
+    /* A node waits this long for a primary before the client tries the next replica. */
+    STRANDED_US = 250 * 1000,
     OVERTAKEN_MAX = 256,           /* in one go; others follow with the next */
 };
 
@@ -20,6 +22,12 @@ static bool is_silent(const struct request_host *host, const struct peer_link *l
 {
     return link->peer.conn && link->asked_us >= link->heard_us &&
            env_now_us(host->env) - link->asked_us >= host->links->silence_us;
+}
+
+/* For a node that owes heartbeats or votes, or the answers to them. */
+static bool is_heard(const struct request_host *host, const struct peer_link *link)
+{
+    return env_now_us(host->env) - link->heard_us < host->links->silence_us;
 }
 
 struct peer_link *request_link_to_replica(struct request *request, uint32_t group)
@@ -60,7 +68,8 @@ struct peer_link *request_link_to(struct request *request, uint32_t group, int *
     struct peer_link *link =
         leader != 0 && leader != host->node_id ? peer_links_find(host->links, leader) : NULL;
     bool has_replica = groups_find(host->groups, group) != NULL;
-    if (link && link->peer.conn && (has_replica || !is_silent(host, link))) {
+    /* A write that is sent to a silent primary has an unknown outcome; one that waits has not. */
+    if (link && link->peer.conn && (has_replica ? is_heard(host, link) : !is_silent(host, link))) {
         return link;
     }
     /* Who has no replica hears of a new primary only by an answer from elsewhere. A replica's node knows it, or waits for it. */
@@ -82,10 +91,20 @@ struct peer_link *request_link_to_snapshot(struct request *request, uint64_t id,
 
 /* --- Within reach */
 
-static bool is_within_reach(const struct request_host *host, uint64_t node_id)
+/* A connection outlives a network split by many seconds, so silence counts too where the member
+ * should be heard: by a primary, by a replica without one, and by a node that has asked it. */
+static bool is_within_reach(const struct request_host *host, uint32_t group, uint64_t node_id)
 {
     const struct peer_link *link = peer_links_find(host->links, node_id);
-    return node_id == host->node_id || (link && link->peer.conn);
+    if (!link || !link->peer.conn) {
+        return node_id == host->node_id;
+    }
+    const struct replica *replica = groups_find(host->groups, group);
+    if (!replica) {
+        return !is_silent(host, link);
+    }
+    bool is_following = !replica_is_primary(replica) && replica_leader_node(replica) != 0;
+    return is_following || is_heard(host, link);
 }
 
 /* Who the group's members are: as its replica here knows, else as they are to be. NULL: there is no such group. */
@@ -103,9 +122,24 @@ bool request_has_majority(const struct request_host *host, uint32_t group)
     const struct topology_partition *partition = members_of(host, group);
     int count = 0;
     for (int i = 0; partition && i < partition->replica_count; i++) {
-        count += is_within_reach(host, partition->replicas[i].node_id);
+        count += is_within_reach(host, group, partition->replicas[i].node_id);
     }
     return partition && count > partition->replica_count / 2;
+}
+
+/* A replica that hears a majority may still be cut off from the primary that the others follow, so
+ * it waits only briefly. During an ordinary election the client moves from replica to replica, and
+ * one of them holds the request when the election ends. */
+bool request_is_stranded(const struct request *request, uint32_t group)
+{
+    const struct request_host *host = request->host;
+    const struct replica *replica = groups_find(host->groups, group);
+    if (group == 0 || (replica && replica_leader_node(replica) != 0)) {
+        return false;
+    }
+    bool has_waited = env_now_us(host->env) - request->started_us >= STRANDED_US;
+    return replica ? has_waited || !request_has_majority(host, group)
+                   : has_waited && !request_has_majority(host, group);
 }
 
 const char *request_tell_reach(struct request *request, uint32_t group)
@@ -125,7 +159,7 @@ const char *request_tell_reach(struct request *request, uint32_t group)
     for (int i = 0; i < partition->replica_count && size < TEXT_BYTES; i++) {
         uint64_t node_id = partition->replicas[i].node_id;
         const struct topology_node *node = topology_find_node(host->groups->topology, node_id);
-        if (!is_within_reach(host, node_id)) {
+        if (!is_within_reach(host, group, node_id)) {
             size += (size_t)snprintf(text + size, TEXT_BYTES - size, "%s%s", between,
                                      node ? node->name : "?");
             between = ", ";
@@ -200,6 +234,31 @@ static void note_hint(struct request *request, const struct frame *frame)
     }
 }
 
+/* The node that was asked knows no primary and may be cut off: the next replica is asked instead. */
+static void pass_over(const struct request_host *host, const struct forward *forward)
+{
+    const struct topology_partition *partition =
+        topology_find_group(host->groups->topology, forward->group);
+    if (!partition || groups_leader(host->groups, forward->group) != forward->leader) {
+        return;
+    }
+    int next = 0;
+    for (int i = 0; i < partition->replica_count; i++) {
+        if (partition->replicas[i].node_id == forward->leader) {
+            next = (i + 1) % partition->replica_count;
+        }
+    }
+    groups_note_leader(host->groups, forward->group, partition->replicas[next].node_id);
+}
+
+void request_forward_refused(const struct forward *forward)
+{
+    const struct request_host *host = forward->request->host;
+    if (host->groups->topology && !groups_find(host->groups, forward->group)) {
+        pass_over(host, forward);
+    }
+}
+
 void request_forward_answered(struct requests *requests, struct peer_link *link,
                               const struct frame *frame)
 {
@@ -213,6 +272,7 @@ void request_forward_answered(struct requests *requests, struct peer_link *link,
         list_remove(&forward->link_in_request);
         if (request_is_elsewhere(frame->status)) {
             note_hint(forward->request, frame);
+            request_forward_refused(forward);
         }
         forward->request->handler->answered(forward, frame);
     }

@@ -366,13 +366,33 @@ static void kv_expire(struct request *request)
         if (status == ERR_UNAVAILABLE && !is_told) {
             operation->text = request_tell_reach(request, operation->group);
         }
-        kv_finish(operation, status);
+        kv_finish(operation,
+                  status == ERR_UNAVAILABLE && request->is_given_up ? ERR_NOT_PRIMARY : status);
     }
     struct list *taken;
     while ((taken = list_take_first(&request->forwards))) {
         container_of(taken, struct forward, link_in_request)->request = NULL;
     }
     kv_settle(request);
+}
+
+/* A write without a session cannot be repeated once it is under way, so it waits for its outcome.
+ * Only one node can answer a snapshot read. */
+static bool kv_is_stranded(const struct request *request)
+{
+    for (size_t i = 0; i < request->operation_count; i++) {
+        const struct operation *operation = &request->operations[i];
+        if (operation->state == OPERATION_DONE || operation->state == OPERATION_READABLE) {
+            continue;
+        }
+        bool may_move = kv_is_read(operation)
+                            ? !kv_is_snapshot_read(operation)
+                            : operation->has_session || operation->state == OPERATION_NEW;
+        if (!may_move || !request_is_stranded(request, operation->group)) {
+            return false;
+        }
+    }
+    return request->unfinished > 0;
 }
 
 static void kv_drop(struct request *request)
@@ -396,5 +416,6 @@ const struct request_verb verb_kv = {
     .answered = kv_forward_answered,
     .lost = kv_forward_lost,
     .expire = kv_expire,
+    .is_stranded = kv_is_stranded,
     .drop = kv_drop,
 };

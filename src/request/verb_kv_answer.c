@@ -144,6 +144,7 @@ static void count_operation(struct counters *counters, const struct operation *o
 static const char *text_of(const struct operation *operation)
 {
     bool fits = operation->status == ERR_UNAVAILABLE || operation->status == ERR_UNKNOWN_OUTCOME ||
+                (operation->status == ERR_NOT_PRIMARY && operation->request->is_given_up) ||
                 operation->status == ERR_VALUE_TOO_LARGE || operation->status == ERR_UNSUPPORTED;
     return fits ? operation->text : NULL;
 }

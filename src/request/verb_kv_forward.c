@@ -201,6 +201,9 @@ static int take_results(struct forward *forward, const struct frame *frame)
         return ERR_PROTOCOL;
     }
     note_hints(request->host->groups, message->hints, message->n_hints);
+    if (request_is_elsewhere(message->results[0]->status)) {
+        request_forward_refused(forward);
+    }
     size_t at = 0;
     for (size_t i = 0; i < message->n_results; i++) {
         size_t size = message->results[i]->value_size;

@@ -558,7 +558,16 @@ static void txn_start(struct request *request, const struct frame *frame)
     txn_go_on(request);
 }
 
+/* Without a route to its home partition this node cannot decide the transaction. The client
+ * repeats it at another node under the same number. A staged one is too costly to start again. */
+static bool txn_is_stranded(const struct request *request)
+{
+    const struct txn *txn = request->txn;
+    return txn && !txn->is_staged && request_is_stranded(request, txn->steps[0].group);
+}
+
 const struct request_verb verb_txn = {
+    .is_stranded = txn_is_stranded,
     .start = txn_start,
     .look_again = txn_go_on,
     .answered = txn_answered,
