@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "daemon/config_private.h"
+#include "log/log.h"
 
 static bool address_is_loopback(const char *address)
 {
@@ -272,6 +273,17 @@ static int check_cluster(struct config *config, struct err *err)
     return status || !config->bootstrap ? status : bootstrap_check(config, err);
 }
 
+static void warn_of_small_log(struct config *config)
+{
+    int least_mib = LOG_LIVE_SEGMENTS_LEAST * (LIMIT_LOG_SEGMENT_BYTES >> 20);
+    if (config->log_bytes < (uint64_t)least_mib << 20) {
+        config_warn(config,
+                    "--log-bytes is below the minimum log size of %dMiB (%d segments): flushes "
+                    "start at the given size, but the log can still grow to three times %dMiB",
+                    least_mib, LOG_LIVE_SEGMENTS_LEAST, least_mib);
+    }
+}
+
 int config_check(struct config *config, struct err *err)
 {
     int status = check_cluster(config, err);
@@ -296,5 +308,6 @@ int config_check(struct config *config, struct err *err)
     if (config->flush_bytes > config->overlay_bytes) {
         return err_set(err, ERR_USAGE, "--flush-bytes must not be larger than --overlay-bytes");
     }
+    warn_of_small_log(config);
     return 0;
 }

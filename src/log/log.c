@@ -466,7 +466,8 @@ void log_tighten(struct log *log, bool is_tight)
 
 uint64_t log_live_bytes_least(const struct log *log)
 {
-    return (LOG_CHAIN_MAX + 2) * log->config.segment_bytes;
+    _Static_assert(LOG_LIVE_SEGMENTS_LEAST == LOG_CHAIN_MAX + 2, "a full chain and two more");
+    return LOG_LIVE_SEGMENTS_LEAST * log->config.segment_bytes;
 }
 
 static int admit(const struct log *log, size_t bytes, size_t spares_needed)

@@ -168,6 +168,7 @@ uint64_t log_load_bytes(const struct log *log);
 void log_tighten(struct log *log, bool is_tight);
 /* So much it may take though hardly an entry is needed: what quiet groups hold is moved only beyond some segments. */
 uint64_t log_live_bytes_least(const struct log *log);
+enum { LOG_LIVE_SEGMENTS_LEAST = 10 }; /* the same, in segments */
 /* Room left: ERR_DISK_FULL when appending another `bytes` could fail for want of space (a segment stays in reserve for what must
  * be written: votes, cuts), ERR_BUSY when too much waits for the disk, ERR_IO after a failure. */
 int log_admit(const struct log *log, size_t bytes);

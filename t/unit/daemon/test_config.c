@@ -442,6 +442,22 @@ static void misspelt_variables_are_told(void **state)
     config_fini(&config);
 }
 
+static void a_log_below_its_minimum_size_is_warned_of(void **state)
+{
+    struct config config;
+
+    assert_loads(*state, "--standalone --data /d --log-bytes 320MiB", no_environment, &config);
+    assert_int_equal(config.warnings.size, 0);
+    config_fini(&config);
+    assert_loads(*state, "--standalone --data /d --log-bytes 319MiB", no_environment, &config);
+    assert_true(span_equal(
+        buf_span(&config.warnings),
+        span_of_string("--log-bytes is below the minimum log size of 320MiB (10 segments): flushes "
+                       "start at the given size, but the log can still grow to three times "
+                       "320MiB\n")));
+    config_fini(&config);
+}
+
 static void lists_of_nodes_are_tidied(void **state)
 {
     struct config config;
@@ -581,6 +597,7 @@ int main(void)
         TEST(variables_come_from_files_too),
         TEST(misspelt_variables_are_told),
         TEST(lists_of_nodes_are_tidied),
+        TEST(a_log_below_its_minimum_size_is_warned_of),
         TEST(help_and_version_need_nothing_else),
         TEST(help_names_every_option),
         TEST(what_is_printed_can_be_read_again),
