@@ -52,6 +52,7 @@ struct workload_config {
     uint32_t snapshot_percent; /* of WORKLOAD_TXN: most of what is left reads from one */
     uint32_t company_percent; /* of the linearizable gets: not alone under way, so that they go to one node of all (call.c) */
     bool judges_lives; /* WORKLOAD_EXPIRY, WORKLOAD_LOCKS: how long keys and locks lasted, too */
+    bool judges_early; /* the same workloads: that none ends early, which holds under more faults */
     uint64_t stops_until_us; /* WORKLOAD_LOCKS stops clients' processes until then; 0: never */
     uint32_t chunk_bytes; /* puts go as large values (session_content.h) in chunks of that size; 0: none does */
     uint32_t break_per_mille; /* of the calls: the client's connections break right after it */

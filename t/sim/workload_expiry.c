@@ -1,7 +1,9 @@
 /* Keys that end. Each session writes a key of its own, with a time to live, waits until that is over, and writes it again; all read each other's.
  *
  *   X1  who reads later sees no older version: whatever was gone stays gone, whoever leads
- *   X2  a key is there as long as it was to live, and not much longer; where the run's faults leave that to be measured (config.judges_lives) */
+ *   X2  a key is not there much longer than its TTL (in runs with config.judges_lives)
+ *   X3  a key is never gone before its TTL has passed, counted from when the put was sent; not even
+ *       with restarts, splits and a wrong clock together (in runs with config.judges_early) */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -11,8 +13,7 @@ enum {
     NAME_BYTES = 40,
     TTL_LEAST_US = 300 * 1000,
     TTL_MOST_US = 5 * 1000 * 1000,
-    /* Clocks may differ by a second where a life isn't measured (store/expiry_table.h), and rates by some percent. */
-    EARLY_US = 1500 * 1000,
+    FAST_PART = 1000, /* in these runs, a monotonic clock gains less than one part in so many */
     LATE_US = 3500 * 1000,
 };
 
@@ -87,9 +88,9 @@ static void missed(struct session *session)
     const struct expiry_session *own = session->own;
     struct life *life = life_of(session, own->key);
     const struct life *before = &own->before;
-    uint64_t end_us = before->asked_us + before->ttl_us - before->ttl_us / 5;
-    if (session->part->workload->config.judges_lives && before->is_certain &&
-        life->number == before->number && true_us(session) + EARLY_US < end_us) {
+    uint64_t end_us = before->asked_us + before->ttl_us - before->ttl_us / FAST_PART;
+    if (session->part->workload->config.judges_early && before->is_certain &&
+        life->number == before->number && true_us(session) < end_us) {
         part_fail(session->part, "%s: is gone after %lu of %lu ms", own->name,
                   (true_us(session) - before->asked_us) / 1000, before->ttl_us / 1000);
     }

@@ -4,7 +4,7 @@
  *   L1  what the protected key was, version after version, has fences that only grow: no two holders' writes interleave, and none comes back
  *   L2  a fence is greater than those that anybody was told before it was asked for
  *   L3  a write is refused for its fence only if somebody has written, or tried to, under a greater one
- *   L4  who is told that he holds a lock alone is the only one; where the run's faults leave that to be measured (config.judges_lives)
+ *   L4  who is told that he holds a lock alone is the only one; where the run's faults leave that to be measured (config.judges_early)
  *   L5  ... and a lock that nobody holds is had by who waits for it */
 #include <inttypes.h>
 #include <stdio.h>
@@ -180,7 +180,7 @@ static void check_alone(struct session *session)
 {
     const struct host *host = session->own;
     const struct workload *workload = session->part->workload;
-    for (uint32_t i = 0; i < workload->config.sessions && workload->config.judges_lives; i++) {
+    for (uint32_t i = 0; i < workload->config.sessions && workload->config.judges_early; i++) {
         const struct session *other = &workload->sessions[i];
         const struct host *second = other->own;
         if (other == session || other->part != session->part || second->state != HOLDING ||

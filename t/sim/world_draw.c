@@ -175,9 +175,13 @@ static void bend_run(struct world *world, struct random *draw)
         world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2 * SECOND_US);
         return;
     case BIAS_EXPIRY:
-        /* One wrong clock does no harm to lives that are measured, nor does a start or an absence to those that are dated; both together may.
-         * Leadership moves with the clocks: whose is wrong hands it over. Who has no memory for connections is absent. */
-        if (random_percent(draw, 50)) {
+        /* A wrong clock alone, restarts alone, or both. Together they may delay an expiry, but never
+         * advance it. A node that has no memory for connections counts as absent. */
+        if (random_percent(draw, 40)) {
+            allow_only(world, random_u64(draw) & (1ull << FAULT_CRASH_ALL | 1ull << FAULT_ABSENCE |
+                                                  1ull << FAULT_ISOLATE | 1ull << FAULT_SPLIT));
+            world->may_strike[FAULT_CRASH] = world->may_strike[FAULT_CLOCK_JUMP] = true;
+        } else if (random_percent(draw, 50)) {
             allow_only(world, random_u64(draw) & (1ull << FAULT_BREAK | 1ull << FAULT_FRAME_LOST |
                                                   1ull << FAULT_SLOW_FLUSH));
             world->may_strike[FAULT_CLOCK_JUMP] = true;
@@ -337,11 +341,18 @@ static void draw_watchers(struct world *world)
                                                               .ctx = world });
 }
 
-/* Where a node joins, its replicas come late, and what they know of ends are dates; clocks that leap make those wrong (BIAS_EXPIRY). */
+/* A replica that restarts or joins knows only the dates of expiries. Beside a wrong clock it may
+ * have to wait until it is sure of the date, so keys may last longer. */
 static bool judges_lives(const struct world *world)
 {
-    return world->bias == BIAS_EXPIRY &&
-           !(world->guest.node && world->may_strike[FAULT_CLOCK_JUMP]);
+    bool has_dates = world->guest.node || world->may_strike[FAULT_CRASH];
+    return world->bias == BIAS_EXPIRY && !(has_dates && world->may_strike[FAULT_CLOCK_JUMP]);
+}
+
+/* A single node has no other clock to compare its own with after a restart. */
+static bool judges_early(const struct world *world)
+{
+    return judges_lives(world) || (world->bias == BIAS_EXPIRY && world->node_count > 1);
 }
 
 static void init_workload(struct world *world)
@@ -390,6 +401,7 @@ static void init_workload(struct world *world)
         .lease_percent = world->lease_percent,
         .snapshot_percent = world->snapshot_percent,
         .judges_lives = judges_lives(world),
+        .judges_early = judges_early(world),
         .stops_until_us = may_stop ? BEGIN_US + world->trouble_us : 0,
         .chunk_bytes = world->chunk_bytes,
         .break_per_mille = random_percent(draw, 70) ? 0 : (uint32_t)random_below(draw, 50),

@@ -504,6 +504,7 @@ void world_heal(struct world *world)
     schedule_remove(&world->schedule, &world->strike);
     if (world->may_strike[FAULT_CLOCK_JUMP]) {
         world->workload.config.judges_lives = false; /* what follows may start nodes, see BIAS_EXPIRY */
+        world->workload.config.judges_early &= world->node_count > 1;
     }
     world_calm(world);
     memset(world->network.fates_per_10000, 0, sizeof world->network.fates_per_10000);
