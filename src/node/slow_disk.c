@@ -14,7 +14,7 @@
 enum {
     SLOW_US = 1500 * 1000,
     WELL_US = 10 * 1000 * 1000,
-    STALL_US = 500 * 1000, /* what is shorter is one, where it is to be well */
+    STALL_US = 500 * 1000,     /* what is shorter is one, where it is to be well */
     ROOM_US = 5 * 1000 * 1000, /* a full node must have room this long before primaries return */
     ROOM_BYTES = 64 << 10,     /* a full store may still take a few bytes */
     REFUSAL_US = 60 * 1000 * 1000, /* a larger write that was refused must fit, for this long */

@@ -11,7 +11,7 @@ enum {
     FORWARD_AHEAD_US = 100 * 1000, /* see left_ms */
     /* A node waits this long for a primary before the client tries the next replica. */
     STRANDED_US = 250 * 1000,
-    OVERTAKEN_MAX = 256,           /* in one go; others follow with the next */
+    OVERTAKEN_MAX = 256, /* in one go; others follow with the next */
 };
 
 /* --- Routing */

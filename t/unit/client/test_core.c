@@ -588,6 +588,57 @@ static void the_dead_are_told_apart_from_the_never_reached(void **state)
     fake_free(fake);
 }
 
+/* The node in rule_state is cut off; it may have proposed the write (rule_later says). */
+static int split(struct fake *fake, int node, const struct frame *frame)
+{
+    return frame->verb == VERB_PUT && node == fake->rule_state ? fake->rule_later : FAKE_SERVE;
+}
+
+static void a_node_that_is_cut_off_is_asked_only_once(void **state)
+{
+    static const int answers[] = { ERR_NOT_PRIMARY, ERR_UNKNOWN_OUTCOME };
+    for (size_t i = 0; i < sizeof answers / sizeof *answers; i++) {
+        struct fake *fake = fake_new();
+        uint32_t group = fake_group(fake, span_of_string("a"));
+        assert_int_equal(fake_put(fake, "a", "1"), 0);
+        int cut_off = fake->rule_state = fake->leaders[group];
+        fake->leaders[group] = (cut_off + 1) % FAKE_NODES;
+        fake->rule = split;
+        fake->rule_later = answers[i];
+        fake->asked[cut_off] = 0;
+        uint64_t begin_us = fake->now_us;
+        assert_int_equal(fake_put(fake, "a", "2"), 0);
+        assert_true(fake->now_us - begin_us < 50000);
+        assert_int_equal(fake_put(fake, "a", "3"), 0);
+        assert_int_equal(fake->asked[cut_off], 1);
+        fake_free(fake);
+    }
+}
+
+/* No replica knows a primary, and each holds a request for 250 ms. */
+static int stranded(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb != VERB_PUT) {
+        return FAKE_SERVE;
+    }
+    uint64_t left_us = frame->deadline_ms * 1000ull;
+    fake->answer_after_us = left_us < 250000 ? left_us : 250000;
+    return ERR_NOT_PRIMARY;
+}
+
+static void replicas_are_tried_in_turn_and_the_write_is_known_not_applied(void **state)
+{
+    struct fake *fake = fake_new();
+    fake->rule = stranded;
+    assert_int_equal(fake_put(fake, "a", "1"), CAIRN_UNAVAILABLE);
+    assert_non_null(strstr(core_last_error(fake->core), "refused by the fake"));
+    for (int i = 0; i < FAKE_NODES; i++) {
+        assert_in_range(fake->asked[i], fake->frames[VERB_PUT] / FAKE_NODES,
+                        fake->frames[VERB_PUT] / FAKE_NODES + 1);
+    }
+    fake_free(fake);
+}
+
 static void writes_go_on_when_a_primary_dies(void **state)
 {
     struct fake *fake = fake_new();
@@ -1342,6 +1393,8 @@ int main(void)
         cmocka_unit_test(a_refusal_waits_for_the_other_nodes_that_were_asked),
         cmocka_unit_test(the_dead_are_told_apart_from_the_never_reached),
         cmocka_unit_test(writes_go_on_when_a_primary_dies),
+        cmocka_unit_test(a_node_that_is_cut_off_is_asked_only_once),
+        cmocka_unit_test(replicas_are_tried_in_turn_and_the_write_is_known_not_applied),
         cmocka_unit_test(who_answers_a_get_without_a_hint_leads),
         cmocka_unit_test(the_servers_unknown_is_resolved_by_repeating),
         cmocka_unit_test(conditions_tell_the_present_version),

@@ -250,6 +250,42 @@ static void either_measure_is_enough(void **state)
     assert_true(slow_disk_is_slow(&story.disks));
 }
 
+/* Time passes on a node that has room for writes of up to `room_bytes`. */
+static void pass_with_room(struct story *story, uint64_t ms, uint64_t room_bytes)
+{
+    for (uint64_t end_ms = story->now_ms + ms; story->now_ms < end_ms; story->now_ms += TICK_MS) {
+        uint64_t now_us = story->now_ms * 1000;
+        bool has_room = slow_disk_room_wanted(&story->disks, now_us) <= room_bytes;
+        story->changes += slow_disk_look_room(&story->disks, now_us, has_room);
+    }
+}
+
+static void a_full_node_is_unfit_until_it_has_had_room_for_five_seconds(void **state)
+{
+    (void)state;
+    struct story story = { .now_ms = 0 };
+    for (int i = 0; i < 10; i++) {
+        pass_with_room(&story, TICK_MS, 1000);
+        assert_true(slow_disk_is_unfit(&story.disks));
+        pass_with_room(&story, 4900, 1 << 20);
+    }
+    assert_int_equal(story.changes, 1);
+    pass_with_room(&story, 200, 1 << 20);
+    assert_false(slow_disk_is_unfit(&story.disks));
+}
+
+static void a_large_write_that_was_refused_must_fit_for_a_minute(void **state)
+{
+    (void)state;
+    struct story story = { .now_ms = 0 };
+    assert_true(slow_disk_note_refusal(&story.disks, 0, 2 << 20));
+    assert_false(slow_disk_note_refusal(&story.disks, 0, 100));
+    pass_with_room(&story, 60000, 1 << 20);
+    assert_true(slow_disk_is_unfit(&story.disks));
+    pass_with_room(&story, 5000, 1 << 20);
+    assert_false(slow_disk_is_unfit(&story.disks));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -271,6 +307,8 @@ int main(void)
         cmocka_unit_test(flushes_are_well_after_ten_seconds),
         cmocka_unit_test(a_stall_does_not_keep_flushes_from_being_well),
         cmocka_unit_test(either_measure_is_enough),
+        cmocka_unit_test(a_full_node_is_unfit_until_it_has_had_room_for_five_seconds),
+        cmocka_unit_test(a_large_write_that_was_refused_must_fit_for_a_minute),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

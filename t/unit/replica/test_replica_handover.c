@@ -598,6 +598,62 @@ static void a_follower_has_nothing_to_hand_over(void **state)
     group_fini(&group);
 }
 
+static void note_no_room(void *ctx, size_t bytes)
+{
+    container_of((struct world *)ctx, struct group, world)->is_slow[NODE] = true;
+}
+
+static void note_status(struct replica_write *write, int status, const struct store_result *result)
+{
+    write->status = status;
+}
+
+/* The status of a put that is larger than the store. */
+static int overfill(struct group *group)
+{
+    struct replica_write write = { .payload = blob_new(16 << 20), .done = note_status };
+    write.payload->data[0] = COMMAND_PUT;
+    group->world.host.no_room = note_no_room;
+    replica_write(group->world.replica, &write);
+    world_end_turn(&group->world);
+    return write.status;
+}
+
+static void a_full_primary_leaves_the_write_to_its_successor(void **state)
+{
+    struct group group;
+    group_init(&group, NODE);
+    elect(&group);
+    assert_int_equal(overfill(&group), ERR_NOT_PRIMARY);
+    assert_true(prefer(&group));
+    group_fini(&group);
+}
+
+static void a_full_primary_refuses_and_stays_where_another_is_unfit_too(void **state)
+{
+    struct group group;
+    group_init(&group, NODE);
+    elect(&group);
+    group.is_slow[NODES] = true;
+    assert_int_equal(overfill(&group), ERR_STORE_FULL);
+    assert_false(prefer(&group));
+    group_fini(&group);
+}
+
+static void an_unfit_replica_delays_its_campaign_only_for_a_fit_one(void **state)
+{
+    for (int unfit = 2; unfit <= NODES; unfit++) {
+        struct group group;
+        group_init(&group, NODE);
+        for (int i = NODE; i <= unfit; i++) {
+            group.is_slow[i] = true;
+        }
+        pass(&group, (uint64_t)3 * ELECTION_MS * 1000);
+        assert_int_equal(replica_is_primary(group.world.replica), unfit == NODES);
+        group_fini(&group);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -617,6 +673,9 @@ int main(void)
         cmocka_unit_test(who_resigns_prefers_a_sound_one_to_a_newer_log),
         cmocka_unit_test(who_resigns_takes_whom_it_can),
         cmocka_unit_test(a_follower_has_nothing_to_hand_over),
+        cmocka_unit_test(a_full_primary_leaves_the_write_to_its_successor),
+        cmocka_unit_test(a_full_primary_refuses_and_stays_where_another_is_unfit_too),
+        cmocka_unit_test(an_unfit_replica_delays_its_campaign_only_for_a_fit_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
