@@ -10,7 +10,6 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "daemon/config_private.h"
-#include "log/log.h"
 
 static bool address_is_loopback(const char *address)
 {
@@ -275,12 +274,12 @@ static int check_cluster(struct config *config, struct err *err)
 
 static void warn_of_small_log(struct config *config)
 {
-    int least_mib = LOG_LIVE_SEGMENTS_LEAST * (LIMIT_LOG_SEGMENT_BYTES >> 20);
+    int least_mib = NODE_LOG_SEGMENTS_LEAST * (LIMIT_LOG_SEGMENT_BYTES >> 20);
     if (config->log_bytes < (uint64_t)least_mib << 20) {
         config_warn(config,
                     "--log-bytes is below the minimum log size of %dMiB (%d segments): flushes "
                     "start at the given size, but the log can still grow to three times %dMiB",
-                    least_mib, LOG_LIVE_SEGMENTS_LEAST, least_mib);
+                    least_mib, NODE_LOG_SEGMENTS_LEAST, least_mib);
     }
 }
 

@@ -12,6 +12,8 @@
 #include "base/logger.h"
 #include "env/env.h"
 
+enum { NODE_LOG_SEGMENTS_LEAST = 10 }; /* the log's budget is at least this, whatever log_bytes is */
+
 struct node;
 
 /* All strings are borrowed until node_start returns, then copied. Zero and NULL mean the default named in tbl/params.def. */

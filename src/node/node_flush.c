@@ -200,6 +200,8 @@ uint64_t node_log_segment_bytes(const struct node *node)
     return bytes ? bytes : LIMIT_LOG_SEGMENT_BYTES;
 }
 
+_Static_assert((int)NODE_LOG_SEGMENTS_LEAST == (int)LOG_LIVE_SEGMENTS_LEAST, "as the log has it");
+
 uint64_t node_log_budget(const struct node *node)
 {
     uint64_t least = log_live_bytes_least(node->log);
