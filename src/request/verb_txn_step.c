@@ -112,6 +112,11 @@ static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct txn_step *step = container_of(write, struct txn_step, write);
+    if (status == ERR_NOT_PRIMARY && list_is_linked(&step->patient_link)) {
+        /* This frees nobody. A full primary refuses until it has handed over, so a retry in this
+         * turn would spin; the next tick retries. */
+        list_remove(&step->patient_link);
+    }
     leave_replica(step);
     if (status == ERR_NOT_PRIMARY || status == ERR_UNKNOWN_OUTCOME ||
         (status == 0 && result->status == ERR_LOCKED)) {
