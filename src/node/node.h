@@ -12,6 +12,8 @@
 #include "base/logger.h"
 #include "env/env.h"
 
+enum { NODE_LOG_SEGMENTS_LEAST = 10 }; /* the log's budget is at least this, whatever log_bytes is */
+
 struct node;
 struct tls_env;
 struct tls_trust;

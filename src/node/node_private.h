@@ -177,6 +177,8 @@ void node_link_up(struct node *node, struct peer_link *link);
 void node_hear_links(struct peer_link_events *events);
 /* Sets the callbacks of turn and tick. */
 void node_arm(struct node *node);
+/* Logs that the node has become full, or has room again. */
+void node_tell_room(struct node *node);
 
 /* node_open.c */
 
@@ -268,6 +270,8 @@ void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t w
 /* The frames that leave now say what the own one shows: those of one turn in a millisecond. */
 void node_tell_clock(struct node *node);
 void node_look_at_clocks(struct node *node);
+/* Bounds on the date, as of this moment. */
+struct clock_date node_date(struct node *node);
 bool node_is_clock_wrong(const struct node *node, uint64_t node_id);
 
 /* All counters, those included that are kept elsewhere; ctx: the node. */

@@ -62,6 +62,15 @@ static inline bool world_is_unfit(void *ctx, uint64_t node_id)
     return false;
 }
 
+static inline uint64_t world_latest_date_us(void *ctx)
+{
+    return env_wall_us(((struct world *)ctx)->host.env);
+}
+
+static inline void world_on_no_room(void *ctx, size_t bytes)
+{
+}
+
 static inline void world_on_durable(void *ctx, uint32_t group, uint64_t index, uint64_t term)
 {
     struct world *world = ctx;
@@ -191,31 +200,33 @@ static inline void world_init(struct world *world, int entries, const struct top
     world_open_log(world, is_alone);
     world_open_store(world);
     world->host = (struct replica_host){ .env = &world->fake->env,
-                                           .logger = &world->logger,
-                                           .log = world->log,
-                                           .store = world->store,
-                                           .budget = &world->budget,
-                                           .move_pace = &world->move_pace,
-                                           .promises = &world->promises,
-                                           .election_timeout_ms = ELECTION_MS,
-                                           .heartbeat_ms = HEARTBEAT_MS,
-                                           .scratch = &world->scratch,
-                                           .hlc = &world->hlc,
-                                           .changes = &world->changes,
-                                           .behind = &world->behind,
-                                           .now_ms = &world->now_ms,
-                                           .cut_level = &world->cut_level,
-                                           .is_tight = &world->is_tight,
-                                           .are_chunks_awaited = &world->are_chunks_awaited,
-                                           .quiet_until_ms = world->quiet_until_ms,
-                                           .is_unfit = world_is_unfit,
-                                           .spoke = world_on_partition,
-                                           .wake = world_on_wake,
-                                           .read_wanted = world_on_partition,
-                                           .applied = world_on_partition,
-                                           .role_changed = world_on_partition,
-                                           .failed = world_on_partition_failure,
-                                           .ctx = world };
+                                         .logger = &world->logger,
+                                         .log = world->log,
+                                         .store = world->store,
+                                         .budget = &world->budget,
+                                         .move_pace = &world->move_pace,
+                                         .promises = &world->promises,
+                                         .election_timeout_ms = ELECTION_MS,
+                                         .heartbeat_ms = HEARTBEAT_MS,
+                                         .scratch = &world->scratch,
+                                         .hlc = &world->hlc,
+                                         .changes = &world->changes,
+                                         .behind = &world->behind,
+                                         .now_ms = &world->now_ms,
+                                         .cut_level = &world->cut_level,
+                                         .is_tight = &world->is_tight,
+                                         .are_chunks_awaited = &world->are_chunks_awaited,
+                                         .quiet_until_ms = world->quiet_until_ms,
+                                         .is_unfit = world_is_unfit,
+                                         .no_room = world_on_no_room,
+                                         .latest_date_us = world_latest_date_us,
+                                         .spoke = world_on_partition,
+                                         .wake = world_on_wake,
+                                         .read_wanted = world_on_partition,
+                                         .applied = world_on_partition,
+                                         .role_changed = world_on_partition,
+                                         .failed = world_on_partition_failure,
+                                         .ctx = world };
     log_budget_look(&world->budget, &(struct log_budget_view){ .budget = 1 << 20,
                                                        .node_count = (size_t)group->replica_count,
                                                        .room = UINT64_MAX,
