@@ -70,6 +70,7 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         node->zone = mem_strdup(from->zone);
         node->weight = from->weight;
         node->former_weight = from->former_weight;
+        node->weight_option = from->weight_option;
         node->is_leaving = from->leaving;
         node->is_replaced = from->replaced;
         topology->node_count++;
@@ -180,6 +181,7 @@ int topology_unpack(struct span packed, struct topology **out, struct err *err)
     topology->has_users = message->has_users;
     topology->is_paused = message->paused;
     topology->held_below = message->held_below;
+    topology->needs_balance = message->needs_balance;
     topology->versions_above = message->versions_above;
     topology->next_replica_id = message->next_replica_id;
     int status = unpack_nodes(message, topology, err);
@@ -213,6 +215,7 @@ static void pack_nodes(const struct topology *topology, Cairn__Control__Topology
         to->leaving = node->is_leaving;
         to->replaced = node->is_replaced;
         to->former_weight = node->former_weight;
+        to->weight_option = node->weight_option;
         message->nodes[i] = to;
     }
 }
@@ -250,6 +253,7 @@ void topology_pack(const struct topology *topology, struct buf *out)
     message.feature_level = topology->feature_level;
     message.has_users = topology->has_users;
     message.paused = topology->is_paused;
+    message.needs_balance = topology->needs_balance;
     message.held_below = topology->held_below;
     message.versions_above = topology->versions_above;
     pack_nodes(topology, &message, &arena);

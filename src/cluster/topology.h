@@ -10,11 +10,19 @@
 #include "base/err.h"
 #include "base/limits.h"
 
+/* A node's --weight option, as greetings and the topology carry it. */
+enum {
+    WEIGHT_OPTION_UNKNOWN = 0,
+    WEIGHT_OPTION_ABSENT = 1,
+    WEIGHT_OPTION_BASE = 2, /* plus the option's value */
+};
+
 struct topology_node {
     uint64_t id;
     char *name, *address, *host, *zone;
     uint32_t weight; /* 0: it is to hold nothing */
     uint32_t former_weight; /* before it was drained; 0: it wasn't */
+    uint32_t weight_option; /* with which the node last started: WEIGHT_OPTION_… */
     bool is_leaving; /* removed as soon as no group has it as a member */
     bool is_replaced; /* it was away for long: others hold its share until it is back */
 };
@@ -43,6 +51,7 @@ struct topology {
     uint32_t feature_level;
     bool has_users; /* a node that has not heard yet who they are lets nobody in */
     bool is_paused; /* no partition moves for the sake of balance */
+    bool needs_balance;  /* nodes, weights or zones changed, and the load is not evened out yet */
     uint64_t held_below; /* moves to replicas with smaller ids, planned before the pause, wait */
     uint64_t versions_above; /* after a recovery: each primary lifts its partition's versions above that */
     uint64_t next_replica_id;

@@ -271,6 +271,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .join = config->join,
         .standalone = config->standalone,
         .weight = (uint32_t)config->weight,
+        .has_weight = config->sources[CONFIG_weight] != CONFIG_DEFAULT,
         .joins_empty = config->weight == 0,
         .zone = config->zone,
         .host = config->host,

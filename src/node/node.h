@@ -22,9 +22,10 @@ struct node_config {
     const char *advertise;     /* what others connect to; listen's address by default */
     const char *bootstrap;     /* "n1=HOST:PORT,n2=…": the first nodes */
     const char *join;          /* "HOST:PORT,…": nodes of a cluster that takes this one in, if its folder is empty; NULL: none */
-    uint32_t weight;           /* when it joins: its share of the partitions; 0: one */
+    uint32_t weight;           /* its share of the partitions; 0: one */
+    bool has_weight;           /* --weight was given, so a change of it applies to a member too */
     bool joins_empty;          /* it takes none before it is given a weight */
-    const char *zone, *host;   /* where it is; NULL: not said */
+    const char *zone, *host;   /* where it is; NULL: keep what the cluster knows; "-": clear that */
     bool standalone;           /* a cluster of one */
     bool insecure;             /* may listen elsewhere than on loopback */
     const char *cluster_name;

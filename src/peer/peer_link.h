@@ -39,6 +39,7 @@ struct peer_link {
     uint64_t told_us;  /* which came then */
     struct buf sizes; /* what the partitions take that it leads: as in its hello */
     char *zone, *host; /* NULL: it didn't say */
+    uint32_t weight_option; /* as in its hello */
     uint64_t away_us;  /* the owner's to set: since when it is seen to be away, 0: it isn't */
     struct peer peer;   /* peer.conn is set only while the link is open */
     struct conn *conn;  /* from dialling or accepting on, greeting included */
