@@ -136,6 +136,9 @@ bool replica_forget(struct replica *replica);
 void replica_follow_target(struct replica *replica, const struct topology_partition *group, uint64_t epoch);
 /* Now and then, where the group is led here: goes one step towards that. True: one began. */
 bool replica_steer(struct replica *replica);
+/* Whether the group may need a vote from that node: it has a member there, its removal is not
+ * known to be committed, or the topology that this replica follows would add one. */
+bool replica_needs_node(const struct replica *replica, uint64_t node_id);
 /* Primary: whether that replica is only to take the place of a member, while all of them are well, and at its first attempt: see move_pace.h. */
 bool replica_is_moving_to(const struct replica *replica, uint64_t id);
 /* The same, whether they are well or not, while `topology pause` holds: it is said for work on machines. Nothing is read for it then. */

@@ -1,6 +1,10 @@
 /* Who the members of the group are, and who they should be (I9 to I11 of replica.c): the primary changes its group towards what the newest
  * topology names, one step after the other, and a replica that it doesn't name any more asks whether it may end. No step is written down: each look
- * begins with what the log says and what the topology wants, so whoever leads goes on. */
+ * begins with what the log says and what the topology wants, so whoever leads goes on.
+ *
+ * A successor is added before the member that it replaces is removed, even if that member is
+ * absent. The absent member then still votes when it returns, so the permanent loss of any one
+ * node at any step leaves a majority. README.md has the steps for each group size. */
 #include <stddef.h>
 
 #include "base/check.h"
@@ -9,7 +13,7 @@
 
 enum {
     CAUGHT_UP = 64,    /* entries behind which one may be that is to become a member */
-    DEAD_TIMEOUTS = 5, /* election timeouts in which nothing was heard of a member: it goes first */
+    DEAD_TIMEOUTS = 5, /* election timeouts in which nothing was heard of a member: it is absent */
     LEAVE_PAUSE_MS = 500,
 };
 
@@ -23,6 +27,17 @@ bool replica_is_target(const struct replica *replica, uint64_t id)
         }
     }
     return false;
+}
+
+bool replica_needs_node(const struct replica *replica, uint64_t node_id)
+{
+    const struct raft_members *committed = raft_members_committed(&replica->raft);
+    bool is_needed =
+        replica_member_of(&replica->group, node_id) || replica_is_kept(replica, node_id);
+    for (int i = 0; i < committed->count; i++) {
+        is_needed |= committed->items[i].node == node_id;
+    }
+    return is_needed;
 }
 
 bool replica_is_kept(const struct replica *replica, uint64_t node_id)
@@ -112,14 +127,15 @@ bool replica_is_wanted(const struct replica *replica)
 struct view {
     uint64_t learners[LIMIT_REPLICAS]; /* wanted, and no members yet */
     int learner_count;
-    int ready;       /* the first of them that may become one, -1: none */
-    bool is_blocked; /* that one's node has a dead member yet: it goes first */
-    uint64_t dead,
-        surplus; /* members that are not wanted: one that isn't heard; any; never this replica. 0: none */
+    int ready;        /* the first of them that may become one, -1: none */
+    uint64_t blocker; /* a member on that one's node, whose replica no longer exists. 0: none */
+    /* Members that are not wanted, never this replica. 0: none. */
+    uint64_t dead;    /* one that is absent */
+    uint64_t surplus; /* any; preferably one that is not working */
     bool is_self_surplus;
     bool
         is_strange; /* a member other than this one has an id that the topology doesn't name: it may die */
-    int heard; /* members, this one included */
+    int working;    /* members that acknowledge entries, this one included */
 };
 
 static bool is_heard(const struct replica *replica, const struct raft_progress *peer, uint64_t ms)
@@ -185,11 +201,20 @@ static bool is_ready(const struct replica *replica, const struct raft_progress *
            !peer->episode && !peer->is_damaged;
 }
 
+/* Whether a member helps to commit. A new primary counts every member as heard at first, and the
+ * acknowledgements of a suspect one count for nothing. */
+static bool is_working(const struct replica *replica, uint64_t id)
+{
+    const struct raft_progress *peer = replica_find_progress(&replica->raft, id);
+    return id == replica->self || (is_heard(replica, peer, replica->host->election_timeout_ms) &&
+                                   peer->match > 0 && !peer->episode);
+}
+
 static void look(const struct replica *replica, struct view *view)
 {
     const struct raft *raft = &replica->raft;
     uint32_t timeout_ms = replica->host->election_timeout_ms;
-    *view = (struct view){ .ready = -1, .heard = 1 };
+    *view = (struct view){ .ready = -1 };
     for (int i = 0; i < replica->target.replica_count; i++) {
         const struct topology_replica *wanted = &replica->target.replicas[i];
         const struct raft_progress *peer = replica_find_progress(raft, wanted->id);
@@ -197,8 +222,10 @@ static void look(const struct replica *replica, struct view *view)
             continue;
         }
         if (view->ready < 0 && is_ready(replica, peer)) {
+            const struct topology_replica *old =
+                replica_member_of(&replica->group, wanted->node_id);
             view->ready = view->learner_count;
-            view->is_blocked = replica_member_of(&replica->group, wanted->node_id) != NULL;
+            view->blocker = old ? old->id : 0;
         }
         view->learners[view->learner_count++] = wanted->id;
     }
@@ -207,27 +234,35 @@ static void look(const struct replica *replica, struct view *view)
         const struct raft_progress *peer = replica_find_progress(raft, id);
         bool is_self = id == replica->self;
         bool has_to_go = is_surplus(replica, &replica->group.replicas[i]);
-        view->heard += !is_self && is_heard(replica, peer, timeout_ms);
+        view->working += is_working(replica, id);
         view->is_self_surplus |= is_self && has_to_go;
         view->is_strange |= !is_self && !replica_is_target(replica, id);
         if (has_to_go && !is_self) {
-            view->surplus = view->surplus ? view->surplus : id;
+            view->surplus = view->surplus && is_working(replica, id) ? view->surplus : id;
             view->dead =
                 is_heard(replica, peer, (uint64_t)DEAD_TIMEOUTS * timeout_ms) ? view->dead : id;
         }
     }
 }
 
-/* The next member to be removed, 0: none. A living one goes when all are there that are to come, a dead one already when the next of them can take
- * its place: until then it may come back, and save the group. */
+/* Whether an absent member should leave a group of `count` although learners are still to come.
+ * An even group tolerates no more failures than the odd one below it, so it loses nothing by that.
+ * A group of the wanted size keeps the member's copy until a successor has one. */
+static bool may_shed(const struct replica *replica, const struct view *view, int count)
+{
+    return view->dead && count % 2 == 0 && count != replica->target.replica_count;
+}
+
+/* The next member to be removed, 0: none. */
 static uint64_t choose_leaver(const struct replica *replica, const struct view *view)
 {
-    uint64_t leaver = view->dead ? view->dead : view->surplus;
-    bool is_full = replica->group.replica_count == LIMIT_REPLICAS;
-    bool is_time = view->learner_count == 0 || (view->ready >= 0 && (view->dead || is_full));
-    int others = replica->group.replica_count - 1;
-    int heard = view->heard - (leaver != 0 && leaver != view->dead);
-    return leaver && is_time && heard > others / 2 ? leaver : 0;
+    int count = replica->group.replica_count;
+    bool needs_room = view->ready >= 0 && count == LIMIT_REPLICAS;
+    uint64_t leaver = view->blocker;
+    if (!leaver && (view->learner_count == 0 || needs_room || may_shed(replica, view, count))) {
+        leaver = view->dead ? view->dead : view->surplus;
+    }
+    return leaver && view->working - is_working(replica, leaver) > (count - 1) / 2 ? leaver : 0;
 }
 
 /* From an odd number of members to an even one nothing is won until the next follows, and one more must be alive: so where that one is on its way
@@ -247,9 +282,10 @@ static bool is_next_on_its_way(const struct replica *replica, const struct view 
 static bool may_join(const struct replica *replica, const struct view *view)
 {
     int count = replica->group.replica_count + 1;
-    bool has_to_wait = count % 2 == 0 && is_next_on_its_way(replica, view);
-    return view->ready >= 0 && !view->is_blocked && count <= LIMIT_REPLICAS &&
-           view->heard + 1 > count / 2 && !has_to_wait;
+    bool has_to_wait =
+        count % 2 == 0 && !may_shed(replica, view, count) && is_next_on_its_way(replica, view);
+    return view->ready >= 0 && !view->blocker && count <= LIMIT_REPLICAS &&
+           view->working + 1 > count / 2 && !has_to_wait;
 }
 
 static void add_member(const struct replica *replica, struct raft_members *members, uint64_t id)
