@@ -93,12 +93,17 @@ static bool are_on_one_host(const struct topology_node *a, const struct topology
     return host_size(b, &other) == size && memcmp(one, other, size) == 0;
 }
 
+static uint32_t share_of(const struct topology_node *node)
+{
+    return node && !node->is_replaced ? node->weight : 0;
+}
+
 static void begin(struct plan *plan)
 {
     const struct topology *topology = plan->topology;
     for (size_t i = 0; i < topology->node_count; i++) {
         struct tally *node = &plan->nodes[i];
-        node->weight = topology->nodes[i].is_replaced ? 0 : topology->nodes[i].weight;
+        node->weight = share_of(&topology->nodes[i]);
         plan->usable += node->weight > 0;
         for (size_t j = 0; j < topology->node_count; j++) {
             bool same_zone = strcmp(topology->nodes[i].zone, topology->nodes[j].zone) == 0;
@@ -395,23 +400,40 @@ static bool even_primaries(struct plan *plan)
 
 /* --- */
 
-bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away)
+static void balance(struct plan *plan)
+{
+    struct topology *topology = plan->topology;
+    bool goes_on = plan->usable > 0;
+    for (int round = 0; goes_on && round < ROUNDS_MAX; round++) { /* who has moved may leave room */
+        goes_on = false;
+        memset(plan->settled, 0, sizeof plan->settled);
+        for (size_t i = 0; i < topology->partition_count; i++) {
+            spread(plan, i);
+        }
+        for (bool is_uneven = are_uneven(plan); is_uneven && even_costs(plan);) {
+            goes_on = true;
+        }
+    }
+    topology->needs_balance = false;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        topology->needs_balance |= plan->nodes[i].weight > 0 && is_away(plan, i);
+    }
+}
+
+bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t away)
 {
     struct plan plan = { .topology = topology, .bytes = bytes, .away = away };
     begin(&plan);
     for (size_t i = 0; i < topology->partition_count && plan.usable > 0; i++) {
         fit_copies(&plan, i);
     }
-    bool goes_on = plan.usable > 0;
-    for (int round = 0; goes_on && round < ROUNDS_MAX; round++) { /* who has moved may leave room */
-        goes_on = false;
-        memset(plan.settled, 0, sizeof plan.settled);
-        for (size_t i = 0; i < topology->partition_count; i++) {
-            spread(&plan, i);
-        }
-        for (bool is_uneven = are_uneven(&plan); is_uneven && even_costs(&plan);) {
-            goes_on = true;
-        }
+    bool is_due = topology->needs_balance || plan.is_changed;
+    for (size_t i = 0; i < topology->partition_count && !is_due; i++) {
+        spread(&plan, i); /* the first placement ignores hosts, and addresses change */
+        is_due = plan.is_changed;
+    }
+    if (is_due) {
+        balance(&plan);
     }
     for (size_t i = 1; i < topology->partition_count && plan.usable > 0; i++) {
         plan.nodes[position(topology, topology->partitions[i].replicas[0].node_id)].primaries++;
@@ -420,6 +442,23 @@ bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away)
     }
     mem_free(plan.on);
     return plan.is_changed;
+}
+
+bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away)
+{
+    topology->needs_balance = true;
+    return plan_maintain(topology, bytes, away);
+}
+
+void plan_note_nodes(const struct topology *before, struct topology *changed)
+{
+    for (size_t i = 0; i < changed->node_count; i++) {
+        const struct topology_node *now = &changed->nodes[i];
+        const struct topology_node *old = topology_find_node(before, now->id);
+        changed->needs_balance |= share_of(old) != share_of(now) ||
+                                  (share_of(old) > 0 && (strcmp(old->zone, now->zone) != 0 ||
+                                                         strcmp(old->host, now->host) != 0));
+    }
 }
 
 enum plan_move plan_move(struct topology *topology, size_t partition, size_t from, size_t to)

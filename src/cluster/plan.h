@@ -12,8 +12,16 @@
  *   preferred primaries alike, within two
  *   nodes that are away (bits, by position) keep what they have, and get only the copies that nobody else can take
  * bytes: what each partition takes, by its position; NULL: not known. False: nothing is to be changed. Deterministic; a second call changes
- * nothing. */
+ * nothing. Afterwards needs_balance says whether a node was away that is still owed its share. */
 bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away);
+
+/* The plan that runs without an admin request. It is plan_make if needs_balance is set or a copy
+ * is missing, surplus or needlessly shares a zone or a host. Otherwise it moves no copy, whatever
+ * the sizes are and whichever nodes are away. */
+bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t away);
+
+/* Sets needs_balance in `changed` if a node has another share, zone or host than in `before`. */
+void plan_note_nodes(const struct topology *before, struct topology *changed);
 
 /* Moves the copy of a partition, by its position, from one node to another, both by position: for who knows better. Else says why not. */
 enum plan_move { PLAN_MOVED, PLAN_HAS_NONE, PLAN_HAS_ONE, PLAN_IS_CROWDED /* two copies would share a zone or a host */ };

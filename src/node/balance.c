@@ -12,6 +12,125 @@ enum {
     NODE_TICKS = 300,      /* three seconds */
 };
 
+/* --- Options: --zone, --host and --weight */
+
+/* An option that is not given keeps the recorded value, and "-" clears it. */
+static bool take_place(char **recorded, const char *option)
+{
+    if (!option || !*option) {
+        return false;
+    }
+    const char *wanted = strcmp(option, "-") == 0 ? "" : option;
+    if (strcmp(*recorded, wanted) == 0) {
+        return false;
+    }
+    *recorded = (char *)wanted;
+    return true;
+}
+
+uint32_t balance_weight_option(const struct node *node)
+{
+    uint32_t weight = node->config.joins_empty ? 0 : node->config.weight;
+    return node->config.has_weight ? WEIGHT_OPTION_BASE + weight : WEIGHT_OPTION_ABSENT;
+}
+
+/* The --weight with which the node last started. The founders of a cluster get weight 1 regardless
+ * of their options, so they count as started without one. Release 0.1.0 recorded nothing: there it
+ * is unknown whether the option or an admin request set the weight. */
+static uint32_t previous_weight_option(const struct node *node, const struct topology_node *of)
+{
+    const Cairn__Control__Genesis *genesis = node->genesis;
+    bool is_recovered = genesis->data_id.len > 0;
+    if (of->weight_option != WEIGHT_OPTION_UNKNOWN || of->weight != 1 || is_recovered) {
+        return of->weight_option;
+    }
+    for (size_t i = 0; i < genesis->n_nodes; i++) {
+        if (genesis->nodes[i]->id == of->id) {
+            return WEIGHT_OPTION_ABSENT;
+        }
+    }
+    return WEIGHT_OPTION_UNKNOWN;
+}
+
+/* An option never ends a drain, and never leaves partitions with fewer copies. */
+static void apply_weight(const struct node *node, const struct topology *changed,
+                         struct topology_node *of, uint32_t weight)
+{
+    size_t others = 0;
+    for (size_t i = 0; i < changed->node_count; i++) {
+        const struct topology_node *other = &changed->nodes[i];
+        others += other != of && other->weight > 0 && !other->is_replaced;
+    }
+    if (of->is_leaving || of->former_weight > 0) {
+        of->former_weight = weight > 0 ? weight : of->former_weight;
+    } else if (weight != of->weight && (weight > 0 || others >= changed->replicas)) {
+        LOG_INFO(node->logger, "event=node_weight name=%s from=%u to=%u", of->name, of->weight,
+                 weight);
+        of->weight = weight;
+    }
+}
+
+/* The option applies only when it differs from the previous start, so that a restart does not undo
+ * `cairn topology apply`. A control primary of 0.1.0 would drop the record, hence the level. */
+static bool take_weight(const struct node *node, const struct topology *changed,
+                        struct topology_node *of, uint32_t option)
+{
+    uint32_t previous = previous_weight_option(node, of);
+    if (changed->feature_level < LEVEL_0_2 || option == WEIGHT_OPTION_UNKNOWN ||
+        option == previous) {
+        return false;
+    }
+    if (previous != WEIGHT_OPTION_UNKNOWN && option != WEIGHT_OPTION_ABSENT) {
+        apply_weight(node, changed, of, option - WEIGHT_OPTION_BASE);
+    }
+    of->weight_option = option;
+    return true;
+}
+
+bool balance_take_options(const struct node *node, struct topology *changed)
+{
+    bool is_changed = false;
+    for (size_t i = 0; i < changed->node_count; i++) {
+        struct topology_node *of = &changed->nodes[i];
+        const struct peer_link *link = peer_links_find(&node->links, of->id);
+        if (!node_is_connected(node, of->id)) {
+            continue; /* it may have restarted with other options since its last greeting */
+        }
+        is_changed |= take_place(&of->zone, link ? link->zone : node->config.zone);
+        is_changed |= take_place(&of->host, link ? link->host : node->config.host);
+        is_changed |= take_weight(node, changed, of,
+                                  link ? link->weight_option : balance_weight_option(node));
+    }
+    return is_changed;
+}
+
+/* Warns once per start if the cluster has seen this node's --weight and uses another weight. */
+static void check_own_weight(struct node *node)
+{
+    const struct topology *topology = node->groups.topology;
+    const struct topology_node *own = topology_find_node(topology, node->id);
+    uint32_t option = balance_weight_option(node);
+    bool is_upgraded = topology->feature_level >= LEVEL_0_2;
+    if (node->is_weight_checked || !own || option == WEIGHT_OPTION_ABSENT ||
+        (is_upgraded && own->weight_option != option)) {
+        return;
+    }
+    node->is_weight_checked = true;
+    uint32_t weight = option - WEIGHT_OPTION_BASE;
+    if (own->weight == weight) {
+        return;
+    }
+    const char *cause = own->is_leaving || own->former_weight > 0 ? "the node is drained"
+                        : !is_upgraded ? "not all nodes run release 0.2.0 yet"
+                        : weight == 0
+                            ? "an admin request set it, or no other node could take the copies"
+                            : "an admin request or an earlier release set it";
+    LOG_WARN(node->logger,
+             "--weight %u is not in effect: the weight is %u because %s (to change it: cairn "
+             "topology apply %s=%u)",
+             weight, own->weight, cause, own->name, weight);
+}
+
 /* --- Sizes */
 
 void balance_tell_sizes(const struct node *node, struct buf *out)
@@ -36,6 +155,7 @@ void balance_hear(struct peer_link *link, const Cairn__V1__Hello *hello)
 {
     buf_clear(&link->sizes);
     buf_append(&link->sizes, hello->sizes.data, hello->sizes.len);
+    link->weight_option = hello->weight_option;
     if (hello->weight != 0) { /* else its build doesn't know */
         replace(&link->zone, hello->zone);
         replace(&link->host, hello->host);
@@ -93,6 +213,7 @@ uint64_t *balance_sizes(const struct node *node)
 
 void balance_tick(struct node *node)
 {
+    check_own_weight(node);
     if (node->ticks % NODE_TICKS != 0 || !node->log || node->links.count == 0) {
         return;
     }

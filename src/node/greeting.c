@@ -39,6 +39,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     hello.reading = 1 + join_is_read(node);
     hello.joins = join_is_under_way(node->join);
     hello.weight = 1 + (node->config.joins_empty ? 0 : node->config.weight);
+    hello.weight_option = balance_weight_option(node);
     hello.zone = (char *)node->config.zone;
     hello.host = (char *)node->config.host;
     struct buf sizes = { 0 };

@@ -63,6 +63,7 @@ struct node {
     struct join *join;
     struct recovered *recovered; /* salvage.c; NULL: nothing is to be made up for */
     struct buf told_sizes;  /* balance.c: what the others were told last */
+    bool is_weight_checked; /* balance.c: --weight was compared with the weight in effect */
     uint64_t planned_epoch; /* of the newest topology for which there is nothing to plan */
     uint64_t planned_away;  /* the nodes that were away then */
 
@@ -293,6 +294,11 @@ void node_greet_again(struct node *node);
 void balance_tell_sizes(const struct node *node, struct buf *out);
 /* What it says of its partitions, and where it is. */
 void balance_hear(struct peer_link *link, const Cairn__V1__Hello *hello);
+/* This node's --weight, as WEIGHT_OPTION_…. */
+uint32_t balance_weight_option(const struct node *node);
+/* Applies the --zone, --host and --weight of connected nodes to `changed`, which borrows the
+ * strings until the next event. Returns whether that changed it. */
+bool balance_take_options(const struct node *node, struct topology *changed);
 /* What each partition takes, by its place in the topology, as was heard last; to be freed. */
 uint64_t *balance_sizes(const struct node *node);
 /* Nodes that are away for long are replaced, those that are back hold their share again. True: `changed` says so. */

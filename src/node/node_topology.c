@@ -184,18 +184,6 @@ bool node_propose_topology(struct node *node, const struct topology *changed)
     return may_propose;
 }
 
-/* Where the node is, by its options: zone and host. */
-static bool take_place(const struct node *node, struct topology_node *of)
-{
-    const struct peer_link *link = peer_links_find(&node->links, of->id);
-    char *zone = of->id == node->id ? (char *)node->config.zone : link ? link->zone : NULL;
-    char *host = of->id == node->id ? (char *)node->config.host : link ? link->host : NULL;
-    bool is_other = zone && host && (strcmp(zone, of->zone) != 0 || strcmp(host, of->host) != 0);
-    of->zone = is_other ? zone : of->zone;
-    of->host = is_other ? host : of->host;
-    return is_other;
-}
-
 /* What nodes have told of themselves, and the topology lacks. */
 static bool take_words(const struct node *node, struct topology *changed)
 {
@@ -210,9 +198,8 @@ static bool take_words(const struct node *node, struct topology *changed)
             changed->nodes[i].address = (char *)told;
             is_changed = true;
         }
-        is_changed |= take_place(node, &changed->nodes[i]);
     }
-    return is_changed;
+    return balance_take_options(node, changed) || is_changed;
 }
 
 /* Who is to hold what, where nodes have come or are to go. */
@@ -222,9 +209,9 @@ static bool plan(struct node *node, struct topology *changed)
         return false;
     }
     uint64_t *sizes = balance_sizes(node);
-    bool is_changed = plan_make(changed, sizes, balance_away(node, changed));
+    bool is_changed = plan_maintain(changed, sizes, balance_away(node, changed));
     mem_free(sizes);
-    return is_changed;
+    return is_changed || changed->needs_balance != node->groups.topology->needs_balance;
 }
 
 void node_update_topology(struct node *node)
@@ -247,6 +234,7 @@ void node_update_topology(struct node *node)
     bool is_changed = take_words(node, &changed);
     is_changed |= has_wishes && join_change(node->join, &changed);
     is_changed |= balance_replace(node, &changed);
+    plan_note_nodes(topology, &changed);
     uint64_t away = balance_away(node, topology);
     /* Who is back may be owed a share that others took meanwhile. */
     node->planned_epoch = node->planned_away & ~away ? 0 : node->planned_epoch;

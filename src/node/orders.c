@@ -135,6 +135,7 @@ static int fill(struct order *order)
     }
     set_weight(of, of->weight ? of->weight : of->former_weight ? of->former_weight : 1);
     of->is_leaving = false;
+    plan_note_nodes(order->node->groups.topology, &order->changed);
     buf_printf(order->text, "%s is to hold its share of the partitions", of->name);
     return 0;
 }
@@ -147,6 +148,7 @@ static int empty(struct order *order, bool leaves)
     }
     set_weight(of, 0);
     of->is_leaving = of->is_leaving || leaves;
+    plan_note_nodes(order->node->groups.topology, &order->changed);
     int status = judge_emptied(order);
     buf_printf(order->text, "%s is to hold nothing%s", of->name,
                of->is_leaving ? ", and leaves the cluster then" : "");

@@ -370,12 +370,54 @@ static void a_node_that_is_away_gets_only_what_nobody_else_can_take(void **state
     done(&topology);
 }
 
+/* Five nodes hold 48 copies, so they differ by one, and a few bytes would justify a move. */
+static void an_outage_moves_nothing(void **state)
+{
+    struct topology topology;
+    uint64_t bytes[17] = { 0 };
+    make(&topology, 5, 16, 3);
+    for (size_t i = 1; i <= 16; i++) {
+        bytes[i] = i * i << 20;
+    }
+    uint64_t next_id = topology.next_replica_id;
+    for (uint64_t away = 0; away < 1U << 5; away++) {
+        topology.epoch++;
+        plan_maintain(&topology, bytes, away);
+        assert_int_equal(topology.next_replica_id, next_id);
+        assert_false(topology.needs_balance);
+    }
+    assert_true(plan_make(&topology, bytes, 0)); /* an admin request does even them out */
+    assert_true(topology.next_replica_id > next_id);
+    done(&topology);
+}
+
+static void a_new_node_that_is_away_gets_its_share_later(void **state)
+{
+    struct topology topology;
+    make(&topology, 5, 16, 3);
+    struct topology before = topology;
+    plan_note_nodes(&before, &topology);
+    assert_false(topology.needs_balance);
+    add_node(&topology);
+    plan_note_nodes(&before, &topology);
+    topology.epoch++;
+    plan_maintain(&topology, NULL, 1U << 5);
+    assert_int_equal(count_copies(&topology, 5), 0);
+    assert_true(topology.needs_balance);
+    assert_true(plan_maintain(&topology, NULL, 0));
+    assert_int_equal(count_copies(&topology, 5), 8);
+    assert_false(topology.needs_balance);
+    done(&topology);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_node_grows_to_five),
         cmocka_unit_test(a_drained_node_holds_nothing),
         cmocka_unit_test(a_node_that_is_away_gets_only_what_nobody_else_can_take),
+        cmocka_unit_test(an_outage_moves_nothing),
+        cmocka_unit_test(a_new_node_that_is_away_gets_its_share_later),
         cmocka_unit_test(weights_count),
         cmocka_unit_test(bytes_are_evened_out),
         cmocka_unit_test(one_of_a_hundred_times_the_bytes_counts),
