@@ -464,7 +464,9 @@ static void tick_partitions(struct node *node)
     for (size_t i = 0; may_prefer && i < node->groups.count; i++) {
         if (node->leads[i] && begun < NODE_PREFER_AT_ONCE) {
             begun += replica_prefer(node->groups.replicas[i], now_ms);
-            replica_steer(node->groups.replicas[i]);
+            if (node->followed == node->groups.topology) { /* I10 of replica.c */
+                replica_steer(node->groups.replicas[i]);
+            }
         }
     }
 }
