@@ -2,7 +2,7 @@
  *
  * Coming. The new node has an id of its own and knows an address or more. It greets there, and says that it wants to join; whoever answers refuses it
  * for now, but says in the refusal how the cluster began and who is in it: so the new node finds all others, and the one among them that leads the
- * control group, which adds it to the topology. As soon as an answer has a topology with its own id it keeps that, and is a node like any other: replicas
+ * control group, which adds it to the topology once it has reached it at its address (join_probe.h). As soon as an answer has a topology with its own id it keeps that, and is a node like any other: replicas
  * come to it by the plan (cluster/plan.h). Nothing of this is written down but the topology; after any crash it is begun anew, with the same id.
  *
  * A name belongs to one node, whether that runs or not, and so does an address: whoever asks for them is refused for good. Only somebody who knows
@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "node/join_probe.h"
 #include "node/node_private.h"
 #include "request/snapshot.h"
 
@@ -30,8 +31,9 @@ enum {
 };
 
 struct wish {
-    uint64_t id, asked_us;
-    uint32_t weight;
+    uint64_t id, boot_id, asked_us;
+    uint32_t weight, weight_option;
+    struct join_probe probe;
     char name[LIMIT_NAME_BYTES + 1], address[256];
 };
 
@@ -57,9 +59,18 @@ struct join *join_new(struct node *node)
     return join;
 }
 
+static void forget_wish(struct wish *wish)
+{
+    join_probe_reset(&wish->probe);
+    *wish = (struct wish){ 0 };
+}
+
 void join_free(struct join *join)
 {
     if (join) {
+        for (size_t i = 0; i < WISHES_MAX; i++) {
+            forget_wish(&join->wishes[i]);
+        }
         buf_fini(&join->genesis);
         buf_fini(&join->topology);
         buf_fini(&join->needs);
@@ -256,18 +267,21 @@ static void tell_needs(struct join *join)
 }
 
 /* A wish that outlived its node's stay would bring back one that has been removed, and ended. */
-static void forget_granted(struct join *join)
+static void forget_old_wishes(struct join *join)
 {
-    for (size_t i = 0; join->node->log && i < WISHES_MAX; i++) {
-        if (topology_find_node(join->node->groups.topology, join->wishes[i].id)) {
-            join->wishes[i] = (struct wish){ 0 };
+    const struct node *node = join->node;
+    for (size_t i = 0; node->log && i < WISHES_MAX; i++) {
+        struct wish *wish = &join->wishes[i];
+        if (wish->id != 0 && (topology_find_node(node->groups.topology, wish->id) ||
+                              env_now_us(node->env) - wish->asked_us >= WISH_US)) {
+            forget_wish(wish);
         }
     }
 }
 
 void join_tick(struct join *join)
 {
-    forget_granted(join);
+    forget_old_wishes(join);
     tell_needs(join);
     if (join->is_under_way && join->topology.size > 0) {
         enter(join);
@@ -350,12 +364,21 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
             }
             wish = other->asked_us < wish->asked_us ? other : wish;
         }
-        *wish = (struct wish){ .id = hello->node_id,
-                               .asked_us = now_us,
-                               .weight = hello->weight ? hello->weight - 1 : 1 };
-        snprintf(wish->name, sizeof wish->name, "%s", hello->name);
-        snprintf(wish->address, sizeof wish->address, "%s", hello->address);
-        err_set(err, ERR_BUSY, "%s is about to join", hello->name);
+        if (wish->id != hello->node_id || wish->boot_id != hello->boot_id) {
+            forget_wish(wish);
+            *wish = (struct wish){ .id = hello->node_id,
+                                   .boot_id = hello->boot_id,
+                                   .weight = hello->weight ? hello->weight - 1 : 1,
+                                   .weight_option = hello->weight_option };
+            snprintf(wish->name, sizeof wish->name, "%s", hello->name);
+            snprintf(wish->address, sizeof wish->address, "%s", hello->address);
+        }
+        wish->asked_us = now_us;
+        const struct replica *control = groups_find(&node->groups, 0);
+        if (!control || !replica_is_primary(control) ||
+            join_probe_poll(&wish->probe, node->env, wish->id, wish->address, err) == 0) {
+            err_set(err, ERR_BUSY, "%s is about to join", hello->name);
+        }
     }
 }
 
@@ -366,10 +389,7 @@ void join_tell_needs(const struct node *node, struct buf *out)
         bool is_needed = false;
         for (size_t j = 0; j < node->groups.count && !is_needed; j++) {
             const struct replica *replica = node->groups.replicas[j];
-            for (int k = 0; replica && k < replica_topology(replica)->replica_count; k++) {
-                is_needed |=
-                    replica_topology(replica)->replicas[k].node_id == topology->nodes[i].id;
-            }
+            is_needed = replica && replica_needs_node(replica, topology->nodes[i].id);
         }
         if (is_needed) {
             put_u64(buf_extend(out, 8), topology->nodes[i].id);
@@ -438,7 +458,7 @@ bool join_has_wishes(const struct join *join)
     bool has = false;
     for (size_t i = 0; i < WISHES_MAX; i++) {
         const struct wish *wish = &join->wishes[i];
-        has |= wish->id != 0 && now_us - wish->asked_us < WISH_US &&
+        has |= wish->probe.is_reached && now_us - wish->asked_us < WISH_US &&
                !topology_find_node(topology, wish->id);
     }
     for (size_t i = 0; i < topology->node_count; i++) {
@@ -464,12 +484,14 @@ static void add_node(struct join *join, struct topology *changed, struct wish *w
             same->name = join->renamed[i];
         }
     }
-    changed->nodes[changed->node_count++] = (struct topology_node){ .id = wish->id,
-                                                                    .name = wish->name,
-                                                                    .address = wish->address,
-                                                                    .host = "",
-                                                                    .zone = "",
-                                                                    .weight = wish->weight };
+    changed->nodes[changed->node_count++] =
+        (struct topology_node){ .id = wish->id,
+                                .weight_option = wish->weight_option,
+                                .name = wish->name,
+                                .address = wish->address,
+                                .host = "",
+                                .zone = "",
+                                .weight = wish->weight };
 }
 
 bool join_change(struct join *join, struct topology *changed)
@@ -491,7 +513,7 @@ bool join_change(struct join *join, struct topology *changed)
     changed->node_count = kept;
     for (size_t i = 0; i < WISHES_MAX && changed->node_count < LIMIT_NODES; i++) {
         struct wish *wish = &join->wishes[i];
-        if (wish->id != 0 && now_us - wish->asked_us < WISH_US && is_free(changed, wish)) {
+        if (wish->probe.is_reached && now_us - wish->asked_us < WISH_US && is_free(changed, wish)) {
             add_node(join, changed, wish);
             is_changed = true;
         }

@@ -32,7 +32,7 @@ bool join_has_wishes(const struct join *join);
 /* Adds who has asked, to `changed`, whose array of nodes has room for LIMIT_NODES, and takes out who is to leave and isn't needed any more. The
  * strings are borrowed until the next event. True: it is another one now. */
 bool join_change(struct join *join, struct topology *changed);
-/* The nodes that groups here have as members, u64 each. */
+/* The nodes that groups here still need (replica_needs_node), u64 each. */
 void join_tell_needs(const struct node *node, struct buf *out);
 /* Whether snapshots are read of which only this node has its part: it isn't to leave before that is over. */
 bool join_is_read(const struct node *node);
