@@ -114,7 +114,7 @@ const char *world_bias_name(enum world_bias bias)
     static const char *const names[BIAS_COUNT] = { "none",   "reigns",    "leaders", "images",
                                                    "scans",  "disks",     "cutoff",  "logs",
                                                    "txns",   "snapshots", "watches", "expiry",
-                                                   "chunks", "kept",      "looks" };
+                                                   "chunks", "kept",      "looks",   "members" };
     return names[bias];
 }
 

@@ -62,6 +62,7 @@ enum world_bias {
     BIAS_CHUNKS,  /* by option, and in some runs beside others: puts go as large values, of small chunks */
     BIAS_KEPT,    /* by option, and in some runs beside others: what clients keep, while leaders fall, nodes start again and clocks drift */
     BIAS_LOOKS,   /* by option only: nothing but looks at folders, with the faults of any run */
+    BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };

@@ -210,6 +210,14 @@ static void bend_run(struct world *world, struct random *draw)
             world->mix |= 1u << kinds[random_below(draw, sizeof kinds / sizeof kinds[0])];
         }
         return;
+    case BIAS_MEMBERS:
+        allow_only(world, random_u64(draw) & (1ULL << FAULT_POWER | 1ULL << FAULT_POWER_ALL |
+                                              1ULL << FAULT_ISOLATE | 1ULL << FAULT_SLOW_FLUSH |
+                                              1ULL << FAULT_REIGNS | 1ULL << FAULT_BREAK));
+        world->may_strike[FAULT_ABSENCE] = world->may_strike[FAULT_CRASH] = true;
+        world->mix = 1U << WORKLOAD_REGISTER;
+        world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 5ULL * SECOND_US);
+        return;
     case BIAS_LOOKS:
         world->mix = 1u << WORKLOAD_LOOK;
         return;
@@ -297,7 +305,8 @@ static void draw_slow_ways(struct world *world)
 static void draw_builds(struct world *world)
 {
     struct random draw = random_stream(world->options->seed, 4); /* the others are what they were */
-    if (random_percent(&draw, OLDER_PERCENT) && world->bias < BIAS_TXNS) {
+    if (random_percent(&draw, OLDER_PERCENT) &&
+        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS)) {
         for (uint32_t i = 0; i < world->node_count; i++) {
             world->nodes[i].known_level = random_percent(&draw, 70) ? LEVEL_FIRST : 0;
         }
@@ -426,7 +435,8 @@ void world_init(struct world *world)
     }
     draw_builds(world);
     struct random guests = random_stream(seed, 3); /* runs without one are what they were */
-    if (world->node_count > 1 && random_percent(&guests, GUEST_PERCENT)) {
+    if (world->node_count > 1 &&
+        (random_percent(&guests, GUEST_PERCENT) || world->bias == BIAS_MEMBERS)) {
         world_init_guest(world);
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);

@@ -14,6 +14,7 @@
 enum {
     LAST_WORDS_US = 10 * 1000,
     UPLOAD_MS = 8 * 1000,
+    REPLACE_AFTER_MS = 4 * 1000,
     ROT_SOON_US = SECOND_US / 2, /* after a start: about when the commit index is learned */
     RESERVE_SEGMENTS = 2,        /* as with the defaults */
     /* An image whose pieces are smaller must find a quick disk, since each piece is durable before the
@@ -166,6 +167,7 @@ static void run_start(struct schedule_event *event)
         .cluster_name = "sim",
         .partitions = world->partitions,
         .replicas = world->replicas,
+        .replace_after_ms = world->bias == BIAS_MEMBERS ? REPLACE_AFTER_MS : 0,
         .flush_bytes = world->flush_bytes,
         .flush_transaction_bytes = FLUSH_TRANSACTION_BYTES,
         .overlay_bytes = OVERLAY_BYTES,

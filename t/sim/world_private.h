@@ -101,6 +101,9 @@ struct world {
         enum { GUEST_AWAY, GUEST_IN, GUEST_LEAVING } state;
         uint64_t id, until_us;
         uint64_t epoch; /* of the newest topology that was seen to list it */
+        uint64_t founders_below; /* replicas with smaller ids began their groups */
+        uint32_t log_delay_us;   /* the victim's own, while its log stalls in an upgrade; else 0 */
+        bool is_upgrade_struck;
         uint32_t visits;
         bool has_left, is_dead, is_over;
         struct schedule_event next;
