@@ -7,6 +7,10 @@
  *
  * Each time it is another node of the same name.
  *
+ * Two faults are aimed, because chance rarely hits their moments: the guest is lost for good while
+ * one of its groups replaces an absent member, and a node loses power between an upgrade and the
+ * log record that names its groups' members.
+ *
  * When all else is judged each group loses or changes a member once more, and then other groups may take the place of all that hold keys, the
  * guest among their nodes. */
 #include <stdio.h>
@@ -23,7 +27,9 @@ enum {
     STAY_MAX_US = 15 * SECOND_US,
     CRASH_PERCENT = 2, /* a look */
     MOVE_PERCENT = 10,
-    DIE_PERCENT = 30, /* of the visits: it ends by a loss for good */
+    DIE_PERCENT = 30,      /* of the visits: it ends by a loss for good */
+    MID_MOVE_PERCENT = 50, /* of the looks that find the guest's group replacing an absent member */
+    STALLED_LOG_US = 2 * SECOND_US,
 };
 
 /* The newest topology that a running node has, the guest apart; NULL: none runs. */
@@ -104,7 +110,18 @@ static struct node *begin_change(struct world *world, struct topology *changed)
     return node;
 }
 
-/* One replica of one group. */
+static bool is_absent(const struct world *world, const struct topology *topology, uint64_t node_id)
+{
+    const struct topology_node *listed = topology_find_node(topology, node_id);
+    for (uint32_t i = 0; listed && i < world->node_count; i++) {
+        if (strcmp(world->nodes[i].name, listed->name) == 0) {
+            return world->nodes[i].is_absent;
+        }
+    }
+    return false;
+}
+
+/* One replica of one group: that of an absent node, if there is one. */
 static void move_one(struct world *world)
 {
     struct topology changed;
@@ -115,6 +132,9 @@ static void move_one(struct world *world)
     struct topology_partition *partition =
         &changed.partitions[random_below(&world->nemesis, changed.partition_count)];
     int at = (int)random_below(&world->nemesis, (uint64_t)partition->replica_count);
+    for (int i = 0; i < partition->replica_count; i++) {
+        at = is_absent(world, &changed, partition->replicas[i].node_id) ? i : at;
+    }
     uint64_t to =
         find_free(world, &changed, partition, world->guest.state == GUEST_IN ? 0 : world->guest.id);
     if (to != 0) {
@@ -170,37 +190,51 @@ static void enter(struct world *world)
     world_boot_later(node, 0);
 }
 
-/* A group that puts another in the place of a member that is away has two for a moment: to lose one of them for good is a second failure. */
-static bool is_guest_needed(const struct world *world, const struct replica *replica)
+static bool may_disks_forget(const struct world *world)
 {
-    const struct topology_partition *members = replica_topology(replica);
-    return members->replica_count == 2 && holds(members, world->guest.id);
+    const bool *may = world->may_strike;
+    return may[FAULT_FLIP_LOG] || may[FAULT_FLIP_RECORD] || may[FAULT_MISDIRECTED] ||
+           may[FAULT_OLD_IMAGE];
 }
 
 /* Where a disk may lose what it held, the groups need the others. */
 static bool may_die(const struct world *world)
 {
-    const bool *may = world->may_strike;
-    for (uint32_t i = 0; i < world->node_count; i++) {
-        const struct node *node =
-            world->nodes[i].server ? server_node(world->nodes[i].server) : NULL;
-        for (size_t j = 0; node && j < node->groups.count; j++) {
-            if (node->groups.replicas[j] && is_guest_needed(world, node->groups.replicas[j])) {
-                return false;
-            }
-        }
-    }
-    return world->node_count >= 3 && !may[FAULT_FLIP_LOG] && !may[FAULT_FLIP_RECORD] &&
-           !may[FAULT_MISDIRECTED] && !may[FAULT_OLD_IMAGE];
+    return world->node_count >= 3 && !may_disks_forget(world);
 }
 
-static void bury(struct world_node *node)
+/* A node is absent, and a group of the guest is between two steps of a move. */
+static bool is_guest_mid_move(struct world *world, const struct topology *topology)
 {
+    bool is_one_absent = false;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        is_one_absent |= world->nodes[i].is_absent;
+    }
+    for (size_t i = 0; is_one_absent && i < topology->partition_count; i++) {
+        const struct topology_partition *wanted = &topology->partitions[i];
+        struct world_node *leader = world_find_leader(world, wanted->group);
+        const struct topology_partition *members =
+            leader ? replica_topology(node_find_replica(server_node(leader->server), wanted->group))
+                   : NULL;
+        if (members && members->replica_count != wanted->replica_count &&
+            holds(members, world->guest.id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void lose_guest(struct world *world)
+{
+    struct world_node *node = world->guest.node;
+    LOG_INFO(&world->logger, "world: %s is lost for good", node->name);
+    world->guest.state = GUEST_LEAVING;
+    world->guest.is_dead = true;
     if (!node->env->is_dead) {
         world_end_process(node, ENV_SIM_POWER_LOSS);
     }
-    schedule_remove(&node->world->schedule, &node->boot);
-    schedule_remove(&node->world->schedule, &node->start);
+    schedule_remove(&world->schedule, &node->boot);
+    schedule_remove(&world->schedule, &node->start);
 }
 
 static void look(struct world *world, const struct node *newest)
@@ -221,11 +255,13 @@ static void look(struct world *world, const struct node *newest)
         guest->id = listed ? listed->id : guest->id;
         if (world->schedule.now_us >= guest->until_us && !guest->is_over && guest->id != 0) {
             guest->state = GUEST_LEAVING;
-            guest->is_dead = may_die(world) && random_percent(&world->nemesis, DIE_PERCENT);
-            if (guest->is_dead) {
-                LOG_INFO(&world->logger, "world: %s is lost for good", node->name);
-                bury(guest->node);
+            if (may_die(world) && random_percent(&world->nemesis, DIE_PERCENT)) {
+                lose_guest(world);
             }
+        } else if (!guest->is_over && listed && may_die(world) &&
+                   is_guest_mid_move(world, newest->groups.topology) &&
+                   random_percent(&world->nemesis, MID_MOVE_PERCENT)) {
+            lose_guest(world);
         } else if (!guest->is_over && random_percent(&world->nemesis, CRASH_PERCENT)) {
             world_strike_end(node, random_percent(&world->nemesis, 50) ? ENV_SIM_CRASH
                                                                        : ENV_SIM_POWER_LOSS);
@@ -243,10 +279,122 @@ static void look(struct world *world, const struct node *newest)
     }
 }
 
+/* --- A power loss in the middle of an upgrade */
+
+static bool has_moved_group(struct node *node)
+{
+    for (size_t i = 0; node->followed && i < node->followed->partition_count; i++) {
+        const struct topology_partition *group = &node->followed->partitions[i];
+        if (group->since != 0 && node_find_replica(node, group->group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void end_stall(struct world *world)
+{
+    if (world->guest.log_delay_us != 0) {
+        world->nodes[world->victim].env->log_delay_us = world->guest.log_delay_us;
+        world->guest.log_delay_us = 0;
+        world->guest.is_upgrade_struck = true;
+    }
+}
+
+/* When the feature level rises, each replica writes its members to the log. The victim's log stalls
+ * meanwhile, groups move, and the victim loses power as soon as it follows such a move. */
+static void strike_upgrade(struct world *world)
+{
+    struct world_node *victim = &world->nodes[world->victim];
+    struct node *node = victim->server ? server_node(victim->server) : NULL;
+    bool are_all_newer = true;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        are_all_newer &= world->nodes[i].known_level == 0;
+    }
+    if (!node || !node->log || !are_all_newer || world->guest.is_upgrade_struck) {
+        return;
+    }
+    if (world->guest.log_delay_us == 0) {
+        if (node->host.feature_level < LEVEL_MEMBERS) {
+            LOG_INFO(&world->logger, "world: the log of %s stalls", victim->name);
+            world->guest.log_delay_us = victim->env->log_delay_us;
+            victim->env->log_delay_us = STALLED_LOG_US;
+        }
+    } else if (!has_moved_group(node)) {
+        move_one(world);
+    } else if (!node->saving) {
+        end_stall(world);
+        world_strike_end(victim, ENV_SIM_POWER_LOSS);
+    }
+}
+
+/* --- What must hold */
+
+static void violate(struct world *world, const struct node *node, uint32_t group, const char *what)
+{
+    char text[200];
+    snprintf(text, sizeof text, "group %u on %s %s", group, node->config.name, what);
+    world_note_violation(world, text);
+}
+
+/* The topology has given the member its id, and no longer has its node. */
+static bool is_on_removed_node(const struct topology *topology,
+                               const struct topology_replica *member)
+{
+    return member->id < topology->next_replica_id && !topology_find_node(topology, member->node_id);
+}
+
+static void judge_members(struct world *world, const struct node *node,
+                          const struct replica *replica)
+{
+    const struct topology_partition *members = replica_topology(replica);
+    bool is_founder = replica_raft(replica)->config.self < world->guest.founders_below;
+    if (is_founder && members->replica_count == 0 && !may_disks_forget(world)) {
+        violate(world, node, members->group, "has forgotten its members");
+    }
+    for (int i = 0; raft_may_change_members(replica_raft(replica)) && i < members->replica_count;
+         i++) {
+        if (is_on_removed_node(node->groups.topology, &members->replicas[i])) {
+            violate(world, node, members->group, "has a member on a node that was removed");
+        }
+    }
+}
+
+static void judge_all_members(struct world *world)
+{
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        struct server *server = world->nodes[i].server;
+        const struct node *node = server ? server_node(server) : NULL;
+        for (size_t j = 0; node && j < node->groups.count; j++) {
+            if (node->groups.replicas[j]) {
+                judge_members(world, node, node->groups.replicas[j]);
+            }
+        }
+    }
+}
+
+/* Without a guest no node comes or goes, and none is replaced: outages must move nothing. */
+static void judge_placement(struct world *world)
+{
+    const struct node *newest = find_newest(world);
+    for (size_t i = 0; newest && i < newest->groups.topology->partition_count; i++) {
+        const struct topology_partition *group = &newest->groups.topology->partitions[i];
+        if (group->since != 0) {
+            violate(world, newest, group->group, "was moved although no node came or went");
+        }
+    }
+}
+
+/* --- */
+
 static void run_look(struct schedule_event *event)
 {
     struct world *world = container_of(event, struct world, guest.next);
+    judge_all_members(world);
     look(world, find_newest(world));
+    if (!world->guest.is_over && world->bias == BIAS_MEMBERS) {
+        strike_upgrade(world);
+    }
     if (!world->guest.is_over && random_percent(&world->nemesis, MOVE_PERCENT)) {
         move_one(world);
     }
@@ -264,7 +412,9 @@ void world_init_guest(struct world *world)
 
 void world_begin_guest(struct world *world)
 {
-    if (world->guest.node) {
+    const struct node *newest = find_newest(world);
+    if (world->guest.node && newest) {
+        world->guest.founders_below = newest->groups.topology->next_replica_id;
         schedule_add(&world->schedule, &world->guest.next, world->schedule.now_us + LOOK_US);
     }
 }
@@ -272,6 +422,10 @@ void world_begin_guest(struct world *world)
 void world_end_guest(struct world *world)
 {
     world->guest.is_over = true;
+    end_stall(world);
+    if (!world->guest.node) {
+        judge_placement(world);
+    }
 }
 
 bool world_dismiss_guest(struct world_node *node)
@@ -280,7 +434,12 @@ bool world_dismiss_guest(struct world_node *node)
     bool is_dismissed = node == guest->node && guest->state == GUEST_LEAVING &&
                         node->stop_status == ERR_CLUSTER_MISMATCH;
     guest->has_left |= is_dismissed;
-    return is_dismissed;
+    /* A network fault kept the cluster from reaching it: its operator starts it again. */
+    bool is_unreached = node == guest->node && node->stop_status == ERR_CONNECT;
+    if (is_unreached) {
+        world_boot_later(node, world_draw_restart(node->world));
+    }
+    return is_dismissed || is_unreached;
 }
 
 /* The link to the guest is as it should be: open, or not there. */
