@@ -18,9 +18,9 @@ sub copies {
     my ($fewest) = sort { $a <=> $b } map { scalar @$_ } @nodes;
     return (scalar(grep { grep { $_ eq $name } @$_ } @nodes), $fewest);
 }
-# Partitions that have got another member since, as their primaries say.
+# Partitions that have completed a move, as their primaries say: the removal is its last step.
 sub changed {
-    my %parts = map { $_ => 1 } map { $cluster->log_text($_) =~ /event=members part=([1-9]\d*) index=\d+ added=/g } 1 .. 4;
+    my %parts = map { $_ => 1 } map { $cluster->log_text($_) =~ /event=members part=([1-9]\d*) index=\d+ removed=/g } 1 .. 4;
     return scalar keys %parts;
 }
 sub filled { my ($n) = @_; return (($cluster->log_text($n) =~ /event=(fill\w+)/g)[-1] // 'filled') eq 'filled' }
