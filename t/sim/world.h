@@ -63,6 +63,7 @@ enum world_bias {
     BIAS_KEPT,    /* by option, and in some runs beside others: what clients keep, while leaders fall, nodes start again and clocks drift */
     BIAS_LOOKS,   /* by option only: nothing but looks at folders, with the faults of any run */
     BIAS_RESTARTS, /* by option only: all nodes restart soon after a flush, and watches must go on */
+    BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
