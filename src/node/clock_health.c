@@ -71,6 +71,11 @@ void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_u
     }
 }
 
+static bool is_heard(const struct clock_ear *ear)
+{
+    return ear->is_known[0] || ear->is_known[1];
+}
+
 static int64_t least(const struct clock_ear *ear)
 {
     return !ear->is_known[1]                     ? ear->least_us[0]
@@ -90,7 +95,7 @@ static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t c
         if (i < count) {
             struct clock_ear *ear = &clocks->ears[i];
             turn_period(ear, now_us);
-            if (!ear->is_known[0] && !ear->is_known[1]) {
+            if (!is_heard(ear)) {
                 continue;
             }
             sight = (struct sight){ -least(ear), i };
@@ -163,6 +168,17 @@ static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_u
                                                              : CLOCK_NO_NEWS;
 }
 
+/* Nodes exchange frames only while one leads a group of the other. A verdict about a node that is
+ * no longer heard lapses, because nothing else would ever correct it. */
+static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!is_heard(&clocks->ears[i])) {
+            judge(&clocks->others[i], now_us, false);
+        }
+    }
+}
+
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count)
 {
     size_t last = count - 1;
@@ -179,6 +195,7 @@ enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, 
     struct sight sights[LIMIT_NODES + 1];
     size_t known = sort_sights(clocks, now_us, count, sights), majority = (count + 1) / 2 + 1;
     size_t first = find_majority(sights, known, majority);
+    forget_unheard(clocks, now_us, count);
     if (first == known) {
         return known > 1 ? look_at_split(clocks, now_us, sights, known) : CLOCK_NO_NEWS;
     }

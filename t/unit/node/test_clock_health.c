@@ -146,6 +146,32 @@ static void what_comes_late_is_no_offset(void **state)
     assert_in_range(play.clocks.off_us + 2000, 0, 4000);
 }
 
+/* Two nodes that no longer share a group do not hear each other. */
+static void a_verdict_about_an_unheard_node_lapses(void **state)
+{
+    (void)state;
+    struct play play = begin(4);
+    play.off_us[3] = HOUR_US;
+    pass(&play, 10ull * SECOND_US);
+    play.is_silent[3] = true;
+    pass(&play, 5ull * SECOND_US);
+    assert_true(play.clocks.others[3].is_wrong);
+    pass(&play, 5ull * SECOND_US);
+    assert_false(play.clocks.others[3].is_wrong);
+
+    /* A doubt that began before the silence does not shorten the next one. */
+    play.is_silent[3] = false;
+    pass(&play, STEP_US);
+    play.is_silent[3] = true;
+    pass(&play, 20ull * SECOND_US);
+    assert_int_equal(play.clocks.others[3].since_us, 0);
+    play.is_silent[3] = false;
+    pass(&play, STEP_US);
+    assert_false(play.clocks.others[3].is_wrong);
+    pass(&play, 2ull * SECOND_US);
+    assert_true(play.clocks.others[3].is_wrong);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -154,6 +180,7 @@ int main(void)
         cmocka_unit_test(without_a_majority_nobody_is_wrong),
         cmocka_unit_test(few_say_nothing),
         cmocka_unit_test(what_comes_late_is_no_offset),
+        cmocka_unit_test(a_verdict_about_an_unheard_node_lapses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
