@@ -360,10 +360,38 @@ static uint64_t make_id(const struct request_host *host)
            (host->node_id & ((1u << SNAPSHOT_NODE_BITS) - 1));
 }
 
+static uint32_t first_group(const struct request_host *host)
+{
+    return host->groups->topology->partitions[1].group;
+}
+
+static bool is_coordinator(const struct request_host *host)
+{
+    const struct replica *replica = groups_find(host->groups, first_group(host));
+    return replica && replica_is_primary(replica);
+}
+
+/* Routes the waiting requests again. Two coordinators would each refuse the other's HOLD, pause for
+ * the same time and collide again, until the requests of one expire. */
+static void hand_on_openings(struct snapshots *snapshots)
+{
+    struct list *link;
+    while ((link = list_take_first(&snapshots->openings))) {
+        request_park(container_of(link, struct snapshot_opening, link)->request);
+    }
+}
+
 static void begin_round(struct snapshots *snapshots)
 {
     const struct request_host *host = &snapshots->requests->host;
-    if (snapshots->round || snapshots->is_pausing || list_is_empty(&snapshots->openings)) {
+    if (snapshots->round || list_is_empty(&snapshots->openings)) {
+        return;
+    }
+    if (!is_coordinator(host)) {
+        hand_on_openings(snapshots);
+        return;
+    }
+    if (snapshots->is_pausing) {
         return;
     }
     struct request *request = request_begin_own(snapshots->requests, &verb_round, ROUND_MS);
@@ -434,10 +462,9 @@ void snapshots_free(struct snapshots *snapshots)
 static void open_snapshot(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
-    uint32_t first = request->host->groups->topology->partitions[1].group;
-    const struct replica *replica = groups_find(request->host->groups, first);
+    uint32_t first = first_group(request->host);
     int status;
-    if (replica && replica_is_primary(replica)) {
+    if (is_coordinator(request->host)) {
         list_append(&snapshots->openings, &request->opening->link);
         begin_round(snapshots);
         return;
