@@ -136,7 +136,9 @@ static void tell_gone(const struct node *node, const struct peer_link *link)
     }
 }
 
-static void follow_links(struct node *node)
+/* A removed node keeps its link while a replica here lists it as a member. The replica may learn of
+ * the removal after the last change of the topology, so the tick calls this too. */
+static void forget_removed(struct node *node)
 {
     const struct topology *topology = node->groups.topology;
     for (size_t i = node->links.count; i-- > 0;) {
@@ -148,6 +150,12 @@ static void follow_links(struct node *node)
             forget_link(node, link);
         }
     }
+}
+
+static void follow_links(struct node *node)
+{
+    const struct topology *topology = node->groups.topology;
+    forget_removed(node);
     for (size_t i = 0; i < topology->node_count; i++) {
         follow_node(node, &topology->nodes[i]);
     }
@@ -457,6 +465,9 @@ void node_follow_tick(struct node *node)
     salvage_tick(node);
     dismiss(node);
     release_former(node);
+    if (node->followed == node->groups.topology) {
+        forget_removed(node);
+    }
     balance_tick(node);
     for (size_t i = node->retired_count; i-- > 0;) {
         if (replica_forget(node->retired[i])) {
