@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "node/node_private.h"
 #include "server/server.h"
@@ -388,6 +389,28 @@ static bool are_clocks_right(struct world *world)
     return true;
 }
 
+static void tell_clock(struct world *world, const struct world_node *node, const char *of,
+                       const struct clock_verdict *verdict)
+{
+    if (!is_clock_trusted(verdict)) {
+        LOG_INFO(&world->logger, "%s doubts the clock of %s: is_wrong=%d since_us=%lu", node->name,
+                 of, verdict->is_wrong, verdict->since_us);
+    }
+}
+
+static void tell_clocks(struct world *world)
+{
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        const struct node *node = server_node(world->nodes[i].server);
+        tell_clock(world, &world->nodes[i], "itself", &node->clocks.own);
+        tell_clock(world, &world->nodes[i], "the majority", &node->clocks.split);
+        for (size_t j = 0; j < node->links.count; j++) {
+            tell_clock(world, &world->nodes[i], node->links.items[j]->name,
+                       &node->clocks.others[j]);
+        }
+    }
+}
+
 /* Whether every node could lead instead of another: not who waits for an image, nor who is slow, nor whose clock is off. The clocks were put
  * right when all was healed, and soon nobody doubts them any more. */
 static bool can_all_lead(struct world *world)
@@ -395,8 +418,12 @@ static bool can_all_lead(struct world *world)
     if (!world_is_formed(world)) {
         return false;
     }
-    expect(world, world_run_until(world, world->schedule.now_us + CLOCKS_MAX_US, are_clocks_right),
-           "a clock that is right again is taken for wrong");
+    bool are_right =
+        world_run_until(world, world->schedule.now_us + CLOCKS_MAX_US, are_clocks_right);
+    if (!are_right && world->report->violations == 0) {
+        tell_clocks(world);
+    }
+    expect(world, are_right, "a clock that is right again is taken for wrong");
     return world->report->violations == 0 && world_are_replicas_whole(world) &&
            are_disks_well(world);
 }
@@ -625,14 +652,34 @@ static void recover(struct world *world)
     expect_compared(world);
 }
 
+/* Of the groups and their nodes in the newest topology that a running node has. */
+static uint64_t digest_placement(const struct world *world)
+{
+    uint64_t epoch = world_newest_epoch(world), digest = 0;
+    for (uint32_t i = 0; i < world->node_count && digest == 0; i++) {
+        struct server *server = world->nodes[i].server;
+        const struct topology *topology = server ? server_node(server)->groups.topology : NULL;
+        for (size_t j = 0; topology && topology->epoch == epoch && j < topology->partition_count;
+             j++) {
+            const struct topology_partition *partition = &topology->partitions[j];
+            digest = hash_u64(digest ^ partition->group);
+            for (int k = 0; k < partition->replica_count; k++) {
+                digest = hash_u64(digest ^ partition->replicas[k].node_id);
+            }
+        }
+    }
+    return digest;
+}
+
 /* A topology that changes groups is followed by all nodes, and again after all have lost power; every partition takes writes. */
 static void expect_groups(struct world *world, bool (*propose)(struct world *world),
                           bool (*is_followed)(struct world *world))
 {
     struct schedule *schedule = &world->schedule;
-    uint64_t epoch = world_newest_epoch(world);
-    /* What a primary took that was replaced at that moment is lost. */
-    for (int i = 0; i < PROPOSALS_MAX && world_newest_epoch(world) == epoch; i++) {
+    uint64_t placement = digest_placement(world);
+    /* A proposal is lost if its primary is replaced at that moment. The epoch does not show that:
+     * the next primary may publish a topology of its own, with a new address for example. */
+    for (int i = 0; i < PROPOSALS_MAX && digest_placement(world) == placement; i++) {
         expect(world, world_run_until(world, schedule->now_us + ADDRESSES_MAX_US, propose),
                "a topology can't be proposed");
         world_run_until(world, schedule->now_us + SECOND_US, NULL);
@@ -729,6 +776,9 @@ static void live(struct world *world)
            world_run_until(world, schedule->now_us + world_images_max_us(world),
                            world_are_members_there),
            "groups do not get the members that they are to have");
+    expect(world,
+           world_run_until(world, schedule->now_us + FOLLOWED_MAX_US, world_are_links_listed),
+           "a node keeps its link to a node that was removed");
     expect(
         world,
         world_run_until(world, schedule->now_us + world_images_max_us(world), world_has_converged),

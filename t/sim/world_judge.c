@@ -98,6 +98,18 @@ bool world_are_addresses_known(struct world *world)
     return true;
 }
 
+bool world_are_links_listed(struct world *world)
+{
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        struct server *server = world->nodes[i].server;
+        const struct node *node = server ? server_node(server) : NULL;
+        if (!node || !node->followed || node->links.count + 1 != node->followed->node_count) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool world_is_writable(struct world *world)
 {
     return world->workload.probe.left == 0;

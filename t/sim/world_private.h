@@ -264,6 +264,8 @@ void world_judge_log(struct world_node *node);
 bool world_is_formed(struct world *world);
 /* Every node knows where the others are, wherever they came back. */
 bool world_are_addresses_known(struct world *world);
+/* Every node has one link for each other node of the topology, and no more. */
+bool world_are_links_listed(struct world *world);
 /* Every partition has taken what the probe writes. */
 bool world_is_writable(struct world *world);
 /* They have ended, every request answered. */
