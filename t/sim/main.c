@@ -2,9 +2,10 @@
  *
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks]
- *       [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
+ *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
  *   sim --self-test
  *
+ * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
  * --jobs: runs at a time, one a core by default. --twice runs every seed twice and compares the
@@ -96,16 +97,21 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
     if (world->bias != BIAS_DRAWN) {
         snprintf(bias, sizeof bias, " --bias %s", world_bias_name(world->bias));
     }
-    bool has_any = world->break_sync || world->damage || trouble[0] || least[0] || bias[0];
-    snprintf(out, size, "%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
+    char like[40] = "";
+    if (world->like) {
+        snprintf(like, sizeof like, " --like %lu", world->like);
+    }
+    bool has_any =
+        world->break_sync || world->damage || trouble[0] || least[0] || bias[0] || like[0];
+    snprintf(out, size, "%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
              world->break_sync ? " --break-sync" : "", world->damage ? " --damage" : "", trouble,
-             least, bias, has_any ? "'" : "");
+             least, bias, like, has_any ? "'" : "");
     return out;
 }
 
 static void tell_replay(const struct arguments *arguments, uint64_t seed)
 {
-    char flags[160];
+    char flags[200];
     printf("  replay: make sim SEED=%lu TRACE=1%s\n", seed,
            replay_flags(arguments, flags, sizeof flags));
     fflush(stdout);
@@ -305,8 +311,8 @@ static int usage(void)
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
         "           [--cpu SECONDS] [--patience SECONDS] [--bias "
         "none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks]\n"
-        "           [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] "
-        "[--expect-violation]\n"
+        "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
+        "           [--break-sync] [--expect-violation]\n"
         "       sim --self-test\n");
     return 2;
 }
@@ -341,6 +347,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "first", required_argument, NULL, 'f' },
                                              { "trouble", required_argument, NULL, 'd' },
                                              { "least", required_argument, NULL, 'l' },
+                                             { "like", required_argument, NULL, 'k' },
                                              { "jobs", required_argument, NULL, 'j' },
                                              { "trace", no_argument, NULL, 'v' },
                                              { "twice", no_argument, NULL, 'w' },
@@ -386,6 +393,9 @@ static int parse(int argc, char **argv, struct arguments *arguments)
         case 'l':
             arguments->world.least_seconds = (uint32_t)number;
             break;
+        case 'k':
+            arguments->world.like = number;
+            break;
         case 'v':
             arguments->world.trace = true;
             break;
@@ -416,9 +426,11 @@ static int parse(int argc, char **argv, struct arguments *arguments)
 
 static void fill_in(struct arguments *arguments)
 {
+    if (arguments->has_seed || arguments->expects_violation) {
+        arguments->twice_every = arguments->twice_every == 1;
+    }
     if (arguments->has_seed) {
         arguments->seeds = arguments->jobs = 1;
-        arguments->twice_every = arguments->twice_every == 1;
     } else if (arguments->seeds == 0 && arguments->seconds == 0 && arguments->cpu_seconds == 0) {
         arguments->seeds = 100;
     }

@@ -404,6 +404,12 @@ void session_call(struct session *session, const struct cairn_request *asked, si
 
 /* --- Transactions */
 
+/* Whether the call was refused because some node may still be an older build. */
+static bool is_too_new(const struct session *session, int status)
+{
+    return status == CAIRN_UNSUPPORTED && session->part->workload->config.has_older_builds;
+}
+
 static bool is_time_over(const struct session *session)
 {
     return caller_now_us(session->caller) - session->asked_us >= LOCKS_US;
@@ -420,7 +426,7 @@ static void on_outcome(void *arg, struct cairn_outcome *outcome)
                        !(session->reads_instead && outcome->status == CAIRN_TIMEOUT) &&
                        !(outcome->status == CAIRN_ABORTED && is_time_over(session));
     end_call(session, "a transaction", CALM_TRANSACTION_US);
-    if (outcome->status != CAIRN_UNSUPPORTED) { /* some node is still an older build */
+    if (!is_too_new(session, outcome->status)) {
         judge_status(session, CAIRN_PUT, outcome->status);
     }
     schedule_note(session->part->workload->schedule,
@@ -478,7 +484,7 @@ static void on_opened(void *arg, struct cairn_result *result)
         return; /* the world ends */
     }
     end_call(session, "a snapshot", CALM_US);
-    if (result->status != CAIRN_UNSUPPORTED) { /* some node is still an older build */
+    if (!is_too_new(session, result->status)) {
         judge_status(session, CAIRN_GET, result->status);
     }
     schedule_note(session->part->workload->schedule, (uint64_t)-result->status);
@@ -664,14 +670,14 @@ static void on_probe(void *arg, struct cairn_result *result)
     struct workload_probe_key *key = arg;
     if (result->status == 0) {
         key->workload->probe.left--;
-    } else if (key->workload->callers[0].core) {
+    } else if (key->workload->probe.caller->core) {
         send_probe(key);
     }
 }
 
 static void send_probe(struct workload_probe_key *key)
 {
-    struct caller *caller = &key->workload->callers[0];
+    struct caller *caller = key->workload->probe.caller;
     struct cairn_request request = { .verb = key->verb,
                                      .key = key->name,
                                      .key_size = strlen(key->name) };
@@ -680,9 +686,34 @@ static void send_probe(struct workload_probe_key *key)
     caller_wake(caller);
 }
 
+static void start_caller(struct workload *workload)
+{
+    const struct workload_config *config = &workload->config;
+    CHECK(workload->caller_count < WORKLOAD_CLIENTS_MAX);
+    uint32_t number = workload->caller_count++;
+    caller_init(&workload->callers[number],
+                &(struct caller_config){ .schedule = workload->schedule,
+                                         .network = workload->network,
+                                         .random = &workload->random,
+                                         .machine = workload->first_machine + number,
+                                         .grain_us = config->grain_us,
+                                         .seed = config->seed,
+                                         .endpoints = config->endpoints,
+                                         .chunk_bytes = config->chunk_bytes,
+                                         .timeout_ms = config->timeout_ms });
+}
+
+/* These probes have a client of their own. A write with `--ack all` rightly waits for a replica
+ * whose log is full, and a client sends at most LIMIT_SESSION_RESULTS writes beyond its oldest
+ * unanswered one, so the workloads' clients may be unable to send a probe. */
 void workload_probe_again(struct workload *workload, enum cairn_verb verb)
 {
     CHECK(workload->probe.left == 0);
+    if (workload->caller_count == workload->config.clients) {
+        start_caller(workload);
+    }
+    workload->probe.caller = &workload->callers[workload->config.clients];
+    caller_rouse(workload->probe.caller);
     for (uint32_t at = 1; at < WORKLOAD_PARTITIONS_MAX; at++) {
         struct workload_probe_key *key = &workload->probe.keys[at];
         if (key->workload) {
@@ -728,7 +759,7 @@ static void on_topology(void *arg, int status, const struct frame *frame)
 void workload_probe(struct workload *workload)
 {
     struct caller *caller = &workload->callers[0];
-    workload->probe = (struct workload_probe){ .left = 1 };
+    workload->probe = (struct workload_probe){ .caller = caller, .left = 1 };
     int status = core_want_topology(caller->core, on_topology, workload,
                                     workload->config.timeout_ms, caller_now_us(caller), NULL);
     CHECK(status == 0);
@@ -786,17 +817,10 @@ void workload_init(struct workload *workload, const struct workload_config *conf
     list_init(&workload->puts);
     workload->violated = violated;
     workload->ctx = ctx;
+    workload->network = network;
+    workload->first_machine = first_machine;
     for (uint32_t i = 0; i < config->clients; i++) {
-        caller_init(&workload->callers[i],
-                    &(struct caller_config){ .schedule = schedule,
-                                             .network = network,
-                                             .random = &workload->random,
-                                             .machine = first_machine + i,
-                                             .grain_us = config->grain_us,
-                                             .seed = config->seed,
-                                             .endpoints = config->endpoints,
-                                             .chunk_bytes = config->chunk_bytes,
-                                             .timeout_ms = config->timeout_ms });
+        start_caller(workload);
     }
     workload->sessions = mem_zalloc(config->sessions * sizeof *workload->sessions);
     for (int kind = 0; kind < WORKLOAD_COUNT; kind++) {
@@ -838,7 +862,7 @@ void workload_kill(struct workload *workload)
         rest(&workload->sessions[i]);
     }
     content_puts_close(workload);
-    for (uint32_t i = 0; i < workload->config.clients; i++) {
+    for (uint32_t i = 0; i < workload->caller_count; i++) {
         caller_kill(&workload->callers[i]);
     }
     content_puts_free(workload);
@@ -846,7 +870,7 @@ void workload_kill(struct workload *workload)
 
 void workload_fini(struct workload *workload)
 {
-    for (uint32_t i = 0; i < workload->config.clients; i++) {
+    for (uint32_t i = 0; i < workload->caller_count; i++) {
         caller_fini(&workload->callers[i]);
     }
     for (int kind = 0; kind < WORKLOAD_COUNT; kind++) {
@@ -929,7 +953,7 @@ void workload_tell_waiting(const struct workload *workload)
 bool workload_is_connected(const struct workload *workload)
 {
     bool is_connected = true;
-    for (uint32_t i = 0; i < workload->config.clients; i++) {
+    for (uint32_t i = 0; i < workload->caller_count; i++) {
         is_connected &= caller_is_connected(&workload->callers[i]);
     }
     return is_connected;
@@ -938,7 +962,7 @@ bool workload_is_connected(const struct workload *workload)
 /* W5 */
 bool workload_is_answered(const struct workload *workload)
 {
-    for (uint32_t i = 0; i < workload->config.clients; i++) {
+    for (uint32_t i = 0; i < workload->caller_count; i++) {
         if (caller_open_requests(&workload->callers[i]) > 0) {
             return false;
         }
@@ -948,7 +972,7 @@ bool workload_is_answered(const struct workload *workload)
 
 void workload_tell_open(const struct workload *workload)
 {
-    for (uint32_t i = 0; i < workload->config.clients; i++) {
+    for (uint32_t i = 0; i < workload->caller_count; i++) {
         caller_tell_open(&workload->callers[i], workload->logger);
     }
 }

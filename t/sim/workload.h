@@ -51,6 +51,7 @@ struct workload_config {
     uint32_t lease_percent; /* of the gets, whatever their workload: by lease */
     uint32_t snapshot_percent; /* of WORKLOAD_TXN: most of what is left reads from one */
     uint32_t company_percent; /* of the linearizable gets: not alone under way, so that they go to one node of all (call.c) */
+    bool has_older_builds;    /* some nodes begin as a build without transactions and snapshots */
     bool judges_lives; /* WORKLOAD_EXPIRY, WORKLOAD_LOCKS: how long keys and locks lasted, too */
     uint64_t stops_until_us; /* WORKLOAD_LOCKS stops clients' processes until then; 0: never */
     uint32_t chunk_bytes; /* puts go as large values (session_content.h) in chunks of that size; 0: none does */
@@ -70,7 +71,9 @@ struct workload {
     struct schedule *schedule;
     struct logger *logger;
     struct random random;
-    struct caller callers[WORKLOAD_CLIENTS_MAX];
+    struct network *network;
+    struct caller callers[WORKLOAD_CLIENTS_MAX]; /* those of the sessions, then one for probes */
+    uint32_t caller_count, first_machine;
     struct part *parts[WORKLOAD_COUNT]; /* NULL: not in the mix */
     struct session *sessions;
     uint32_t pace_us;    /* typical, from one question to the next of a session whose module has the pace 1 */
@@ -90,6 +93,7 @@ struct workload {
     bool is_rotten;         /* some disk holds what is damaged: a snapshot may need it at any time, and is lost then */
     uint32_t undecided;
     struct workload_probe {
+        struct caller *caller;
         uint32_t left; /* partitions that were not written to yet; 1 until they are known */
         struct workload_probe_key {
             struct workload *workload;

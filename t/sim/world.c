@@ -690,7 +690,6 @@ static void expect_groups(struct world *world, bool (*propose)(struct world *wor
            "a topology with other groups is not followed");
     for (int i = 0; i < 2 && world->report->violations == 0; i++) {
         workload_probe_again(&world->workload, CAIRN_PUT);
-        caller_rouse(&world->workload.callers[0]);
         expect(world, world_run_until(world, schedule->now_us + ROOM_MAX_US, world_is_writable),
                "a partition takes no writes after groups have changed");
         if (i == 0 && world->report->violations == 0) {

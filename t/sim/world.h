@@ -69,6 +69,7 @@ const char *world_bias_name(enum world_bias bias);
 
 struct world_options {
     uint64_t seed;
+    uint64_t like;      /* the seed that decides what the run is like; 0: its own */
     bool trace;         /* tell what happens, on stderr */
     bool damage;        /* disks may rot in every run: FAULT_FLIP_LOG and so on */
     enum world_bias bias; /* BIAS_DRAWN: drawn */

@@ -30,6 +30,14 @@ enum {
     ELEMENT_ROOM_BYTES = 256, /* of a map: some 100 take the users', the rest is for images */
 };
 
+/* For what a run is like: nodes, settings, workloads and kinds of faults. What then happens in it
+ * always comes from the run's own seed. */
+static struct random shape_stream(const struct world *world, uint64_t purpose)
+{
+    const struct world_options *options = world->options;
+    return random_stream(options->like ? options->like : options->seed, purpose);
+}
+
 /* One to four workloads. */
 static uint32_t draw_mix(struct random *draw)
 {
@@ -258,7 +266,7 @@ static void draw_run(struct world *world)
         world->bias = world->options->bias;
     }
     if (world->bias == BIAS_NONE && world->options->bias == BIAS_DRAWN) {
-        struct random rare = random_stream(world->options->seed, 5); /* others are what they were */
+        struct random rare = shape_stream(world, 5); /* others are what they were */
         world->bias = random_percent(&rare, SNAPSHOTS_PERCENT) ? BIAS_SNAPSHOTS : BIAS_NONE;
     }
     bend_run(world, draw);
@@ -296,7 +304,7 @@ static void draw_slow_ways(struct world *world)
 /* In some runs nodes begin as an older build, and become the newest by and by: the cluster's level rises in the middle of trouble. */
 static void draw_builds(struct world *world)
 {
-    struct random draw = random_stream(world->options->seed, 4); /* the others are what they were */
+    struct random draw = shape_stream(world, 4); /* the others are what they were */
     if (random_percent(&draw, OLDER_PERCENT) && world->bias < BIAS_TXNS) {
         for (uint32_t i = 0; i < world->node_count; i++) {
             world->nodes[i].known_level = random_percent(&draw, 70) ? LEVEL_FIRST : 0;
@@ -320,8 +328,7 @@ static uint32_t draw_rate(struct world *world)
 /* On the last machine: behind all clients. */
 static void draw_watchers(struct world *world)
 {
-    struct random draw =
-        random_stream(world->options->seed, 5); /* runs without any are what they were */
+    struct random draw = shape_stream(world, 5); /* runs without any are what they were */
     world->watch_bytes = 1ull << random_between(&draw, 12, world->bias == BIAS_WATCHES ? 14 : 20);
     if (!random_percent(&draw, WATCHERS_PERCENT) && world->bias != BIAS_WATCHES &&
         world->bias != BIAS_EXPIRY) {
@@ -346,7 +353,7 @@ static bool judges_lives(const struct world *world)
 
 static void init_workload(struct world *world)
 {
-    struct random rare = random_stream(world->options->seed, 6); /* others are what they were */
+    struct random rare = shape_stream(world, 6); /* others are what they were */
     bool is_known = true; /* clusters of older builds refuse it */
     for (uint32_t i = 0; i < world->node_count; i++) {
         is_known = is_known && world->nodes[i].known_level == 0;
@@ -354,11 +361,11 @@ static void init_workload(struct world *world)
     if (world->bias == BIAS_NONE && is_known && random_percent(&rare, EXPIRY_PERCENT)) {
         world->mix |= 1u << WORKLOAD_EXPIRY;
     }
-    struct random locks = random_stream(world->options->seed, 7); /* likewise */
+    struct random locks = shape_stream(world, 7); /* likewise */
     if (world->bias == BIAS_NONE && is_known && random_percent(&locks, LOCKS_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOCKS;
     }
-    struct random kept = random_stream(world->options->seed, 8); /* likewise */
+    struct random kept = shape_stream(world, 8); /* likewise */
     if (world->bias == BIAS_NONE && is_known && random_percent(&kept, KEPT_PERCENT)) {
         world->mix |= 1u << WORKLOAD_KEPT;
     }
@@ -369,7 +376,7 @@ static void init_workload(struct world *world)
                      (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT)));
     world->chunk_bytes = is_chunked ? (uint32_t)random_between(&rare, 100, 500) : 0;
     world->mix |= is_chunked && world->bias == BIAS_NONE ? 1u << WORKLOAD_MOVES : 0;
-    struct random looks = random_stream(world->options->seed, 8); /* likewise */
+    struct random looks = shape_stream(world, 8); /* likewise */
     if (world->bias == BIAS_NONE && is_known && random_percent(&looks, LOOK_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOOK;
     }
@@ -389,6 +396,7 @@ static void init_workload(struct world *world)
         .scans_large = world->scans_large,
         .lease_percent = world->lease_percent,
         .snapshot_percent = world->snapshot_percent,
+        .has_older_builds = !is_known,
         .judges_lives = judges_lives(world),
         .stops_until_us = may_stop ? BEGIN_US + world->trouble_us : 0,
         .chunk_bytes = world->chunk_bytes,
@@ -409,7 +417,7 @@ void world_init(struct world *world)
     world->network.ctx = world;
     checker_init(&world->checker, world_note_violation, world);
     world->logger = world_make_logger(world, NULL);
-    world->draw = random_stream(seed, 1);
+    world->draw = shape_stream(world, 1);
     world->nemesis = random_stream(seed, 2);
     draw_run(world);
     if (world->bias == BIAS_SNAPSHOTS) {
@@ -425,7 +433,7 @@ void world_init(struct world *world)
                                i ? "," : "", world->nodes[i].address);
     }
     draw_builds(world);
-    struct random guests = random_stream(seed, 3); /* runs without one are what they were */
+    struct random guests = shape_stream(world, 3); /* runs without one are what they were */
     if (world->node_count > 1 && random_percent(&guests, GUEST_PERCENT)) {
         world_init_guest(world);
     }

@@ -1,48 +1,64 @@
 #!/usr/bin/perl
 # Proves that the simulator finds planted bugs: `make mutants`. See README.md beside this file.
 #
-#   run.pl [--build DIR] [--only NNN[,NNN…]] [--seconds N] [--first N] [--jobs N] [--sim-flags '…'] [--dir DIR]
-#          [--no-baseline] [--keep] [--brief] [--check]
+#   run.pl [--build DIR] [--only NNN[-NNN],…] [--seconds N] [--first N] [--jobs N] [--sim-flags '…']
+#          [--dir DIR] [--resume] [--learn] [--keep] [--brief] [--check]
 #
-# For each NNN-name.patch here: copies sources and objects to DIR/mutants/NNN, applies the patch, lets make rebuild what hangs on it,
-# and runs the simulator over the seeds from --first on (1) until a run fails or the budget ends: processor time, so that a machine that
-# is shared does not matter. One line a mutant; the last line says how many of how many were found. --keep leaves the copies, --brief
-# holds to --seconds also where a patch asks for more. --check only says, as TAP, whether every patch still applies; it needs no build.
+# For each NNN-name.patch here: copies sources and objects to DIR/mutants/NNN, applies the patch,
+# rebuilds what depends on it, and runs the simulator until a run fails or the budget of processor
+# time ends. The failing seed must then pass without the patch.
+#
+#   --first   the first seed; also ignores seeds.txt
+#   --resume  skips the mutants that were found with the same simulator, patch and flags
+#   --learn   writes the seeds that found mutants to seeds.txt
+#   --keep    leaves the copies
+#   --brief   holds to --seconds also where a patch asks for more
+#   --check   only says, as TAP, whether every patch still applies; needs no build
 #
 # Exit 0: all found (or all apply); 1: not so; 2: usage, or something else went wrong.
 use strict;
 use warnings;
 use File::Basename qw(dirname);
 use File::Path qw(make_path remove_tree);
+use Digest::MD5;
 use Errno;
 use Getopt::Long;
 use Time::HiRes qw(time);
 
 my %option = (
-    build => $ENV{BUILD} // 'build', seconds => 60, first => 1, jobs => 1, dir => dirname(__FILE__), 'sim-flags' => '', only => '',
-    'build-seconds' => 300,    # of one mutant's build, which takes a few
-    'patience'      => 60,     # of processor time that one run may take: mutants hang
-    'elapsed'       => 1800,   # at most, of one mutant
+    build => $ENV{BUILD} // 'build', seconds => 60, jobs => 1, dir => dirname(__FILE__),
+    'sim-flags' => '', only => '',
+    'build-seconds' => 300,                    # of one mutant's build, which takes about one
+    'patience'      => $ENV{SAN} ? 120 : 20,   # processor time of one run: some mutants hang
+    'elapsed'       => 1800,                   # at most, of one call of the simulator
+    'slice'         => 3,                      # processor time of one call of the simulator
 );
-GetOptions(\%option, 'build=s', 'only=s', 'seconds=i', 'first=i', 'jobs=i', 'sim-flags=s', 'dir=s', 'check', 'baseline!', 'keep', 'brief') && !@ARGV
+GetOptions(\%option, qw(build=s only=s seconds=i first=i jobs=i sim-flags=s dir=s),
+    qw(check resume learn keep brief)) && !@ARGV
   or die_usage();
 
 sub die_usage {
-    print STDERR "usage: run.pl [--build DIR] [--only NNN,…] [--seconds N] [--first N] [--jobs N] [--sim-flags F] [--no-baseline] [--keep] [--brief] [--check]\n";
+    print STDERR "usage: run.pl [--build DIR] [--only NNN[-NNN],…] [--seconds N] [--first N] [--jobs N]\n",
+      "              [--sim-flags F] [--resume] [--learn] [--keep] [--brief] [--check]\n";
     exit 2;
 }
 
+my $simulator    = "$option{build}/t/sim";
+my $seeds_path   = "$option{dir}/seeds.txt";
+my $results_path = "$option{build}/mutants/results";
+
 # --- Patches: unified diffs behind a few lines of comment
 
-# { number, name, path, bug, flags, bias, seconds, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
+# { number, name, path, bug, flags, bias, seconds, check, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
 sub mutant_read {
     my ($path) = @_;
     my ($number, $name) = $path =~ m{(\d{3})-([a-z0-9-]+)\.patch$} or die "$path: the name is not NNN-name.patch\n";
-    my %mutant = (number => $number, name => $name, path => $path, flags => '', bias => '', seconds => 0, hunks => []);
+    my %mutant = (number => $number, name => $name, path => $path, flags => '', bias => '', seconds => 0, check => '',
+        hunks => []);
     open my $in, '<', $path or die "$path: $!\n";
     my ($file, $hunk);
     while (my $line = <$in>) {
-        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|seconds): (.*\S)/) {
+        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|seconds|check): (.*\S)/) {
             $mutant{$1} = $2;
         } elsif ($line =~ m{^--- a/}) {
             undef $hunk;
@@ -132,7 +148,9 @@ sub absolute {
 sub tree_build {
     my ($tree) = @_;
     my @san = $ENV{SAN} ? "SAN=$ENV{SAN}" : "BUILD=$option{build}";
-    my ($status, @lines) = run_quietly($option{'build-seconds'}, 'make', '-s', '-C', $tree, @san, "$option{build}/t/sim");
+    my @quick = $option{keep} || $ENV{SAN} ? () : ('STAGE_CFLAGS=-g0', 'STAGE_LDFLAGS=-Wl,-S');
+    my ($status, @lines) =
+      run_quietly($option{'build-seconds'}, 'make', '-s', '-C', $tree, @san, @quick, $simulator);
     die "it does not build:\n", @lines > 20 ? @lines[-20 .. -1] : @lines if $status != 0;
 }
 
@@ -145,13 +163,11 @@ sub scratch_remove {
     }
 }
 
-# What the simulator said: ($seeds, $seconds of processor time, $what); $what is undef when nothing was found.
+# Runs seeds until one fails. Returns how many ran, and the failing seed and its violation if any.
 sub simulate {
-    my ($binary, $seconds, $flags) = @_;
-    my ($user, $system) = (times)[2, 3];
-    my ($status, @lines) = run_quietly($option{elapsed}, 'nice', $binary, '--jobs', 1, '--first', $option{first}, '--cpu', $seconds,
-        '--patience', $option{patience}, '--expect-violation', split(' ', "$flags $option{'sim-flags'}"));
-    my $took = (times)[2] - $user + (times)[3] - $system;
+    my ($binary, @arguments) = @_;
+    my ($status, @lines) = run_quietly($option{elapsed}, 'nice', $binary, '--jobs', 1,
+        '--patience', $option{patience}, '--expect-violation', @arguments);
     scratch_remove();
     my ($panic) = grep { /^PANIC: |Sanitizer|runtime error/ } @lines;
     my ($place) = map { /^  at (\S+ in \w+)/ ? " ($1)" : () } @lines;
@@ -159,41 +175,94 @@ sub simulate {
     my ($runs)  = map { /^(\d+) seeds in/ ? $1 : () } @lines;
     die $status == 124 || $status == 137 ? "the simulator took more than $option{elapsed} s\n" : "the simulator says:\n", @lines
       if !defined $runs;
-    return ($runs, $took, undef) if !$found;
+    return $runs if !$found;
     my ($seed, $text) = $found =~ /^seed (\d+): (?:VIOLATION )?(.*)/;
     $text =~ s/^at [\d.]+ s: //;
     $text = $panic =~ s/\n//r . ($place // "") if $text =~ /^PANIC/ && defined $panic;
-    $text =~ s/\s+$//;
-    return ($runs, $took, "seed $seed: $text");
+    return ($runs, $seed, $text =~ s/\s+$//r);
 }
 
-# One line about one mutant; 'found', 'survived' or 'error'.
+sub processor_seconds {
+    my (undef, undef, $user, $system) = times;
+    return $user + $system;
+}
+
+# Searches for a run that fails, by the check that the patch names if it names one. With a known
+# seed, two of three slices are runs that are like it, beginning with that seed itself. The third
+# has ordinary seeds, in case the known one has come to mean another kind of run.
+#
+# Returns { runs, seed, like, text, other }: `seed` is undefined if nothing was found, `other` is
+# the last violation of another check.
+sub search {
+    my ($mutant, $binary) = @_;
+    my $seconds = $mutant->{seconds} > $option{seconds} && !$option{brief} ? $mutant->{seconds} : $option{seconds};
+    my $end     = processor_seconds() + $seconds;
+    my @flags   = split ' ', "$mutant->{flags} $option{'sim-flags'}";
+    push @flags, '--bias', $mutant->{bias} if $mutant->{bias};
+    my $ordinary = { next => $option{first} // 1 };
+    my $known    = $mutant->{known} && { next => $mutant->{known}{seed}, like => $mutant->{known}{like} };
+    my %result   = (runs => 0);
+    for (my $slice = 0; processor_seconds() < $end; $slice++) {
+        my $series = $known && $slice % 3 != 2 ? $known : $ordinary;
+        my @how    = (@flags, $series->{like} ? ('--like', $series->{like}) : ());
+        my ($runs, $seed, $text) = simulate($binary, @how, '--first', $series->{next}, '--cpu', $option{slice});
+        $series->{next} += $runs;
+        $result{runs}   += $runs;
+        next if !defined $seed;
+        if (index($text, $mutant->{check}) < 0) {
+            $result{other} = $text;
+            next;
+        }
+        my (undef, undef, $unpatched) = simulate($simulator, @how, '--seed', $seed);
+        die "--seed $seed @how fails without the patch, too: $unpatched\n" if defined $unpatched;
+        return { %result, seed => $seed, like => $series->{like} // $seed, text => $text };
+    }
+    return \%result;
+}
+
+# Appends one line to the results: number, key, verdict, seconds, seed, like, and the text to print.
 sub mutant_run {
     my ($mutant) = @_;
-    my $tree    = "$option{build}/mutants/$mutant->{number}";
-    my $label   = "$mutant->{number} $mutant->{name}";
-    my $seconds = $mutant->{seconds} > $option{seconds} && !$option{brief} ? $mutant->{seconds} : $option{seconds};
-    my ($verdict, $line) = ('error', '');
-    eval {
+    my $tree   = "$option{build}/mutants/$mutant->{number}";
+    my $result = eval {
         tree_make($tree);
         mutant_apply($mutant, $tree, 0);
         tree_build($tree);
-        my $bias = $mutant->{bias} ? "--bias $mutant->{bias}" : '';
-        my ($seeds, $took, $what) = simulate("$tree/$option{build}/t/sim", $seconds, "$mutant->{flags} $bias");
-        $verdict = defined $what ? 'found' : 'survived';
-        $line = sprintf defined $what ? "%s: found with %d seeds in %.1f s by %s" : "%s: SURVIVED %d seeds in %.1f s", $label, $seeds,
-          $took, $what // ();
-        1;
-    } or $line = "$label: ERROR $@";
+        search($mutant, "$tree/$simulator");
+    };
+    my $took = sprintf '%.1f', processor_seconds();
+    my ($verdict, $text) = ('error', "ERROR $@");
+    if ($result && defined $result->{seed}) {
+        my $like = $result->{like} == $result->{seed} ? '' : " --like $result->{like}";
+        ($verdict, $text) = ('found', "found with $result->{runs} seeds in $took s by seed $result->{seed}$like: $result->{text}");
+    } elsif ($result) {
+        ($verdict, $text) = ('survived', "SURVIVED $result->{runs} seeds in $took s");
+        $text .= "; only other checks found it: $result->{other}" if defined $result->{other};
+    }
     remove_tree($tree) if !$option{keep};
-    $line =~ s/\s+$//;
-    return ($verdict, "$line\n");
+    open my $out, '>>', $results_path or die "$results_path: $!\n";
+    print {$out} join("\t", $mutant->{number}, $mutant->{key}, $verdict, $took, $result->{seed} // 0,
+        $result->{like} // 0, $text =~ s/\s+$//r =~ tr/\t\n/ \r/r), "\n";
+    close $out or die "$results_path: $!\n";
+}
+
+# The last result of each mutant, by number.
+sub results_read {
+    my %results;
+    open my $in, '<', $results_path or return \%results;
+    while (my $line = <$in>) {
+        chomp $line;
+        my %result;
+        @result{qw(number key verdict seconds seed like text)} = split /\t/, $line =~ tr/\r/\n/r;
+        $results{ $result{number} } = \%result if defined $result{text};
+    }
+    return \%results;
 }
 
 # Runs all, `jobs` at a time, each in a process of its own; prints in the order in which they end.
 sub run_all {
     my @left = @_;
-    my (%running, %count);
+    my ($begin, $total, $done, %running) = (time, scalar @left, 0);
     while (@left || %running) {
         while (@left && keys %running < $option{jobs}) {
             my $mutant = shift @left;
@@ -201,18 +270,42 @@ sub run_all {
             defined $pid or die "fork: $!\n";
             if ($pid == 0) {
                 %below = ();
-                my ($verdict, $line) = mutant_run($mutant);
-                print $line;
-                exit($verdict eq 'found' ? 0 : $verdict eq 'survived' ? 1 : 3);
+                mutant_run($mutant);
+                exit 0;
             }
-            $running{$pid} = $below{$pid} = 1;
+            $running{$pid} = $mutant;
+            $below{$pid}   = 1;
         }
-        my $pid = waitpid -1, 0;
-        next if !delete $running{$pid};
+        my $pid    = waitpid -1, 0;
+        my $mutant = delete $running{$pid} or next;
         delete $below{$pid};
-        $count{ $? == 0 ? 'found' : $? >> 8 == 1 ? 'survived' : 'error' }++;
+        $mutant->{result} = $? == 0 ? results_read()->{ $mutant->{number} }
+                                    : { verdict => 'error', seconds => 0, text => "ERROR status $?" };
+        printf "[%d/%d, %.0f s] %s %s: %s\n", ++$done, $total, time - $begin, @$mutant{qw(number name)},
+          $mutant->{result}{text};
     }
-    return \%count;
+}
+
+# --- Known seeds
+
+# { number => { seed, like } }
+sub seeds_read {
+    open my $in, '<', $seeds_path or return {};
+    return { map { /^(\d{3}) (\d+) (\d+)$/ ? ($1 => { seed => $2, like => $3 }) : () } <$in> };
+}
+
+sub seeds_write {
+    my ($seeds) = @_;
+    open my $out, '>', $seeds_path or die "$seeds_path: $!\n";
+    print {$out} "# Written by `make mutants LEARN=1`: mutant, the seed that found it, the seed that it was like.\n";
+    print {$out} "$_ $seeds->{$_}{seed} $seeds->{$_}{like}\n" for sort keys %$seeds;
+    close $out or die "$seeds_path: $!\n";
+}
+
+sub digest_file {
+    my ($path) = @_;
+    open my $in, '<:raw', $path or die "$path: $!\n";
+    return Digest::MD5->new->addfile($in)->hexdigest;
 }
 
 # --- Check
@@ -232,23 +325,42 @@ sub check_all {
 
 # --- All of it
 
+sub is_wanted {
+    my ($number) = $_[0] =~ m{(\d{3})-[^/]*$};
+    return !$option{only} || grep { /^(\d+)(?:-(\d+))?$/ && $1 <= $number && $number <= ($2 // $1) }
+      split /,/, $option{only};
+}
+
 $| = 1;
-my %wanted = map { $_ => 1 } split /,/, $option{only};
-my @paths = grep { !%wanted || (m{(\d{3})-[^/]*$} && $wanted{$1}) } sort glob "$option{dir}/*.patch";
+my @paths = grep { is_wanted($_) } sort glob "$option{dir}/*.patch";
 @paths or die "no such mutant\n";
 exit check_all(@paths) if $option{check};
 
+-x $simulator or die "$simulator is not built\n";
+make_path(dirname($results_path));
 my @mutants = map { mutant_read($_) } @paths;
--x "$option{build}/t/sim" or die "$option{build}/t/sim is not built\n";
-if ($option{baseline} // 1) {
-    my ($seeds, $took, $what) = simulate("$option{build}/t/sim", $option{seconds}, '');
-    printf "000 no bug planted: %s %d seeds in %.0f s%s\n", defined $what ? 'VIOLATION after' : 'clean over', $seeds, $took,
-      defined $what ? ", $what" : '';
-    exit 2 if defined $what;
+my ($seeds, $earlier, $build) = (seeds_read(), results_read(), digest_file($simulator));
+for my $mutant (@mutants) {
+    my $result   = $earlier->{ $mutant->{number} };
+    my $is_found = $result && $result->{verdict} eq 'found';
+    $mutant->{key}    = Digest::MD5::md5_hex($build, digest_file($mutant->{path}), $option{'sim-flags'});
+    $mutant->{known}  = $is_found ? $result : $seeds->{ $mutant->{number} } if !defined $option{first};
+    $mutant->{result} = $result if $option{resume} && $is_found && $result->{key} eq $mutant->{key};
 }
-my $begin = time;
-my $count = run_all(@mutants);
-my $found = $count->{found} // 0;
-printf "%d survived, %d errors, %.0f s\n", $count->{survived} // 0, $count->{error} // 0, time - $begin;
-printf "found %d of %d\n", $found, scalar @mutants;
-exit($found == @mutants ? 0 : 1);
+my @left = grep { !$_->{result} } @mutants;
+printf "%d were found before with this build\n", @mutants - @left if $option{resume};
+
+# The rare ones come last, and of these the rarest first, so that the jobs end together.
+run_all((grep { !$_->{seconds} } @left), sort { $b->{seconds} <=> $a->{seconds} } grep { $_->{seconds} } @left);
+
+my @found = grep { $_->{result}{verdict} eq 'found' } @mutants;
+seeds_write({ %$seeds, map { $_->{number} => $_->{result} } @found }) if $option{learn};
+my @slowest = sort { $b->{result}{seconds} <=> $a->{result}{seconds} } @mutants;
+splice @slowest, 10 if @slowest > 10;
+print 'slowest: ', join(', ', map { "$_->{number} ($_->{result}{seconds} s)" } @slowest), "\n";
+for my $verdict (qw(survived error)) {
+    my @numbers = map { $_->{number} } grep { $_->{result}{verdict} eq $verdict } @mutants;
+    print "$verdict: ", join(',', @numbers), "\n" if @numbers;
+}
+printf "found %d of %d\n", scalar @found, scalar @mutants;
+exit(@found == @mutants ? 0 : 1);
