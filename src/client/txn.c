@@ -136,11 +136,12 @@ static bool is_time_over(const struct core_txn *txn)
     return txn->core->now_us + (fifth < CORE_WORD_US ? fifth : CORE_WORD_US) >= txn->deadline_us;
 }
 
-/* Whether time ended while others held the keys, again and again. */
+/* Whether time ended while others held the keys, again and again. A node says ERR_LOCKED only when
+ * its own deadline has passed, which is earlier with each node that the step was forwarded to. */
 static bool is_crowded_out(const struct core_txn *txn, int status)
 {
-    return txn->attempts > 0 && is_time_over(txn) &&
-           (status == ERR_UNAVAILABLE || status == ERR_TIMEOUT || status == ERR_LOCKED);
+    bool is_late = is_time_over(txn) && (status == ERR_UNAVAILABLE || status == ERR_TIMEOUT);
+    return txn->attempts > 0 && (is_late || status == ERR_LOCKED);
 }
 
 static void on_names(void *arg, int status)

@@ -527,6 +527,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->parked);
     list_init(&requests->free);
     list_init(&requests->patient);
+    list_init(&requests->waiting);
     requests->snapshots = snapshots_new(requests);
     requests->count_memos = count_memos_new();
     list_init(&requests->watching);

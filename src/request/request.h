@@ -88,7 +88,8 @@ struct requests {
     struct list free;
     size_t free_count;
     struct list patient; /* steps of patient transactions that are proposed here (verb_txn_step.c) */
-    uint64_t freed;      /* counts those that were: others may go on */
+    struct list waiting; /* steps that wait for locks here, oldest first */
+    uint64_t freed;      /* counts the steps that have left either list: others may go on */
     uint32_t freeing;     /* rounds of freeing large values that are under way (verb_large.c) */
     struct list watching; /* those that wait for a change (verb_watch.c), */
     uint64_t watched;     /* who have seen all up to here, as changes_end says */

@@ -27,6 +27,8 @@ struct txn_step {
     bool is_blocked;      /* ... and does */
     bool maybe_applied;
     struct list patient_link; /* see struct requests */
+    struct list waiting_link; /* likewise */
+    uint64_t waiting_us;      /* when it entered that list */
     struct blob *command; /* the step's */
     struct replica *replica;
     struct replica_write write;

@@ -2,10 +2,17 @@
  *
  *   NEW → WRITING → DONE      the group is led here
  *   NEW → FORWARDED → DONE    another node answered
- *   … → NEW                   no primary, or the wrong one, or a lock in the way: parked, looked at again */
+ *   … → NEW                   no primary, or the wrong one, or a lock in the way: parked, looked at again
+ *
+ * A step that waits for locks goes on as soon as all its keys are free, in any order. That would
+ * starve a step whose keys are held by others in turn, so no patient prepare overtakes a step of
+ * its group that has waited for OVERDUE_US. This closes no cycle: the holders that the overdue step
+ * waits for are already prepared in this group, and wait only in lower ones. */
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"
+
+enum { OVERDUE_US = 250 * 1000 };
 
 bool txn_make(struct request *request, uint32_t step_count)
 {
@@ -63,9 +70,26 @@ struct blob *txn_make_settle(const struct request *request, const struct txn_id 
 
 /* --- Steps */
 
+static void start_waiting(struct txn_step *step)
+{
+    if (!list_is_linked(&step->waiting_link)) {
+        step->waiting_us = env_now_us(step->request->host->env);
+        list_append(&request_owner(step->request)->waiting, &step->waiting_link);
+    }
+}
+
+static void stop_waiting(struct txn_step *step)
+{
+    if (list_is_linked(&step->waiting_link)) {
+        list_remove(&step->waiting_link);
+        request_owner(step->request)->freed++;
+    }
+}
+
 static void finish(struct txn_step *step, bool is_applied, const struct store_result *result)
 {
     CHECK(step->state != STEP_DONE && step->state != STEP_IDLE);
+    stop_waiting(step);
     step->state = STEP_DONE;
     step->is_applied = is_applied;
     step->result = *result;
@@ -158,20 +182,48 @@ static bool is_queued(const struct txn_step *step, const struct replica *replica
     return false;
 }
 
+static bool is_behind_overdue(const struct txn_step *step)
+{
+    uint64_t now_us = env_now_us(step->request->host->env);
+    LIST_FOR(link, &request_owner(step->request)->waiting)
+    {
+        const struct txn_step *older = container_of(link, struct txn_step, waiting_link);
+        if (older == step || now_us - older->waiting_us < OVERDUE_US) {
+            return false;
+        }
+        if (older->group == step->group) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Whether it would only meet locks, or keys that are about to be removed because their end has come. A transaction of one partition holds none, so it
- * can always wait. */
+ * can always wait. One that is prepared here already (a repeated step, or a staged decision) would
+ * wait for its own locks. */
 static bool must_wait(const struct txn_step *step, struct replica *replica)
 {
+    struct store_replica *store = replica_store(replica);
     struct command command;
     struct err err;
     int rc = command_unpack_blob(step->command, &command, &err);
     CHECK(rc == 0);
-    return command.type == COMMAND_TXN &&
-           (store_txn_is_due(replica_store(replica), command.value,
-                             env_now_us(step->request->host->env)) ||
-            (step->is_patient && is_queued(step, replica)) ||
-            ((step->is_patient || command.value.data[0] == TXN_ALONE) &&
-             store_txn_is_locked(replica_store(replica), command.value)));
+    if (command.type != COMMAND_TXN) {
+        return false;
+    }
+    if (store_txn_is_due(store, command.value, env_now_us(step->request->host->env))) {
+        return true;
+    }
+    struct txn_id id = { command.session, command.number };
+    if (txn_table_find(store_replica_txns(store), &id)) {
+        return false;
+    }
+    uint8_t stage = command.value.data[0];
+    if (step->is_patient &&
+        (is_queued(step, replica) || (stage == TXN_PREPARE && is_behind_overdue(step)))) {
+        return true;
+    }
+    return (step->is_patient || stage == TXN_ALONE) && store_txn_is_locked(store, &command);
 }
 
 static void propose(struct txn_step *step, struct replica *replica)
@@ -211,10 +263,16 @@ static void send(struct txn_step *step)
     struct request *request = step->request;
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
-    if (replica && replica_is_primary(replica)) {
-        step->is_blocked = must_wait(step, replica);
-        if (!request_has_majority(request->host, step->group) || step->is_blocked ||
-            !own_command(step)) {
+    bool is_primary = replica && replica_is_primary(replica);
+    step->is_blocked = is_primary && must_wait(step, replica);
+    if (step->is_blocked) {
+        start_waiting(step);
+        request_park(request);
+        return;
+    }
+    stop_waiting(step);
+    if (is_primary) {
+        if (!request_has_majority(request->host, step->group) || !own_command(step)) {
             request_park(request);
             return;
         }
@@ -318,6 +376,7 @@ void txn_drop(struct request *request)
             replica_write_forget(step->replica, &step->write);
             leave_replica(step);
         }
+        stop_waiting(step);
         blob_unref(step->command);
         if (txn->prepares) {
             blob_unref(txn->prepares[i]);

@@ -217,8 +217,8 @@ bool store_has_txns(const struct store_replica *replica);
 bool store_is_locked(const struct store_replica *replica, struct span key, bool is_write, uint64_t index);
 /* The same for reading any key of [from, to); empty spans are open ends. */
 bool store_range_is_locked(const struct store_replica *replica, struct span from, struct span to, uint64_t index);
-/* Would the part of a transaction (a COMMAND_TXN's value) meet locks? */
-bool store_txn_is_locked(const struct store_replica *replica, struct span value);
+/* Would a COMMAND_TXN meet locks? The items of a staged part are read from its pieces. */
+bool store_txn_is_locked(struct store_replica *replica, const struct command *command);
 /* --- Keys that end (expiry_table.h). Times are those of the own monotonic clock, µs.
  *
  * Applying takes no notice of time: a key is there until a COMMAND_EXPIRE has removed it, on all replicas at the same place of the log. Whoever reads

@@ -581,15 +581,35 @@ bool store_range_is_locked(const struct store_replica *replica, struct span from
     return false;
 }
 
-bool store_txn_is_locked(const struct store_replica *replica, struct span value)
+static bool is_any_locked(const struct store_replica *replica, struct span items)
+{
+    struct batch_item item;
+    while (batch_next(&items, &item)) {
+        if (store_is_locked(replica, item.key, batch_writes(&item), UINT64_MAX)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool store_txn_is_locked(struct store_replica *replica, const struct command *command)
 {
     struct txn_part part;
-    struct batch_item item;
-    if (!replica->has_locks || !txn_part_unpack(value, &part)) {
+    if (!replica->has_locks || !txn_part_unpack(command->value, &part)) {
         return false;
     }
-    for (struct span rest = part.items; batch_next(&rest, &item);) {
-        if (store_is_locked(replica, item.key, batch_writes(&item), UINT64_MAX)) {
+    if (!part.is_staged) {
+        return is_any_locked(replica, part.items);
+    }
+    struct txn_id staged = { command->session, part.staged };
+    for (uint32_t i = 0; i < part.pieces; i++) {
+        struct txn_key key;
+        struct span items;
+        struct err err;
+        if (store_state_get(replica, make_piece_key(&staged, i, &key), &items, &err) != 0) {
+            return false; /* applying the command reports it */
+        }
+        if (is_any_locked(replica, items)) {
             return true;
         }
     }
