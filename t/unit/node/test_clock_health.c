@@ -237,6 +237,32 @@ static void the_date_follows_when_all_clocks_are_set(void **state)
     assert_date_is_exact(&play);
 }
 
+/* Two nodes that no longer share a group do not hear each other. */
+static void a_verdict_about_an_unheard_node_lapses(void **state)
+{
+    (void)state;
+    struct play play = begin(4);
+    play.off_us[3] = HOUR_US;
+    pass(&play, 10ull * SECOND_US);
+    play.is_silent[3] = true;
+    pass(&play, 5ull * SECOND_US);
+    assert_true(play.clocks.others[3].is_wrong);
+    pass(&play, 5ull * SECOND_US);
+    assert_false(play.clocks.others[3].is_wrong);
+
+    /* A doubt that began before the silence does not shorten the next one. */
+    play.is_silent[3] = false;
+    pass(&play, STEP_US);
+    play.is_silent[3] = true;
+    pass(&play, 20ull * SECOND_US);
+    assert_int_equal(play.clocks.others[3].since_us, 0);
+    play.is_silent[3] = false;
+    pass(&play, STEP_US);
+    assert_false(play.clocks.others[3].is_wrong);
+    pass(&play, 2ull * SECOND_US);
+    assert_true(play.clocks.others[3].is_wrong);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -249,6 +275,7 @@ int main(void)
         cmocka_unit_test(a_node_that_starts_alone_knows_no_date),
         cmocka_unit_test(two_clocks_that_are_fast_in_turn_are_no_majority),
         cmocka_unit_test(the_date_follows_when_all_clocks_are_set),
+        cmocka_unit_test(a_verdict_about_an_unheard_node_lapses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
