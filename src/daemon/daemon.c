@@ -264,10 +264,11 @@ static void host_report(struct env_timer *timer)
         .epoch = node_epoch(node),
         .uptime_us = now_us - host->started_us,
         .has_users = node_has_users(node),
-        .is_ready = node_is_ready(node),
+        .is_ready = node_serves(node),
     };
 
     snprintf(facts.name, sizeof facts.name, "%s", node_name(node));
+    node_list_unreachable(node, facts.unreachable, sizeof facts.unreachable);
     node_measure(node, &facts.counters, &facts.latencies);
     door_thread_tell(host->door, &facts);
     env_timer_start(host->env, timer, REPORT_US);

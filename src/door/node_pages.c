@@ -8,6 +8,7 @@
 #include "base/version.h"
 #include "door/door_private.h"
 #include "door/node_report.h"
+#include "health/troubles.h"
 
 enum { SILENT_US = 5 * 1000 * 1000 }; /* a node that tells nothing for so long doesn't work */
 
@@ -183,12 +184,37 @@ static void metrics_run(struct exchange *exchange)
     exchange_answer(exchange, 200);
 }
 
-/* 200 "ok", or 503 with the reason as plain text: that is what people see who look at a probe's output. */
-static void answer_probe(struct exchange *exchange, const char *trouble)
+/* What needs attention, one line each. None of it makes the node unready by itself. */
+static void write_warnings(struct buf *out, const struct door *door)
 {
+    struct node_facts *facts = MEM_NEW(struct node_facts);
+    char text[TROUBLES_TEXT_BYTES];
+
+    node_report_read(door->config.report, facts);
+    if (facts->unreachable[0]) {
+        buf_printf(out, "warning: %s cannot reach %s\n", facts->name, facts->unreachable);
+    }
+    if (facts->counters.disk_full || facts->counters.store_full) {
+        buf_printf(out, "warning: %s full\n", facts->counters.disk_full ? "disk" : "store");
+    }
+    if (troubles_describe_expiry((int64_t)facts->counters.tls_expiry_time_seconds,
+                                 (int64_t)(env_wall_us(door->env) / 1000000), text)) {
+        buf_printf(out, "warning: %s\n", text);
+    }
+    mem_free(facts);
+}
+
+/* 200 "ok", or 503 with the reason, as plain text for people who read a probe's output. */
+static void answer_probe(struct exchange *exchange, bool wants_ready)
+{
+    const char *trouble = node_trouble(exchange->door, wants_ready);
+
     exchange_head(exchange, "content-type", "text/plain; charset=utf-8");
     exchange_head(exchange, "cache-control", "no-store");
     buf_printf(&exchange->built, "%s\n", trouble ? trouble : "ok");
+    if (wants_ready) {
+        write_warnings(&exchange->built, exchange->door);
+    }
     exchange_answer(exchange, trouble ? 503 : 200);
 }
 
@@ -200,20 +226,22 @@ const char *node_trouble(const struct door *door, bool wants_ready)
     bool is_silent = env_now_us(door->env) - facts->told_us > SILENT_US;
     const char *trouble = is_silent && facts->told_us ? "the node's loop stands still"
                           : !wants_ready              ? NULL
-                          : !facts->is_ready ? "the node waits for its cluster, or for primaries"
-                                             : NULL;
+                          : facts->is_ready           ? NULL
+                          : facts->counters.groups_without_majority
+                              ? "partitions on this node have no majority or no primary"
+                              : "the node waits for its cluster, or for primaries";
     mem_free(facts);
     return trouble;
 }
 
 static void health_run(struct exchange *exchange)
 {
-    answer_probe(exchange, node_trouble(exchange->door, false));
+    answer_probe(exchange, false);
 }
 
 static void readiness_run(struct exchange *exchange)
 {
-    answer_probe(exchange, node_trouble(exchange->door, true));
+    answer_probe(exchange, true);
 }
 
 const struct exchange_handler node_metrics = { .run = metrics_run, .is_for_users = true };

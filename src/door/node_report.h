@@ -15,6 +15,7 @@ struct node_facts {
     uint64_t id, epoch, uptime_us;
     bool has_users; /* the cluster has */
     bool is_ready; /* in a cluster, and each of its partitions has a primary */
+    char unreachable[200]; /* names of the nodes that it cannot reach */
     struct counters counters;
     struct latencies latencies;
 };

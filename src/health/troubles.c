@@ -14,7 +14,7 @@
 #include "health/cluster_view.h"
 
 enum {
-    TEXT_BYTES = 160,
+    CERTIFICATE_WARNING_S = 14 * 24 * 3600,
     FULL_PERCENT = 90, /* warn when the store or the descriptors are this full */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
@@ -134,7 +134,7 @@ static void add_partitions(json_t *troubles, const json_t *cluster, size_t count
     if (count == 0) {
         return;
     }
-    char text[TEXT_BYTES];
+    char text[TROUBLES_TEXT_BYTES];
     struct buf advice = { 0 };
     snprintf(text, sizeof text, "%zu of %zu partitions %s", count,
              json_array_size(json_object_get(cluster, "partitions")) - 1, state);
@@ -180,7 +180,7 @@ json_t *troubles_of_copies(const json_t *cluster)
     if (thin == 0) {
         return NULL;
     }
-    char text[TEXT_BYTES];
+    char text[TROUBLES_TEXT_BYTES];
     snprintf(text, sizeof text, "%zu of %zu partitions have fewer than %zu copies, some only %zu",
              thin, json_array_size(partitions) - 1, wanted, least);
     return trouble_new(NULL, text,
@@ -200,7 +200,7 @@ static void add_grants(json_t *troubles, const json_t *cluster)
         users = count > users ? count : users;
     }
     if (users > 0) {
-        char text[TEXT_BYTES];
+        char text[TROUBLES_TEXT_BYTES];
         snprintf(text, sizeof text, "%lld %s rights on .cairn-, which only mounts of 0.1.0 need",
                  users, users == 1 ? "user has" : "users have");
         troubles_add(troubles, NULL, text,
@@ -300,7 +300,7 @@ static void add_behind(json_t *troubles, const json_t *cluster, const char *name
         behind += i > 0 && cluster_names(partition, "behind", name);
     }
     if (behind > 0) {
-        char text[TEXT_BYTES];
+        char text[TROUBLES_TEXT_BYTES];
         snprintf(text, sizeof text, "behind in %zu partitions", behind);
         troubles_add(troubles, name, text, "wait until it has caught up; stop no other node");
     }
@@ -312,7 +312,7 @@ static void add_fill(json_t *troubles, const char *name, const char *what, long 
 {
     double percent = size > 0 ? (double)used / (double)size * 100 : 0;
     if (percent >= FULL_PERCENT) {
-        char text[TEXT_BYTES];
+        char text[TROUBLES_TEXT_BYTES];
         snprintf(text, sizeof text, "%s %d%% full", what, (int)percent);
         troubles_add(troubles, name, text, advice);
     }
@@ -320,7 +320,7 @@ static void add_fill(json_t *troubles, const char *name, const char *what, long 
 
 static void add_resources(json_t *troubles, const char *name, const json_t *counters)
 {
-    char text[TEXT_BYTES], size[UNITS_TEXT_BYTES];
+    char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES];
     if (!cluster_number(counters, "store_full")) {
         add_fill(troubles, name, "store", cluster_store_used(counters),
                  cluster_number(counters, "store_size_bytes"),
@@ -343,20 +343,28 @@ static void add_resources(json_t *troubles, const char *name, const json_t *coun
     }
 }
 
+bool troubles_describe_expiry(int64_t expiry_s, int64_t now_s, char text[TROUBLES_TEXT_BYTES])
+{
+    time_t expiry = expiry_s;
+    struct tm date;
+    if (expiry_s == 0 || expiry_s - now_s > CERTIFICATE_WARNING_S || !gmtime_r(&expiry, &date)) {
+        return false;
+    }
+    strftime(text, TROUBLES_TEXT_BYTES,
+             expiry_s < now_s ? "certificate expired %F %R UTC" : "certificate expires %F %R UTC",
+             &date);
+    return true;
+}
+
 static void add_certificate(json_t *troubles, const char *name, const json_t *counters,
                             int64_t now_s)
 {
-    time_t expiry = (time_t)cluster_number(counters, "tls_expiry_time_seconds"); /* 0: no TLS */
-    struct tm date;
-    if (expiry == 0 || expiry - now_s > CERTIFICATE_WARNING_S || !gmtime_r(&expiry, &date)) {
-        return;
+    char text[TROUBLES_TEXT_BYTES];
+    if (troubles_describe_expiry(cluster_number(counters, "tls_expiry_time_seconds"), now_s,
+                                 text)) {
+        troubles_add(troubles, name, text,
+                     "renew the node's certificate or its CA; the node's log says which");
     }
-    char text[TEXT_BYTES];
-    strftime(text, sizeof text,
-             expiry < now_s ? "certificate expired %F %R UTC" : "certificate expires %F %R UTC",
-             &date);
-    troubles_add(troubles, name, text,
-                 "renew the node's certificate or its CA; the node's log says which");
 }
 
 /* All but cut links, which concern two nodes. */

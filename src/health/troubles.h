@@ -7,6 +7,7 @@
 #define HEALTH_TROUBLES_H
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 enum health {
@@ -15,9 +16,7 @@ enum health {
     HEALTH_DOWN,     /* some keys cannot be written */
 };
 
-enum {
-    CERTIFICATE_WARNING_S = 14 * 24 * 3600, /* warn this long before a certificate expires */
-};
+enum { TROUBLES_TEXT_BYTES = 160 };
 
 /* "ok", "degraded" or "down". */
 const char *health_name(enum health health);
@@ -28,6 +27,8 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
 json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s);
 /* Returns a new trouble if partitions have too few copies, else NULL. */
 json_t *troubles_of_copies(const json_t *cluster);
+/* Describes a certificate that expires within 14 days. False if it lasts longer, or expiry_s is 0. */
+bool troubles_describe_expiry(int64_t expiry_s, int64_t now_s, char text[TROUBLES_TEXT_BYTES]);
 /* Appends one trouble. `node` may be NULL. */
 void troubles_add(json_t *troubles, const char *node, const char *text, const char *advice);
 

@@ -72,6 +72,9 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
         hello.tells_users = true;
         hello.users = (ProtobufCBinaryData){ users.size, users.data };
     }
+    uint8_t broken[8 * LIMIT_NODES];
+    hello.cannot_reach =
+        (ProtobufCBinaryData){ peer_links_list_broken(&node->links, broken), broken };
     hello.users_version = node_users_version(node);
     size_t size = cairn__v1__hello__get_packed_size(&hello);
     bool has_memory = buf_try_reserve(message, env_gate(node->env, MEM_CONN), size);

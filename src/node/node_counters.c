@@ -38,7 +38,7 @@ void node_count(void *ctx, struct counters *out)
         out->raft_frames_sent += node->links.items[i]->peer.frames_sent;
     }
     for (size_t i = 0; i < node->links.count; i++) {
-        out->peers_unreachable += !node->links.items[i]->peer.conn;
+        out->peers_unreachable += !peer_link_works(node->links.items[i]);
     }
     out->users_version = node_users_version(node);
     if (node->config.tls) {

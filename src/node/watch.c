@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "node/node_private.h"
+#include "node/reach.h"
 
 enum {
     LOOK_US = 250 * 1000,
@@ -52,33 +53,12 @@ static void list_missing(const struct node *node, uint64_t now_us, char *out, si
     }
 }
 
-static bool are_all_connected(const struct node *node)
-{
-    bool are = node->links.count + 1 >= node->groups.topology->node_count;
-    for (size_t i = 0; i < node->links.count; i++) {
-        are = are && node->links.items[i]->peer.conn;
-    }
-    return are;
-}
-
-static size_t count_without_majority(const struct node *node)
-{
-    size_t count = 0;
-    bool has_all = are_all_connected(node); /* so no group need be asked for its nodes */
-    for (size_t i = 1; i < node->groups.count; i++) {
-        const struct replica *replica = node->groups.replicas[i];
-        count +=
-            replica && (replica_leader_node(replica) == 0 ||
-                        (!has_all && !request_has_majority(&node->requests.host, (uint32_t)i)));
-    }
-    return count;
-}
-
 static void look_at_majority(struct node *node, uint64_t now_us)
 {
     struct watch *watch = &node->watch;
     struct alarm *alarm = &watch->majority;
-    size_t count = count_without_majority(node);
+    size_t count = reach_count_without_majority(node);
+    reach_tick(node);
     /* An election takes up to twice its timeout, and those after a start begin late. */
     uint64_t patience_us = 3000 * (uint64_t)node->config.election_timeout_ms;
     uint64_t lost_us = alarm->changed_us;
@@ -99,7 +79,7 @@ static void look_at_majority(struct node *node, uint64_t now_us)
 
 size_t watch_without_majority(const struct node *node)
 {
-    return node->watch.majority.is_on ? count_without_majority(node) : 0;
+    return node->watch.majority.is_on ? reach_count_without_majority(node) : 0;
 }
 
 /* --- Primaries */

@@ -23,6 +23,8 @@ enum {
     RIVAL_US = 1000 * 1000,
     RIVAL_GONE_US = 5 * 1000 * 1000,
     QUIET_US = 3 * 1000 * 1000, /* nothing was heard for so long: then it is greeted, so often */
+    PROBE_US = 1000 * 1000,     /* between probes, and the time allowed for an answer */
+    PROBE_REQUEST_ID = 1,       /* other hellos between nodes have 0 */
 };
 
 struct peer_link *peer_links_find(const struct peer_links *links, uint64_t node_id)
@@ -91,6 +93,14 @@ void peer_link_greet(struct peer_link *link)
     send_hello(link->links, link, link->conn, FRAME_HELLO, NULL, 0);
 }
 
+/* A probe is a hello that asks for one in return. Nodes before release 0.2.0 do not answer it. */
+static void probe(struct peer_link *link, uint64_t now_us)
+{
+    link->nudged_us = now_us;
+    link->probed_us = link->probed_us > link->heard_us ? link->probed_us : now_us;
+    send_hello(link->links, link, link->conn, FRAME_HELLO, NULL, PROBE_REQUEST_ID);
+}
+
 void peer_links_nudge(struct peer_links *links)
 {
     uint64_t now_us = env_now_us(links->env);
@@ -98,10 +108,49 @@ void peer_links_nudge(struct peer_links *links)
         struct peer_link *link = links->items[i];
         if (link->peer.conn && now_us - link->heard_us >= QUIET_US &&
             now_us - link->nudged_us >= QUIET_US) {
-            link->nudged_us = now_us;
-            peer_link_greet(link);
+            probe(link, now_us);
         }
     }
+}
+
+void peer_links_probe(struct peer_links *links)
+{
+    uint64_t now_us = env_now_us(links->env);
+    for (size_t i = 0; i < links->count; i++) {
+        struct peer_link *link = links->items[i];
+        if (link->peer.conn && now_us - link->nudged_us >= PROBE_US) {
+            probe(link, now_us);
+        }
+    }
+}
+
+bool peer_link_works(const struct peer_link *link)
+{
+    bool is_answer_owed = link->level >= LEVEL_0_2 && link->probed_us > link->heard_us;
+    return link->peer.conn &&
+           !(is_answer_owed && env_now_us(link->links->env) - link->probed_us >= PROBE_US);
+}
+
+bool peer_link_reaches(const struct peer_link *link, uint64_t node_id)
+{
+    for (size_t at = 0; at + 8 <= link->cannot_reach.size; at += 8) {
+        if (get_u64(link->cannot_reach.data + at) == node_id) {
+            return false;
+        }
+    }
+    return link->level >= LEVEL_0_2;
+}
+
+size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LIMIT_NODES])
+{
+    size_t size = 0;
+    for (size_t i = 0; i < links->count; i++) {
+        if (!peer_link_works(links->items[i])) {
+            put_u64(out + size, links->items[i]->node_id);
+            size += 8;
+        }
+    }
+    return size;
 }
 
 void peer_link_open(struct peer_link *link)
@@ -120,6 +169,10 @@ static void settle_hello(struct peer_link *link, const Cairn__V1__Hello *hello)
     link->boot_id = hello->boot_id;
     link->level = hello->level ? hello->level : LEVEL_FIRST;
     link->heard_us = env_now_us(links->env);
+    link->cannot_reach.size = 0;
+    if (hello->cannot_reach.len > 0 && hello->cannot_reach.len <= (size_t)8 * LIMIT_NODES) {
+        buf_append(&link->cannot_reach, hello->cannot_reach.data, hello->cannot_reach.len);
+    }
     if (hello->address[0] && (!link->told || strcmp(link->told, hello->address) != 0)) {
         mem_free(link->told);
         link->told = mem_strdup(hello->address);
@@ -183,6 +236,10 @@ static void on_hello(struct peer_link *link, const struct frame *frame)
         refuse(link, &err);
     } else {
         settle_hello(link, hello);
+        if (frame->type == FRAME_HELLO && frame->request_id == PROBE_REQUEST_ID &&
+            link->peer.conn) {
+            send_hello(links, link, link->conn, FRAME_HELLO_OK, NULL, frame->request_id);
+        }
     }
     arena_fini(&arena);
 }
@@ -446,6 +503,7 @@ static void free_link(struct peer_link *link)
     env_timer_stop(link->links->env, &link->retry);
     peer_fini(&link->peer);
     buf_fini(&link->needs);
+    buf_fini(&link->cannot_reach);
     buf_fini(&link->sizes);
     mem_free(link->zone);
     mem_free(link->host);

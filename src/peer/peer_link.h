@@ -52,7 +52,9 @@ struct peer_link {
     struct env_timer retry;
     uint64_t greet_us;  /* how long the next attempt waits for a greeting; 0: the least */
     unsigned attempts;  /* since it was greeted */
-    uint64_t nudged_us; /* when it was last greeted because it was quiet */
+    uint64_t nudged_us; /* when it was last probed */
+    uint64_t probed_us; /* when it was first probed after it was last heard */
+    struct buf cannot_reach; /* from its last hello: node ids, u64 each */
     struct peer_notice {
         uint64_t hash, told_us;
     } notice; /* what was logged of it last, so that it is said once */
@@ -126,6 +128,14 @@ void peer_link_greet(struct peer_link *link);
 /* To be called now and then: says hello on open links on which nothing was heard for a while. Nodes without a group in common send each other
  * nothing, and would not notice that the other machine has lost its power. */
 void peer_links_nudge(struct peer_links *links);
+/* Asks all connected nodes for a hello, at most once a second. */
+void peer_links_probe(struct peer_links *links);
+/* False if the link is not open, or if the node has not answered a probe for a second. */
+bool peer_link_works(const struct peer_link *link);
+/* Whether the other node said, in its last hello, that it reaches the node `node_id`. */
+bool peer_link_reaches(const struct peer_link *link, uint64_t node_id);
+/* Writes the ids of the nodes whose links do not work, u64 each. Returns the number of bytes. */
+size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LIMIT_NODES]);
 /* From now on the link carries Raft messages and requests. */
 void peer_link_open(struct peer_link *link);
 

@@ -143,6 +143,9 @@ static void start_status(struct request *request, const struct frame *frame)
         response.cluster_name = groups->topology->cluster_name;
         response.epoch = groups->topology->epoch;
     }
+    uint8_t broken[8 * LIMIT_NODES];
+    response.cannot_reach =
+        (ProtobufCBinaryData){ peer_links_list_broken(host->links, broken), broken };
     add_counters(request, &response);
     if (groups->count > 0) {
         response.groups = request_take(request, groups->count * sizeof *response.groups);
