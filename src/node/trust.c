@@ -85,6 +85,7 @@ void trust_follow_topology(struct trust *trust)
         return;
     }
     trust->epoch = topology->epoch;
+    next.is_upgrading = topology->feature_level < LEVEL_0_2;
     for (size_t i = 0; i < topology->node_count; i++) {
         add_member(node, &topology->nodes[i], &next);
     }

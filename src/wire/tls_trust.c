@@ -24,13 +24,15 @@ void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to)
     buf_append_span(&to->addresses, buf_span(&from->addresses));
     buf_append_span(&to->member_keys, buf_span(&from->member_keys));
     buf_append_span(&to->revoked, buf_span(&from->revoked));
+    to->is_upgrading = from->is_upgrading;
 }
 
 bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other)
 {
     return span_equal(buf_span(&one->addresses), buf_span(&other->addresses)) &&
            span_equal(buf_span(&one->member_keys), buf_span(&other->member_keys)) &&
-           span_equal(buf_span(&one->revoked), buf_span(&other->revoked));
+           span_equal(buf_span(&one->revoked), buf_span(&other->revoked)) &&
+           one->is_upgrading == other->is_upgrading;
 }
 
 void tls_trust_fini(struct tls_trust *trust)
@@ -81,9 +83,11 @@ bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
     *out = (struct env_identity){ .certificate = certificate };
     tls_certificate_name(certificate, out->name, sizeof out->name);
     out->is_revoked = tls_trust_is_revoked(trust, &fingerprints);
-    out->is_server = tls_certificate_permits_server(certificate) &&
-                     (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
-                      is_listed(&trust->member_keys, &fingerprints));
-    out->is_node = out->is_server && !out->is_revoked && is_for_member(trust, certificate);
+    bool has_member_host = is_for_member(trust, certificate);
+    out->is_server =
+        tls_certificate_permits_server(certificate) &&
+        (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
+         is_listed(&trust->member_keys, &fingerprints) || (trust->is_upgrading && has_member_host));
+    out->is_node = out->is_server && !out->is_revoked && has_member_host;
     return true;
 }

@@ -17,6 +17,7 @@ struct tls_trust {
     struct buf addresses;   /* of the members, each with a NUL */
     struct buf member_keys; /* struct fingerprint each */
     struct buf revoked;     /* struct fingerprint each */
+    bool is_upgrading;      /* not all nodes run 0.2.0 yet, so member_keys is not filled in */
 };
 
 void tls_trust_add_address(struct tls_trust *trust, const char *address);
@@ -29,8 +30,9 @@ void tls_trust_fini(struct tls_trust *trust);
 
 bool tls_trust_is_revoked(const struct tls_trust *trust, const struct fingerprints *fingerprints);
 /* Identifies the holder of `certificate`, which the caller has verified. `own` is this side's
- * certificate. A plain certificate can be a node's only if `own` is plain too, or if a member is
- * known to use its key. False if there is no memory. */
+ * certificate. A plain certificate can be a node's only if `own` is plain too, if a member is
+ * known to use its key, or while the cluster is upgrading: older nodes accept every plain
+ * certificate, so any member may have one. False if there is no memory. */
 bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
                         struct x509_st *certificate, struct env_identity *out);
 
