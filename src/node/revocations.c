@@ -4,7 +4,10 @@
 
 #include <stdio.h>
 
+#include "base/check.h"
 #include "node/node_private.h"
+
+enum { USERS_TEXT_BYTES = 72 }; /* of the list of members in a message */
 
 /* What the member reports is newer than the topology only while it is connected. */
 static struct fingerprints certificate_of(const struct node *node,
@@ -17,18 +20,22 @@ static struct fingerprints certificate_of(const struct node *node,
     return reported && is_newer ? *reported : member->certificate;
 }
 
-/* A member that uses this certificate or key; NULL: none. */
-static const struct topology_node *find_user(const struct node *node,
-                                             const struct topology *topology,
-                                             const struct fingerprint *fingerprint)
+/* "n1, n2": the members that use this certificate or key, cut to fit. Returns their number. */
+static size_t name_users(const struct node *node, const struct topology *topology,
+                         const struct fingerprint *key, char out[USERS_TEXT_BYTES])
 {
+    size_t count = 0;
+
+    out[0] = '\0';
     for (size_t i = 0; i < topology->node_count; i++) {
         struct fingerprints used = certificate_of(node, &topology->nodes[i]);
-        if (fingerprints_match(&used, fingerprint)) {
-            return &topology->nodes[i];
+        if (fingerprints_match(&used, key)) {
+            size_t size = strlen(out);
+            snprintf(out + size, USERS_TEXT_BYTES - size, "%s%s", count++ ? ", " : "",
+                     topology->nodes[i].name);
         }
     }
-    return NULL;
+    return count;
 }
 
 /* --- The list */
@@ -74,8 +81,9 @@ static void revoke_removed(struct node *node, struct topology *changed,
                            const struct topology_node *removed)
 {
     struct fingerprints used = certificate_of(node, removed);
+    char users[USERS_TEXT_BYTES];
 
-    if (fingerprints_are_known(&used) && !find_user(node, changed, &used.key) &&
+    if (fingerprints_are_known(&used) && name_users(node, changed, &used.key, users) == 0 &&
         !add(node, changed, &used.key, removed->name, true)) {
         LOG_ERROR(node->logger,
                   "the certificate of the removed node %s stays valid: the list of revocations is "
@@ -119,17 +127,50 @@ static const char *parse_subject(const char *text, struct fingerprints *out)
     return is_parsed && fingerprints_are_known(out) ? text + used : NULL;
 }
 
+static bool is_revoked(const struct topology *topology, const struct fingerprints *certificate)
+{
+    for (size_t i = 0; i < topology->revoked_count; i++) {
+        if (fingerprints_match(certificate, &topology->revoked[i].fingerprint)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the control group can still commit, for example an undo, once `key` is revoked too. */
+static bool keeps_majority(const struct node *node, const struct topology *topology,
+                           const struct fingerprint *key)
+{
+    const struct topology_partition *control = &topology->partitions[0];
+    int left = 0;
+
+    for (int i = 0; i < control->replica_count; i++) {
+        const struct topology_node *member =
+            topology_find_node(topology, control->replicas[i].node_id);
+        CHECK(member);
+        struct fingerprints used = certificate_of(node, member);
+        left += !fingerprints_match(&used, key) && !is_revoked(topology, &used);
+    }
+    return control->replica_count == 1 || left > control->replica_count / 2;
+}
+
 static int revoke_key(struct node *node, struct topology *changed, const struct fingerprint *key,
                       const char *name, bool is_forced, struct buf *text, struct err *err)
 {
-    const struct topology_node *user = find_user(node, changed, key);
-    char digits[FINGERPRINT_TEXT_BYTES];
+    char digits[FINGERPRINT_TEXT_BYTES], users[USERS_TEXT_BYTES];
+    size_t user_count = name_users(node, changed, key, users);
 
-    if (user && !is_forced) {
+    if (user_count > 0 && !keeps_majority(node, changed, key)) {
         return err_set(err, ERR_FAILED,
-                       "the member %s uses this certificate and would be cut off: give it a new "
-                       "one or remove it first (--force revokes it anyway)",
-                       user->name);
+                       "revoking the certificate of %s would leave the cluster without a "
+                       "majority, so even --force is refused: replace the certificate first",
+                       users);
+    }
+    if (user_count > 0 && !is_forced) {
+        return err_set(err, ERR_FAILED,
+                       "this certificate is in use by %s, which would be cut off: replace it or "
+                       "remove the node first (--force revokes it anyway)",
+                       users);
     }
     if (!add(node, changed, key, name, false)) {
         return err_set(err, ERR_FAILED,
@@ -138,8 +179,8 @@ static int revoke_key(struct node *node, struct topology *changed, const struct 
                        TOPOLOGY_REVOKED_MAX);
     }
     buf_printf(text, "revoked %s", fingerprint_format(key, digits));
-    if (user) {
-        buf_printf(text, "; %s is cut off until it has a new certificate", user->name);
+    if (user_count > 0) {
+        buf_printf(text, "; cut off until the certificate is replaced: %s", users);
     }
     return 0;
 }
