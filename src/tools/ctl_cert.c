@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "tools/certificate.h"
@@ -65,24 +66,39 @@ struct subject {
     char name[TLS_HOST_BYTES];
 };
 
+/* False with errno set if the file cannot be read. */
+static bool read_pem(const char *path, struct buf *out)
+{
+    FILE *file = fopen(path, "rb");
+
+    if (!file) {
+        return false;
+    }
+    buf_commit(out, fread(buf_reserve(out, TLS_FILE_BYTES), 1, TLS_FILE_BYTES, file));
+    fclose(file);
+    return true;
+}
+
 /* Returns 0, or an exit code after a message. */
 static int read_subject(const char *path, struct subject *out)
 {
-    FILE *file = fopen(path, "rb");
     struct buf text = { 0 };
 
-    if (!file) {
+    if (!read_pem(path, &text)) {
         return ctl_usage("cannot read %s: %s (pass a certificate file, or a SHA-256 fingerprint of "
                          "64 hexadecimal digits)",
                          path, strerror(errno));
     }
-    buf_commit(&text, fread(buf_reserve(&text, TLS_FILE_BYTES), 1, TLS_FILE_BYTES, file));
-    fclose(file);
     struct x509_st *certificate = tls_certificate_read(buf_span(&text));
+    size_t leaves = tls_certificate_count_leaves(buf_span(&text));
     buf_fini(&text);
     int exit_code = 0;
     if (!certificate) {
         exit_code = ctl_usage("%s holds no certificate in PEM format", path);
+    } else if (leaves > 1) {
+        exit_code = ctl_usage("%s holds %zu certificates besides those of CAs: revoke them one "
+                              "file at a time",
+                              path, leaves);
     } else if (tls_certificate_is_authority(certificate)) {
         exit_code = ctl_usage("%s is a CA's certificate: to stop trusting a CA, remove it from the "
                               "--tls-ca file of every node",
@@ -96,6 +112,31 @@ static int read_subject(const char *path, struct subject *out)
     return exit_code;
 }
 
+/* Also accepts the whole line that `openssl x509 -fingerprint` prints. */
+static bool parse_fingerprint(const char *text, struct fingerprint *out)
+{
+    static const char label[] = "sha256 Fingerprint=";
+    bool has_label = strncasecmp(text, label, strlen(label)) == 0;
+
+    return fingerprint_parse(text + (has_label ? strlen(label) : 0), out);
+}
+
+/* Whether this command connects with a certificate that revoking `key` would cover. */
+static bool is_own(struct ctl *ctl, const struct fingerprint *key)
+{
+    struct buf text = { 0 };
+    struct fingerprints own;
+
+    struct x509_st *certificate = ctl->tls.cert && read_pem(ctl->tls.cert, &text)
+                                      ? tls_certificate_read(buf_span(&text))
+                                      : NULL;
+    bool is_covered = certificate && tls_certificate_fingerprints(certificate, &own) &&
+                      fingerprints_match(&own, key);
+    tls_certificate_free(certificate);
+    buf_fini(&text);
+    return is_covered;
+}
+
 int ctl_cert_revoke(struct ctl *ctl)
 {
     struct subject subject = { 0 };
@@ -103,10 +144,16 @@ int ctl_cert_revoke(struct ctl *ctl)
     bool is_undo = ctl_flag(ctl, "undo");
     int exit_code = 0;
 
-    if (fingerprint_parse(ctl->argv[0], &subject.fingerprints.key)) {
+    if (parse_fingerprint(ctl->argv[0], &subject.fingerprints.key)) {
         subject.fingerprints.certificate = subject.fingerprints.key;
     } else if ((exit_code = read_subject(ctl->argv[0], &subject))) {
         return exit_code;
+    }
+    /* The node would close the connection before it answers, and refuse the undo. */
+    if (!is_undo && is_own(ctl, &subject.fingerprints.key)) {
+        return ctl_usage("cannot revoke the certificate that this command connects with (%s): "
+                         "pass another one with --tls-cert and --tls-key",
+                         ctl->tls.cert);
     }
     char *request = mem_printf("%s %s %s", fingerprint_format(&subject.fingerprints.key, key),
                                fingerprint_format(&subject.fingerprints.certificate, certificate),

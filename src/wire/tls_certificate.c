@@ -8,14 +8,34 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 
+static BIO *open_text(struct span pem)
+{
+    return pem.size && pem.size <= INT32_MAX ? BIO_new_mem_buf(pem.data, (int)pem.size) : NULL;
+}
+
 X509 *tls_certificate_read(struct span pem)
 {
-    BIO *bio = pem.size && pem.size <= INT32_MAX ? BIO_new_mem_buf(pem.data, (int)pem.size) : NULL;
+    BIO *bio = open_text(pem);
     X509 *certificate = bio ? PEM_read_bio_X509(bio, NULL, NULL, "") : NULL;
 
     BIO_free(bio);
     ERR_clear_error();
     return certificate;
+}
+
+size_t tls_certificate_count_leaves(struct span pem)
+{
+    BIO *bio = open_text(pem);
+    X509 *certificate;
+    size_t count = 0;
+
+    while (bio && (certificate = PEM_read_bio_X509(bio, NULL, NULL, ""))) {
+        count += !tls_certificate_is_authority(certificate);
+        X509_free(certificate);
+    }
+    BIO_free(bio);
+    ERR_clear_error();
+    return count;
 }
 
 void tls_certificate_free(X509 *certificate)

@@ -17,6 +17,8 @@ struct x509_st;
 
 /* The first certificate in a PEM text; NULL if there is none. */
 struct x509_st *tls_certificate_read(struct span pem);
+/* How many certificates in a PEM text are not CAs'. */
+size_t tls_certificate_count_leaves(struct span pem);
 void tls_certificate_free(struct x509_st *certificate); /* NULL allowed */
 
 /* False if there is no memory. */
