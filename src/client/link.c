@@ -249,8 +249,11 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
                        struct err *err)
 {
     if (frame->type == FRAME_HELLO_OK && frame->status) {
+        const Cairn__V1__ErrorInfo *info =
+            message_unpack(&cairn__v1__error_info__descriptor, &core->allocator, frame->message);
         return err_set(err, frame->status == ERR_CLUSTER_MISMATCH ? frame->status : ERR_CONNECT,
-                       "refused: %s", err_info(frame->status)->text);
+                       "refused: %s",
+                       info && info->text[0] ? info->text : err_info(frame->status)->text);
     }
     Cairn__V1__Hello *hello =
         message_unpack(&cairn__v1__hello__descriptor, &core->allocator, frame->message);
