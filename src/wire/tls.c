@@ -31,6 +31,7 @@ enum {
 struct tls {
     SSL_CTX *context;
     uint64_t expires_us;
+    char expiring_ca[NAMES_BYTES]; /* see tls_expiring_ca */
     struct fingerprints fingerprints;
     uint64_t authorities_hash;
 };
@@ -139,23 +140,29 @@ static X509 *find_issuer(X509 *certificate, STACK_OF(X509) * candidates)
 
 /* The earliest notAfter of this side's certificate and its issuers. Verification prefers an issuer
  * from the CA file to one from the certificate file, and so does this. */
-static uint64_t find_chain_expiry(SSL_CTX *context)
+static void find_chain_expiry(struct tls *tls)
 {
+    SSL_CTX *context = tls->context;
     STACK_OF(X509) *authorities = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(context));
     STACK_OF(X509) *intermediates = NULL;
     X509 *certificate = SSL_CTX_get0_certificate(context);
-    uint64_t earliest_us = UINT64_MAX;
 
+    tls->expires_us = UINT64_MAX;
     SSL_CTX_get0_chain_certs(context, &intermediates);
     for (int depth = 0; certificate && depth < CHAIN_MAX; depth++) {
         uint64_t end_us = time_us(X509_get0_notAfter(certificate));
-        earliest_us = end_us < earliest_us ? end_us : earliest_us;
+        if (end_us < tls->expires_us) {
+            tls->expires_us = end_us;
+            if (depth > 0) {
+                X509_NAME_oneline(X509_get_subject_name(certificate), tls->expiring_ca,
+                                  sizeof tls->expiring_ca);
+            }
+        }
         X509 *issuer = find_issuer(certificate, authorities);
         issuer = issuer ? issuer : find_issuer(certificate, intermediates);
         certificate = issuer == certificate ? NULL : issuer;
     }
     sk_X509_pop_free(authorities, X509_free);
-    return earliest_us;
 }
 
 static int load_key(SSL_CTX *context, struct span text, struct err *err)
@@ -236,7 +243,7 @@ int tls_new(const struct tls_material *material, struct tls **out, struct err *e
         err_prefix(err, "tls-key");
     }
     if (!status && has_identity) {
-        tls->expires_us = find_chain_expiry(tls->context);
+        find_chain_expiry(tls);
         if (!tls_certificate_fingerprints(tls_own_certificate(tls), &tls->fingerprints)) {
             status = err_set(err, ERR_NO_MEMORY, "tls-cert: no memory to read it");
         }
@@ -262,6 +269,11 @@ void tls_free(struct tls *tls)
 uint64_t tls_expires_us(const struct tls *tls)
 {
     return tls->expires_us;
+}
+
+const char *tls_expiring_ca(const struct tls *tls)
+{
+    return tls->expiring_ca;
 }
 
 X509 *tls_own_certificate(const struct tls *tls)

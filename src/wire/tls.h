@@ -34,6 +34,8 @@ void tls_free(struct tls *tls); /* NULL allowed */
 /* The earliest expiry in this side's chain, CA included, in µs since 1970; 0: it has no
  * certificate. */
 uint64_t tls_expires_us(const struct tls *tls);
+/* The subject of the CA that expires then, as "/CN=team"; "" if it is this side's certificate. */
+const char *tls_expiring_ca(const struct tls *tls);
 /* This side's certificate, borrowed; NULL: it has none. Its fingerprints are zero then. */
 struct x509_st *tls_own_certificate(const struct tls *tls);
 const struct fingerprints *tls_fingerprints(const struct tls *tls);

@@ -122,15 +122,16 @@ static void warn_of_end(struct tls_files *files)
     }
     files->warned_us = now_us;
     files->warned_expired = has_expired;
+    const char *ca = tls_expiring_ca(files->tls);
+    char *which = ca[0] ? mem_printf("the CA %s of the certificate in %s", ca, files->paths[1])
+                        : mem_printf("the certificate in %s", files->paths[1]);
     if (has_expired) {
-        LOG_WARN(files->logger,
-                 "the certificate in %s or its CA has expired: TLS connections fail until it is "
-                 "replaced",
-                 files->paths[1]);
+        LOG_WARN(files->logger, "%s has expired: TLS connections fail until it is replaced", which);
     } else {
-        LOG_WARN(files->logger, "the certificate in %s or its CA expires in %llu days",
-                 files->paths[1], (unsigned long long)((end_us - now_us) / day_us));
+        LOG_WARN(files->logger, "%s expires in %llu days", which,
+                 (unsigned long long)((end_us - now_us) / day_us));
     }
+    mem_free(which);
 }
 
 static void read_work(struct env_job *job)
