@@ -23,6 +23,7 @@
 
 #include "caller.h"
 #include "client/file_access.h"
+#include "client/trouble.h"
 #include "errands.h"
 
 enum {
@@ -79,8 +80,9 @@ static void note_in_vain(const struct op *op)
         mount->silent_us = last->ended_us;
         syslog(LOG_ERR,
                "no answer from the cluster, operations end with EIO waited_ms=%llu "
-               "advice=\"look at cairn status\"",
-               (unsigned long long)(last->ended_us - op->started_us) / 1000);
+               "advice=\"look at cairn status\" last_error=\"%s\"",
+               (unsigned long long)(last->ended_us - op->started_us) / 1000,
+               client_trouble(mount->cairn));
     }
 }
 

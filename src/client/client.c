@@ -14,6 +14,7 @@
 #include "client/core.h"
 #include "client/sockets.h"
 #include "client/token_file.h"
+#include "client/trouble.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000 };
 
@@ -158,6 +159,11 @@ void cairn_close(struct cairn *cairn)
 const char *cairn_last_error(const struct cairn *cairn)
 {
     return core_last_error(cairn->core);
+}
+
+const char *client_trouble(struct cairn *cairn)
+{
+    return core_trouble(cairn->core);
 }
 
 void cairn_stats(const struct cairn *cairn, struct cairn_stats *out)

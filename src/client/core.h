@@ -200,6 +200,8 @@ uint32_t core_lock_left_ms(const struct core_lock *lock, uint64_t now_us);
 /* --- For people */
 
 const char *core_last_error(const struct core *core);
+/* What went wrong last on any link, or what the first one waits for; for people. */
+const char *core_trouble(struct core *core);
 void core_stats(const struct core *core, struct cairn_stats *out);
 
 /* Splits "H:P[,H:P…]" and checks each piece (host not empty, port 1 to 65535); *list is one

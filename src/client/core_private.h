@@ -565,8 +565,6 @@ uint64_t core_random(struct core *core);
 uint8_t *core_take_payload(struct core *core, struct span payload, struct span *out);
 /* half to whole of `us`, at random */
 uint64_t core_jitter(struct core *core, uint64_t us);
-/* What went wrong last on any link, or what the first one waits for; for people. */
-const char *core_trouble(struct core *core);
 void core_set_error(struct core *core, int status, const char *detail);
 /* min << failures, at most max, with jitter */
 uint64_t core_backoff(struct core *core, uint32_t failures, uint64_t min_us, uint64_t max_us);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/trouble.h"
 #include "tools/ctl.h"
 #include "tools/ctl_follow.h"
 
@@ -131,7 +132,10 @@ static void tell_of_silence(struct watching *watching)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watching->watch);
     if (silence_ms > SILENCE_MS && !watching->is_silent) {
-        fprintf(stderr, "cairn: the cluster is out of reach; the watch goes on when it is back\n");
+        const char *cause = client_trouble(ctl_open(watching->ctl));
+        fprintf(stderr,
+                "cairn: the cluster is out of reach; the watch goes on when it is back%s%s\n",
+                cause[0] ? "; last error: " : "", cause);
         watching->is_silent = true;
     } else if (silence_ms < SILENCE_MS / 2 && watching->is_silent) {
         fprintf(stderr, "cairn: the cluster is back; nothing was missed\n");
