@@ -163,14 +163,19 @@ subtest 'a revocation' => sub {
     my $stream = follow_http('alice');
     follow('watch.out', bin('cairn'), '--endpoints', $cluster->address(2), files('alice'), qw(watch open/));
     like((at(1, 'bob', qw(cert revoke), "$pki/alice.crt"))[2], qr/ERR_DENIED/, 'needs an administrator');
-    like((root(qw(cert revoke), "$pki/n3.crt"))[2], qr/member n3 uses this certificate.*--force/,
+    like((root(qw(cert revoke), "$pki/n3.crt"))[2], qr/in use by n3,.*--force/,
         'must not cut off a member');
+    like((root(qw(cert revoke --force), "$pki/shared.crt"))[2], qr/of n1, n2 would leave the cluster without a majority/,
+        'nor a majority, even by force');
+    like((root(qw(cert revoke), "$pki/root.crt"))[2], qr/that this command connects with/, 'nor the caller');
+    spew("$pki/both.crt", slurp("$pki/alice.crt") . slurp("$pki/bob.crt"));
+    like((root(qw(cert revoke), "$pki/both.crt"))[2], qr/holds 2 certificates/, 'skips no part of a file');
     like((root(qw(cert revoke), "$pki/ca.crt"))[2], qr/remove it from the --tls-ca file/, 'is not for a CA');
     like((root(qw(cert revoke 12ab)))[2], qr/64 hexadecimal digits/, 'needs a file or a fingerprint');
     $cluster->stop(3);
     is((root(qw(cert revoke), "$pki/alice.crt"))[0], 0, 'by file');
-    my ($fingerprint) = must(qw(openssl x509 -noout -fingerprint -sha256 -in), "$pki/bob.crt") =~ /=(\S+)/;
-    is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the fingerprint that openssl prints');
+    my ($fingerprint) = must(qw(openssl x509 -noout -fingerprint -sha256 -in), "$pki/bob.crt") =~ /(.+)/;
+    is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the line that openssl prints');
     like(states(), qr/ alice:revoked :revoked$/, 'is listed');
     ok(ends($stream), 'ends an HTTP stream');
     ok(logs(2, qr/connection closed: its certificate is revoked/), 'and the connection of a watch');
@@ -181,11 +186,16 @@ subtest 'a revocation' => sub {
         ok(wait_until("n3 to refuse $name", sub { (at(3, $name, qw(--timeout 300ms get open/key)))[2] =~ /certificate: revoked/ }),
             "a node that was away refuses $name");
     }
+    is((root(qw(put open/late 1)))[0], 0, 'a later change');
     is((root(qw(cert revoke --undo), "$pki/bob.crt"))[0], 0, 'is undone');
     ok(wait_until('bob to read', sub { (at(3, 'bob', qw(get open/key)))[0] eq '0' }), 'and bob reads again');
     like((root(qw(cert revoke --undo), "$pki/bob.crt"))[2], qr/is not revoked/, 'but not twice');
-    unlike(slurp("$pki/watch.out"), qr/late/, 'the watch has seen nothing since')
-        if is((root(qw(put open/late 1)))[0], 0, 'a later change');
+    ok(wait_until('the watch to report', sub { slurp("$pki/watch.out") =~ /out of reach.*certificate: revoked/ }),
+        'the watch names the cause');
+    unlike(slurp("$pki/watch.out"), qr/late/, 'and has not seen a change made after the revocation');
+    is((root(qw(cert revoke --undo), "$pki/alice.crt"))[0], 0, 'until that is undone');
+    ok(wait_until('the watch to resume', sub { slurp("$pki/watch.out") =~ /is back/ && slurp("$pki/watch.out") =~ /late/ }),
+        'then it catches up');
 };
 
 subtest 'a removed node' => sub {
@@ -195,7 +205,8 @@ subtest 'a removed node' => sub {
     is((root(qw(node remove n4)))[0], 0, 'n4 is removed while it is down');
     like(states(), qr/n4:removed/, 'its certificate is revoked');
     ok(ends($stream), 'which ends its connections');
-    is((at(1, 'n4', qw(--timeout 300ms user list)))[0], 5, 'and is refused, although members have its host');
+    ok(wait_until('the refusal', sub { (at(1, 'n4', qw(--timeout 300ms user list)))[2] =~ /refused: the certificate is revoked/ }),
+        'and is refused with the cause, although members have its host');
     $cluster->join_node(4, files('n4'));
     is($cluster->reap(4), 1, 'n4 starts and exits');
     like($cluster->log_text(4), qr/n4 is not in the cluster 'cairn' any more/, 'having learned why');
@@ -262,7 +273,7 @@ subtest 'a reload keeps the certificate that works' => sub {
 $cluster->destroy;
 
 subtest 'an intermediate CA is the trust anchor' => sub {
-    my $until = time + 50 * 86400;
+    my $until = time + 10 * 86400;
     must(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=company),
         qw(-days 1000 -keyout), "$pki/company.key", '-out', "$pki/company.crt");
     sign('team', by => 'company', until => $until, extensions => "basicConstraints=CA:TRUE\n");
@@ -270,12 +281,19 @@ subtest 'an intermediate CA is the trust anchor' => sub {
     sign('inside', by => 'team');
     sign('outside', by => 'company');
     my $node = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 16), files('db', 'team')]);
-    $node->start(1);
+    ($http) = free_ports(1);
+    $node->start(1, '--http', "127.0.0.1:$http", '--http-tls');
     ok(wait_until('a put', sub { ($node->cairn(files('inside', 'team'), qw(put a 1)))[0] eq '0' }), 'for node and client');
     like(($node->cairn(files('outside', 'team'), qw(--timeout 300ms get a)))[2], qr/refuses this side's certificate/,
         'other certificates of its root are refused');
     like(($node->cairn(files('inside', 'team'), qw(status n1)))[1], qr/tls_expiry_time_seconds\W+$until\b/,
         'the gauge has the expiry of the CA, which comes first');
+    my $warning = strftime('certificate expires %Y-%m-%d %H:%M UTC', gmtime $until);
+    my ($exit, $out) = $node->cairn(files('inside', 'team'), 'health');
+    like("$exit $out", qr/^1 degraded.*n1: $warning/s, 'cairn health warns of it');
+    like(must(qw(curl -sSf --cacert), "$pki/team.crt", "https://127.0.0.1:$http/readyz"),
+        qr/^ok\nwarning: $warning/, '/readyz too, and stays ready');
+    like($node->log_text(1), qr{the CA /CN=team of the certificate in \S+ expires in 9 days}, 'the log names the CA');
 };
 
 done_testing;
