@@ -1,0 +1,116 @@
+/* The diagnosis of a cluster of three nodes and one partition, from written status reports. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "base/bytes.h"
+#include "health/cluster_view.h"
+#include "health/troubles.h"
+
+enum { DAY_S = 24 * 3600, NOW_S = 1800000000 /* 2027-01-15 08:00 UTC */ };
+
+#define LEADS "\"groups\":[{\"group\":1,\"role\":\"leader\"}]"
+#define FOLLOWS "\"groups\":[]"
+#define ABSENT "\"error\":\"ERR_CONNECT\""
+#define REPLICAS "\"replicas\":[{\"node\":\"a\"},{\"node\":\"b\"},{\"node\":\"c\"}]"
+
+/* a, b and c are members of each node's report. `expected` is the state, then each trouble. */
+static void check(const char *a, const char *b, const char *c, const char *expected)
+{
+    char text[2048];
+    snprintf(text, sizeof text,
+             "{\"replicas\":3,\"members\":[{\"name\":\"a\",\"node_id\":\"1\"},{\"name\":\"b\","
+             "\"node_id\":\"2\"},{\"name\":\"c\",\"node_id\":\"3\"}],"
+             "\"partitions\":[{\"group\":0," REPLICAS "},{\"group\":1," REPLICAS "}],"
+             "\"nodes\":[{\"name\":\"a\",%s},{\"name\":\"b\",%s},{\"name\":\"c\",%s}]}",
+             a, b, c);
+    json_t *cluster = json_loads(text, 0, NULL), *troubles = json_array(), *trouble;
+    struct buf came = { 0 };
+    size_t i;
+    assert_non_null(cluster);
+    cluster_settle(cluster);
+    buf_printf(&came, "%s", health_name(troubles_of_cluster(cluster, NOW_S, troubles)));
+    json_array_foreach(troubles, i, trouble)
+    {
+        buf_printf(&came, "|%s: %s", cluster_text(trouble, "node"),
+                   cluster_text(trouble, "trouble"));
+    }
+    buf_append(&came, "", 1);
+    assert_string_equal((const char *)came.data, expected);
+    buf_fini(&came);
+    json_decref(troubles);
+    json_decref(cluster);
+}
+
+static void a_cut_link_is_named_once_whichever_side_reports_it(void **state)
+{
+    const char *expected = "degraded|-: a and b cannot reach each other";
+    check(LEADS, FOLLOWS, FOLLOWS, "ok");
+    check(LEADS ",\"cannot_reach\":[\"2\"]", FOLLOWS, FOLLOWS, expected);
+    check(LEADS, "\"cannot_reach\":[\"1\"]", FOLLOWS, expected);
+    check(LEADS ",\"cannot_reach\":[\"2\"]", "\"cannot_reach\":[\"1\"]", FOLLOWS, expected);
+}
+
+static void a_node_that_is_down_is_no_cut_link(void **state)
+{
+    check(LEADS ",\"cannot_reach\":[\"2\"]", ABSENT, FOLLOWS, "degraded|b: unreachable");
+}
+
+static void an_old_node_behind_a_cut_link_does_not_make_the_cluster_down(void **state)
+{
+    check(LEADS ",\"counters\":{\"groups_without_majority\":5}", FOLLOWS, FOLLOWS,
+          "degraded|a: sees no primary");
+}
+
+static void a_lost_majority_is_down(void **state)
+{
+    check(FOLLOWS, ABSENT, ABSENT,
+          "down|-: 1 of 1 partitions have no majority: no reads, no writes|a: no majority"
+          "|b: unreachable|c: unreachable");
+}
+
+static void a_full_node_is_an_outage_only_while_it_leads(void **state)
+{
+    check(LEADS, "\"counters\":{\"disk_full\":1}", FOLLOWS, "degraded|b: disk full");
+    check(LEADS ",\"counters\":{\"disk_full\":1}", FOLLOWS, FOLLOWS, "down|a: disk full");
+}
+
+static void check_expiry(int from_now_s, const char *expected)
+{
+    char counters[80];
+    snprintf(counters, sizeof counters, "\"counters\":{\"tls_expiry_time_seconds\":%d}",
+             NOW_S + from_now_s);
+    check(LEADS, counters, FOLLOWS, expected);
+}
+
+static void a_certificate_is_reported_in_its_last_14_days(void **state)
+{
+    check_expiry(14 * DAY_S + 1, "ok");
+    check_expiry(14 * DAY_S, "degraded|b: certificate expires 2027-01-29 08:00 UTC");
+    check_expiry(-60, "degraded|b: certificate expired 2027-01-15 07:59 UTC");
+}
+
+static void grants_on_internal_keys_are_reported_once(void **state)
+{
+    const char *counters = "\"counters\":{\"users_with_internal_grants\":2}";
+    check(LEADS, counters, counters,
+          "degraded|-: 2 users have rights on .cairn-, which only mounts of 0.1.0 need");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_cut_link_is_named_once_whichever_side_reports_it),
+        cmocka_unit_test(a_node_that_is_down_is_no_cut_link),
+        cmocka_unit_test(an_old_node_behind_a_cut_link_does_not_make_the_cluster_down),
+        cmocka_unit_test(a_lost_majority_is_down),
+        cmocka_unit_test(a_full_node_is_an_outage_only_while_it_leads),
+        cmocka_unit_test(a_certificate_is_reported_in_its_last_14_days),
+        cmocka_unit_test(grants_on_internal_keys_are_reported_once),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
