@@ -114,7 +114,7 @@ $(BUILD)/t/$(1)/%: $(BUILD)/obj/t/unit/$(1)/%.o $(if $(filter fuse,$(1)),$(filte
 	@mkdir -p $$(@D)
 	@echo "  LINK    $$@"
 	@$$(CC) $$(LDFLAGS) -o $$@ $$(filter %.o,$$^) -Wl,--start-group $$(filter %.a,$$^) -Wl,--end-group $$(LIBS) -lcmocka \
-	  $(if $(filter door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),-lfuse3,)
+	  $(if $(filter health door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),-lfuse3,)
 endef
 $(foreach layer,$(LAYERS) fuse,$(eval $(call unit_rule,$(layer))))
 $(BUILD)/obj/t/unit/fuse/%.o: CPPFLAGS += $(shell pkg-config --cflags fuse3)
@@ -145,8 +145,11 @@ TEST_JOBS    ?= 2
 PROVE_FLAGS  ?=
 PROVE        := CMOCKA_MESSAGE_OUTPUT=TAP BUILD=$(abspath $(BUILD)) timeout 2700 prove -It/lib $(PROVE_FLAGS)
 
+.PHONY: test-programs
+test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build all that the tests need
+
 .PHONY: check
-check: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build, then all tests: unit (cmocka) and system (Perl), by prove
+check: test-programs ## build, then all tests: unit (cmocka) and system (Perl), by prove
 	@failed=0; $(PROVE) -j$(TEST_JOBS) $(UNIT_TESTS) $(filter-out $(ALONE_TESTS),$(SYSTEM_TESTS)) || failed=1; \
 	  $(PROVE) $(ALONE_TESTS) || failed=1; exit $$failed
 
