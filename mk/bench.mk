@@ -50,7 +50,7 @@ $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
-check: $(HOTPATH)
+test-programs: $(HOTPATH)
 
 .PHONY: hotpath
 hotpath: $(HOTPATH) ## count the hot paths' instructions: RENEW="why" writes bench/hotpath.tsv anew
