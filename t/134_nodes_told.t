@@ -71,19 +71,21 @@ ok(wait_until('n2 to be back', sub { (() = $cluster->log_text(2) =~ /peer=\w+ up
 cmp_ok(time - $begin, '<', 5, 'at once') or diag $cluster->log_text(2);
 is(count_lines(2, 'stopped: '), 0, 'and is taken for no copy');
 
-# --- The majority
+# --- The majority. On a busy machine the first elections may have been slow enough to be logged, too.
+wait_until('primaries', sub { count_lines(1, 'majority_lost') == count_lines(1, 'majority_found') });
+my $earlier = count_lines(1, 'majority_lost');
 $cluster->kill9($_) for 2, 3;
 ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2, n3'), 'the log says that the majority is gone, and who is missing');
 ok(wait_for_line(1, 'event=primaries now=0 before='), 'and that n1 leads nothing any more');
 ($exit, $out, $err) = $cluster->cairn('--timeout', '1s', 'put', 'a', '3');
 like($err, qr/no majority of this key's replicas is within reach: n[23], n[23] don't answer/, 'a client is told the same');
 $cluster->start(2);
-ok(wait_for_line(1, 'event=majority_found'), 'and when it is back');
-is(count_lines(1, 'majority_lost'), 1, 'each once');
+ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') > $earlier }, 20) }, 'and when it is back');
+is(count_lines(1, 'majority_lost'), $earlier + 1, 'each once') or diag $cluster->log_text(1);
 $cluster->pause(2);
 ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2 \(silent\), n3 '), 'a node that stands still is named, too');
 $cluster->resume(2);
-ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') == 2 }, 20) }, 'and goes on');
+ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') == $earlier + 2 }, 20) }, 'and goes on');
 
 # --- Another address
 my $port = $cluster->{ports}[2];
