@@ -133,7 +133,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
         uint64_t used = stats->used_bytes + store_unflushed_bytes(node->store);
         if (watch->store.is_on) {
             LOG_WARN(node->logger,
-                     "event=store_full used_bytes=%lu of %lu: writes are refused until something "
+                     "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
+                     "something "
                      "is deleted, or --map-bytes is larger",
                      used, stats->quota_bytes);
         } else {
@@ -145,7 +146,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
         uint64_t room = disk_reserve_room(node->reserve);
         if (watch->disk.is_on) {
             LOG_WARN(node->logger,
-                     "event=disk_full free_bytes=%lu: writes are refused until the disk has room",
+                     "event=disk_full free_bytes=%lu: this node stores no new data until its disk "
+                     "has room",
                      room);
         } else {
             LOG_INFO(node->logger, "event=disk_has_room free_bytes=%lu", room);
