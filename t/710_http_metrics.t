@@ -7,7 +7,7 @@ use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports);
 
 my @ports = free_ports(3);
-my $cluster = Cairn::Cluster->new(start => 0);
+my $cluster = Cairn::Cluster->new(start => 0, shims => 1);
 
 sub start { $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]") for @_ }
 
@@ -28,8 +28,8 @@ is($status, 503, 'a node that waits for others lives and is not ready');
 like($body, qr/waits for its cluster/, 'and says why');
 start(2, 3);
 $cluster->wait_ready;
-wait_until('readiness', sub { (get(1, '/readyz'))[0] == 200 });
-is_deeply([ get(1, '/readyz') ], [ 200, "ok\n" ], 'with them it is');
+wait_until('readiness without a warning', sub { join(' ', get(1, '/readyz')) eq "200 ok\n" });
+pass('with them it is');
 
 my %before = samples(1);
 $cluster->cairn('put', "metrics/$_", 'x') for 1 .. 30;
@@ -43,10 +43,12 @@ is($after{'cairn_request_duration_seconds_bucket{verb="PUT",le="+Inf"}'}, $after
 cmp_ok($after{'cairn_request_duration_seconds_sum{verb="PUT"}'}, '<', 60, 'times are seconds');
 is($after{cairn_ready}, 1, 'ready is a gauge, too');
 
-$cluster->pause($_) for 2, 3;
-$cluster->cairn('--timeout', '3s', 'put', 'metrics/slow', 'x');
-$cluster->resume($_) for 2, 3;
-wait_until('a line about slow requests', sub { $cluster->log_text(1) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=PUT part=\d+/ }, 20);
+$cluster->shim($_, sync => 1_200_000) for 1 .. 3;
+$cluster->cairn('--timeout', '10s', 'put', 'metrics/slow', 'x');
+$cluster->shim($_, sync => 0) for 1 .. 3;
+wait_until('a line about slow requests', sub {
+    grep { $cluster->log_text($_) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=PUT part=\d+/ } 1 .. 3;
+}, 20);
 pass('slow requests are logged');
 
 SKIP: {
