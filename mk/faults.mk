@@ -18,4 +18,4 @@ SHIM := $(BUILD)/t/shim.so
 $(SHIM): $(BUILD)/obj/t/lib/shim.o
 	@mkdir -p $(@D)
 	@$(CC) $(LDFLAGS) -shared -o $@ $< -ldl
-check faults: $(SHIM)
+test-programs faults: $(SHIM)
