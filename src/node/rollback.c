@@ -265,16 +265,21 @@ static void suspect_all(struct rollback *recall, struct boot_history_mark known,
                         const struct buf *before)
 {
     struct node *node = recall->node;
+    /* Every hello names the lost start again until it is adopted. Once is enough. */
+    bool is_repeated = boot_history_has(recall->lost, recall->lost_count, known);
+    note_lost(recall, known);
+    for (size_t i = 0; i < before->size / 16; i++) {
+        note_lost(recall, unpack_start(before, i));
+    }
+    if (is_repeated) {
+        return;
+    }
     LOG_ERROR(node->logger,
               "this disk is older than the node's last start (number %lu there, %lu here): its "
               "replicas count for nothing until the others have made them whole",
               known.number, boot_history_newest(&recall->starts).number);
     node->counters.disks_older++;
     recall->may_have_suspects = true;
-    note_lost(recall, known);
-    for (size_t i = 0; i < before->size / 16; i++) {
-        note_lost(recall, unpack_start(before, i));
-    }
     for (size_t i = 0; i < node->groups.count; i++) {
         struct replica *replica = node->groups.replicas[i];
         if (replica && replica_topology(replica)->replica_count != 1) {
