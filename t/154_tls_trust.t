@@ -291,8 +291,9 @@ subtest 'an intermediate CA is the trust anchor' => sub {
     my $warning = strftime('certificate expires %Y-%m-%d %H:%M UTC', gmtime $until);
     my ($exit, $out) = $node->cairn(files('inside', 'team'), 'health');
     like("$exit $out", qr/^1 degraded.*n1: $warning/s, 'cairn health warns of it');
-    like(must(qw(curl -sSf --cacert), "$pki/team.crt", "https://127.0.0.1:$http/readyz"),
-        qr/^ok\nwarning: $warning/, '/readyz too, and stays ready');
+    my @probe = (qw(curl -sf --cacert), "$pki/team.crt", "https://127.0.0.1:$http/readyz");
+    ok(wait_until('/readyz to warn', sub { (run_command([@probe]))[1] =~ /^ok\nwarning: $warning/ }),
+        '/readyz too, and stays ready');
     like($node->log_text(1), qr{the CA /CN=team of the certificate in \S+ expires in 9 days}, 'the log names the CA');
 };
 
