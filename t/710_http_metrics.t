@@ -7,7 +7,8 @@ use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports);
 
 my @ports = free_ports(3);
-my $cluster = Cairn::Cluster->new(start => 0, shims => 1);
+my $has_shim = -e(($ENV{BUILD} // 'build') . '/t/shim.so');
+my $cluster = Cairn::Cluster->new(start => 0, shims => $has_shim);
 
 sub start { $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]") for @_ }
 
@@ -43,13 +44,16 @@ is($after{'cairn_request_duration_seconds_bucket{verb="PUT",le="+Inf"}'}, $after
 cmp_ok($after{'cairn_request_duration_seconds_sum{verb="PUT"}'}, '<', 60, 'times are seconds');
 is($after{cairn_ready}, 1, 'ready is a gauge, too');
 
-$cluster->shim($_, sync => 1_200_000) for 1 .. 3;
-$cluster->cairn('--timeout', '10s', 'put', 'metrics/slow', 'x');
-$cluster->shim($_, sync => 0) for 1 .. 3;
-wait_until('a line about slow requests', sub {
-    grep { $cluster->log_text($_) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=PUT part=\d+/ } 1 .. 3;
-}, 20);
-pass('slow requests are logged');
+SKIP: {
+    skip 'the shim that slows the disk is not built, as in make check-sanitized', 1 if !$has_shim;
+    $cluster->shim($_, sync => 1_200_000) for 1 .. 3;
+    $cluster->cairn('--timeout', '10s', 'put', 'metrics/slow', 'x');
+    $cluster->shim($_, sync => 0) for 1 .. 3;
+    wait_until('a line about slow requests', sub {
+        grep { $cluster->log_text($_) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=PUT part=\d+/ } 1 .. 3;
+    }, 20);
+    pass('slow requests are logged');
+}
 
 SKIP: {
     skip 'promtool is not installed (make deps-doors)', 1 unless (run_command([ 'promtool', '--version' ]))[0] eq '0';
