@@ -1,4 +1,4 @@
-# The daemons of the releases, built from the git history, for the test that upgrades a cluster node
+# The programs of the releases, built from the git history, for the test that upgrades a cluster node
 # by node (t/043_levels.t). Without the history (a shallow clone, a tarball) the test skips them.
 # They are not optimized, because that would triple the time to build them.
 RELEASED_COMMITS := 98c23db c341629
@@ -7,7 +7,7 @@ $(BUILD)/released/%/build/bin/cairnd:
 	@if git cat-file -e $*^{commit} 2>/dev/null; then \
 	  echo "  BUILD   $@"; \
 	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext | tar -x -C $(BUILD)/released/$* && \
-	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT=-O0 build/bin/cairnd >/dev/null; \
+	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT=-O0 build/bin/cairnd build/bin/cairn >/dev/null; \
 	else echo "  (no history: $* isn't built)"; fi
 
 TEST_PROGRAMS += $(RELEASED_COMMITS:%=$(BUILD)/released/%/build/bin/cairnd)
