@@ -28,7 +28,7 @@ is($status, 503, 'a node that waits for others lives and is not ready');
 like($body, qr/waits for its cluster/, 'and says why');
 start(2, 3);
 $cluster->wait_ready;
-wait_until('readiness', sub { (get(1, '/readyz'))[0] == 200 });
+wait_until('readiness and links to both', sub { my @answer = get(1, '/readyz'); $answer[0] == 200 && $answer[1] !~ /cannot reach/ });
 is_deeply([ get(1, '/readyz') ], [ 200, "ok\n" ], 'with them it is');
 
 my %before = samples(1);
@@ -44,9 +44,9 @@ cmp_ok($after{'cairn_request_duration_seconds_sum{verb="PUT"}'}, '<', 60, 'times
 is($after{cairn_ready}, 1, 'ready is a gauge, too');
 
 $cluster->pause($_) for 2, 3;
-$cluster->cairn('--timeout', '3s', 'put', 'metrics/slow', 'x');
+$cluster->cairn('--timeout', '3s', 'ls');    # a put would be sent on to another node before it is slow
 $cluster->resume($_) for 2, 3;
-wait_until('a line about slow requests', sub { $cluster->log_text(1) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=PUT part=\d+/ }, 20);
+wait_until('a line about slow requests', sub { $cluster->log_text(1) =~ /event=slow_requests count=\d+ longest_ms=\d{4} verb=SCAN part=\d+/ }, 20);
 pass('slow requests are logged');
 
 SKIP: {
