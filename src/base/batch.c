@@ -67,7 +67,8 @@ static bool is_sound(const struct batch_item *item)
     case BATCH_PUT:
         return true;
     case BATCH_DELETE:
-        return is_bare && !has_attributes;
+        return is_bare && (!has_attributes || (item->attributes.mask == ATTRIBUTE_FLAGS &&
+                                               item->condition != BATCH_ALWAYS));
     case BATCH_SETATTR:
         return is_bare && has_attributes;
     default:

@@ -14,7 +14,10 @@
  *        …    8 fence, of a write: refused if the key has seen a greater one
  *        …      key, value, expected value
  *
- * All conditions hold before the first write: the order of items means nothing, and no key is written twice. */
+ * All conditions hold before the first write: the order of items means nothing, and no key is written twice.
+ *
+ * From LEVEL_0_2, a conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
+ * record must refer to the same list of extended attributes as these flags (request/tickets.c). */
 #ifndef BASE_BATCH_H
 #define BASE_BATCH_H
 

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "base/internal_key.h"
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
@@ -528,6 +529,7 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     out->version = present.version;
     out->value = present.value;
     out->was_reference = present.attributes.form != FORM_INLINE;
+    out->xattr_list = (uint32_t)internal_xattrs_of(&present.attributes).number;
     out->status = check_condition(command, &present);
     if (out->status == 0 && command->type == COMMAND_SETATTR && !present.exists) {
         out->status = ERR_NOT_FOUND;

@@ -415,6 +415,7 @@ struct store_planned {
     uint64_t version;
     struct span value;
     bool was_reference; /* to a large value */
+    uint32_t xattr_list; /* the number of its extended attributes, or 0 */
     bool is_moved;      /* the caller's to set: another key gets that reference in the same transaction */
     int status; /* of the command's condition: 0, or why nothing may be written */
     /* What will be there. */

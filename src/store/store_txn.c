@@ -16,6 +16,7 @@
 
 #include "base/check.h"
 #include "base/hlc.h"
+#include "base/internal_key.h"
 #include "base/name.h"
 
 enum {
@@ -108,6 +109,9 @@ static struct command command_of(const struct command *whole, const struct batch
                                .checksum = item->checksum,
                                .fence = item->fence,
                                .attributes = item->attributes };
+    if (item->kind == BATCH_DELETE) {
+        command.attributes = (struct attributes){ 0 }; /* they are a condition: see judge */
+    }
     /* Who means a name itself says so by its version (base/name.h), which a prepared one still has. */
     if (has_condition || (item->version & NAME_VERSION)) {
         command.condition = item->condition != BATCH_IF_VALUE ? item->condition
@@ -123,6 +127,9 @@ static int judge(const struct store_planned *planned, const struct batch_item *i
 {
     bool is_other = planned->status == 0 && item->condition == BATCH_IF_VALUE &&
                     !span_equal(planned->value, item->expected);
+    if (planned->status == 0 && item->kind == BATCH_DELETE && item->attributes.mask != 0) {
+        is_other = is_other || planned->xattr_list != internal_xattrs_of(&item->attributes).number;
+    }
     return is_other ? ERR_CONDITION_FAILED : planned->status;
 }
 

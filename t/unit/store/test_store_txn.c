@@ -108,6 +108,44 @@ static void expect(struct fixture *fixture, const char *key, const char *value)
     store_turn_end(fixture->store);
 }
 
+static int delete_with_list(struct fixture *fixture, uint64_t number, uint32_t list)
+{
+    struct batch_item item = { .kind = BATCH_DELETE,
+                               .condition = BATCH_IF_PRESENT,
+                               .attributes = { .mask = ATTRIBUTE_FLAGS, .flags = list },
+                               .key = span_of_string("a") };
+    struct buf value = { 0 };
+    txn_part_begin(buf_extend(&value, TXN_PART_HEAD_BYTES), TXN_ALONE, 0);
+    batch_item_pack(buf_extend(&value, batch_item_size(&item)), &item);
+    struct store_result result = fixture_apply(
+        fixture, (struct command){ .type = COMMAND_TXN,
+                                   .feature_level = LEVEL_TXN,
+                                   .session = { 1, 2 },
+                                   .number = number,
+                                   .attributes = { .mask = ATTRIBUTE_MTIME, .mtime_us = 5 },
+                                   .value = buf_span(&value) });
+    buf_fini(&value);
+    return result.status;
+}
+
+static void a_delete_can_depend_on_the_attribute_list(void **state)
+{
+    enum { LIST = 0x100, OTHER_LIST = 0x200 };
+    struct fixture *fixture = *state;
+    fixture_put(fixture, "a", "1");
+    assert_int_equal(delete_with_list(fixture, 1, LIST), ERR_CONDITION_FAILED);
+    fixture_apply(fixture,
+                  (struct command){ .type = COMMAND_SETATTR,
+                                    .key = span_of_string("a"),
+                                    .attributes = { .mask = ATTRIBUTE_FLAGS, .flags = LIST } });
+    assert_int_equal(delete_with_list(fixture, 2, OTHER_LIST), ERR_CONDITION_FAILED);
+    fixture_flush(fixture);
+    assert_int_equal(delete_with_list(fixture, 3, OTHER_LIST), ERR_CONDITION_FAILED);
+    expect(fixture, "a", "1");
+    assert_int_equal(delete_with_list(fixture, 4, LIST), 0);
+    expect(fixture, "a", NULL);
+}
+
 static void one_entry_changes_all_or_none(void **state)
 {
     struct fixture *fixture = *state;
@@ -353,6 +391,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(one_entry_changes_all_or_none, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_delete_can_depend_on_the_attribute_list, setup, teardown),
         cmocka_unit_test_setup_teardown(large_values_are_copied, setup, teardown),
         cmocka_unit_test_setup_teardown(locks_are_met_by_all, setup, teardown),
         cmocka_unit_test_setup_teardown(what_comes_late_changes_nothing, setup, teardown),
