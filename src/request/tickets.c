@@ -16,7 +16,9 @@
  *       it was issued to the user who created the internal record.
  *   T2  A write that stores a reference needs read and write rights on its target, or creates the
  *       target in the same transaction. So a user can neither forge a reference nor gain write
- *       rights by linking a file.
+ *       rights by linking a file. A 0.1.0 client has no tickets, but may move a reference to an
+ *       attribute list: the transaction then applies only if the key that it deletes has that
+ *       reference, and the user may read and write that key.
  *   T3  The number of an attribute list is never freed: a delete leaves an empty record. These
  *       numbers have only 30 bits, so a user could otherwise collect tickets for numbers that other
  *       users draw later. Contents and sessions have 64 bits.
@@ -34,6 +36,7 @@
 
 enum {
     TICKET_ALL = TICKET_READ | TICKET_WRITE,
+    PROOF_MOVED = 4, /* never in a ticket: the request may refer to the record, and no more */
     /* Its mount has given up its locks after 8 s; other mounts wait 12 s (fuse/locks.c). */
     SESSION_STALE_US = 10 * 1000 * 1000,
     SESSION_VALUE_BYTES_MAX = 512,
@@ -135,16 +138,21 @@ static struct internal_id created_by(const struct request *request, const struct
     return may_create && span_equal(write->key, internal_key_format(id, key)) ? id : none;
 }
 
-/* Counts the files' records that a transaction creates, and stores them unless `out` is NULL. */
-static size_t find_created(const struct request *request, struct span batch, struct proof *out)
+/* Counts the files' records that a transaction creates or moves a reference to (T2), and stores
+ * them unless `out` is NULL. */
+static size_t find_implied(const struct request *request, struct span batch, struct proof *out)
 {
     struct batch_item item;
     size_t count = 0;
     while (batch_next(&batch, &item)) {
-        struct internal_id id = created_by(request, &item);
-        if (id.kind == INTERNAL_CONTENT || id.kind == INTERNAL_XATTR_LIST) {
+        struct proof proof = { created_by(request, &item), TICKET_ALL };
+        if (item.kind == BATCH_DELETE && item.attributes.mask != 0 &&
+            granted(request, item.key) == TICKET_ALL) {
+            proof = (struct proof){ internal_xattrs_of(&item.attributes), PROOF_MOVED };
+        }
+        if (proof.id.kind == INTERNAL_CONTENT || proof.id.kind == INTERNAL_XATTR_LIST) {
             if (out) {
-                out[count] = (struct proof){ id, TICKET_ALL };
+                out[count] = proof;
             }
             count++;
         }
@@ -176,7 +184,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
         lock_place.len > LIMIT_KEY_BYTES) {
         return ERR_BAD_REQUEST;
     }
-    size_t most = tickets.len / TICKET_BYTES + find_created(request, batch, NULL);
+    size_t most = tickets.len / TICKET_BYTES + find_implied(request, batch, NULL);
     if (most == 0 && lock_place.len == 0) {
         return 0;
     }
@@ -188,7 +196,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
     shown->lock_place = span_of(lock_place.data, lock_place.len);
     shown->batch = batch;
     shown->changes = request_owner(request)->access.changes;
-    shown->count = find_created(request, batch, shown->proofs);
+    shown->count = find_implied(request, batch, shown->proofs);
     for (size_t at = 0; at < tickets.len; at += TICKET_BYTES) {
         const uint8_t *ticket = tickets.data + at;
         struct proof proof = { ticket_id(ticket), ticket[TICKET_RIGHTS_AT] };
@@ -220,7 +228,7 @@ static unsigned file_rights(const struct request *request, struct span key)
 {
     struct internal_id id = internal_key_parse(key);
     bool is_of_file = id.kind == INTERNAL_CONTENT || id.kind == INTERNAL_XATTR_LIST;
-    return granted(request, key) | (is_of_file ? proved(request, id) : 0);
+    return granted(request, key) | (is_of_file ? proved(request, id) & TICKET_ALL : 0);
 }
 
 static unsigned table_rights(const struct request *request, struct span key)
@@ -322,15 +330,62 @@ bool tickets_allow_write(const struct request *request, const struct batch_item 
     case INTERNAL_LOCK_TABLE:
         return may_write || ((rights & TICKET_READ) && changes_own_locks(request, write));
     default:
-        return may_write;
+        return may_write || creates;
     }
 }
 
 static bool may_refer_to(const struct request *request, struct internal_id id)
 {
     char key[INTERNAL_KEY_BYTES];
-    return id.kind == INTERNAL_NONE ||
+    return id.kind == INTERNAL_NONE || (proved(request, id) & PROOF_MOVED) ||
            file_rights(request, internal_key_format(id, key)) == TICKET_ALL;
+}
+
+/* A rename is a put that is followed by a conditional delete. This makes the delete depend on the
+ * put's reference, where the user has not proved the right to it. Returns the size of the new
+ * batch, and stores it unless `out` is NULL. A malformed rest is copied, to be refused later. */
+static size_t guard_renames(const struct request *request, struct span batch, uint8_t *out)
+{
+    struct batch_item item, before = { 0 };
+    size_t size = 0;
+    for (struct span rest = batch; batch_next(&rest, &item); batch = rest) {
+        if (out && !batch_item_is_whole(&item)) {
+            break; /* packing would replace the wrong checksum */
+        }
+        if (before.kind == BATCH_PUT && item.kind == BATCH_DELETE &&
+            item.condition != BATCH_ALWAYS &&
+            !may_refer_to(request, internal_xattrs_of(&before.attributes))) {
+            item.attributes =
+                (struct attributes){ .mask = ATTRIBUTE_FLAGS, .flags = before.attributes.flags };
+        }
+        if (out) {
+            batch_item_pack(out + size, &item);
+        }
+        size += batch_item_size(&item);
+        before = item;
+    }
+    if (out && batch.size > 0) {
+        memcpy(out + size, batch.data, batch.size);
+    }
+    return size + batch.size;
+}
+
+int tickets_take_renames(struct request *request, struct span *batch)
+{
+    static const ProtobufCBinaryData none;
+    if (request_is_by_admin(request) || !secret_of(request)) {
+        return 0;
+    }
+    size_t size = guard_renames(request, *batch, NULL);
+    if (size == batch->size) {
+        return 0;
+    }
+    uint8_t *guarded = request_try_alloc(request, size);
+    if (!guarded) {
+        return ERR_NO_MEMORY;
+    }
+    *batch = span_of(guarded, guard_renames(request, *batch, guarded));
+    return tickets_take(request, none, none, *batch);
 }
 
 /* T2. A write keeps the attributes that it does not name, so it could complete a reference with
@@ -396,7 +451,9 @@ ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
 void tickets_note_write(struct request *request, const struct batch_item *write)
 {
     struct internal_id id = created_by(request, write);
-    if (id.kind == INTERNAL_XATTR_LIST || id.kind == INTERNAL_SESSION) {
+    /* In a transaction, a new content gets a name, which brings its own ticket. */
+    bool is_alone = !request->shown || request->shown->batch.size == 0;
+    if (id.kind != INTERNAL_NONE && (id.kind != INTERNAL_CONTENT || is_alone)) {
         request->created = id;
     }
 }

@@ -12,6 +12,10 @@
  * Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
 int tickets_take(struct request *request, ProtobufCBinaryData tickets,
                  ProtobufCBinaryData lock_place, struct span batch);
+/* For a transaction that came without tickets, after tickets_take. If it renames files with
+ * extended attributes, *batch becomes a copy in the request with the conditions that prove the
+ * user's rights (T2 in tickets.c). Returns 0 or ERR_NO_MEMORY. */
+int tickets_take_renames(struct request *request, struct span *batch);
 
 /* Whether the user may read a key, by a grant or by a ticket. This function, the next two and
  * tickets_note_write are only for requests that are judged. */
@@ -27,7 +31,7 @@ bool tickets_keep_record(const struct request *request, struct span key);
 /* The ticket to send with a record that the user has read, in `room`; empty if none is due. */
 ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
                                   const struct record *record, uint8_t room[TICKET_BYTES]);
-/* Notes a write that was allowed. If it creates an attribute list or a session, then
+/* Notes a write that was allowed. If it creates an internal record, then
  * tickets_issue_created returns the ticket, to be sent only when the write has succeeded. */
 void tickets_note_write(struct request *request, const struct batch_item *write);
 ProtobufCBinaryData tickets_issue_created(struct request *request, uint8_t room[TICKET_BYTES]);

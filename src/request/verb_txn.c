@@ -65,6 +65,10 @@ static int judge_item(struct request *request, const struct batch_item *item)
         request->host->groups->topology->feature_level < LEVEL_NAMES) {
         return ERR_UNSUPPORTED;
     }
+    if (item->kind == BATCH_DELETE && item->attributes.mask != 0 &&
+        request->host->groups->topology->feature_level < LEVEL_0_2) {
+        return ERR_UNSUPPORTED;
+    }
     bool reads = !batch_writes(item) || item->condition == BATCH_IF_VALUE;
     int status = reads ? request_judge_read(request, item->key) : 0;
     return status || !batch_writes(item) ? status : request_judge_write(request, item);
@@ -539,6 +543,9 @@ static void txn_start(struct request *request, const struct frame *frame)
     /* A staged transaction ignores the payload, so nothing in it would be checked. */
     struct span batch = message->staged ? span_of(NULL, 0) : frame->payload;
     int status = tickets_take(request, message->tickets, message->lock_place, batch);
+    if (status == 0 && message->tickets.len == 0) {
+        status = tickets_take_renames(request, &batch);
+    }
     status = status ? status : take_txn(request, message, batch);
     if (status != 0) {
         request_fail(request, status,
