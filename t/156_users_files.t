@@ -7,7 +7,7 @@ use Test::More;
 use Fcntl qw(:DEFAULT :flock);
 use File::Temp qw(tempdir);
 use lib 't/lib';
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(bin);
 use Cairn::Mount qw(read_bytes write_bytes error_of xattr);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -71,6 +71,67 @@ subtest 'other users' => sub {
             for qw(.cairn- .cairn-links/ .cairn-xattrs/ .cairn-locks/);
     }
     is(out_of('old', 'get', $keys[0]), 'Secret 2', 'a grant still serves the gets of old mounts');
+};
+
+subtest 'watches' => sub {
+    my $watch = sub {
+        my $pid = open my $lines, '-|', bin('cairn'), '--endpoints', $cluster->endpoints,
+            '--token-file', "$tokens/$_[0]", qw(watch --initial -o jsonl), '' or die $!;
+        local $SIG{ALRM} = sub { kill 'TERM', $pid };
+        alarm 30;
+        my $listed = '';
+        while ($listed !~ /"ready"/) { $listed .= <$lines> // last; }
+        alarm 0;
+        return { pid => $pid, lines => $lines, seen => $listed };
+    };
+    as('root', 'user', 'grant', 'old', '--read', 'bob/');
+    my %watches = map { $_ => $watch->($_) } qw(root bob old);
+    as('alice', 'put', 'alice/a', 'watched');
+    set_xattr($file, 'user.k', 'watched') or die $!;
+    open my $locked, '<', $file or die $!;
+    flock $locked, LOCK_EX and close $locked or die $!;
+    # Changes arrive in order only within a partition, so each partition gets a last change.
+    my @last = map { "bob/last/$_" } 1 .. 400;
+    write_bytes("$tokens/last.jsonl", join '', map { qq({"key":"$_","value":""}\n) } @last);
+    as('root', 'import', "$tokens/last.jsonl");
+    for my $each (values %watches) {
+        local $SIG{ALRM} = sub { kill 'TERM', $each->{pid} };
+        alarm 30;
+        my $missing = @last;
+        while ($missing > 0 && defined(my $line = readline $each->{lines})) {
+            $each->{seen} .= $line;
+            $missing-- if $line =~ m{bob/last/};
+        }
+        alarm 0;
+        is($missing, 0, 'a watch gets the changes that its user may read');
+        kill 'TERM', $each->{pid};
+        close $each->{lines};
+    }
+    like($watches{root}{seen}, qr{"ready".*\.cairn-$_/}s, "root sees $_") for qw(links xattrs locks);
+    unlike($watches{$_}{seen}, qr/\.cairn-|watched/, "$_ sees no internal key") for qw(bob old);
+};
+
+subtest 'import and restore' => sub {
+    mkdir $alice->path('alice/copy');
+    my %sizes = (large => 9 << 20, medium => 5 << 20, small => 3);
+    for my $name (keys %sizes) {
+        my $path = $alice->path("alice/copy/$name");
+        write_bytes($path, 'x' x $sizes{$name});
+        link $path, "$path.2" and set_xattr($path, 'user.k', $name) or die $!;
+    }
+    as('alice', 'export', "$tokens/copy.jsonl", 'alice/copy/');
+    as('root', 'backup', "$tokens/backup");
+    my @restore = ('restore', '--merge', "$tokens/backup", 'alice/copy/');
+    for my $command (['import', "$tokens/copy.jsonl"], \@restore) {
+        as('alice', $command == \@restore ? qw(put alice/copy/small changed) : qw(del --prefix alice/copy/));
+        my ($exit, undef, $error) = as('alice', @$command);
+        is($exit, 0, "she runs $command->[0]") or diag $error;
+        for my $name (sort keys %sizes) {
+            my $path = $alice->path("alice/copy/$name.2");
+            is_deeply([(stat $path)[3, 7], xattr($path, 'user.k')], [2, $sizes{$name}, $name], $name);
+        }
+    }
+    like((as('bob', 'import', "$tokens/copy.jsonl"))[2], qr/ERR_DENIED/, 'he cannot import there');
 };
 
 subtest 'a reader' => sub {

@@ -19,6 +19,8 @@
 #include "tools/ctl_names.h"
 
 enum { PATIENCE_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
+/* A user may create contents only in a transaction that is sent in one piece. */
+enum { CONTENTS_BYTES_MAX = 4 << 20 };
 #define WAITS_US (24ull * 3600 * 1000000) /* a large value */
 
 static uint64_t draw_number(void)
@@ -275,7 +277,8 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
     return status;
 }
 
-/* Under the key of a content that has no name yet. */
+/* Under the key of a content that has no name yet. It is created empty first, because that gives a
+ * user the ticket for the upload. */
 static int store_waiting(struct cairn *cairn, const char *key, const struct cairn_request *put)
 {
     struct cairn_request waiting = *put;
@@ -283,7 +286,15 @@ static int store_waiting(struct cairn *cairn, const char *key, const struct cair
     waiting.key_size = strlen(key);
     waiting.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
     waiting.attributes.expires_at_us = WAITS_US;
-    return store_large(cairn, &waiting);
+    struct cairn_request create = { .verb = CAIRN_PUT,
+                                    .key = key,
+                                    .key_size = waiting.key_size,
+                                    .condition = CAIRN_IF_ABSENT,
+                                    .attributes = waiting.attributes };
+    struct cairn_result result = { 0 };
+    int status = cairn_call(cairn, &create, &result);
+    cairn_result_free(&result);
+    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &waiting) : status;
 }
 
 /* Of a name's record: base/name.h. */
@@ -390,13 +401,16 @@ int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode
     char shared[CAIRN_CONTENT_KEY_BYTES];
     int exit_code = 0;
     cairn_content_key(&name, shared);
-    if (content && content->value_size > CAIRN_VALUE_BYTES_MAX) {
+    if (content && content->value_size > CONTENTS_BYTES_MAX) {
         /* It stays as soon as it has a name. */
         struct cairn_request stay = { .verb = CAIRN_SETATTR,
                                       .attributes.mask = CAIRN_ATTR_EXPIRES };
         exit_code = put_large(load, content, shared);
         add(&load->contents, &stay, shared, strlen(shared));
     } else if (content) {
+        if (load->contents.bytes + content->value_size > CONTENTS_BYTES_MAX) {
+            exit_code = load_flush(load);
+        }
         add(&load->contents, content, shared, strlen(shared));
     }
     add(&load->batch, &put, key.data, key.size);

@@ -56,6 +56,19 @@ static void sum_up(struct named *named)
     named->shared_count = count;
 }
 
+/* A user has no rights on a content that does not exist yet. If it exists after all, creating it
+ * fails. */
+static int first_failure(const struct named *named, const struct cairn_result *found)
+{
+    for (size_t i = 0; i < 2 * named->shared_count; i++) {
+        bool is_new = found[i].status == CAIRN_DENIED && named->shared[i / 2].change > 0;
+        if (!is_new && !err_is_answer(found[i].status)) {
+            return found[i].status;
+        }
+    }
+    return 0;
+}
+
 static int ask_counts(struct ctl *ctl, struct named *named)
 {
     size_t count = named->shared_count;
@@ -75,6 +88,7 @@ static int ask_counts(struct ctl *ctl, struct named *named)
     }
     if (status == 0 && count > 0) {
         status = cairn_call_many(ctl_open(ctl), asks, 2 * count, found);
+        status = status == CAIRN_DENIED ? first_failure(named, found) : status;
     }
     for (size_t i = 0; i < count && found; i++) {
         const struct cairn_result *names = &found[2 * i], *content = &found[2 * i + 1];
@@ -121,7 +135,10 @@ static int add_contents(struct named *named, const struct batch *contents)
                                                     sizeof *named->shared, compare)
                                           : NULL;
         if (shared && shared->change > 0 && shared->count == 0) {
-            named->writes[named->write_count++] = *content;
+            struct cairn_request *write = &named->writes[named->write_count++];
+            *write = *content;
+            /* Creating the content gives a user the right to refer to it. */
+            write->condition = write->verb == CAIRN_PUT ? CAIRN_IF_ABSENT : write->condition;
             missing--;
         }
     }

@@ -342,12 +342,18 @@ static int read_fences(struct restore *restore, size_t last)
     }
     if (!restore->fences.is_known) {
         fprintf(stderr,
-                "cairn: warning: backup %u has no fences, because it was made before the upgrade "
-                "to 0.2.0; stop the former holders of locks before they can write again\n",
+                "cairn: warning: backup %u has no fences, because it was made with a client or "
+                "nodes of 0.1.0; stop the former holders of locks before they can write again\n",
                 restore->moment->number);
     }
-    /* Nodes of 0.1.0 cannot list their fences, but they accept those of the backup. */
+    /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
+     * They accept those of the backup all the same. */
     int status = fences_read_cluster(restore->ctl, &restore->fences);
+    if (status == CAIRN_DENIED) {
+        fprintf(stderr, "cairn: warning: only an administrator can list the cluster's fences; a "
+                        "hard link that is replaced keeps only the fence that the backup has\n");
+        return 0;
+    }
     return status && status != CAIRN_UNSUPPORTED ? ctl_fail_last(restore->ctl, status) : 0;
 }
 
