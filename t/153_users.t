@@ -252,7 +252,7 @@ subtest 'certificates' => sub {
     # The second has a client's certificate: it is no node.
     $tls->start(1, $files->('node'), '--http', "127.0.0.1:$plain");
     $tls->start(2, $files->('carol'));
-    wait_until('the impostor to be refused', sub { $tls->log_text(1) =~ /a client's certificate is no node's/ }, 60);
+    wait_until('the impostor to be refused', sub { $tls->log_text(1) =~ /has a client's certificate/ }, 60);
     pass("a client's certificate is no node's");
     $tls->stop(2);
     $tls->start(2, $files->('node'), '--http', "127.0.0.1:$safe", '--http-tls');
