@@ -1,5 +1,6 @@
 /* The verb users: who may do what. The list is one key of the control group, replaced as a whole on the condition that it is the one that the asker
  * has read: so two administrators don't undo each other's changes. node/node_users.c makes it hold on all nodes. */
+#include "base/check.h"
 #include "base/level.h"
 #include "request/verb_kv_private.h"
 #include "proto/control.pb-c.h"
@@ -65,17 +66,28 @@ static int judge_list(struct span packed, struct err *err)
  * The node appends it to each list that it stores, as the field ticket_secret of control.proto, and
  * cuts it off each list that it returns. So clients and backups never contain it. */
 
-static const uint8_t secret_head[] = { 0x92, 0x03, RIGHTS_SECRET_BYTES }; /* field 50, its size */
-enum { SECRET_FIELD_BYTES = sizeof secret_head + RIGHTS_SECRET_BYTES };
+enum { SECRET_FIELD_BYTES_MAX = RIGHTS_SECRET_BYTES + 8 };
+
+/* The packed field, in `out`. */
+static struct span pack_secret(const uint8_t *secret, uint8_t out[SECRET_FIELD_BYTES_MAX])
+{
+    Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
+    users.ticket_secret =
+        (ProtobufCBinaryData){ RIGHTS_SECRET_BYTES, (uint8_t *)(uintptr_t)secret };
+    CHECK(cairn__control__users__get_packed_size(&users) <= SECRET_FIELD_BYTES_MAX);
+    return span_of(out, cairn__control__users__pack(&users, out));
+}
 
 struct span users_without_secret(struct span packed)
 {
     /* Most lists end with the field. Parsing tells it from a prefix that only looks like it. */
     Cairn__Control__Users *users = cairn__control__users__unpack(NULL, packed.size, packed.data);
-    if (users && users->ticket_secret.len == RIGHTS_SECRET_BYTES &&
-        memcmp(packed.data + packed.size - SECRET_FIELD_BYTES, secret_head, sizeof secret_head) ==
-            0) {
-        packed.size -= SECRET_FIELD_BYTES;
+    if (users && users->ticket_secret.len == RIGHTS_SECRET_BYTES) {
+        uint8_t room[SECRET_FIELD_BYTES_MAX];
+        struct span field = pack_secret(users->ticket_secret.data, room);
+        if (span_equal(field, span_of(packed.data + packed.size - field.size, field.size))) {
+            packed.size -= field.size;
+        }
     }
     if (users) {
         cairn__control__users__free_unpacked(users, NULL);
@@ -90,19 +102,18 @@ static bool add_secret(struct request *request, struct span *packed)
     if (packed->size == 0 || request->host->groups->topology->feature_level < LEVEL_0_2) {
         return true;
     }
-    uint8_t *bytes = request_try_alloc(request, packed->size + SECRET_FIELD_BYTES);
+    uint8_t *bytes = request_try_alloc(request, packed->size + SECRET_FIELD_BYTES_MAX);
     if (!bytes) {
         return false;
     }
-    uint8_t *secret = bytes + packed->size + sizeof secret_head;
-    memcpy(bytes, packed->data, packed->size);
-    memcpy(bytes + packed->size, secret_head, sizeof secret_head);
+    uint8_t secret[RIGHTS_SECRET_BYTES];
     if (rights && rights->ticket_secret) {
-        memcpy(secret, rights->ticket_secret, RIGHTS_SECRET_BYTES);
+        memcpy(secret, rights->ticket_secret, sizeof secret);
     } else {
-        env_random(request->host->env, secret, RIGHTS_SECRET_BYTES);
+        env_random(request->host->env, secret, sizeof secret);
     }
-    *packed = span_of(bytes, packed->size + SECRET_FIELD_BYTES);
+    memcpy(bytes, packed->data, packed->size);
+    *packed = span_of(bytes, packed->size + pack_secret(secret, bytes + packed->size).size);
     return true;
 }
 
