@@ -29,6 +29,7 @@ struct txn_step {
     struct list patient_link; /* see struct requests */
     struct list waiting_link; /* likewise */
     uint64_t waiting_us;      /* when it entered that list */
+    uint64_t retry_us; /* the replica here refused it: not to be proposed there before this time */
     struct blob *command; /* the step's */
     struct replica *replica;
     struct replica_write write;

@@ -12,7 +12,12 @@
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"
 
-enum { OVERDUE_US = 250 * 1000 };
+enum {
+    OVERDUE_US = 250 * 1000,
+    /* A full primary refuses every step until it has handed over. Each refusal lets the steps
+     * behind it go on, so without a pause they would retry each other for ever within one turn. */
+    REFUSED_PAUSE_US = 10 * 1000,
+};
 
 bool txn_make(struct request *request, uint32_t step_count)
 {
@@ -136,10 +141,8 @@ static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct txn_step *step = container_of(write, struct txn_step, write);
-    if (status == ERR_NOT_PRIMARY && list_is_linked(&step->patient_link)) {
-        /* This frees nobody. A full primary refuses until it has handed over, so a retry in this
-         * turn would spin; the next tick retries. */
-        list_remove(&step->patient_link);
+    if (status == ERR_NOT_PRIMARY) {
+        step->retry_us = env_now_us(step->request->host->env) + REFUSED_PAUSE_US;
     }
     leave_replica(step);
     if (status == ERR_NOT_PRIMARY || status == ERR_UNKNOWN_OUTCOME ||
@@ -269,6 +272,10 @@ static void send(struct txn_step *step)
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
     bool is_primary = replica && replica_is_primary(replica);
+    if (is_primary && env_now_us(request->host->env) < step->retry_us) {
+        request_park(request);
+        return;
+    }
     step->is_blocked = is_primary && must_wait(step, replica);
     if (step->is_blocked) {
         start_waiting(step);
