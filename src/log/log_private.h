@@ -145,6 +145,7 @@ struct log_reading {
     struct env_job job;
     struct list link; /* in log->readings */
     struct log *log;
+    struct mem_gate *gate;
     struct log_group *group;
     uint64_t first;
     struct log_item *items;

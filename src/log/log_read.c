@@ -42,13 +42,14 @@ uint32_t log_in_memory(struct log *log, uint32_t group_number, uint64_t first, u
 }
 
 /* NULL when there is no memory. */
-static struct log_reading *reading_new(struct log *log)
+static struct log_reading *reading_new(struct log *log, struct mem_gate *gate)
 {
-    struct log_reading *reading = MEM_TRY_NEW(log->gate, struct log_reading);
+    struct log_reading *reading = MEM_TRY_NEW(gate, struct log_reading);
     if (!reading) {
         return NULL;
     }
     reading->log = log;
+    reading->gate = gate;
     list_append(&log->readings, &reading->link);
     return reading;
 }
@@ -69,7 +70,7 @@ void log_reading_free(struct log_reading *reading)
 /* False: there is no memory. */
 static bool reading_add(struct log_reading *reading, struct log_group *group, uint64_t index)
 {
-    size_t capacity = mem_try_grow(reading->log->gate, &reading->items, reading->capacity,
+    size_t capacity = mem_try_grow(reading->gate, &reading->items, reading->capacity,
                                    reading->count + 1, sizeof *reading->items);
     if (!capacity) {
         return false;
@@ -129,7 +130,7 @@ static void read_work(struct env_job *job)
     for (uint32_t i = 0; i < reading->count && !is_done; i++) {
         struct log_item *item = &reading->items[i];
         if (item->segment) {
-            item->payload = blob_try_new(reading->log->gate, item->place.size);
+            item->payload = blob_try_new(reading->gate, item->place.size);
             if (!item->payload) {
                 break;
             }
@@ -215,8 +216,7 @@ static void read_finish(struct log_reading *reading)
         reading->done(reading->ctx, ERR_CORRUPT, reading->first, NULL, 0);
         return;
     }
-    struct blob **payloads =
-        mem_try_alloc(reading->log->gate, (reading->ready + 1) * sizeof *payloads);
+    struct blob **payloads = mem_try_alloc(reading->gate, (reading->ready + 1) * sizeof *payloads);
     if (!payloads || (reading->ready == 0 && reading->count > 0)) {
         mem_free(payloads);
         reading->done(reading->ctx, ERR_NO_MEMORY, reading->first, NULL, 0);
@@ -240,7 +240,7 @@ int log_read(struct log *log, uint32_t group_number, uint64_t first, uint32_t co
 {
     struct log_group *group = log_group_find(log, group_number);
     CHECK(group && !log->is_closing);
-    struct log_reading *reading = reading_new(log);
+    struct log_reading *reading = reading_new(log, log->gate);
     if (!reading) {
         return ERR_NO_MEMORY;
     }
@@ -260,7 +260,7 @@ int log_read_now(struct log *log, uint32_t group_number, uint64_t first, uint32_
 {
     struct log_group *group = log_group_find(log, group_number);
     CHECK(group);
-    struct log_reading *reading = reading_new(log);
+    struct log_reading *reading = reading_new(log, NULL); /* part of recovery: no gate */
     if (!reading) {
         return err_set(err, ERR_NO_MEMORY, "group %u: no memory to read the log", group_number);
     }
@@ -471,7 +471,7 @@ static void move_read(struct log *log, size_t first)
 {
     const struct log_segment *oldest = log->chain[0];
     for (size_t i = first; i < log->group_count; i++) {
-        struct log_reading *reading = reading_new(log);
+        struct log_reading *reading = reading_new(log, log->gate);
         uint64_t bytes = 0;
         if (!reading) {
             return; /* after the next batch */

@@ -126,9 +126,11 @@ static void tell_logged(struct replica *replica, const struct raft_members *firs
     }
 }
 
-/* The members as log and store know them, for struct raft_start; to be freed. Those that are committed: the newest that either names. */
-static struct raft_members *find_members(const struct replica *replica,
-                                         const struct log_group_start *start, size_t *count)
+/* The members as log and store know them, for struct raft_start; to be freed. Those that are committed: the newest that either names.
+ * Returns 0 or ERR_NO_MEMORY: an entry that merely could not be read must not pass for a lost one,
+ * because nothing would fetch it again. *out is set in both cases. */
+static int find_members(const struct replica *replica, const struct log_group_start *start,
+                        struct raft_members **out, size_t *count, struct err *err)
 {
     struct log *log = replica->host->log;
     uint32_t group = replica->group.group;
@@ -146,14 +148,21 @@ static struct raft_members *find_members(const struct replica *replica,
         members = mem_realloc(members, (*count + 1) * sizeof *members);
         struct raft_members *next = &members[(*count)++];
         *next = (struct raft_members){ .index = index }; /* as long as the payload is lost */
-        if (log_read_now(log, group, index, 1, LIMIT_RAFT_APPEND_BYTES, &payload, &read, NULL) ==
-            0) {
+        int status =
+            log_read_now(log, group, index, 1, LIMIT_RAFT_APPEND_BYTES, &payload, &read, NULL);
+        if (status == ERR_NO_MEMORY) {
+            *out = members;
+            return err_set(err, status, "part=%u: no memory to read its members from the log",
+                           group);
+        }
+        if (status == 0) {
             replica_unpack_members(blob_span(payload), next);
             next->index = index;
             blob_unref(payload);
         }
     }
-    return members;
+    *out = members;
+    return 0;
 }
 
 /* The store may be ahead of nothing: an applied index beyond the durable log is damage of the log.
@@ -294,7 +303,9 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
     size_t member_count = 0;
     if (status == 0) {
         tell_members(replica);
-        members = find_members(replica, start, &member_count);
+        status = find_members(replica, start, &members, &member_count, err);
+    }
+    if (status == 0) {
         tell_logged(replica, &members[0]);
         replica_set_members(replica, &members[member_count - 1]);
         if (start) {
@@ -302,8 +313,10 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
             restore_reset(replica, &raft_start);
             restore_lost(replica, &raft_start);
             mem_free(members); /* the log may hold less than before */
-            members = find_members(replica, start, &member_count);
+            status = find_members(replica, start, &members, &member_count, err);
         }
+    }
+    if (status == 0) {
         status = check_start(replica, &raft_start, err);
         check_members(replica, &raft_start, &members[member_count - 1]);
     }
