@@ -199,7 +199,8 @@ sub search {
     my $end     = processor_seconds() + $seconds;
     my @flags   = split ' ', "$mutant->{flags} $option{'sim-flags'}";
     push @flags, '--bias', $mutant->{bias} if $mutant->{bias};
-    my $ordinary = { next => $option{first} // 1 };
+    my ($like)   = "@flags" =~ /--like (\d+)/;    # must be recorded with a find
+    my $ordinary = { next => $option{first} // 1, like => $like };
     my $known    = $mutant->{known} && { next => $mutant->{known}{seed}, like => $mutant->{known}{like} };
     my %result   = (runs => 0);
     for (my $slice = 0; processor_seconds() < $end; $slice++) {
