@@ -12,6 +12,7 @@
 #include "fake_cairn.h"
 
 #include "client/file_access.h"
+#include "client/trouble.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -505,6 +506,11 @@ void cairn_close(struct cairn *cairn)
 const char *cairn_last_error(const struct cairn *cairn)
 {
     return cairn->last_error;
+}
+
+const char *client_trouble(struct cairn *cairn)
+{
+    return ""; /* there are no connections */
 }
 
 /* --- Blocking face */
