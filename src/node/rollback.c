@@ -12,6 +12,10 @@
 #include "node/node_private.h"
 #include "node/boot_history.h"
 
+/* Extra time for a peer that is known to run. An old disk may have an outdated address for it, and
+ * then the peer calls here only after 1.5 s (UNCALLED_US in peer/peer_link.c). */
+enum { RUNNING_PEER_US = 2 * 1000 * 1000 };
+
 /* What another node has told. */
 struct witness {
     bool is_told;       /* it was told what this node remembers, on the connection that stands */
@@ -468,8 +472,10 @@ static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
     return false;
 }
 
-/* Who has told may itself be cut off, or out of the cluster without knowing: less than a majority, the own node included, doesn't end the waiting. */
-static bool is_waiting(const struct rollback *recall)
+/* The node waits for each peer that another node is connected to, because that peer may be the only
+ * one that remembers. For peers that nobody is connected to it waits only without a majority: the
+ * nodes that have answered may themselves be cut off, or removed without knowing it. */
+static bool is_waiting(const struct rollback *recall, uint64_t now_us)
 {
     const struct node *node = recall->node;
     size_t told_count = 0;
@@ -480,14 +486,16 @@ static bool is_waiting(const struct rollback *recall)
         is_one_missing |=
             !witness->has_told && is_heard_by_others(recall, node->links.items[i]->node_id);
     }
-    return (told_count + 1) * 2 <= node->links.count + 1 || is_one_missing;
+    bool has_majority = (told_count + 1) * 2 > node->links.count + 1;
+    return is_one_missing ? now_us < recall->wakes_us + RUNNING_PEER_US
+                          : !has_majority && now_us < recall->wakes_us;
 }
 
 void rollback_tick(struct rollback *recall)
 {
     struct node *node = recall->node;
     if (recall->is_asleep && !vows_rest(&node->vows) &&
-        (env_now_us(node->env) >= recall->wakes_us || !is_waiting(recall))) {
+        !is_waiting(recall, env_now_us(node->env))) {
         recall->is_asleep = false;
         LOG_DEBUG(node->logger, "awake: the others have told what they remember");
     }
