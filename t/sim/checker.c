@@ -298,9 +298,9 @@ static void check_commit(struct checker *checker, uint32_t node, uint32_t number
 
 /* Has this node's disk the entry? Of one that does not run only the index is known. Only members count, whatever others have. */
 static bool has_durable(const struct checker *checker, uint32_t node, uint32_t number,
-                        const struct raft *leader, uint64_t index, uint64_t term)
+                        const struct raft_members *members, uint64_t index, uint64_t term)
 {
-    if (!raft_members_find(raft_members_newest(leader), checker->groups[number].kept[node].self)) {
+    if (!raft_members_find(members, checker->groups[number].kept[node].self)) {
         return false;
     }
     if (checker->is_old[node] && checker->groups[number].kept[node].durable >= index) {
@@ -330,19 +330,31 @@ static int count_ended(const struct checker *checker, uint32_t number, const str
     return count;
 }
 
-/* C7, C8 */
+static int count_durable(const struct checker *checker, uint32_t number, const struct raft *leader,
+                         const struct raft_members *members)
+{
+    int count = count_ended(checker, number, leader);
+    for (uint32_t i = 0; i < CHECKER_NODES_MAX; i++) {
+        count += has_durable(checker, i, number, members, leader->commit, leader->term);
+    }
+    return count;
+}
+
+/* C7, C8. `has_new_members`: the leader has proposed other members since it was last observed, so
+ * it may have committed before that, by a majority of the earlier ones. */
 static void check_leader_commit(struct checker *checker, uint32_t node, uint32_t number,
-                                const struct raft *raft)
+                                const struct raft *raft, bool has_new_members)
 {
     uint64_t term = raft_term_at(raft, raft->commit);
     if (term != raft->term) {
         checker_fail(checker, "leader n%u of group %u commits %lu of term %lu in term %lu",
                      node + 1, number, raft->commit, term, raft->term);
     }
-    int count = count_ended(checker, number, raft);
-    for (uint32_t i = 0; i < CHECKER_NODES_MAX; i++) {
-        count += has_durable(checker, i, number, raft, raft->commit, term);
+    const struct raft_members *earlier = raft_members_committed(raft);
+    if (has_new_members && count_durable(checker, number, raft, earlier) * 2 > earlier->count) {
+        return;
     }
+    int count = count_durable(checker, number, raft, raft_members_newest(raft));
     if (count * 2 <= raft->config.replica_count) {
         checker_fail(checker, "n%u commits group %u index %lu, durable on %d of %d replicas",
                      node + 1, number, raft->commit, count, raft->config.replica_count);
@@ -446,6 +458,8 @@ static void check_raft(struct checker *checker, uint32_t node, uint32_t number,
     know_groups(checker, number + 1);
     struct checker_group *group = &checker->groups[number];
     struct checker_seen *seen = &checker->seen[node][number];
+    bool has_new_members = seen->members != raft_members_newest(raft)->index;
+    seen->members = raft_members_newest(raft)->index;
     if (is_unchanged(seen, raft)) {
         return;
     }
@@ -468,7 +482,7 @@ static void check_raft(struct checker *checker, uint32_t node, uint32_t number,
         check_leader(checker, node, number, raft);
         checker_state_leader(checker, node, number, raft);
     } else if (raft->role == RAFT_LEADER && raft->commit > seen->commit) {
-        check_leader_commit(checker, node, number, raft);
+        check_leader_commit(checker, node, number, raft, has_new_members);
     }
     if (raft->commit > seen->commit) {
         check_commit(checker, node, number, raft, seen->commit + 1);
