@@ -49,7 +49,7 @@ enum {
     WRITABLE_MAX_US = 2 * SECOND_US,
     FULL_MAX_US = 3 * SECOND_US,
     DELETES_MAX_US = 3 * SECOND_US,
-    LOOKED_US = 1500 * 1000,     /* a node has looked at its disk */
+    LOOKED_US = 1500 * 1000,     /* a node has looked at its disk and the clocks */
     ROOM_MAX_US = 6 * SECOND_US, /* until writes go on after disks were full */
     CALM_MAX_US = 4 * SECOND_US,
     DIAL_MAX_US = 6 * SECOND_US, /* a client's attempt that began before, and its pauses */
@@ -420,6 +420,10 @@ static bool can_all_lead(struct world *world)
 {
     if (!world_is_formed(world)) {
         return false;
+    }
+    /* Nodes may not yet have judged the readings from before the clocks were corrected. */
+    if (world->report->faults[FAULT_CLOCK_JUMP] > 0) {
+        world_run_until(world, world->schedule.now_us + LOOKED_US, NULL);
     }
     bool are_right =
         world_run_until(world, world->schedule.now_us + CLOCKS_MAX_US, are_clocks_right);
