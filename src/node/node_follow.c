@@ -128,6 +128,7 @@ static void tell_gone(const struct node *node, const struct peer_link *link)
     if (link->is_seed || node->config.join) {
         return; /* an address to begin with */
     }
+    CHECK(node->groups.topology);
     if (node->followed) {
         LOG_INFO(node->logger, "event=node_gone name=%s", link->name);
     } else {

@@ -43,6 +43,7 @@ static size_t name_users(const struct node *node, const struct topology *topolog
 /* Gives `changed` a list that may be modified. */
 static void own_list(struct node *node, struct topology *changed)
 {
+    CHECK(changed->revoked || changed->revoked_count == 0);
     if (!changed->revoked || changed->revoked != node->next_revoked) {
         if (!node->next_revoked) {
             node->next_revoked = mem_zalloc(TOPOLOGY_REVOKED_MAX * sizeof *node->next_revoked);
