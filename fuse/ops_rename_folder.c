@@ -312,7 +312,11 @@ int rename_check_folders(struct op *op)
     const struct resolve *source = &op->source, *target = &op->target;
     struct mapping_target below = target->target;
     bool is_ours = op->put_version != 0 && target->marker_meta.version == op->put_version;
-    if (target->kind == RESOLVE_FILE) {
+    /* A file that is being created on this host has the name, although it is not stored yet. */
+    const struct inode *file =
+        inode_find_path(&op->mount->inodes, target->path.text, target->path.size, false);
+    bool is_being_created = file && file->data && file->data->is_created && !file->data->is_local;
+    if (target->kind == RESOLVE_FILE || is_being_created) {
         return op->flags & RENAME_NOREPLACE ? EEXIST : ENOTDIR;
     }
     if (target->kind == RESOLVE_DIRECTORY && !is_ours) {
