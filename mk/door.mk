@@ -42,10 +42,11 @@ SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
                      UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
 
 .PHONY: check-sanitized
-check-sanitized: pgext ## run the HTTP, gRPC and TLS tests under ASan and UBSan: SANITIZED_TESTS="t/700_http.t …"
+check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan: SANITIZED_TESTS="t/700_http.t …"
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED_BUILD) \
 	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
 	@ln -sfnT $(abspath $(BUILD))/pgext $(SANITIZED_BUILD)/pgext # PostgreSQL cannot load a sanitized one
+	@ln -sfnT $(abspath $(BUILD))/released $(SANITIZED_BUILD)/released
 	@rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS)
 	@failed=0; $(SANITIZED_ENV) timeout 2700 prove -It/lib $(PROVE_FLAGS) $(SANITIZED_TESTS) || failed=1; \
 	  for report in $(SANITIZED_REPORTS)/*; do \

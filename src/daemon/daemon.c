@@ -593,7 +593,9 @@ static int check_config(struct daemon *daemon)
     fwrite(text.data, 1, text.size, stdout);
     buf_fini(&text);
     fflush(stdout);
-    fwrite(config->warnings.data, 1, config->warnings.size, stderr);
+    if (config->warnings.size > 0) {
+        fwrite(config->warnings.data, 1, config->warnings.size, stderr);
+    }
     if (status) {
         fprintf(stderr, "cairnd: %s (%s)\n", err.text, err_info(status)->name);
         return 2;

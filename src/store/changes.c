@@ -176,7 +176,9 @@ static void copy_value(struct changes *changes, struct span value, struct slot *
         changes->values_head += changes->value_bytes - place;
         place = 0;
     }
-    memcpy(changes->values + place, value.data, value.size);
+    if (value.size > 0) { /* a delete has no data pointer */
+        memcpy(changes->values + place, value.data, value.size);
+    }
     slot->place = PLACE_RING;
     slot->value_at = changes->values_head;
     changes->values_head += value.size;
