@@ -33,7 +33,8 @@ LIBS := -luv -llmdb -lprotobuf-c -lxxhash -lssl -lcrypto
 HTTP_LIBS := -lhttp_parser -lnghttp2 -ljansson
 
 ARCHIVE = $(BUILD)/lib/lib$(1).a
-objects = $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard src/$(1)/*.c))
+sources = $(wildcard src/$(1)/*.c src/$(1)/*/*.c)
+objects = $(patsubst %.c,$(BUILD)/obj/%.o,$(call sources,$(1)))
 
 PROTOS  := $(patsubst proto/%.proto,%,$(wildcard proto/*.proto))
 PROTO_C := $(PROTOS:%=$(BUILD)/proto/%.pb-c.c)

@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 #include "common.h"
-#include "tools/histogram.h"
+#include "tools/bench/histogram.h"
 
 enum { FILE_BYTES = 32 << 20, BLOCK = 4096, PING_BYTES = 64, PINGS = 20000, KEYS = 1000000, VALUE = 256 };
 

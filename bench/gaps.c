@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "client/cairn.h"
-#include "tools/histogram.h"
+#include "tools/bench/histogram.h"
 
 struct key {
     struct load *load;

@@ -12,7 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/histogram.h"
+#include "tools/bench/histogram.h"
 
 struct load;
 

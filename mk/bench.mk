@@ -2,12 +2,12 @@
 BENCH_LOAD  := $(BUILD)/bench/load
 BENCH_FLOOR := $(BUILD)/bench/floor
 
-$(BENCH_LOAD): $(patsubst %,$(BUILD)/obj/bench/%.o,load load_redis load_etcd) $(BUILD)/obj/src/tools/histogram.o
+$(BENCH_LOAD): $(patsubst %,$(BUILD)/obj/bench/%.o,load load_redis load_etcd) $(BUILD)/obj/src/tools/bench/histogram.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $^ -lnghttp2
 
-$(BENCH_FLOOR): $(BUILD)/obj/bench/floor.o $(BUILD)/obj/src/tools/histogram.o
+$(BENCH_FLOOR): $(BUILD)/obj/bench/floor.o $(BUILD)/obj/src/tools/bench/histogram.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $^ -llmdb
@@ -19,7 +19,7 @@ $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
 	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 BENCH_GAPS := $(BUILD)/bench/gaps
-$(BENCH_GAPS): $(BUILD)/obj/bench/gaps.o $(BUILD)/obj/src/tools/histogram.o $(call links,$(CLIENT_LAYERS))
+$(BENCH_GAPS): $(BUILD)/obj/bench/gaps.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)

@@ -1,7 +1,7 @@
 # The daemon as a build to come: it knows one more feature level (base/level.h), at which it has a command of its own and writes stored formats
 # one step further. For the tests of clusters that are upgraded, and go back.
 NEXT_LAYERS  := log store peer node
-NEXT_OBJECTS := $(foreach layer,$(NEXT_LAYERS),$(patsubst %.c,$(BUILD)/next/%.o,$(wildcard src/$(layer)/*.c)))
+NEXT_OBJECTS := $(foreach layer,$(NEXT_LAYERS),$(patsubst %.c,$(BUILD)/next/%.o,$(call sources,$(layer))))
 NEXT_BINARY  := $(BUILD)/t/cairnd-next
 
 $(BUILD)/next/%.o: %.c | $(PROTO_H)

@@ -27,7 +27,7 @@ my @wrong;
 for my $folder (sort keys %may) {
     my ($own) = $folder =~ m{([^/]+)$};
     my %ok = map { $_ => 1 } $own, @{ $may{$folder} };
-    for my $file (glob "$folder/*.[ch]") {
+    for my $file (glob "$folder/*.[ch] $folder/*/*.[ch]") {
         open my $in, '<', $file or die "$file: $!";
         while (<$in>) {
             if (/^#include "([a-z]+)\/([^"]+)"/ && $ours{$1}) {
@@ -48,10 +48,10 @@ is("@twice", '', 'file names are unique');
 # The outside world, by symbol. The store may know LMDB, which goes round env.
 my $outside = qr/^(?:clock_gettime|gettimeofday|time|rand|random|srand|getrandom|pthread_create|socket|connect|accept|bind|open|open64|openat|
     fopen|fopen64|read|pread|pread64|write|pwrite|pwrite64|fsync|fdatasync|getenv|secure_getenv|usleep|sleep|nanosleep|epoll_wait|poll|select)$/x;
-my %allowed = ('src/client/sockets.o' => 1, 'src/client/credentials.o' => 1, 'src/client/token_file.o' => 1, 'src/client/lookup.o' => 1, 'src/base/check.o' => 1);
+my %allowed = ('src/client/transport/sockets.o' => 1, 'src/client/transport/credentials.o' => 1, 'src/client/transport/token_file.o' => 1, 'src/client/transport/lookup.o' => 1, 'src/base/check.o' => 1);
 my @reach;
 for my $folder (grep { !/^(env|daemon|tools)$/ } map { m{^src/(.*)} } keys %may) {
-    for my $object (glob "$build/obj/src/$folder/*.o") {
+    for my $object (glob "$build/obj/src/$folder/*.o $build/obj/src/$folder/*/*.o") {
         (my $name = $object) =~ s{^\Q$build/obj/\E}{};
         next if $allowed{$name};
         for (split /\n/, `nm -u $object`) {
@@ -65,7 +65,7 @@ is("@reach", '', 'no clock, random, thread, socket or file outside env/') or dia
 
 # Mutable globals: symbols in writable sections. Constants that hold addresses lie in .data.rel.ro, which is not writable once loaded.
 my @globals;
-for my $object (grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o") {
+for my $object (grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o $build/obj/src/*/*/*.o") {
     (my $name = $object) =~ s{^\Q$build/obj/\E}{};
     for (split /\n/, `objdump -t $object`) {
         my ($section, $symbol) = /^\S+ .{7} (\.data\S*|\.bss\S*|\*COM\*)\t\S+\s+(\S+)$/ or next;

@@ -75,7 +75,7 @@ is(counter(2, 'disks_older') + counter(2, 'promises_recalled') + counter(2, 'rep
 is(($cluster->cairn('scan'))[1], $third, 'with everything');
 
 # --- Another node was away, and remembers a lost start that came before the newest one: that was made good with it.
-# How many of its own starts the node's disk knows: the slot with the greater sequence counts (src/node/boot_history.h).
+# How many of its own starts the node's disk knows: the slot with the greater sequence counts (src/node/repair/boot_history.h).
 sub starts_known {
     open my $file, '<:raw', "$folder/starts" or return 0;
     local $/ = \4096;

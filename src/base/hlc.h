@@ -29,7 +29,7 @@ struct hlc {
     uint64_t time; /* the newest that any entry has */
     /* From where it goes on by itself: a time, and the monotonic clock then. */
     uint64_t base, base_us;
-    int64_t ahead_us; /* by so much the own wall clock is known to be ahead of the right time (node/clock_health.h) */
+    int64_t ahead_us; /* by so much the own wall clock is known to be ahead of the right time (node/monitor/clock_health.h) */
 };
 
 /* The right time, as far as that is known, by what the wall clock shows. */

@@ -12,8 +12,8 @@
 #include "base/mem.h"
 #include "client/client_private.h"
 #include "client/core.h"
-#include "client/sockets.h"
-#include "client/token_file.h"
+#include "client/transport/sockets.h"
+#include "client/transport/token_file.h"
 #include "client/trouble.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000 };

@@ -1,6 +1,6 @@
 /* cairn.h: large values. */
 #include "client/client_private.h"
-#include "client/content.h"
+#include "client/features/content.h"
 
 struct cairn_content {
     struct cairn *cairn;

@@ -1,6 +1,6 @@
 /* cairn.h: keeping what was read. */
 #include "client/client_private.h"
-#include "client/keep.h"
+#include "client/features/keep.h"
 
 struct cairn_keep {
     struct cairn *cairn;

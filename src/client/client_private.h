@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "client/cairn.h"
 #include "client/core.h"
-#include "client/sockets.h"
+#include "client/transport/sockets.h"
 
 struct cairn {
     struct core *core;

@@ -3,7 +3,7 @@
 
 #include "base/name.h"
 #include "client/client_private.h"
-#include "client/content.h"
+#include "client/features/content.h"
 
 /* A large value, of which a scan or a watch has got what names it: it is fetched before the caller hears of it. */
 struct fetching {

@@ -21,8 +21,8 @@
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
-#include "client/keep.h"
-#include "client/ticket_cache.h"
+#include "client/features/keep.h"
+#include "client/features/ticket_cache.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
 {

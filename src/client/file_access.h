@@ -1,5 +1,5 @@
 /* What a mount tells the client library so that the nodes can judge a file's internal records by
- * the rights on the file's name (client/ticket_cache.c). Not part of the public interface. */
+ * the rights on the file's name (client/features/ticket_cache.c). Not part of the public interface. */
 #ifndef CLIENT_FILE_ACCESS_H
 #define CLIENT_FILE_ACCESS_H
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "client/sockets.h"
+#include "client/transport/sockets.h"
 #include "client/status.h"
 
 struct told {

@@ -29,7 +29,7 @@ enum {
 struct topology_node {
     uint64_t id;
     char *name, *address, *host, *zone;
-    struct fingerprints certificate; /* see node/revocations.h */
+    struct fingerprints certificate; /* see node/membership/revocations.h */
     uint32_t weight; /* 0: it is to hold nothing */
     uint32_t former_weight; /* before it was drained; 0: it wasn't */
     uint32_t weight_option; /* with which the node last started: WEIGHT_OPTION_… */

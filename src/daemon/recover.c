@@ -1,4 +1,4 @@
-/* See recover.h, and node/salvage.h for what happens. Each folder is opened as its node would open it, on an env whose loop doesn't run: so it is locked,
+/* See recover.h, and node/repair/salvage.h for what happens. Each folder is opened as its node would open it, on an env whose loop doesn't run: so it is locked,
  * and nobody is called. */
 #include "daemon/recover.h"
 
@@ -10,7 +10,7 @@
 #include "daemon/config.h"
 #include "env/env_uv.h"
 #include "node/data_folder.h"
-#include "node/salvage.h"
+#include "node/repair/salvage.h"
 
 struct folder {
     struct env *env;

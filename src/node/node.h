@@ -112,7 +112,7 @@ void node_measure(struct node *node, struct counters *counters, struct latencies
 /* Whether it knows its cluster and every group it holds has a leader: for sd_notify and tests. */
 bool node_is_ready(const struct node *node);
 /* For load balancers: like node_is_ready, but also true for groups whose primary is behind a cut
- * link, because clients reach it through another node (node/reach.h). */
+ * link, because clients reach it through another node (node/monitor/reach.h). */
 bool node_serves(const struct node *node);
 /* Writes the names of the nodes that this one cannot reach, such as "n2, n3", or "". */
 void node_list_unreachable(const struct node *node, char *out, size_t size);

@@ -10,7 +10,7 @@
  *       20    4 entry count (of all messages)
  *       24    8 changes: the sender's count of them (raft.h, raft_config) as the frame leaves
  *       32    4 what a batch of the sender's log takes, µs, 0 = not known
- *       36    4 1: the sender's disk is slow or full (node/slow_disk.h), or it is stopping
+ *       36    4 1: the sender's disk is slow or full (node/monitor/slow_disk.h), or it is stopping
  *       40    4 what a flush of the sender's store takes, µs, 0 = not known
  *       44    4 beat count
  *       48    8 stamp: the sender's monotonic clock when it made the first of the beats, ms

@@ -209,7 +209,7 @@ void replica_hole(struct replica *replica);
 void replica_healed(struct replica *replica);
 void replica_peer_reset(struct replica *replica, uint64_t node_id);
 void replica_peer_restarted(struct replica *replica, uint64_t node_id);
-/* Old disks (node/rollback.h): another member told what it remembers of this replica; true: it had forgotten a promise. */
+/* Old disks (node/repair/rollback.h): another member told what it remembers of this replica; true: it had forgotten a promise. */
 bool replica_remind(struct replica *replica, uint64_t member, const struct raft_memory *told);
 /* The disk is older than the node's last start. Not for the only replica of a group. */
 void replica_suspect(struct replica *replica);
@@ -254,7 +254,7 @@ void replica_turn(struct replica *replica);
 bool replica_prefer(struct replica *replica, uint64_t now_ms);
 int replica_resign(struct replica *replica);
 
-/* Images (see raft.h; moving them is node/images.c's). Primary: the image `id` of `index` is open for a replica. ERR_NOT_PRIMARY,
+/* Images (see raft.h; moving them is node/repair/images.c's). Primary: the image `id` of `index` is open for a replica. ERR_NOT_PRIMARY,
  * ERR_BAD_REQUEST: close it. */
 int replica_image_offer(struct replica *replica, uint64_t to, uint64_t index, uint64_t id);
 void replica_image_is_read(struct replica *replica, uint64_t to); /* a piece of it, that is */

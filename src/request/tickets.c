@@ -4,7 +4,7 @@
  * (base/internal_key.h), usually in another partition than the name. A node that answers a read of
  * a record which refers to such a number adds a ticket: the number and the user's rights on that
  * record, signed with a secret that all nodes share (it is part of the list of users). The client
- * sends the ticket with each request for the internal record (client/ticket_cache.c), and any node can
+ * sends the ticket with each request for the internal record (client/features/ticket_cache.c), and any node can
  * verify it without reading anything. A lock table has no ticket of its own: the client names the
  * lock place, and the user has the same rights on the table as on that key.
  *

@@ -1,5 +1,5 @@
 /* TLS 1.3 as a pure filter: what came from the network goes in, plain text comes out, and the other way. No socket, no file: who uses it
- * carries the bytes (wire/tls_env.h for nodes, client/sockets.c for clients). Both sides show certificates, and judge them.
+ * carries the bytes (wire/tls_env.h for nodes, client/transport/sockets.c for clients). Both sides show certificates, and judge them.
  *
  * Life of a session: tls_session_connect or tls_session_accept → { tls_receive, tls_send }* → (tls_finish) → tls_session_free. After each
  * call the caller sends what stands in tls_out and clears it.

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "client/content.h"
+#include "client/features/content.h"
 
 enum {
     EDIT_PERCENT = 50,

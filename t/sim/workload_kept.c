@@ -1,4 +1,4 @@
-/* Answers that clients keep (client/keep.c). Every client reads names in one folder, writes there, and looks again and again at what it has kept; so does
+/* Answers that clients keep (client/features/keep.c). Every client reads names in one folder, writes there, and looks again and again at what it has kept; so does
  * its kernel, which was given some of it for as long as it was good then, forgets it a while after it was told to, and goes on when the client stands still.
  *
  *   K   the history of each key is linearizable, looks included: a look is a read that takes no time
@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/promise.h"
-#include "client/keep.h"
+#include "client/features/keep.h"
 #include "sim/workload_module.h"
 
 enum {

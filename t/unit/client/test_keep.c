@@ -3,7 +3,7 @@
 #include "fake_cluster.h"
 
 #include "base/promise.h"
-#include "client/keep.h"
+#include "client/features/keep.h"
 
 /* What the three nodes do, and what they were told. */
 static struct nodes {

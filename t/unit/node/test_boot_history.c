@@ -9,7 +9,7 @@
 
 #include "../log/fake_env.h"
 
-#include "node/boot_history.h"
+#include "node/repair/boot_history.h"
 
 static struct boot_history open_starts(struct fake_env *fake)
 {

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "node/clock_health.h"
+#include "node/monitor/clock_health.h"
 
 #define SECOND_US 1000000
 #define HOUR_US (3600ll * SECOND_US)

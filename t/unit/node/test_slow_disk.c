@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "node/slow_disk.h"
+#include "node/monitor/slow_disk.h"
 
 enum { TICK_MS = 10 };
 

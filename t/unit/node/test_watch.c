@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "node/watch.h"
+#include "node/monitor/watch.h"
 
 enum { ON_US = 300, OFF_US = 1000, STEP_US = 100 };
 

@@ -1,4 +1,4 @@
-/* Shows when snapshots count as read: a node that is to leave waits for that (node/join.c), and ten seconds at most for readers that say nothing more. */
+/* Shows when snapshots count as read: a node that is to leave waits for that (node/membership/join.c), and ten seconds at most for readers that say nothing more. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -15,9 +15,9 @@
 
 #include "base/mem.h"
 #include "base/name.h"
-#include "tools/backup_keep.h"
-#include "tools/backup_links.h"
-#include "tools/backup_verify.h"
+#include "tools/backup/backup_keep.h"
+#include "tools/backup/backup_links.h"
+#include "tools/backup/backup_verify.h"
 
 enum { KEYS = 60, MOMENTS = 24 };
 

@@ -1,6 +1,6 @@
 /* The bench's histogram: quantiles are right to better than one percent over the whole range,
  * merging is adding. */
-#include "tools/histogram.h"
+#include "tools/bench/histogram.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

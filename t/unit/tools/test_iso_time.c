@@ -1,5 +1,5 @@
 /* Times as programs write them are read as what they mean; what is no time, or no day, is refused. */
-#include "tools/iso_time.h"
+#include "tools/cli/iso_time.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "tools/csv.h"
-#include "tools/csv_formula.h"
+#include "tools/transfer/csv.h"
+#include "tools/transfer/csv_formula.h"
 
 #define TEXT(literal) span_of(literal, sizeof(literal) - 1)
 

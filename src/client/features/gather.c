@@ -1,0 +1,80 @@
+/* Gets of large values: what comes is a reference, and the caller is to have the bytes. They are fetched as a reader of the content would fetch them
+ * (content.h), and the operation ends with them.
+ *
+ * Meanwhile the operation is on no link's queue and has no timer: each chunk has its own time. */
+#include <stdlib.h>
+
+#include "client/features/content.h"
+#include "client/core_private.h"
+
+struct gathering {
+    struct core *core;
+    struct operation *operation;
+    struct core_content *content;
+    uint8_t *value;
+    uint64_t size, filled;
+};
+
+static void go_on(void *arg)
+{
+    struct gathering *gathering = arg;
+    struct core *core = gathering->core;
+    struct operation *operation = gathering->operation;
+    int64_t got = 1;
+    while (got > 0) {
+        got = core_content_read(gathering->content, gathering->filled,
+                                gathering->value + gathering->filled,
+                                (size_t)(gathering->size - gathering->filled));
+        gathering->filled += got > 0 ? (uint64_t)got : 0;
+    }
+    if (got == ERR_BUSY) {
+        core_content_fetch(gathering->content, go_on, gathering);
+        return;
+    }
+    if (got == 0) {
+        struct cairn_result *result =
+            &operation->call->results[operation - operation->call->operations];
+        result->value = gathering->value;
+        result->value_size = (size_t)gathering->size;
+        gathering->value = NULL;
+    }
+    operation_finish(core, operation, (int)got); /* which frees this */
+}
+
+bool gather_begin(struct core *core, struct operation *operation, struct span reference)
+{
+    struct gathering *gathering = MEM_TRY_NEW(core->gate, struct gathering);
+    if (!gathering ||
+        core_content_open(core, span_of(NULL, 0), reference, true, &gathering->content) != 0) {
+        mem_free(gathering);
+        return false;
+    }
+    gathering->core = core;
+    gathering->operation = operation;
+    gathering->size = core_content_size(gathering->content);
+    gathering->value = mem_try_alloc(core->gate, (size_t)gathering->size);
+    operation->gathering = gathering;
+    if (!gathering->value) {
+        gather_abandon(operation);
+        return false;
+    }
+    list_remove(&operation->node); /* another attempt may have waited for its turn */
+    operation->state = OPERATION_SENT;
+    timer_clear(core, &operation->timer);
+    while (operation->flight_count) {
+        operation_unhook(operation, operation->flights[0].flight);
+    }
+    go_on(gathering);
+    return true;
+}
+
+void gather_abandon(struct operation *operation)
+{
+    struct gathering *gathering = operation->gathering;
+    if (gathering) {
+        operation->gathering = NULL;
+        core_content_close(gathering->content);
+        mem_free(gathering->value);
+        mem_free(gathering);
+    }
+}

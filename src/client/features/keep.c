@@ -1,0 +1,994 @@
+/* Keeping what was read (cairn.h; docs/PROMISES.md says why it is never out of date; the nodes' side is replica/promises.c).
+ *
+ * A *folder* is held with every node, as far as they answer. A *kept* answer remembers which nodes had promised to ask before its read began; it is good as long as
+ * all but the *spare* ones of them keep that promise: whatever majority commits a change, one of them has a part in it, and has asked here first.
+ *
+ * One question waits at each node (verb promise). Its answer names what is to be dropped; the next question says that this is done. Folders go with a question of
+ * their own (verb hold).
+ *
+ * Invariants
+ *   K1  A node counts for a kept answer only if it held the folder when the read began, and without a break since.
+ *   K2  What a node had dropped is in doubt there until it says that it is settled: for what is read of it meanwhile the node doesn't count.
+ *   K3  A node is told that something was dropped when the caller has said so, and not before.
+ *   K4  Times are counted from when a question was made, so before any node has heard it.
+ *   K5  A folder is left only when whatever was made of its names has ended by itself. */
+#include "client/features/keep.h"
+
+#include "base/hashtab.h"
+#include "base/promise.h"
+#include "client/core_private.h"
+
+enum {
+    FOLDERS_MAX = 8192,
+    MUTED_MAX = 16384,
+    DOUBTS_MAX = 65536, /* of a node; more: it is begun with anew */
+    SLACK_US = 200 * 1000,
+    AGAIN_US = 50 * 1000,         /* a node can't be asked now */
+    REFUSED_US = 2 * 1000 * 1000, /* a node refuses */
+    DROPPING_US = 30 * 1000,      /* the caller takes so long: the promise is renewed meanwhile */
+    LOOK_US = 1000 * 1000,
+    UNUSED_US = 10 * 1000 * 1000,   /* then a folder is left */
+    BUSY_MIN_US = 1000 * 1000,      /* so long one isn't held that was left for its own sake; */
+    BUSY_MAX_US = 10 * 1000 * 1000, /* longer each time that it is still busy then */
+    LISTING_DOUBTS_MAX = 4096,      /* more: nothing that it shows is kept */
+    /* Of a folder in LOOK_US: then it is left. So many round trips take some hundredths of their writers' time. */
+    DROPS_MAX = 128,
+};
+
+struct keep_folder {
+    struct core_keep *keep;
+    struct list link; /* in keep->folders */
+    struct cairn_kept *kepts;
+    uint64_t hash;
+    uint64_t nodes, asked; /* by slot: hold it with us; are being asked to */
+    uint64_t used_us;
+    uint64_t left_us; /* nothing new is kept since; 0: it is in use */
+    uint64_t barred_until_us, barred_for_us; /* not to be held; the last time for so long */
+    uint32_t drops; /* since it was looked at last */
+    uint64_t doubted_at; /* keep->asked when a name in it was last read while in doubt */
+    size_t size;
+    uint8_t bytes[];
+};
+
+struct doubt {
+    uint64_t number, name;
+};
+
+struct keep_node {
+    struct core_keep *keep;
+    uint64_t id; /* 0: the slot is free */
+    struct question question, hold;
+    struct timer timer;
+    uint64_t reign; /* 0: it has promised nothing */
+    uint64_t sent_us, until_us;
+    uint64_t heard, dropped;
+    uint64_t retry_us; /* not to be asked before */
+    uint32_t spare;
+    struct hashtab doubted; /* K2: name → how often; PROMISE_ALL is one */
+    struct doubt *doubts;   /* the same by number, from first_doubt on */
+    size_t first_doubt, doubt_count, doubt_capacity;
+    struct buf muted; /* names that it is to be told of, u64 each */
+};
+
+/* A read of many names that is under way. Which they are isn't known before they come, so it remembers what it would be wrong to keep. */
+struct cairn_listing {
+    struct core_keep *keep;
+    struct list link;           /* in keep->listings */
+    struct keep_folder *folder; /* NULL: nothing that it shows may be kept any more */
+    uint64_t nodes;             /* K1 */
+    struct hashtab doubted;     /* K2: name → nodes that don't count for it. All: it has changed since */
+};
+
+struct core_keep {
+    struct core *core;
+    struct cairn_keep_events events;
+    void *arg;
+    uint64_t id;
+    uint64_t turns;
+    uint32_t drops_max;
+    uint64_t asked; /* names that nodes have told */
+    bool is_ending; /* nodes are told that nothing is kept any more */
+    uint64_t epoch; /* of the topology that the slots are of */
+    struct keep_node nodes[LIMIT_NODES];
+    struct list folders, listings;
+    size_t folder_count;
+    struct hashtab by_folder, by_name; /* struct keep_folder; struct cairn_kept, the first */
+    struct hashtab muted;
+    struct timer timer;
+};
+
+static void node_ask(struct keep_node *node);
+static void node_hold(struct keep_node *node);
+
+/* --- What is kept */
+
+static void unlink_kept(struct core_keep *keep, struct cairn_kept *kept)
+{
+    if (!kept->folder) {
+        return;
+    }
+    *kept->link = kept->next;
+    if (kept->next) {
+        kept->next->link = kept->link;
+    }
+    *kept->folder_link = kept->folder_next;
+    if (kept->folder_next) {
+        kept->folder_next->folder_link = kept->folder_link;
+    }
+    *kept = (struct cairn_kept){ 0 };
+}
+
+/* The heads of names stay in the table while anything of them is kept: `link` of the first points to here. */
+struct name_head {
+    struct cairn_kept *first;
+};
+
+static void forget_name(struct core_keep *keep, uint64_t name)
+{
+    struct name_head *head = hashtab_find(&keep->by_name, name);
+    if (head && !head->first) {
+        mem_free(hashtab_take(&keep->by_name, name));
+    }
+}
+
+static bool link_kept(struct core_keep *keep, struct cairn_kept *kept, struct keep_folder *folder,
+                      uint64_t name)
+{
+    struct mem_gate *gate = keep->core->gate;
+    struct name_head *head = hashtab_find(&keep->by_name, name);
+    if (!head) {
+        head =
+            hashtab_try_reserve(&keep->by_name, gate) ? MEM_TRY_NEW(gate, struct name_head) : NULL;
+        if (!head) {
+            return false;
+        }
+        hashtab_put(&keep->by_name, name, head);
+    }
+    *kept = (struct cairn_kept){ .folder = folder, .name = name };
+    kept->next = head->first;
+    kept->link = &head->first;
+    if (kept->next) {
+        kept->next->link = &kept->next;
+    }
+    head->first = kept;
+    kept->folder_next = folder->kepts;
+    kept->folder_link = &folder->kepts;
+    if (kept->folder_next) {
+        kept->folder_next->folder_link = &kept->folder_next;
+    }
+    folder->kepts = kept;
+    return true;
+}
+
+void core_keep_forget(struct core_keep *keep, struct cairn_kept *kept)
+{
+    uint64_t name = kept->name;
+    if (kept->folder) {
+        unlink_kept(keep, kept);
+        forget_name(keep, name);
+    }
+}
+
+static void void_listing(struct cairn_listing *listing)
+{
+    hashtab_fini(&listing->doubted);
+    listing->doubted = (struct hashtab){ 0 };
+    listing->folder = NULL;
+}
+
+static void leave(struct keep_folder *folder)
+{
+    LIST_FOR(at, &folder->keep->listings)
+    {
+        struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
+        if (listing->folder == folder) {
+            void_listing(listing);
+        }
+    }
+    folder->left_us = folder->left_us ? folder->left_us : folder->keep->core->now_us;
+}
+
+/* Where names change all the time, keeping them costs those who write more than it is worth here; mostly that is the caller himself. */
+static void leave_busy(struct keep_folder *folder)
+{
+    uint64_t now_us = folder->keep->core->now_us, for_us = 2 * folder->barred_for_us;
+    bool is_calm = now_us - folder->barred_until_us > BUSY_MAX_US;
+    for_us = is_calm || for_us < BUSY_MIN_US ? BUSY_MIN_US : for_us;
+    folder->barred_for_us = for_us < BUSY_MAX_US ? for_us : BUSY_MAX_US;
+    folder->barred_until_us = now_us + folder->barred_for_us;
+    leave(folder);
+}
+
+static void count_drop(struct keep_folder *folder)
+{
+    if (++folder->drops == folder->keep->drops_max) {
+        leave_busy(folder);
+    }
+}
+
+static void drop_kept(struct core_keep *keep, struct cairn_kept *kept)
+{
+    count_drop(kept->folder);
+    core_keep_forget(keep, kept);
+    keep->events.drop(keep->arg, kept);
+}
+
+static void drop_name(struct core_keep *keep, uint64_t name)
+{
+    struct name_head *head;
+    while ((head = hashtab_find(&keep->by_name, name)) && head->first) {
+        drop_kept(keep, head->first);
+    }
+}
+
+/* What doesn't hang on what lies below the name stays. */
+static void drop_below(struct core_keep *keep, uint64_t name)
+{
+    const struct name_head *head = hashtab_find(&keep->by_name, name);
+    struct cairn_kept *kept = head ? head->first : NULL;
+    while (kept) {
+        struct cairn_kept *next = kept->next;
+        if (!kept->has_come || kept->depends_below) {
+            drop_kept(keep, kept);
+        }
+        kept = next;
+    }
+}
+
+static void drop_all(struct core_keep *keep)
+{
+    LIST_FOR(at, &keep->folders)
+    {
+        struct keep_folder *folder = container_of(at, struct keep_folder, link);
+        while (folder->kepts) {
+            drop_kept(keep, folder->kepts);
+        }
+    }
+}
+
+/* --- Doubts */
+
+/* What the listing shows of the name doesn't count on these nodes. */
+static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t nodes)
+{
+    uintptr_t before = (uintptr_t)hashtab_find(&listing->doubted, name);
+    if (listing->doubted.count >= LISTING_DOUBTS_MAX ||
+        !hashtab_try_reserve(&listing->doubted, listing->keep->core->gate)) {
+        void_listing(listing);
+    } else {
+        hashtab_put(&listing->doubted, name, (void *)(before | nodes));
+    }
+}
+
+/* The name changes, or all do. */
+static void doubt_listings(struct core_keep *keep, uint64_t name)
+{
+    LIST_FOR(at, &keep->listings)
+    {
+        struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
+        if (name == PROMISE_ALL) {
+            void_listing(listing);
+        } else if (listing->folder) {
+            doubt_listed(listing, name, UINT64_MAX);
+        }
+    }
+}
+
+static void count_doubt(struct keep_node *node, uint64_t name, intptr_t by)
+{
+    uintptr_t count = (uintptr_t)hashtab_take(&node->doubted, name) + (uintptr_t)by;
+    if (count > 0) {
+        hashtab_put(&node->doubted, name, (void *)count);
+    }
+}
+
+static bool add_doubt(struct keep_node *node, uint64_t number, uint64_t name)
+{
+    struct mem_gate *gate = node->keep->core->gate;
+    if (node->first_doubt > node->doubt_count / 2) {
+        node->doubt_count -= node->first_doubt;
+        memmove(node->doubts, node->doubts + node->first_doubt,
+                node->doubt_count * sizeof *node->doubts);
+        node->first_doubt = 0;
+    }
+    size_t capacity = mem_try_grow(gate, &node->doubts, node->doubt_capacity, node->doubt_count + 1,
+                                   sizeof *node->doubts);
+    if (!capacity || node->doubt_count == DOUBTS_MAX ||
+        !hashtab_try_reserve(&node->doubted, gate)) {
+        return false;
+    }
+    node->doubt_capacity = capacity;
+    node->doubts[node->doubt_count++] = (struct doubt){ number, name };
+    count_doubt(node, name, 1);
+    return true;
+}
+
+static void settle_doubts(struct keep_node *node, uint64_t number)
+{
+    while (node->first_doubt < node->doubt_count &&
+           node->doubts[node->first_doubt].number <= number) {
+        count_doubt(node, node->doubts[node->first_doubt++].name, -1);
+    }
+}
+
+/* Of these nodes those to which the name isn't in doubt. */
+static uint64_t without_doubts(const struct core_keep *keep, uint64_t nodes, uint64_t name)
+{
+    for (size_t i = 0; nodes >> i && i < LIMIT_NODES; i++) {
+        const struct hashtab *doubted = &keep->nodes[i].doubted;
+        bool is_doubtful = doubted->count > 0 &&
+                           (hashtab_find(doubted, name) || hashtab_find(doubted, PROMISE_ALL));
+        nodes &= ~((uint64_t)is_doubtful << i);
+    }
+    return nodes;
+}
+
+/* --- Nodes */
+
+static uint64_t bit_of(const struct keep_node *node)
+{
+    return 1ull << (node - node->keep->nodes);
+}
+
+/* It holds nothing for us any more. K1 */
+static void node_forget(struct keep_node *node)
+{
+    uint64_t bit = bit_of(node);
+    LIST_FOR(at, &node->keep->folders)
+    {
+        struct keep_folder *folder = container_of(at, struct keep_folder, link);
+        folder->nodes &= ~bit;
+        for (struct cairn_kept *kept = folder->kepts; kept; kept = kept->folder_next) {
+            kept->nodes &= ~bit;
+        }
+    }
+    LIST_FOR(at, &node->keep->listings)
+    {
+        container_of(at, struct cairn_listing, link)->nodes &= ~bit;
+    }
+    settle_doubts(node, UINT64_MAX);
+    node->reign = node->until_us = node->heard = node->dropped = 0;
+    buf_clear(&node->muted);
+}
+
+static void node_unhold(struct keep_node *node)
+{
+    question_withdraw(&node->hold);
+    LIST_FOR(at, &node->keep->folders)
+    {
+        container_of(at, struct keep_folder, link)->asked &= ~bit_of(node);
+    }
+}
+
+static struct link *link_of(const struct keep_node *node)
+{
+    const struct core *core = node->keep->core;
+    const struct topology_node *found =
+        core->topology ? topology_find_node(core->topology, node->id) : NULL;
+    struct link *link = found ? core->node_links[found - core->topology->nodes] : NULL;
+    return link && link_is_usable(link) ? link : NULL;
+}
+
+static void node_end(struct keep_node *node)
+{
+    node_unhold(node);
+    question_withdraw(&node->question);
+    timer_clear(node->keep->core, &node->timer);
+    node_forget(node);
+    hashtab_fini(&node->doubted);
+    node->doubted = (struct hashtab){ 0 };
+    mem_free(node->doubts);
+    buf_fini(&node->muted);
+    node->doubts = NULL;
+    node->muted = (struct buf){ 0 };
+    node->doubt_capacity = node->first_doubt = node->doubt_count = 0;
+    node->id = 0;
+}
+
+static struct keep_node *find_node(struct core_keep *keep, uint64_t id)
+{
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (keep->nodes[i].id == id) {
+            return &keep->nodes[i];
+        }
+    }
+    return NULL;
+}
+
+/* The cluster has other nodes. */
+static void follow_topology(struct core_keep *keep)
+{
+    const struct topology *topology = keep->core->topology;
+    if (!topology || keep->epoch == topology->epoch) {
+        return;
+    }
+    keep->epoch = topology->epoch;
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (keep->nodes[i].id != 0 && !topology_find_node(topology, keep->nodes[i].id)) {
+            node_end(&keep->nodes[i]);
+        }
+    }
+    for (size_t i = 0; i < topology->node_count; i++) {
+        if (!find_node(keep, topology->nodes[i].id)) {
+            struct keep_node *node = find_node(keep, 0);
+            node->id = topology->nodes[i].id;
+            node->retry_us = 0;
+            node_ask(node);
+        }
+    }
+}
+
+/* --- The question that waits */
+
+static void promise_send(struct core *core, struct question *question, uint64_t request_id)
+{
+    struct keep_node *node = container_of(question, struct keep_node, question);
+    Cairn__V1__PromiseRequest request = CAIRN__V1__PROMISE_REQUEST__INIT;
+    request.holder = node->keep->id;
+    request.reign = node->reign;
+    request.heard = node->heard;
+    request.dropped = node->dropped;
+    request.muted = (ProtobufCBinaryData){ node->muted.size, node->muted.data };
+    request.at_once = node->until_us <= core->now_us;
+    request.ends = node->keep->is_ending;
+    struct frame frame = {
+        .type = FRAME_REQUEST, .verb = VERB_PROMISE, .request_id = request_id, .deadline_ms = 1000
+    };
+    node->sent_us = core->now_us; /* K4 */
+    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
+    buf_clear(&node->muted);
+}
+
+static void node_retry(struct keep_node *node, uint64_t in_us)
+{
+    struct core *core = node->keep->core;
+    node->retry_us = core->now_us + in_us;
+    timer_set(core, &node->timer, node->retry_us);
+}
+
+static void node_ask(struct keep_node *node)
+{
+    struct core *core = node->keep->core;
+    struct link *link = link_of(node);
+    question_withdraw(&node->question);
+    if (node->keep->folder_count == 0) {
+        return; /* nothing is to be kept */
+    }
+    if (!link || core->now_us < node->retry_us) {
+        node_retry(node, link ? node->retry_us - core->now_us : AGAIN_US);
+        return;
+    }
+    timer_set(core, &node->timer, core->now_us + PROMISE_WAIT_US + SLACK_US);
+    question_ask(core, &node->question, link);
+}
+
+static void node_timer_fired(struct core *core, struct timer *timer)
+{
+    struct keep_node *node = container_of(timer, struct keep_node, timer);
+    node_ask(node); /* late, or to be repeated */
+}
+
+/* Nobody is asked any more when this name is touched below: nothing is kept that hangs on it. */
+static void mute(struct keep_node *node, uint64_t name)
+{
+    struct core_keep *keep = node->keep;
+    struct mem_gate *gate = keep->core->gate;
+    if (keep->muted.count >= MUTED_MAX || !buf_try_reserve(&node->muted, gate, 8) ||
+        !hashtab_try_reserve(&keep->muted, gate)) {
+        return;
+    }
+    put_u64(buf_extend(&node->muted, 8), name);
+    hashtab_put(&keep->muted, name, keep);
+}
+
+/* False: there is no memory to remember it. */
+static bool take_name(struct keep_node *node, uint64_t number, uint64_t name)
+{
+    struct core_keep *keep = node->keep;
+    doubt_listings(keep, name & ~PROMISE_BELOW);
+    if (name == PROMISE_ALL) {
+        drop_all(keep);
+    } else if (name & PROMISE_BELOW) {
+        name &= ~PROMISE_BELOW;
+        drop_below(keep, name);
+        mute(node, name);
+        if (hashtab_find(&keep->muted, name)) {
+            return true; /* K2: nothing that hangs on what lies below is kept of it any more */
+        }
+    } else {
+        drop_name(keep, name);
+    }
+    return add_doubt(node, number, name);
+}
+
+static void take_promise(struct keep_node *node, const Cairn__V1__PromiseResponse *response)
+{
+    struct core_keep *keep = node->keep;
+    if (response->reign != node->reign) {
+        node_unhold(node);
+        node_forget(node);
+        node->reign = response->reign;
+    }
+    node->until_us = node->sent_us + PROMISE_TRUSTED_US;
+    node->spare = response->spare;
+    bool is_noted = true;
+    for (size_t at = 0; at + 8 <= response->names.len; at += 8) {
+        keep->asked++;
+        is_noted = take_name(node, response->asked, get_u64(response->names.data + at)) && is_noted;
+    }
+    settle_doubts(node, response->settled);
+    bool has_names = response->names.len > 0;
+    uint64_t ticket = response->asked << 6 | (uint64_t)(node - keep->nodes);
+    node->heard = response->asked;
+    if (!has_names) {
+        return;
+    }
+    if (keep->events.dropped(keep->arg, ticket)) {
+        node->dropped = response->asked;
+    }
+    if (!is_noted) { /* K2 can't be kept: what it has promised counts for nothing */
+        uint64_t reign = node->reign, heard = node->heard, dropped = node->dropped;
+        node_forget(node);
+        node->reign = reign;
+        node->heard = heard;
+        node->dropped = dropped;
+    }
+}
+
+static int promise_answered(struct core *core, struct question *question, const struct frame *frame)
+{
+    struct keep_node *node = container_of(question, struct keep_node, question);
+    follow_topology(node->keep);
+    if (node->id == 0) {
+        return 0; /* it is gone */
+    }
+    if (node->keep->is_ending) {
+        return 0;
+    }
+    if (!frame || frame->status != 0) {
+        node_retry(node, frame ? REFUSED_US : AGAIN_US);
+        return 0;
+    }
+    const Cairn__V1__PromiseResponse *response =
+        message_unpack(&cairn__v1__promise_response__descriptor, &core->allocator, frame->message);
+    if (!response) {
+        return ERR_PROTOCOL;
+    }
+    take_promise(node, response);
+    node_hold(node);
+    if (node->dropped < node->heard) { /* it waits for that; else the promise is renewed */
+        timer_set(core, &node->timer, core->now_us + DROPPING_US);
+    } else {
+        node_ask(node);
+    }
+    return 0;
+}
+
+void core_keep_dropped(struct core_keep *keep, uint64_t ticket, uint64_t now_us)
+{
+    struct keep_node *node = &keep->nodes[ticket % LIMIT_NODES];
+    uint64_t number = ticket >> 6;
+    keep->core->now_us = now_us > keep->core->now_us ? now_us : keep->core->now_us;
+    if (node->id != 0 && number > node->dropped && number <= node->heard) {
+        node->dropped = number;
+        node_ask(node);
+    }
+}
+
+/* --- Folders */
+
+static bool is_missing(const struct keep_folder *folder, uint64_t bit)
+{
+    bool is_held = folder->nodes & bit;
+    return !(folder->asked & bit) && (folder->left_us == 0 ? !is_held : is_held && !folder->kepts);
+}
+
+static void hold_send(struct core *core, struct question *question, uint64_t request_id)
+{
+    struct keep_node *node = container_of(question, struct keep_node, hold);
+    Cairn__V1__HoldRequest request = CAIRN__V1__HOLD_REQUEST__INIT;
+    struct buf names[2] = { 0 }; /* of those to be held, and to be left */
+    size_t count = 0;
+    request.holder = node->keep->id;
+    request.reign = node->reign;
+    LIST_FOR(at, &node->keep->folders)
+    {
+        struct keep_folder *folder = container_of(at, struct keep_folder, link);
+        struct buf *out = &names[folder->left_us != 0];
+        if (count == PROMISE_FOLDERS_MAX) {
+            break;
+        }
+        if (is_missing(folder, bit_of(node)) &&
+            buf_try_reserve(out, core->gate, 2 + folder->size)) {
+            put_u16(buf_extend(out, 2), (uint16_t)folder->size);
+            buf_append(out, folder->bytes, folder->size);
+            folder->asked |= bit_of(node);
+            count++;
+        }
+    }
+    request.folders = (ProtobufCBinaryData){ names[0].size, names[0].data };
+    request.left = (ProtobufCBinaryData){ names[1].size, names[1].data };
+    struct frame frame = {
+        .type = FRAME_REQUEST, .verb = VERB_HOLD, .request_id = request_id, .deadline_ms = 2000
+    };
+    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
+    buf_fini(&names[0]);
+    buf_fini(&names[1]);
+}
+
+static void free_folder(struct keep_folder *folder)
+{
+    hashtab_take(&folder->keep->by_folder, folder->hash);
+    list_remove(&folder->link);
+    folder->keep->folder_count--;
+    mem_free(folder);
+}
+
+static int hold_answered(struct core *core, struct question *question, const struct frame *frame)
+{
+    struct keep_node *node = container_of(question, struct keep_node, hold);
+    struct core_keep *keep = node->keep;
+    uint64_t bit = bit_of(node);
+    bool is_well = frame && frame->status == 0;
+    LIST_FOR_SAFE(at, &keep->folders)
+    {
+        struct keep_folder *folder = container_of(at, struct keep_folder, link);
+        if (folder->asked & bit) {
+            folder->asked &= ~bit;
+            folder->nodes = is_well && folder->left_us == 0 ? folder->nodes | bit
+                            : is_well                       ? folder->nodes & ~bit
+                                                            : folder->nodes;
+        }
+    }
+    if (is_well) {
+        node_hold(node);
+    } /* else it is tried again with the next promise */
+    return 0;
+}
+
+/* Folders that it doesn't hold, or is to hold no more. */
+static void node_hold(struct keep_node *node)
+{
+    const struct core_keep *keep = node->keep;
+    struct link *link = link_of(node);
+    if (node->reign == 0 || node->hold.link || !link) {
+        return;
+    }
+    LIST_FOR(at, &keep->folders)
+    {
+        if (is_missing(container_of(at, struct keep_folder, link), bit_of(node))) {
+            question_ask(keep->core, &node->hold, link);
+            return;
+        }
+    }
+}
+
+static struct keep_folder *get_folder(struct core_keep *keep, struct span name)
+{
+    uint64_t hash = promise_folder(name);
+    struct mem_gate *gate = keep->core->gate;
+    struct keep_folder *folder = hashtab_find(&keep->by_folder, hash);
+    if (folder || keep->folder_count == FOLDERS_MAX ||
+        !hashtab_try_reserve(&keep->by_folder, gate)) {
+        return folder;
+    }
+    folder = mem_try_zalloc(gate, sizeof *folder + name.size);
+    if (!folder) {
+        return NULL;
+    }
+    folder->keep = keep;
+    folder->hash = hash;
+    folder->size = name.size;
+    memcpy(folder->bytes, name.data, name.size);
+    hashtab_put(&keep->by_folder, hash, folder);
+    list_append(&keep->folders, &folder->link);
+    if (keep->folder_count++ == 0) {
+        timer_set(keep->core, &keep->timer, keep->core->now_us + LOOK_US);
+        for (size_t i = 0; i < LIMIT_NODES; i++) {
+            if (keep->nodes[i].id != 0) {
+                node_ask(&keep->nodes[i]);
+            }
+        }
+    }
+    return folder;
+}
+
+/* K5: until then whoever writes asks, and what is kept of it is dropped as usual. */
+static void look_at_folder(struct keep_folder *folder)
+{
+    struct core_keep *keep = folder->keep;
+    uint64_t now_us = keep->core->now_us;
+    folder->drops = 0;
+    if (folder->left_us == 0 && now_us - folder->used_us > UNUSED_US) {
+        leave(folder);
+    }
+    if (folder->left_us == 0 || now_us - folder->left_us <= PROMISE_US) {
+        return;
+    }
+    while (folder->kepts) {
+        core_keep_forget(keep, folder->kepts);
+    }
+    if (folder->nodes == 0 && folder->asked == 0 && now_us >= folder->barred_until_us) {
+        free_folder(folder);
+    }
+}
+
+static void keep_timer_fired(struct core *core, struct timer *timer)
+{
+    struct core_keep *keep = container_of(timer, struct core_keep, timer);
+    follow_topology(keep);
+    LIST_FOR_SAFE(at, &keep->folders)
+    {
+        look_at_folder(container_of(at, struct keep_folder, link));
+    }
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (keep->nodes[i].id != 0) {
+            node_hold(&keep->nodes[i]);
+        }
+    }
+    if (keep->folder_count > 0) {
+        timer_set(core, timer, core->now_us + LOOK_US);
+    }
+}
+
+void core_keep_stand(struct core_keep *keep, uint32_t drops_max)
+{
+    keep->drops_max = drops_max;
+}
+
+void core_keep_leave(struct core_keep *keep, struct span name, uint64_t now_us)
+{
+    struct keep_folder *folder = hashtab_find(&keep->by_folder, promise_folder(name));
+    keep->core->now_us = now_us > keep->core->now_us ? now_us : keep->core->now_us;
+    if (folder) {
+        folder->barred_until_us = keep->core->now_us + BUSY_MAX_US;
+        leave(folder);
+    }
+}
+
+/* --- Reads */
+
+/* So many nodes must stand by a kept answer. */
+static size_t count_needed(const struct core_keep *keep)
+{
+    size_t count = keep->core->topology ? keep->core->topology->node_count : 0;
+    size_t spare = count;
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        const struct keep_node *node = &keep->nodes[i];
+        if (node->id != 0 && node->reign != 0 && node->spare < spare) {
+            spare = node->spare;
+        }
+    }
+    return count - spare > 0 ? count - spare : 1;
+}
+
+/* When fewer of these nodes than that are left. */
+static uint64_t find_end(const struct core_keep *keep, uint64_t nodes)
+{
+    uint64_t ends[LIMIT_NODES];
+    size_t count = 0, needed = count_needed(keep);
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (!(nodes >> i & 1)) {
+            continue;
+        }
+        uint64_t end = keep->nodes[i].until_us;
+        size_t at = count++;
+        for (; at > 0 && ends[at - 1] < end; at--) { /* the last to end first */
+            ends[at] = ends[at - 1];
+        }
+        ends[at] = end;
+    }
+    return count >= needed ? ends[needed - 1] : 0;
+}
+
+/* The folder that something is to be kept of, held where that is possible; NULL: it is left. */
+static struct keep_folder *use_folder(struct core_keep *keep, struct span name, uint64_t now_us)
+{
+    struct core *core = keep->core;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    follow_topology(keep);
+    struct keep_folder *folder = get_folder(keep, name);
+    if (!folder) {
+        return NULL;
+    }
+    folder->used_us = core->now_us;
+    if (folder->left_us != 0 && folder->nodes == 0 && core->now_us >= folder->barred_until_us &&
+        core->now_us - folder->left_us > PROMISE_US) {
+        folder->left_us = 0; /* held anew */
+    }
+    if (folder->left_us != 0) {
+        return NULL;
+    }
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (keep->nodes[i].id != 0 && !(folder->nodes >> i & 1)) {
+            node_hold(&keep->nodes[i]);
+        }
+    }
+    return folder;
+}
+
+/* False: there is no memory. */
+static bool relink_kept(struct core_keep *keep, struct cairn_kept *kept, struct keep_folder *folder,
+                        uint64_t name)
+{
+    if (kept->folder == folder && kept->name == name) {
+        return true;
+    }
+    core_keep_forget(keep, kept);
+    return link_kept(keep, kept, folder, name);
+}
+
+uint64_t core_keep_begin(struct core_keep *keep, struct cairn_kept *kept, struct span folder_name,
+                         struct span name, uint64_t now_us)
+{
+    struct core *core = keep->core;
+    struct keep_folder *folder = use_folder(keep, folder_name, now_us);
+    uint64_t hash = promise_name(name);
+    if (!folder) {
+        return 0;
+    }
+    uint64_t nodes = without_doubts(keep, folder->nodes, hash); /* K1, K2 */
+    /* What is in doubt whenever it is read is never kept, nor dropped. Reads without news between them meet the same change. */
+    if (nodes != folder->nodes && folder->doubted_at != keep->asked) {
+        folder->doubted_at = keep->asked;
+        count_drop(folder);
+    }
+    if (find_end(keep, nodes) <= core->now_us || !relink_kept(keep, kept, folder, hash)) {
+        return 0;
+    }
+    kept->has_come = false;
+    kept->nodes = nodes;
+    return kept->turn = ++keep->turns;
+}
+
+bool core_keep_came(struct core_keep *keep, struct cairn_kept *kept, uint64_t turn,
+                    bool depends_below)
+{
+    if (!kept->folder || kept->turn != turn) {
+        return false; /* dropped meanwhile, or read anew */
+    }
+    if (depends_below && hashtab_find(&keep->muted, kept->name)) {
+        core_keep_forget(keep, kept);
+        return false;
+    }
+    kept->has_come = true;
+    kept->depends_below = depends_below;
+    return true;
+}
+
+struct cairn_listing *core_keep_list(struct core_keep *keep, struct span name, uint64_t now_us)
+{
+    struct keep_folder *folder = use_folder(keep, name, now_us);
+    struct cairn_listing *listing = folder && find_end(keep, folder->nodes) > keep->core->now_us
+                                        ? MEM_TRY_NEW(keep->core->gate, struct cairn_listing)
+                                        : NULL;
+    if (!listing) {
+        return NULL;
+    }
+    listing->keep = keep;
+    listing->folder = folder;
+    listing->nodes = folder->nodes;
+    list_append(&keep->listings, &listing->link);
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        uint64_t doubted;
+        for (size_t at = 0;
+             listing->folder && hashtab_next(&keep->nodes[i].doubted, &at, &doubted);) {
+            if (doubted == PROMISE_ALL) {
+                listing->nodes &= ~(1ull << i);
+            } else {
+                doubt_listed(listing, doubted, 1ull << i);
+            }
+        }
+    }
+    return listing;
+}
+
+bool core_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, struct span name,
+                      bool depends_below, uint64_t now_us)
+{
+    struct core_keep *keep = listing->keep;
+    uint64_t hash = promise_name(name);
+    if (!listing->folder || (depends_below && hashtab_find(&keep->muted, hash))) {
+        return false;
+    }
+    uint64_t nodes = listing->nodes & ~(uint64_t)(uintptr_t)hashtab_find(&listing->doubted, hash);
+    if (find_end(keep, nodes) <= now_us || !relink_kept(keep, kept, listing->folder, hash)) {
+        return false;
+    }
+    kept->nodes = nodes;
+    kept->turn = ++keep->turns; /* a read that is under way takes nobody's place */
+    kept->has_come = true;
+    kept->depends_below = depends_below;
+    return true;
+}
+
+void core_keep_list_end(struct cairn_listing *listing)
+{
+    if (listing) {
+        list_remove(&listing->link);
+        hashtab_fini(&listing->doubted);
+        mem_free(listing);
+    }
+}
+
+uint64_t core_keep_left_us(const struct core_keep *keep, const struct cairn_kept *kept,
+                           uint64_t now_us)
+{
+    if (!kept->folder || !kept->has_come || kept->folder->left_us != 0) {
+        return 0;
+    }
+    kept->folder->used_us = now_us;
+    uint64_t end_us = find_end(keep, kept->nodes);
+    return end_us > now_us ? end_us - now_us : 0;
+}
+
+/* --- Beginning and end */
+
+int core_keep_open(struct core *core, const struct cairn_keep_events *events, void *arg,
+                   uint64_t now_us, struct core_keep **out)
+{
+    struct core_keep *keep = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_keep);
+    if (!keep || !timers_reserve(core, LIMIT_NODES + 1)) {
+        mem_free(keep);
+        return core->keep ? ERR_USAGE : ERR_NO_MEMORY;
+    }
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    keep->core = core;
+    keep->events = *events;
+    keep->arg = arg;
+    keep->drops_max = DROPS_MAX;
+    keep->id = core_random(core) | 1;
+    keep->timer.fire = keep_timer_fired;
+    list_init(&keep->folders);
+    list_init(&keep->listings);
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        struct keep_node *node = &keep->nodes[i];
+        node->keep = keep;
+        node->question.send = promise_send;
+        node->question.answered = promise_answered;
+        node->question.is_patient = node->hold.is_patient = true;
+        node->hold.send = hold_send;
+        node->hold.answered = hold_answered;
+        node->timer.fire = node_timer_fired;
+    }
+    core->keep = *out = keep;
+    return 0;
+}
+
+void core_keep_end(struct core_keep *keep)
+{
+    keep->is_ending = true;
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        if (keep->nodes[i].reign != 0) {
+            node_ask(&keep->nodes[i]);
+        }
+    }
+}
+
+void core_keep_close(struct core_keep *keep)
+{
+    if (!keep) {
+        return;
+    }
+    struct core *core = keep->core;
+    core->keep = NULL;
+    while (!list_is_empty(&keep->listings)) {
+        core_keep_list_end(container_of(keep->listings.next, struct cairn_listing, link));
+    }
+    while (!list_is_empty(&keep->folders)) {
+        struct keep_folder *folder = container_of(keep->folders.next, struct keep_folder, link);
+        while (folder->kepts) {
+            core_keep_forget(keep, folder->kepts);
+        }
+        free_folder(folder);
+    }
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        node_end(&keep->nodes[i]);
+    }
+    timer_clear(core, &keep->timer);
+    timers_release(core, LIMIT_NODES + 1);
+    hashtab_fini(&keep->by_folder);
+    hashtab_fini(&keep->by_name);
+    hashtab_fini(&keep->muted);
+    mem_free(keep);
+}

@@ -1,0 +1,227 @@
+/* Looks: what stands under a name, and whether anything lies below it.
+ *
+ * All nodes are asked at once (VERB_LOOK), each answers for the partitions that it leads and can speak for. If that makes all of them, it is certain. Else the
+ * caller is told so, and asks by other verbs, which wait until it can be said: after a new primary, say. That also makes it known again which nodes
+ * confirm whom, so the next look mostly succeeds; where it doesn't, none is tried for a while. */
+#include "base/level.h"
+#include "client/core_private.h"
+#include "client/features/ticket_cache.h"
+
+enum {
+    PAUSE_MIN_US = 1000,
+    PAUSE_MAX_US = 100 * 1000,
+    PATIENCE_US = 250 * 1000, /* then the other verbs take over */
+    GROUP_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1,
+};
+
+struct core_look {
+    struct list node; /* core->looks, core->looks_done once done */
+    struct core *core;
+    cairn_looked done; /* NULL: nobody waits any more */
+    void *arg;
+    struct timer timer;
+    int status;
+    struct cairn_look result;
+    uint64_t groups[GROUP_WORDS]; /* that an answer speaks for */
+    size_t key_size;
+    uint8_t key[LIMIT_KEY_BYTES];
+    size_t part_count, waiting;
+    struct look_part {
+        struct question question;
+        struct core_look *look;
+    } parts[];
+};
+
+static void finish(struct core_look *look, int status)
+{
+    struct core *core = look->core;
+    look->status = status;
+    timer_clear(core, &look->timer);
+    for (size_t i = 0; i < look->part_count; i++) {
+        question_withdraw(&look->parts[i].question);
+    }
+    if (status == 0) {
+        core->look_pause_us = 0;
+    } else if (status != ERR_CANCELLED) {
+        core->look_pause_us = core->look_pause_us ? core->look_pause_us * 2 : PAUSE_MIN_US;
+        core->look_pause_us =
+            core->look_pause_us < PAUSE_MAX_US ? core->look_pause_us : PAUSE_MAX_US;
+        core->look_again_us = core->now_us + core->look_pause_us;
+    }
+    list_remove(&look->node);
+    list_append(&core->looks_done, &look->node);
+}
+
+static void look_timer_fired(struct core *core, struct timer *timer)
+{
+    (void)core;
+    finish(container_of(timer, struct core_look, timer), ERR_UNAVAILABLE);
+}
+
+static bool speaks_for(const struct core_look *look, size_t partition)
+{
+    uint32_t group = look->core->topology->partitions[partition].group;
+    return group / 64 < GROUP_WORDS && (look->groups[group / 64] >> group % 64 & 1);
+}
+
+/* What is known of the records must come from who leads them; what is below, from all. */
+static bool is_certain(const struct core_look *look)
+{
+    const struct topology *topology = look->core->topology;
+    uint8_t marker[LIMIT_KEY_BYTES + 1];
+    memcpy(marker, look->key, look->key_size);
+    marker[look->key_size] = '/';
+    if (!speaks_for(look, topology_locate(topology, span_of(look->key, look->key_size))) ||
+        !speaks_for(look, topology_locate(topology, span_of(marker, look->key_size + 1)))) {
+        return false;
+    }
+    size_t at = 1;
+    while (at < topology->partition_count && !look->result.has_more && speaks_for(look, at)) {
+        at++;
+    }
+    return look->result.has_more || at == topology->partition_count;
+}
+
+static void settle(struct core_look *look)
+{
+    if (--look->waiting == 0) {
+        finish(look, is_certain(look) ? 0 : ERR_UNAVAILABLE);
+    }
+}
+
+static void take(struct core_look *look, const Cairn__V1__LookResponse *response)
+{
+    struct cairn_look *result = &look->result;
+    for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_WORDS; i++) {
+        look->groups[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
+    }
+    result->has_more = result->has_more || response->has_more;
+    if (response->key) {
+        result->has_key = true;
+        exchange_take_meta(response->key, &result->key);
+        tickets_note_meta(look->core, span_of(look->key, look->key_size), response->key);
+    }
+    if (response->marker) {
+        result->has_marker = true;
+        exchange_take_meta(response->marker, &result->marker);
+        uint8_t marker[LIMIT_KEY_BYTES + 1];
+        memcpy(marker, look->key, look->key_size);
+        marker[look->key_size] = '/';
+        tickets_note_meta(look->core, span_of(marker, look->key_size + 1), response->marker);
+    }
+}
+
+static int part_answered(struct core *core, struct question *question, const struct frame *frame)
+{
+    struct core_look *look = container_of(question, struct look_part, question)->look;
+    if (frame && frame->status == 0) {
+        Cairn__V1__LookResponse *response =
+            message_unpack(&cairn__v1__look_response__descriptor, &core->allocator, frame->message);
+        if (!response) {
+            return ERR_PROTOCOL;
+        }
+        take(look, response);
+    }
+    settle(look);
+    return 0;
+}
+
+static void part_send(struct core *core, struct question *question, uint64_t request_id)
+{
+    const struct core_look *look = container_of(question, struct look_part, question)->look;
+    Cairn__V1__LookRequest request = CAIRN__V1__LOOK_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){ look->key_size, (uint8_t *)(uintptr_t)look->key };
+    struct frame frame = { .type = FRAME_REQUEST,
+                           .verb = VERB_LOOK,
+                           .request_id = request_id,
+                           .flags = FRAME_NO_FORWARD,
+                           .deadline_ms = PATIENCE_US / 1000 };
+    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
+}
+
+/* Who is out of reach leads nothing, or will soon lead nothing. */
+static bool may_ask(const struct core *core, const struct link *link)
+{
+    return link_is_usable(link) && !link_is_doubtful(core, link);
+}
+
+int core_look(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us,
+              struct core_look **out)
+{
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    if (key.size == 0 || key.size >= LIMIT_KEY_BYTES) {
+        return key.size == 0 ? ERR_KEY_EMPTY : ERR_KEY_TOO_LONG;
+    }
+    if (!core->topology || core->topology->feature_level < LEVEL_LOOK ||
+        core->now_us < core->look_again_us) {
+        return ERR_UNAVAILABLE;
+    }
+    size_t count = 0;
+    for (size_t i = 0; i < core->topology->node_count; i++) {
+        link_probe(core, core->node_links[i]);
+        count += may_ask(core, core->node_links[i]);
+    }
+    if (count == 0) {
+        return ERR_UNAVAILABLE;
+    }
+    struct core_look *look = mem_try_zalloc(core->gate, sizeof *look + count * sizeof *look->parts);
+    if (!look || !timers_reserve(core, 1)) {
+        mem_free(look);
+        return ERR_NO_MEMORY;
+    }
+    look->core = core;
+    look->done = done;
+    look->arg = arg;
+    look->timer.fire = look_timer_fired;
+    look->key_size = key.size;
+    memcpy(look->key, key.data, key.size);
+    list_append(&core->looks, &look->node);
+    timer_set(core, &look->timer, core->now_us + PATIENCE_US);
+    look->waiting = count + 1; /* an answer may come at once: that there is none */
+    for (size_t i = 0; i < core->topology->node_count && look->part_count < count; i++) {
+        struct look_part *part = &look->parts[look->part_count];
+        if (may_ask(core, core->node_links[i])) {
+            part->look = look;
+            part->question.send = part_send;
+            part->question.answered = part_answered;
+            question_ask(core, &part->question, core->node_links[i]);
+            look->part_count++;
+        }
+    }
+    look->waiting -= count - look->part_count;
+    settle(look);
+    *out = look;
+    return 0;
+}
+
+void core_look_forget(struct core_look *look)
+{
+    look->done = NULL;
+    if (look->waiting > 0 && look->status == 0) {
+        finish(look, ERR_CANCELLED);
+    }
+}
+
+int look_callbacks(struct core *core)
+{
+    int calls = 0;
+    struct list *node;
+    while ((node = list_take_first(&core->looks_done))) {
+        struct core_look *look = container_of(node, struct core_look, node);
+        if (look->done) {
+            look->done(look->arg, look->status, &look->result);
+            calls++;
+        }
+        timers_release(core, 1);
+        mem_free(look);
+    }
+    return calls;
+}
+
+void look_fini(struct core *core)
+{
+    while (!list_is_empty(&core->looks)) {
+        finish(container_of(core->looks.next, struct core_look, node), ERR_CANCELLED);
+    }
+    look_callbacks(core);
+}

@@ -1,0 +1,709 @@
+/* Files with several names: what a client does when a key turns out to be a name (base/name.h).
+ *
+ * Following, for who means the file:
+ *
+ *   a read      name ──▶ content ──▶ name again: still the same? ──▶ answer
+ *   a write     refused with ERR_LINKED ──▶ name ──▶ the same write on the content ──▶ answer
+ *   a delete    refused with ERR_LINKED ──▶ name ──▶ how many names? ──▶ transaction: the name goes, the number falls, or the content goes too
+ *
+ * A name may get another content at any time, or none. Whoever notices begins anew, so what a read answers was the value of that key at some moment
+ * while it was under way; and a write that reaches a content which has lost the name meanwhile came before that.
+ *
+ * Linking, in one transaction: the new name is made and the number rises. A file without other names becomes a content first: its value moves to a key of its
+ * own, and the file's record becomes a name. That key is chosen so that it lies in the same partition: the file's versions go on from where they were.
+ *
+ * Invariants
+ *   N1  The number under CAIRN_NAMES_FOLDER n ".names" is that of the records which name n: each transaction that makes or removes one changes it.
+ *   N2  A content without a name doesn't exist. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/level.h"
+#include "client/core_private.h"
+#include "client/features/names.h"
+
+enum {
+    ATTEMPTS_MAX = 1000, /* mostly the deadline comes first */
+    NAMES_MAX = 65000,   /* of one content, as ext4 has it */
+    CHECKS_MAX = 4,
+    NUMBERS_TRIED = 1 << 16, /* for one whose key lies in the file's partition */
+};
+
+struct name_key name_key_of(uint64_t number, const char *suffix)
+{
+    struct name_key key;
+    snprintf(key.text, sizeof key.text, CAIRN_NAMES_FOLDER "%016llx%s", (unsigned long long)number,
+             suffix);
+    return key;
+}
+
+uint64_t name_number(const struct cairn_meta *name)
+{
+    return (uint64_t)name->attributes.uid << 32 | name->attributes.gid;
+}
+
+void cairn_content_key(const struct cairn_meta *name, char *key)
+{
+    memcpy(key, name_key_of(name_number(name), "").text, CAIRN_CONTENT_KEY_BYTES);
+}
+
+void cairn_names_key(const struct cairn_meta *name, char *key)
+{
+    memcpy(key, name_key_of(name_number(name), NAME_COUNT).text, CAIRN_CONTENT_KEY_BYTES);
+}
+
+uint64_t name_read_count(const struct cairn_result *result)
+{
+    char text[NAME_COUNT_BYTES] = "";
+    if (result->status != 0 || result->value_size >= sizeof text) {
+        return 0;
+    }
+    memcpy(text, result->value, result->value_size);
+    return strtoull(text, NULL, 10);
+}
+
+/* How many names there will be; `room` holds the value. */
+static struct cairn_request put_count(const struct name_key *key, uint64_t count, uint64_t version,
+                                      char room[NAME_COUNT_BYTES])
+{
+    int size = snprintf(room, NAME_COUNT_BYTES, "%llu", (unsigned long long)count);
+    return (struct cairn_request){ .verb = CAIRN_PUT,
+                                   .key = key->text,
+                                   .key_size = strlen(key->text),
+                                   .value = room,
+                                   .value_size = (size_t)size,
+                                   .condition = version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                                   .version = version };
+}
+
+/* --- Following */
+
+struct following {
+    struct core *core;
+    struct operation *operation;
+    uint64_t request;     /* 0: none is under way */
+    struct core_txn *txn; /* the same */
+    uint64_t deadline_us;
+    uint32_t attempts;
+    struct cairn_meta name;
+    struct cairn_result found; /* of the content, while the name is looked at again */
+    uint64_t left;             /* names, when this one is gone */
+};
+
+static void look(struct following *following, cairn_done done);
+
+void names_abandon(struct operation *operation)
+{
+    struct following *following = operation->following;
+    if (!following) {
+        return;
+    }
+    operation->following = NULL;
+    if (following->request) {
+        core_abandon(following->core, following->request);
+    }
+    if (following->txn) {
+        char id[CAIRN_TXN_ID_BYTES];
+        core_txn_abandon(following->core, following->txn, id);
+    }
+    cairn_result_free(&following->found);
+    mem_free(following);
+}
+
+/* The operation ends with this result, whose value goes along. */
+static void adopt(struct following *following, struct cairn_result *result)
+{
+    struct operation *operation = following->operation;
+    struct cairn_result *own = &operation->call->results[operation - operation->call->operations];
+    *own = *result;
+    result->value = NULL;
+    operation_finish(following->core, operation, own->status);
+}
+
+static void finish(struct following *following, int status)
+{
+    adopt(following, &(struct cairn_result){ .status = status });
+}
+
+static uint32_t left_ms(const struct following *following)
+{
+    uint64_t now_us = following->core->now_us;
+    return following->deadline_us > now_us + 1000
+               ? (uint32_t)((following->deadline_us - now_us) / 1000)
+               : 1;
+}
+
+/* As the caller has asked, for this key. */
+static void submit(struct following *following, struct span key, enum cairn_condition condition,
+                   cairn_done done)
+{
+    const struct operation *operation = following->operation;
+    const struct cairn_snapshot snapshot = { NULL, operation->max_staleness_ms };
+    bool is_snapshot = operation->consistency == CAIRN_SNAPSHOT;
+    struct cairn_request request = { .verb = (enum cairn_verb)operation->verb,
+                                     .key = key.data,
+                                     .key_size = key.size,
+                                     .value = operation->value.data,
+                                     .value_size = operation->value.size,
+                                     .condition = condition,
+                                     .version = operation->version,
+                                     .attributes = operation->attributes,
+                                     .consistency = (enum cairn_consistency)operation->consistency,
+                                     .timeout_ms = left_ms(following),
+                                     .ack = (enum cairn_ack)operation->ack };
+    request.attributes.form = operation->is_write ? 0 : request.attributes.form;
+    if (is_snapshot) {
+        request.snapshot = &snapshot;
+    } else if (operation->is_write) {
+        request.fence = operation->fence;
+    } else {
+        request.max_staleness_ms = operation->max_staleness_ms;
+    }
+    struct core *core = following->core;
+    int status =
+        operation->is_reference && operation->is_write
+            ? call_submit_put(core, &request, true, done, following, &following->request)
+            : core_submit(core, &request, done, following, core->now_us, &following->request);
+    if (status != 0) {
+        following->request = 0;
+        finish(following, status);
+    }
+}
+
+static void on_answered(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    adopt(following, result);
+}
+
+/* The name is none any more, or another content's: what was asked is asked anew, and follows by itself. */
+static void begin_anew(struct following *following)
+{
+    const struct operation *operation = following->operation;
+    cairn_result_free(&following->found);
+    submit(following, operation->key, (enum cairn_condition)operation->condition, on_answered);
+}
+
+/* Whether the name still is what it was. */
+static bool is_same(const struct following *following, const struct cairn_result *result)
+{
+    return result->status == 0 && result->meta.version == following->name.version;
+}
+
+static bool is_over(struct following *following)
+{
+    return ++following->attempts > ATTEMPTS_MAX ||
+           following->core->now_us >= following->deadline_us;
+}
+
+/* --- Reads */
+
+static void on_looked_again(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    if (is_same(following, result)) {
+        adopt(following, &following->found);
+    } else if (result->status != 0 && result->status != ERR_NOT_FOUND) {
+        finish(following, result->status);
+    } else {
+        begin_anew(following);
+    }
+}
+
+static void on_read(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    uint8_t consistency = following->operation->consistency;
+    following->request = 0;
+    bool is_answer = result->status == 0 || result->status == ERR_NOT_FOUND;
+    if (!is_answer || consistency == CAIRN_STALE || consistency == CAIRN_SNAPSHOT) {
+        adopt(following, result);
+        return;
+    }
+    following->found = *result;
+    result->value = NULL;
+    look(following, on_looked_again);
+}
+
+/* --- Writes */
+
+static void on_looked_at_written(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    if (result->status != 0 && result->status != ERR_NOT_FOUND) {
+        finish(following, result->status);
+    } else if (is_same(following, result) || is_over(following)) {
+        adopt(following, &following->found); /* somebody has deleted the content alone */
+    } else {
+        begin_anew(following);
+    }
+}
+
+static void on_written(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    bool is_gone = result->status == ERR_NOT_FOUND ||
+                   (result->status == ERR_CONDITION_FAILED && result->meta.version == 0);
+    if (is_gone) {
+        following->found = *result;
+        result->value = NULL;
+        look(following, on_looked_at_written);
+    } else {
+        adopt(following, result);
+    }
+}
+
+static void write_content(struct following *following)
+{
+    struct operation *operation = following->operation;
+    struct name_key key = name_key_of(name_number(&following->name), "");
+    uint32_t ends = CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
+    bool is_to_end = (operation->attributes.mask & ends) && operation->attributes.expires_at_us &&
+                     operation->attributes.expires_at_us != CAIRN_END_KEPT;
+    struct attributes given = attributes_of_caller(&operation->attributes);
+    if (is_to_end || attributes_are_name(&given)) { /* its names would stay, and mean nothing */
+        finish(following, ERR_LINKED);
+        return;
+    }
+    submit(following, span_of_string(key.text),
+           operation->condition == CAIRN_IF_VERSION ? CAIRN_IF_VERSION : CAIRN_IF_PRESENT,
+           on_written);
+}
+
+/* --- Deletes */
+
+static void on_named(void *arg, struct cairn_result *result);
+
+static void on_deleted(void *arg, struct cairn_outcome *outcome)
+{
+    struct following *following = arg;
+    bool has_condition = following->operation->condition == CAIRN_IF_VERSION;
+    int status = outcome->status;
+    following->txn = NULL;
+    if (status == 0) {
+        adopt(following, &(struct cairn_result){ .existed = true, .meta.size = following->left });
+    } else if ((status == ERR_CONDITION_FAILED || status == ERR_NOT_FOUND ||
+                status == ERR_LINKED) &&
+               !(has_condition && outcome->failed == 0) && !is_over(following)) {
+        look(following, on_named);
+    } else {
+        finish(following, status == ERR_NOT_FOUND ? ERR_CONDITION_FAILED : status);
+    }
+}
+
+static void on_counted(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    const struct operation *operation = following->operation;
+    struct core *core = following->core;
+    uint64_t number = name_number(&following->name);
+    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
+    char room[NAME_COUNT_BYTES];
+    following->request = 0;
+    if (result->status != 0 && result->status != ERR_NOT_FOUND) {
+        finish(following, result->status);
+        return;
+    }
+    uint64_t names = name_read_count(result);
+    bool has_condition = operation->condition == CAIRN_IF_VERSION;
+    struct cairn_check check = { .key = content.text,
+                                 .key_size = strlen(content.text),
+                                 .condition = CAIRN_IF_VERSION,
+                                 .version = operation->version };
+    struct cairn_request writes[3] = { { .verb = CAIRN_DELETE,
+                                         .key = operation->key.data,
+                                         .key_size = operation->key.size,
+                                         .condition = CAIRN_IF_VERSION,
+                                         .version = following->name.version } };
+    size_t write_count = 1;
+    following->left = names > 0 ? names - 1 : 0;
+    if (following->left > 0) {
+        writes[write_count++] = put_count(&count, following->left, result->meta.version, room);
+    } else {
+        writes[write_count++] = (struct cairn_request){ .verb = CAIRN_DELETE,
+                                                        .key = content.text,
+                                                        .key_size = strlen(content.text) };
+        writes[write_count++] = (struct cairn_request){
+            .verb = CAIRN_DELETE,
+            .key = count.text,
+            .key_size = strlen(count.text),
+            .condition = result->status == 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+            .version = result->meta.version,
+        };
+    }
+    struct cairn_transaction transaction = { .checks = &check,
+                                             .check_count = has_condition,
+                                             .writes = writes,
+                                             .write_count = write_count,
+                                             .timeout_ms = left_ms(following) };
+    int status =
+        core_transact(core, &transaction, on_deleted, following, core->now_us, &following->txn);
+    if (status != 0) {
+        following->txn = NULL;
+        finish(following, status);
+    }
+}
+
+static void delete_name(struct following *following)
+{
+    struct name_key key = name_key_of(name_number(&following->name), NAME_COUNT);
+    struct cairn_request ask = { .verb = CAIRN_GET,
+                                 .key = key.text,
+                                 .key_size = strlen(key.text),
+                                 .timeout_ms = left_ms(following) };
+    struct core *core = following->core;
+    if (following->operation->fence !=
+        0) { /* the content's key remembers fences, and this writes the name's */
+        finish(following, ERR_LINKED);
+        return;
+    }
+    int status = core_submit(core, &ask, on_counted, following, core->now_us, &following->request);
+    if (status != 0) {
+        following->request = 0;
+        finish(following, status);
+    }
+}
+
+/* --- The name */
+
+static void look(struct following *following, cairn_done done)
+{
+    const struct operation *operation = following->operation;
+    struct core *core = following->core;
+    struct cairn_request ask = { .verb = CAIRN_GET_META,
+                                 .key = operation->key.data,
+                                 .key_size = operation->key.size,
+                                 .attributes.form = CAIRN_NAME,
+                                 .timeout_ms = left_ms(following) };
+    int status = core_submit(core, &ask, done, following, core->now_us, &following->request);
+    if (status != 0) {
+        following->request = 0;
+        finish(following, status);
+    }
+}
+
+static void on_named(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    if (result->status != 0 && result->status != ERR_NOT_FOUND) {
+        finish(following, result->status);
+    } else if (result->status != 0 || result->meta.attributes.form != CAIRN_NAME) {
+        begin_anew(following);
+    } else {
+        following->name = result->meta;
+        if (following->operation->verb == CAIRN_DELETE) {
+            delete_name(following);
+        } else {
+            write_content(following);
+        }
+    }
+}
+
+bool names_follow(struct core *core, struct operation *operation)
+{
+    struct following *following = MEM_TRY_NEW(core->gate, struct following);
+    struct cairn_result *result =
+        &operation->call->results[operation - operation->call->operations];
+    if (!following) {
+        return false;
+    }
+    following->core = core;
+    following->operation = operation;
+    following->name = result->meta;
+    following->deadline_us = core->now_us + operation->timeout_us;
+    cairn_result_free(result);
+    operation->following = following;
+    list_remove(&operation->node); /* another attempt may have waited for its turn */
+    operation->state = OPERATION_SENT;
+    timer_clear(core, &operation->timer);
+    while (operation->flight_count) {
+        operation_unhook(operation, operation->flights[0].flight);
+    }
+    if (operation->is_write) {
+        look(following, on_named);
+    } else {
+        struct name_key key = name_key_of(name_number(&following->name), "");
+        submit(following, span_of_string(key.text), CAIRN_ALWAYS, on_read);
+    }
+    return true;
+}
+
+/* --- Linking */
+
+struct linking {
+    struct core *core;
+    cairn_done done;
+    void *arg;
+    struct buf bytes; /* of the keys, and of those that are checked */
+    struct span key, name;
+    struct cairn_check checks[CHECKS_MAX];
+    size_t check_count;
+    uint64_t deadline_us;
+    uint32_t attempts;
+    uint64_t number;        /* the key is the content's with this one; 0: it isn't */
+    struct cairn_meta made; /* the new name */
+    uint64_t count;         /* of names, then */
+    struct core_txn *txn;
+};
+
+static void link_again(struct linking *linking);
+
+static void link_finish(struct linking *linking, int status)
+{
+    struct cairn_result result = { .status = status, .meta = linking->made };
+    result.meta.size = linking->count;
+    linking->done(linking->arg, &result);
+    buf_fini(&linking->bytes);
+    mem_free(linking);
+}
+
+static uint32_t link_left_ms(const struct linking *linking)
+{
+    uint64_t now_us = linking->core->now_us;
+    return linking->deadline_us > now_us + 1000 ? (uint32_t)((linking->deadline_us - now_us) / 1000)
+                                                : 1;
+}
+
+/* Another client was faster with the file, or its names; or a condition of the caller has failed, or there is such a name. */
+static void on_linked(void *arg, struct cairn_outcome *outcome)
+{
+    struct linking *linking = arg;
+    int status = outcome->status;
+    bool is_refused = status == ERR_EXISTS || status == ERR_NOT_FOUND ||
+                      status == ERR_CONDITION_FAILED || status == ERR_LINKED;
+    /* The caller's conditions come first, then the new name. If the file has become a name meanwhile, none of them has failed. */
+    bool is_callers = is_refused && status != ERR_LINKED && outcome->failed <= linking->check_count;
+    if (is_refused && !is_callers && ++linking->attempts < ATTEMPTS_MAX &&
+        linking->core->now_us < linking->deadline_us) {
+        link_again(linking);
+        return;
+    }
+    if (status == 0 && outcome->version != 0) {
+        linking->made.version = outcome->version;
+    }
+    link_finish(linking, is_refused && !is_callers ? ERR_ABORTED : status);
+}
+
+static struct cairn_request put_name(struct span key, uint64_t number, uint32_t type)
+{
+    return (struct cairn_request){
+        .verb = CAIRN_PUT,
+        .key = key.data,
+        .key_size = key.size,
+        .condition = CAIRN_IF_ABSENT,
+        .attributes = { .mask =
+                            CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS,
+                        .mode = NAME_MODE | type,
+                        .uid = (uint32_t)(number >> 32),
+                        .gid = (uint32_t)number },
+    };
+}
+
+static void link_transact(struct linking *linking, const struct cairn_request *writes, size_t count)
+{
+    struct cairn_transaction transaction = { .checks = linking->checks,
+                                             .check_count = linking->check_count,
+                                             .writes = writes,
+                                             .write_count = count,
+                                             .timeout_ms = link_left_ms(linking) };
+    struct core *core = linking->core;
+    linking->made.attributes = writes[0].attributes;
+    linking->made.attributes.form = CAIRN_NAME;
+    int status = core_transact(core, &transaction, on_linked, linking, core->now_us, &linking->txn);
+    if (status != 0) {
+        link_finish(linking, status);
+    }
+}
+
+/* One more name for a content that has some. */
+static void on_link_counted(void *arg, struct cairn_result *result)
+{
+    struct linking *linking = arg;
+    uint64_t number = name_number(&linking->made);
+    struct name_key key = name_key_of(number, NAME_COUNT);
+    char room[NAME_COUNT_BYTES];
+    uint64_t count = name_read_count(result);
+    if (result->status == 0 && count >= NAMES_MAX) {
+        core_set_error(linking->core, ERR_LIMIT, "a file has at most 65000 hard links");
+        link_finish(linking, ERR_LIMIT);
+        return;
+    }
+    if (result->status != 0 || count == 0) { /* the last name has just gone */
+        link_finish(linking, result->status ? result->status : ERR_CORRUPT);
+        return;
+    }
+    linking->count = count + 1;
+    struct cairn_request writes[] = {
+        put_name(linking->name, number, linking->made.attributes.mode & ~(uint32_t)NAME_MODE_MASK),
+        put_count(&key, count + 1, result->meta.version, room),
+    };
+    link_transact(linking, writes, 2);
+}
+
+static void link_content(struct linking *linking, const struct cairn_meta *name)
+{
+    struct name_key key = name_key_of(name_number(name), NAME_COUNT);
+    struct cairn_request ask = { .verb = CAIRN_GET,
+                                 .key = key.text,
+                                 .key_size = strlen(key.text),
+                                 .timeout_ms = link_left_ms(linking) };
+    linking->made = *name;
+    int status =
+        core_submit(linking->core, &ask, on_link_counted, linking, linking->core->now_us, NULL);
+    if (status != 0) {
+        link_finish(linking, status);
+    }
+}
+
+/* A number that nobody has, whose content lies in the file's partition where that can be had. */
+static uint64_t choose_number(struct core *core, struct span key)
+{
+    uint64_t number = 0;
+    size_t partition = core->topology ? topology_locate(core->topology, key) : 0;
+    for (int i = 0; i < NUMBERS_TRIED; i++) {
+        number = core_random(core);
+        struct name_key content = name_key_of(number, "");
+        if (!core->topology ||
+            topology_locate(core->topology, span_of_string(content.text)) == partition) {
+            break;
+        }
+    }
+    return number;
+}
+
+/* The file's value goes to a key of its own. */
+static void link_file(struct linking *linking, const struct cairn_result *file)
+{
+    uint64_t number = choose_number(linking->core, linking->key);
+    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
+    const struct cairn_attributes *attributes = &file->meta.attributes;
+    uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
+    bool is_large = attributes->form == CAIRN_LARGE;
+    char room[NAME_COUNT_BYTES];
+    struct cairn_request writes[] = {
+        put_name(linking->name, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT),
+        { .verb = CAIRN_PUT,
+          .key = content.text,
+          .key_size = strlen(content.text),
+          .value = file->value,
+          .value_size = file->value_size,
+          .condition = CAIRN_IF_ABSENT,
+          .attributes = *attributes },
+        put_name(linking->key, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT),
+        put_count(&count, 2, 0, room),
+    };
+    if (!(attributes->mask & CAIRN_ATTR_MTIME) || attributes->mtime_us == 0) {
+        writes[1].attributes.mask |= CAIRN_ATTR_MTIME;
+        writes[1].attributes.mtime_us = file->meta.time_us;
+    }
+    writes[2].condition = is_large ? CAIRN_IF_VALUE : CAIRN_IF_VERSION;
+    writes[2].version = file->meta.version;
+    if (is_large) {
+        writes[2].replaced = file;
+    }
+    linking->count = 2;
+    link_transact(linking, writes, sizeof writes / sizeof writes[0]);
+}
+
+static void on_found(void *arg, struct cairn_result *result)
+{
+    struct linking *linking = arg;
+    const struct cairn_attributes *attributes = &result->meta.attributes;
+    bool is_folder =
+        (attributes->mask & CAIRN_ATTR_FLAGS) && (attributes->flags & CAIRN_FLAG_DIRECTORY);
+    bool ends = (attributes->mask & CAIRN_ATTR_EXPIRES) && attributes->expires_at_us;
+    struct core *core = linking->core;
+    if (result->status != 0) {
+        link_finish(linking, result->status);
+    } else if (linking->number != 0) {
+        uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
+        struct cairn_request name =
+            put_name(linking->name, linking->number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT);
+        link_content(linking, &(struct cairn_meta){ .attributes = name.attributes });
+    } else if (attributes->form == CAIRN_NAME) {
+        link_content(linking, &result->meta);
+    } else if (!core->topology || core->topology->feature_level < LEVEL_NAMES) {
+        core->topology_wanted = true; /* perhaps it has risen */
+        link_finish(linking, ERR_UNSUPPORTED);
+    } else if (is_folder || ends) {
+        link_finish(linking, is_folder ? ERR_USAGE : ERR_LINKED);
+    } else {
+        link_file(linking, result);
+    }
+}
+
+static void link_again(struct linking *linking)
+{
+    struct cairn_request ask = { .verb = linking->number ? CAIRN_GET_META : CAIRN_GET,
+                                 .key = linking->key.data,
+                                 .key_size = linking->key.size,
+                                 .attributes.form = CAIRN_NAME,
+                                 .timeout_ms = link_left_ms(linking) };
+    int status = core_submit(linking->core, &ask, on_found, linking, linking->core->now_us, NULL);
+    if (status != 0) {
+        link_finish(linking, status);
+    }
+}
+
+uint64_t name_read_number(struct span key)
+{
+    unsigned long long number = 0;
+    char text[CAIRN_CONTENT_KEY_BYTES] = "";
+    if (key.size < sizeof text) {
+        memcpy(text, key.data, key.size);
+        sscanf(text, CAIRN_NAMES_FOLDER "%16llx", &number);
+    }
+    return span_equal(span_of_string(name_key_of(number, "").text), key) ? number : 0;
+}
+
+/* Copies a key into the bytes that were reserved. */
+static struct span keep(struct linking *linking, const void *key, size_t size)
+{
+    uint8_t *at = buf_extend(&linking->bytes, size);
+    memcpy(at, key, size);
+    return span_of(at, size);
+}
+
+int core_link(struct core *core, const struct cairn_linking *from, cairn_done done, void *arg,
+              uint64_t now_us)
+{
+    size_t size = from->key_size + from->name_size;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    if (from->key_size == 0 || from->name_size == 0) {
+        return ERR_KEY_EMPTY;
+    }
+    if (from->key_size > LIMIT_KEY_BYTES || from->name_size > LIMIT_KEY_BYTES) {
+        return ERR_KEY_TOO_LONG;
+    }
+    if (from->check_count > CHECKS_MAX) {
+        return ERR_USAGE;
+    }
+    for (size_t i = 0; i < from->check_count; i++) {
+        size += from->checks[i].key_size;
+    }
+    struct linking *linking = MEM_TRY_NEW(core->gate, struct linking);
+    if (!linking || !buf_try_reserve(&linking->bytes, core->gate, size)) {
+        mem_free(linking);
+        return ERR_NO_MEMORY;
+    }
+    uint32_t timeout_ms = from->timeout_ms ? from->timeout_ms : core->timeout_ms;
+    linking->core = core;
+    linking->done = done;
+    linking->arg = arg;
+    linking->deadline_us = core->now_us + (uint64_t)timeout_ms * 1000;
+    linking->key = keep(linking, from->key, from->key_size);
+    linking->name = keep(linking, from->name, from->name_size);
+    linking->number = name_read_number(linking->key);
+    linking->check_count = from->check_count;
+    for (size_t i = 0; i < from->check_count; i++) {
+        linking->checks[i] = from->checks[i];
+        linking->checks[i].key = keep(linking, from->checks[i].key, from->checks[i].key_size).data;
+    }
+    link_again(linking);
+    return 0;
+}

@@ -1,0 +1,696 @@
+/* Transactions of the client.
+ *
+ *   TRYING ──committed, or failed for good──▶ callback
+ *     │ ▲ └─aborted: others held its keys──▶ TRYING, patiently (see TxnRequest)
+ *     │ └───────────the conditions hold now──┐
+ *     └─a condition failed─▶ READING ──▶ JUDGING ──nothing has changed──▶ callback, with what was read
+ *                              ▲             │
+ *                              └──changed────┘
+ *
+ * Each attempt is a write of its own in the session (call.c): repeated when its answer is lost, applied once. The next one begins only when the
+ * last is known to have done nothing.
+ *
+ * A large one sends its items before (stage.h); each attempt then only names them. So does one that is written item by item (core_load_open).
+ *
+ * What is read instead belongs to a moment at which a condition fails: so the conditions' keys are read beside the others, and a transaction that
+ * only checks versions finds out whether all of it was there at once. One key needs no check. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/batch.h"
+#include "base/reference.h"
+#include "client/core_private.h"
+#include "client/features/names.h"
+#include "client/features/stage.h"
+#include "client/features/ticket_cache.h"
+
+enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; mostly the deadline comes first */
+/* 256 MiB of values, and what is packed around some 100,000 of them. */
+#define BATCH_BYTES_MAX (320ull << 20)
+
+struct core_txn {
+    struct core *core;
+    cairn_done_transaction done;
+    void *arg;
+    struct buf batch;     /* conditions and writes, packed */
+    struct buf judgement; /* versions of what was read */
+    struct span home;     /* its first key */
+    uint64_t deadline_us, timeout_us, request;
+    uint32_t attempts;
+    struct cairn_request *
+        asked; /* reads, then the keys of conditions that aren't among them; keys lie in `keys` or the batch */
+    size_t read_count, asked_count;
+    uint32_t *places; /* of each condition's key in `asked` */
+    struct buf keys;
+    struct cairn_outcome outcome;
+    struct stage *stage;     /* NULL: it goes in one frame */
+    struct span rest;        /* of the batch: what is not in the stage yet */
+    struct buf named;        /* stage_name */
+    struct txn_names *names; /* what is sent instead of the batch; NULL: it has met no name */
+    /* While it is written item by item: the caller's. */
+    void (*moved)(void *arg);
+    void *moved_arg;
+};
+
+static void try(struct core_txn *txn);
+static void read_else(struct core_txn *txn);
+
+static void txn_free(struct core_txn *txn)
+{
+    stage_free(txn->stage);
+    txn_names_free(txn->names);
+    buf_fini(&txn->named);
+    cairn_outcome_free(&txn->outcome);
+    buf_fini(&txn->batch);
+    buf_fini(&txn->judgement);
+    buf_fini(&txn->keys);
+    mem_free(txn->asked);
+    mem_free(txn->places);
+    mem_free(txn);
+}
+
+void cairn_outcome_free(struct cairn_outcome *outcome)
+{
+    struct cairn_result *reads = outcome->reads;
+    for (size_t i = 0; reads && reads[i].status != INT32_MIN; i++) {
+        cairn_result_free(&reads[i]);
+    }
+    mem_free(reads);
+    outcome->reads = NULL;
+}
+
+/* The limit behind a refusal by add_item; NULL: it is no such refusal. */
+static const char *name_limit(int status)
+{
+    if (status == ERR_LIMIT) {
+        return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values";
+    }
+    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a transaction" : NULL;
+}
+
+static void finish(struct core_txn *txn, int status)
+{
+    txn->outcome.status = status;
+    if (status == ERR_ABORTED) {
+        core_set_error(txn->core, status, NULL);
+    }
+    txn->done(txn->arg, &txn->outcome);
+    txn_free(txn);
+}
+
+/* What goes to the nodes. */
+static struct span sent_batch(const struct core_txn *txn)
+{
+    return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
+}
+
+static uint32_t left_ms(const struct core_txn *txn)
+{
+    uint64_t now_us = txn->core->now_us;
+    uint64_t left = txn->deadline_us > now_us ? (txn->deadline_us - now_us) / 1000 : 0;
+    return left ? (uint32_t)left : 1;
+}
+
+static bool is_refusal(int status)
+{
+    return status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_CONDITION_FAILED ||
+           status == ERR_LINKED;
+}
+
+/* --- Attempts */
+
+/* Names the attempt that has just ended, or is given up. */
+static void note_id(struct core_txn *txn)
+{
+    const struct core *core = txn->core;
+    struct session_mark mark = call_mark(txn->core, txn->request);
+    size_t home = SIZE_MAX;
+    struct batch_item item;
+    if (!core->topology || mark.client_time == 0) {
+        return; /* never sent */
+    }
+    for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
+        size_t partition = topology_locate(core->topology, item.key);
+        home = partition < home ? partition : home;
+    }
+    uint32_t group = txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
+    snprintf(txn->outcome.id, sizeof txn->outcome.id, "%016lx%016lx-%lx-%lx-%x",
+             core->session.id_high, core->session.id_low, mark.number, mark.client_time, group);
+}
+
+/* Whether a question may have failed only because time ended: nodes answer that a little earlier (operation_answer_due_us), and what they
+ * say then, that no primary was elected in time, is seldom why. */
+static bool is_time_over(const struct core_txn *txn)
+{
+    uint64_t fifth = txn->timeout_us / 5;
+    return txn->core->now_us + (fifth < CORE_WORD_US ? fifth : CORE_WORD_US) >= txn->deadline_us;
+}
+
+/* Whether time ended while others held the keys, again and again. A node says ERR_LOCKED only when
+ * its own deadline has passed, which is earlier with each node that the step was forwarded to. */
+static bool is_crowded_out(const struct core_txn *txn, int status)
+{
+    bool is_late = is_time_over(txn) && (status == ERR_UNAVAILABLE || status == ERR_TIMEOUT);
+    return txn->attempts > 0 && (is_late || status == ERR_LOCKED);
+}
+
+static void on_names(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    if (status != 0) {
+        finish(txn, status);
+    } else {
+        try(txn);
+    }
+}
+
+/* Some of its keys are names, or aren't any more what they were: it is told apart which, and tried again. False: it can't be. */
+static bool find_names(struct core_txn *txn, int status, size_t failed)
+{
+    bool is_due = status == ERR_LINKED ||
+                  (txn->names && is_refusal(status) && txn_names_is_ours(txn->names, failed));
+    if (!is_due || txn->stage || ++txn->attempts >= ATTEMPTS_MAX ||
+        txn->core->now_us >= txn->deadline_us) {
+        return false;
+    }
+    txn_names_free(txn->names);
+    txn->names = txn_names_find(txn->core, buf_span(&txn->batch), left_ms(txn), on_names, txn);
+    return txn->names != NULL;
+}
+
+static void on_tried(void *arg, struct cairn_result *result)
+{
+    struct core_txn *txn = arg;
+    int status = result->status == ERR_UNKNOWN_VERB /* of a node that is older than transactions */
+                     ? ERR_UNSUPPORTED
+                     : is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
+    note_id(txn);
+    if (status == ERR_ABORTED && ++txn->attempts < ATTEMPTS_MAX &&
+        txn->core->now_us < txn->deadline_us) {
+        try(txn);
+        return;
+    }
+    if (find_names(txn, status, result->meta.size & UINT32_MAX)) {
+        return;
+    }
+    txn->outcome.version = status == 0 ? result->meta.version : 0;
+    txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED ? 0
+                          : txn->stage ? stage_item(txn->stage, result->meta.size)
+                                       : result->meta.size & UINT32_MAX;
+    if (is_refusal(status) && txn->read_count > 0) {
+        txn->outcome.status = status;
+        read_else(txn);
+        return;
+    }
+    finish(txn, status);
+}
+
+static void try(struct core_txn *txn)
+{
+    buf_clear(&txn->judgement);
+    struct core_question question = { .verb = CORE_TXN,
+                                      .is_patient = txn->attempts > 0,
+                                      .is_staged = txn->stage != NULL,
+                                      .key = txn->home,
+                                      .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
+                                      .timeout_ms = left_ms(txn) };
+    int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
+    if (status) {
+        finish(txn, status);
+    }
+}
+
+/* --- Large ones */
+
+/* What is not in the stage goes there; when the nodes have all of it, the transaction is tried. */
+static void fill_stage(void *arg)
+{
+    struct core_txn *txn = arg;
+    struct batch_item item;
+    if (txn->moved) { /* the caller still writes */
+        txn->moved(txn->moved_arg);
+        return;
+    }
+    int status = stage_status(txn->stage);
+    while (status == 0 && batch_next(&txn->rest, &item)) {
+        int added = stage_add(txn->stage, &item);
+        status = added < 0 ? added : stage_status(txn->stage);
+    }
+    status = status == 0 ? stage_end(txn->stage) : status;
+    if (status == CORE_LOAD_WAITS) {
+        return;
+    }
+    if (status == 0 && !stage_name(txn->stage, &txn->named)) {
+        status = ERR_NO_MEMORY;
+    }
+    if (status != 0) {
+        finish(txn, status);
+        return;
+    }
+    txn->deadline_us = txn->core->now_us + txn->timeout_us; /* sending took what it took */
+    try(txn);
+}
+
+/* --- Instead of the writes */
+
+/* Whether the item says something of what is there. */
+static bool has_condition(const struct batch_item *item)
+{
+    return item->condition != BATCH_ALWAYS || item->kind == BATCH_SETATTR;
+}
+
+/* Would the transaction's conditions hold for what was read? */
+static bool do_conditions_hold(const struct core_txn *txn, const struct cairn_result *results)
+{
+    struct batch_item item;
+    size_t at = 0;
+    for (struct span rest = buf_span(&txn->batch); batch_next(&rest, &item);) {
+        if (!has_condition(&item)) {
+            continue;
+        }
+        const struct cairn_result *result = &results[txn->places[at++]];
+        bool exists = result->status == 0;
+        bool holds =
+            item.condition == BATCH_IF_ABSENT    ? !exists
+            : item.condition == BATCH_IF_VERSION ? exists && result->meta.version == item.version
+            : item.condition == BATCH_IF_VALUE
+                ? exists && span_equal(span_of(result->value, result->value_size), item.expected) &&
+                      (item.version == 0 || result->meta.version == item.version)
+                : exists;
+        if (!holds) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Keeps what the caller asked for. False: there is no memory. */
+static bool keep_reads(struct core_txn *txn, struct cairn_result *results)
+{
+    cairn_outcome_free(&txn->outcome);
+    txn->outcome.reads =
+        mem_try_zalloc(txn->core->gate, (txn->read_count + 1) * sizeof *txn->outcome.reads);
+    if (!txn->outcome.reads) {
+        return false;
+    }
+    memcpy(txn->outcome.reads, results, txn->read_count * sizeof *results);
+    memset(results, 0, txn->read_count * sizeof *results);  /* the values are ours now */
+    txn->outcome.reads[txn->read_count].status = INT32_MIN; /* where it ends */
+    return true;
+}
+
+static void on_judged(void *arg, struct cairn_result *result)
+{
+    struct core_txn *txn = arg;
+    if (result->status == 0 ||
+        result->status == ERR_LINKED) { /* of names it isn't known whether all was there at once */
+        finish(txn, txn->outcome.status);
+    } else if ((is_refusal(result->status) || result->status == ERR_ABORTED) &&
+               txn->core->now_us < txn->deadline_us) {
+        read_else(txn);
+    } else {
+        /* Nothing was to be written, whatever became of the question. */
+        bool is_late = result->status == ERR_UNKNOWN_OUTCOME || result->status == ERR_LOCKED ||
+                       is_time_over(txn);
+        cairn_outcome_free(&txn->outcome);
+        finish(txn, is_late ? ERR_TIMEOUT : result->status);
+    }
+}
+
+/* Checks that all that was read has the version that it had. False: there is no memory. */
+static bool judge_reads(struct core_txn *txn, const struct cairn_result *results)
+{
+    buf_clear(&txn->judgement);
+    for (size_t i = 0; i < txn->asked_count; i++) {
+        struct batch_item item = { .kind = BATCH_CHECK,
+                                   .condition =
+                                       results[i].status == 0 ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
+                                   .version = results[i].status == 0 ? results[i].meta.version : 0,
+                                   .key = span_of(txn->asked[i].key, txn->asked[i].key_size) };
+        size_t size = batch_item_size(&item);
+        if (!buf_try_reserve(&txn->judgement, txn->core->gate, size)) {
+            return false;
+        }
+        batch_item_pack(buf_extend(&txn->judgement, size), &item);
+    }
+    struct core_question question = { .verb = CORE_TXN,
+                                      .is_patient = true,
+                                      .key = txn->home,
+                                      .value = buf_span(&txn->judgement),
+                                      .timeout_ms = left_ms(txn) };
+    return call_submit_question(txn->core, &question, on_judged, txn, &txn->request) == 0;
+}
+
+static void on_read(void *arg, struct cairn_result *results, size_t count)
+{
+    struct core_txn *txn = arg;
+    for (size_t i = 0; i < count; i++) {
+        if (results[i].status != 0 && results[i].status != ERR_NOT_FOUND) {
+            finish(txn, results[i].status);
+            return;
+        }
+    }
+    if (do_conditions_hold(txn, results)) { /* nothing was written: it may be tried once more */
+        try(txn);
+        return;
+    }
+    bool is_judged = count > 1;
+    if ((is_judged && !judge_reads(txn, results)) || !keep_reads(txn, results)) {
+        finish(txn, ERR_NO_MEMORY);
+    } else if (!is_judged) {
+        finish(txn, txn->outcome.status);
+    }
+}
+
+static void read_else(struct core_txn *txn)
+{
+    for (size_t i = 0; i < txn->asked_count; i++) {
+        txn->asked[i].timeout_ms = left_ms(txn);
+    }
+    int status = core_submit_many(txn->core, txn->asked, txn->asked_count, on_read, txn,
+                                  txn->core->now_us, &txn->request);
+    if (status) {
+        finish(txn, status);
+    }
+}
+
+/* --- Beginning */
+
+/* 1, of one that is written item by item: there is something to send. */
+static int add_item(struct core_txn *txn, const struct batch_item *item)
+{
+    struct mem_gate *gate = txn->core->gate;
+    if (item->key.size == 0) {
+        return ERR_KEY_EMPTY;
+    }
+    if (item->key.size > LIMIT_KEY_BYTES) {
+        return ERR_KEY_TOO_LONG;
+    }
+    if (item->value.size > LIMIT_VALUE_BYTES || item->expected.size > LIMIT_VALUE_BYTES) {
+        return ERR_VALUE_TOO_LARGE;
+    }
+    if (txn->stage) {
+        return stage_add(txn->stage, item);
+    }
+    size_t size = batch_item_size(item);
+    if (txn->batch.size + size > BATCH_BYTES_MAX) {
+        return ERR_LIMIT;
+    }
+    if (!buf_try_reserve(&txn->batch, gate, size)) {
+        return ERR_NO_MEMORY;
+    }
+    batch_item_pack(buf_extend(&txn->batch, size), item);
+    return 0;
+}
+
+static int add_check(struct core_txn *txn, const struct cairn_check *check)
+{
+    struct batch_item item = { .kind = BATCH_CHECK,
+                               .condition = (uint8_t)check->condition,
+                               .version = check->condition == CAIRN_IF_VERSION ? check->version : 0,
+                               .key = span_of(check->key, check->key_size),
+                               .expected = check->condition == CAIRN_IF_VALUE
+                                               ? span_of(check->value, check->value_size)
+                                               : span_of(NULL, 0) };
+    bool is_right = check->condition > CAIRN_ALWAYS && check->condition <= CAIRN_IF_VALUE;
+    return is_right ? add_item(txn, &item) : ERR_USAGE;
+}
+
+/* What names a large value goes to another key: see batch.h and request/verb_txn.c. A value that only came with the attributes of one is none. */
+static bool is_reference(const struct cairn_request *request)
+{
+    struct reference reference;
+    return request->attributes.form == CAIRN_LARGE && request->verb != CAIRN_SETATTR &&
+           reference_unpack(span_of(request->value, request->value_size), &reference);
+}
+
+static int add_write(struct core_txn *txn, const struct cairn_request *request)
+{
+    bool is_moved = is_reference(request);
+    const struct cairn_result *replaced =
+        request->condition == CAIRN_IF_VALUE ? request->replaced : NULL;
+    static const uint8_t kinds[] = {
+        [CAIRN_PUT] = BATCH_PUT, [CAIRN_DELETE] = BATCH_DELETE, [CAIRN_SETATTR] = BATCH_SETATTR
+    };
+    if (request->verb < CAIRN_PUT || request->verb > CAIRN_SETATTR ||
+        (request->condition == CAIRN_IF_VALUE ? !replaced || request->verb != CAIRN_PUT
+                                              : (unsigned)request->condition > CAIRN_IF_PRESENT) ||
+        request->attributes.mask >= 2 * CAIRN_ATTR_TTL ||
+        (request->verb != CAIRN_PUT && request->value_size > 0 && !is_moved) ||
+        (request->verb == CAIRN_DELETE && request->attributes.mask != 0 && !is_moved) ||
+        (request->verb == CAIRN_SETATTR && request->attributes.mask == 0)) {
+        return ERR_USAGE;
+    }
+    struct batch_item item = { .kind = kinds[request->verb],
+                               .condition = (uint8_t)request->condition,
+                               .version =
+                                   request->condition == CAIRN_IF_VERSION ? request->version : 0,
+                               .attributes = attributes_of_caller(&request->attributes),
+                               .fence = !replaced && request->consistency == CAIRN_LINEARIZABLE
+                                            ? request->fence
+                                            : 0,
+                               .key = span_of(request->key, request->key_size),
+                               .value = span_of(request->value, request->value_size) };
+    if (replaced) {
+        item.version = replaced->meta.version;
+        item.expected = span_of(replaced->value, replaced->value_size);
+    }
+    if (is_moved && request->verb == CAIRN_PUT) {
+        item.attributes.form = FORM_MOVED;
+        item.attributes.mask |= ATTRIBUTE_FLAGS;
+    } else if (is_moved) {
+        item.condition = BATCH_IF_VALUE;
+        item.expected = item.value;
+        item.value = span_of(NULL, 0);
+        item.attributes = (struct attributes){ 0 };
+    }
+    return add_item(txn, &item);
+}
+
+/* Where the condition's key is asked for. */
+static uint32_t place_condition(struct core_txn *txn, const struct batch_item *item)
+{
+    enum { LOOKED_AT = 64 }; /* a key that is asked for twice only costs */
+    size_t at = 0, end = txn->asked_count < LOOKED_AT ? txn->asked_count : LOOKED_AT;
+    while (at < end &&
+           !span_equal(item->key, span_of(txn->asked[at].key, txn->asked[at].key_size))) {
+        at++;
+    }
+    at = at == end ? txn->asked_count++ : at;
+    struct cairn_request *asked = &txn->asked[at];
+    if (!asked->key) {
+        *asked = (struct cairn_request){ .verb = CAIRN_GET_META,
+                                         .key = item->key.data,
+                                         .key_size = item->key.size };
+    }
+    asked->verb = item->condition == BATCH_IF_VALUE ? CAIRN_GET : asked->verb;
+    if (item->condition == BATCH_IF_VALUE && item->kind == BATCH_DELETE) {
+        asked->attributes.form = CAIRN_LARGE;
+    }
+    return (uint32_t)at;
+}
+
+/* What is read when a condition fails: what the caller wants to see, and the keys of all conditions. */
+static int add_reads(struct core_txn *txn, const struct cairn_transaction *transaction)
+{
+    size_t count = transaction->read_count, bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct cairn_request *read = &transaction->reads[i];
+        if (read->verb > CAIRN_GET_META || read->condition ||
+            read->consistency != CAIRN_LINEARIZABLE) {
+            return ERR_USAGE;
+        }
+        bytes += read->key_size;
+    }
+    txn->read_count = txn->asked_count = count;
+    txn->asked = mem_try_zalloc(txn->core->gate,
+                                (count + transaction->check_count + transaction->write_count) *
+                                    sizeof *txn->asked);
+    txn->places =
+        mem_try_zalloc(txn->core->gate, (transaction->check_count + transaction->write_count + 1) *
+                                            sizeof *txn->places);
+    if (!txn->asked || !txn->places || !buf_try_reserve(&txn->keys, txn->core->gate, bytes)) {
+        return ERR_NO_MEMORY;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct cairn_request *read = &transaction->reads[i];
+        uint8_t *key = buf_extend(&txn->keys, read->key_size);
+        memcpy(key, read->key, read->key_size);
+        txn->asked[i] =
+            (struct cairn_request){ .verb = read->verb, .key = key, .key_size = read->key_size };
+    }
+    struct batch_item item;
+    size_t conditions = 0;
+    for (struct span rest = buf_span(&txn->batch); batch_next(&rest, &item);) {
+        if (has_condition(&item)) {
+            txn->places[conditions++] = place_condition(txn, &item);
+        }
+    }
+    return 0;
+}
+
+static int fill(struct core_txn *txn, const struct cairn_transaction *transaction)
+{
+    int status = 0;
+    for (size_t i = 0; i < transaction->check_count && status == 0; i++) {
+        status = add_check(txn, &transaction->checks[i]);
+    }
+    for (size_t i = 0; i < transaction->write_count && status == 0; i++) {
+        status = add_write(txn, &transaction->writes[i]);
+    }
+    struct batch_item first;
+    struct span rest = buf_span(&txn->batch);
+    if (status == 0 && !batch_next(&rest, &first)) {
+        status = ERR_USAGE; /* nothing to do */
+    }
+    txn->home = status == 0 ? first.key : span_of(NULL, 0);
+    return status == 0 && transaction->read_count > 0 ? add_reads(txn, transaction) : status;
+}
+
+int core_transact(struct core *core, const struct cairn_transaction *transaction,
+                  cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+{
+    struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
+    if (!txn) {
+        core_set_error(core, ERR_NO_MEMORY, NULL);
+        return ERR_NO_MEMORY;
+    }
+    uint32_t timeout_ms = transaction->timeout_ms ? transaction->timeout_ms : core->timeout_ms;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    txn->core = core;
+    txn->done = done;
+    txn->arg = arg;
+    txn->timeout_us = (uint64_t)timeout_ms * 1000;
+    txn->deadline_us = core->now_us + txn->timeout_us;
+    int status = fill(txn, transaction);
+    bool is_large =
+        txn->batch.size > core->frame_bytes &&
+        (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
+    if (status == 0 && is_large) {
+        txn->rest = buf_span(&txn->batch);
+        status = stage_new(core, fill_stage, txn, &txn->stage);
+    } else if (status == 0) {
+        struct core_question question = { .verb = CORE_TXN,
+                                          .key = txn->home,
+                                          .value = buf_span(&txn->batch),
+                                          .timeout_ms = timeout_ms };
+        status = call_submit_question(core, &question, on_tried, txn, &txn->request);
+    }
+    if (status) {
+        core_set_error(core, status, name_limit(status));
+        txn_free(txn);
+        return status;
+    }
+    *out = txn;
+    return 0;
+}
+
+void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
+{
+    if (txn->judgement.size == 0) { /* else it has ended, and a question about reads is under way */
+        note_id(txn);
+    }
+    memcpy(id, txn->outcome.id, sizeof txn->outcome.id);
+    core_abandon(core, txn->request);
+    txn_free(txn);
+}
+
+/* --- Item by item */
+
+static void on_commit(void *arg, int status, const struct frame *frame)
+{
+    struct core_txn *txn = arg;
+    txn->moved = NULL;
+    if (status) {
+        finish(txn, status);
+    } else {
+        fill_stage(txn);
+    }
+}
+
+int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint64_t now_us,
+                   struct core_txn **out)
+{
+    struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    int status = txn ? stage_new(core, fill_stage, txn, &txn->stage) : ERR_NO_MEMORY;
+    if (status) {
+        core_set_error(core, status, NULL);
+        mem_free(txn);
+        return status;
+    }
+    txn->core = core;
+    txn->moved = moved;
+    txn->moved_arg = arg;
+    *out = txn;
+    return 0;
+}
+
+int core_load_add(struct core_txn *txn, const struct cairn_request *write,
+                  const struct cairn_check *check, uint64_t now_us)
+{
+    struct core *core = txn->core;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    int status = stage_status(txn->stage);
+    if (status == 0 && txn->keys.size == 0) { /* where the transaction goes */
+        struct span key =
+            write ? span_of(write->key, write->key_size) : span_of(check->key, check->key_size);
+        if (!buf_try_reserve(&txn->keys, core->gate, key.size)) {
+            return ERR_NO_MEMORY;
+        }
+        buf_append_span(&txn->keys, key);
+        txn->home = buf_span(&txn->keys);
+    }
+    status = status ? status : write ? add_write(txn, write) : add_check(txn, check);
+    if (status < 0) {
+        core_set_error(core, status, name_limit(status));
+    }
+    return status;
+}
+
+int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_transaction done,
+                     void *arg, uint64_t now_us)
+{
+    struct core *core = txn->core;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    txn->done = done;
+    txn->arg = arg;
+    txn->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
+    return txn->keys.size == 0 ? ERR_USAGE
+                               : core_want_topology(core, on_commit, txn, core->timeout_ms,
+                                                    core->now_us, &txn->request);
+}
+
+/* --- Outcomes */
+
+int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *arg, uint64_t now_us,
+                     uint64_t *request_id)
+{
+    Cairn__V1__OutcomeRequest message = CAIRN__V1__OUTCOME_REQUEST__INIT;
+    Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
+    unsigned long high, low, number, client_time;
+    unsigned group;
+    int end = 0;
+    if (sscanf(id, "%16lx%16lx-%lx-%lx-%x%n", &high, &low, &number, &client_time, &group, &end) !=
+            5 ||
+        id[end] != '\0' || number == 0) {
+        core_set_error(core, ERR_USAGE, "this is no transaction's id");
+        return ERR_USAGE;
+    }
+    session.id_high = high;
+    session.id_low = low;
+    session.number = number;
+    session.client_time = client_time;
+    message.session = &session;
+    message.group = group;
+    uint8_t packed[128];
+    CHECK(message_size(&message.base) <= sizeof packed);
+    size_t size = message_size(&message.base);
+    message_pack(&message.base, packed);
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    struct core_question question = { .verb = CORE_OUTCOME,
+                                      .key = span_of_string(id), /* any node can ask */
+                                      .value = span_of(packed, size),
+                                      .timeout_ms = core->timeout_ms };
+    return call_submit_question(core, &question, done, arg, request_id);
+}

@@ -1,0 +1,326 @@
+/* Transactions that meet names (base/name.h). They are sent as they were written, and most never hear of names. If one is refused with ERR_LINKED, the names
+ * among its keys are found out, and it is sent once more with other items in their place:
+ *
+ *   a condition        on the content
+ *   a put, a setattr   of the content, if that is there
+ *   a delete           of the name's own record; the number of names falls, or the content goes, too
+ *
+ * Each name that is spoken of must still be what it was: that is a condition more. All that is added stands behind the caller's items, so that their numbers
+ * stay. If one of those conditions fails, everything is found out anew. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/batch.h"
+#include "client/core_private.h"
+#include "client/features/names.h"
+
+struct named_item {
+    struct cairn_meta name; /* of the key; form 0: it is no name */
+    uint64_t count, count_version;
+    uint32_t deleted; /* names of the content of which this is the first that is deleted */
+    bool is_written;  /* the content is, by this item */
+    bool is_ours;     /* a failure of this item says nothing of the caller's conditions */
+};
+
+struct txn_names {
+    struct core *core;
+    struct span batch; /* the caller's, as are the keys in it */
+    size_t count;
+    struct named_item *items;
+    struct buf out;
+    uint64_t request;
+    uint32_t timeout_ms;
+    void (*done)(void *arg, int status);
+    void *arg;
+};
+
+static bool add(struct txn_names *names, const struct batch_item *item)
+{
+    size_t size = batch_item_size(item);
+    if (!buf_try_reserve(&names->out, names->core->gate, size)) {
+        return false;
+    }
+    batch_item_pack(buf_extend(&names->out, size), item);
+    return true;
+}
+
+static struct batch_item check_name(const struct named_item *named, struct span key)
+{
+    return (struct batch_item){ .kind = BATCH_CHECK,
+                                .condition = BATCH_IF_VERSION,
+                                .version = named->name.version,
+                                .key = key };
+}
+
+/* The caller means the content. */
+static bool is_followed(const struct named_item *named, const struct batch_item *item)
+{
+    return named->name.attributes.form == CAIRN_NAME && item->condition != BATCH_IF_ABSENT &&
+           !(item->version & NAME_VERSION);
+}
+
+static bool is_deletion(const struct named_item *named, const struct batch_item *item)
+{
+    return item->kind == BATCH_DELETE && is_followed(named, item);
+}
+
+/* The first item that has to do with the same content, of those before `end`; or `end`. */
+static size_t find_same(const struct txn_names *names, size_t end, bool is_written)
+{
+    uint64_t number = name_number(&names->items[end].name);
+    for (size_t i = 0; i < end; i++) {
+        const struct named_item *at = &names->items[i];
+        if ((is_written ? at->is_written : at->deleted > 0) && name_number(&at->name) == number) {
+            return i;
+        }
+    }
+    return end;
+}
+
+/* Puts what the caller's item means in its place. 0, ERR_LINKED, ERR_NO_MEMORY. */
+static int place(struct txn_names *names, size_t index, const struct batch_item *from)
+{
+    struct named_item *named = &names->items[index];
+    struct batch_item item = *from;
+    if (!is_followed(named, from)) {
+        return add(names, &item) ? 0 : ERR_NO_MEMORY;
+    }
+    struct name_key key = name_key_of(name_number(&named->name), "");
+    bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
+    if (from->kind == BATCH_DELETE && from->fence != 0) {
+        return ERR_LINKED; /* as outside of transactions */
+    }
+    if (from->kind == BATCH_DELETE) {
+        names->items[find_same(names, index, false)].deleted++;
+    }
+    if (from->kind == BATCH_PUT || from->kind == BATCH_SETATTR) {
+        bool ends = (from->attributes.mask & ATTRIBUTE_EXPIRES) &&
+                    from->attributes.expires_at_us != ATTRIBUTE_END_KEPT &&
+                    (from->attributes.expires_at_us || from->attributes.ttl);
+        /* Or it would be written twice, or become a name itself. */
+        if (ends || attributes_are_name(&from->attributes) ||
+            find_same(names, index, true) != index) {
+            return ERR_LINKED;
+        }
+        named->is_written = true;
+        named->is_ours = !has_condition;
+        item.condition = has_condition ? from->condition : (uint8_t)BATCH_IF_PRESENT;
+        item.key = span_of_string(key.text);
+    } else if (has_condition) {
+        item.kind = BATCH_CHECK;
+        item.key = span_of_string(key.text);
+    } else {
+        item = check_name(named, from->key);
+        item.kind = from->kind;
+        named->is_ours = true;
+    }
+    return add(names, &item) ? 0 : ERR_NO_MEMORY;
+}
+
+/* What goes with it, behind the caller's items. */
+static bool append(struct txn_names *names, size_t index, const struct batch_item *from)
+{
+    const struct named_item *named = &names->items[index];
+    bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
+    bool is_there = from->kind != BATCH_PUT && from->kind != BATCH_SETATTR && !has_condition;
+    if (!is_followed(named, from) || is_there) {
+        return true; /* it speaks of the name itself */
+    }
+    struct batch_item item = check_name(named, from->key);
+    item.kind = from->kind == BATCH_DELETE ? BATCH_DELETE : BATCH_CHECK;
+    return add(names, &item);
+}
+
+/* A content has lost names. 0, ERR_LINKED, ERR_NO_MEMORY. */
+static int release(struct txn_names *names, size_t index)
+{
+    const struct named_item *named = &names->items[index];
+    if (named->deleted == 0) {
+        return 0;
+    }
+    uint64_t number = name_number(&named->name);
+    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
+    char text[NAME_COUNT_BYTES];
+    bool is_last = named->count <= named->deleted;
+    struct batch_item item = { .kind = is_last ? BATCH_DELETE : BATCH_PUT,
+                               .condition =
+                                   named->count_version ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
+                               .version = named->count_version,
+                               .key = span_of_string(count.text) };
+    if (!is_last) {
+        snprintf(text, sizeof text, "%llu", (unsigned long long)(named->count - named->deleted));
+        item.value = span_of_string(text);
+    }
+    if (!add(names, &item)) {
+        return ERR_NO_MEMORY;
+    }
+    for (size_t i = 0; is_last && i < names->count; i++) {
+        if (names->items[i].is_written && name_number(&names->items[i].name) == number) {
+            return ERR_LINKED;
+        }
+    }
+    struct batch_item go = { .kind = BATCH_DELETE, .key = span_of_string(content.text) };
+    return !is_last || add(names, &go) ? 0 : ERR_NO_MEMORY;
+}
+
+static void make(struct txn_names *names)
+{
+    struct batch_item item;
+    size_t index = 0;
+    int status = 0;
+    for (struct span rest = names->batch; status == 0 && batch_next(&rest, &item); index++) {
+        status = place(names, index, &item);
+    }
+    index = 0;
+    for (struct span rest = names->batch; status == 0 && batch_next(&rest, &item); index++) {
+        status = append(names, index, &item) ? 0 : ERR_NO_MEMORY;
+    }
+    for (index = 0; status == 0 && index < names->count; index++) {
+        status = release(names, index);
+    }
+    names->done(names->arg, status);
+}
+
+/* --- Finding out */
+
+static void submit(struct txn_names *names, const struct cairn_request *asks, size_t count,
+                   cairn_done_many done)
+{
+    int status = core_submit_many(names->core, asks, count, done, names, names->core->now_us,
+                                  &names->request);
+    if (status != 0) {
+        names->request = 0;
+        names->done(names->arg, status);
+    }
+}
+
+/* 0, or what keeps us from knowing. */
+static int judge(const struct cairn_result *results, size_t count)
+{
+    int status = 0;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        status = results[i].status == ERR_NOT_FOUND ? 0 : results[i].status;
+    }
+    return status;
+}
+
+static void on_counts(void *arg, struct cairn_result *results, size_t count)
+{
+    struct txn_names *names = arg;
+    struct batch_item item;
+    size_t index = 0, at = 0;
+    names->request = 0;
+    int status = judge(results, count);
+    if (status != 0) {
+        names->done(names->arg, status);
+        return;
+    }
+    for (struct span rest = names->batch; batch_next(&rest, &item); index++) {
+        struct named_item *named = &names->items[index];
+        if (is_deletion(named, &item)) {
+            named->count = name_read_count(&results[at]);
+            named->count_version = results[at].status == 0 ? results[at].meta.version : 0;
+            at++;
+        }
+    }
+    make(names);
+}
+
+static void on_names(void *arg, struct cairn_result *results, size_t count)
+{
+    struct txn_names *names = arg;
+    struct mem_gate *gate = names->core->gate;
+    struct cairn_request *asks = mem_try_zalloc(gate, (count + 1) * sizeof *asks);
+    struct name_key *keys = mem_try_zalloc(gate, (count + 1) * sizeof *keys);
+    struct batch_item item;
+    size_t index = 0, asked = 0;
+    names->request = 0;
+    int status = !asks || !keys ? ERR_NO_MEMORY : judge(results, count);
+    for (struct span rest = names->batch; status == 0 && batch_next(&rest, &item); index++) {
+        struct named_item *named = &names->items[index];
+        if (results[index].status == 0 && results[index].meta.attributes.form == CAIRN_NAME) {
+            named->name = results[index].meta;
+        }
+        if (is_deletion(named, &item)) {
+            keys[asked] = name_key_of(name_number(&named->name), NAME_COUNT);
+            asks[asked] = (struct cairn_request){ .verb = CAIRN_GET,
+                                                  .key = keys[asked].text,
+                                                  .key_size = strlen(keys[asked].text),
+                                                  .timeout_ms = names->timeout_ms };
+            asked++;
+        }
+    }
+    if (status != 0) {
+        names->done(names->arg, status);
+    } else if (asked > 0) {
+        submit(names, asks, asked, on_counts);
+    } else {
+        make(names);
+    }
+    mem_free(asks);
+    mem_free(keys);
+}
+
+struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t timeout_ms,
+                                 void (*done)(void *arg, int status), void *arg)
+{
+    struct txn_names *names = MEM_TRY_NEW(core->gate, struct txn_names);
+    struct batch_item item;
+    size_t count = 0;
+    for (struct span rest = batch; batch_next(&rest, &item);) {
+        count++;
+    }
+    struct cairn_request *asks = mem_try_zalloc(core->gate, (count + 1) * sizeof *asks);
+    struct named_item *items = mem_try_zalloc(core->gate, (count + 1) * sizeof *items);
+    if (!names || !asks || !items) {
+        mem_free(names);
+        mem_free(asks);
+        mem_free(items);
+        return NULL;
+    }
+    *names = (struct txn_names){ .core = core,
+                                 .batch = batch,
+                                 .count = count,
+                                 .items = items,
+                                 .timeout_ms = timeout_ms,
+                                 .done = done,
+                                 .arg = arg };
+    count = 0;
+    for (struct span rest = batch; batch_next(&rest, &item); count++) {
+        asks[count] = (struct cairn_request){ .verb = CAIRN_GET_META,
+                                              .key = item.key.data,
+                                              .key_size = item.key.size,
+                                              .attributes.form = CAIRN_NAME,
+                                              .timeout_ms = timeout_ms };
+    }
+    int status =
+        core_submit_many(core, asks, count, on_names, names, core->now_us, &names->request);
+    mem_free(asks);
+    if (status != 0) {
+        txn_names_free(names);
+        return NULL;
+    }
+    return names;
+}
+
+struct span txn_names_batch(const struct txn_names *names)
+{
+    return buf_span(&names->out);
+}
+
+bool txn_names_is_ours(const struct txn_names *names, size_t failed)
+{
+    return failed >= names->count || names->items[failed].is_ours;
+}
+
+void txn_names_free(struct txn_names *names)
+{
+    if (names) {
+        if (names->request) {
+            core_abandon(names->core, names->request);
+        }
+        buf_fini(&names->out);
+        mem_free(names->items);
+        mem_free(names);
+    }
+}

@@ -1,0 +1,292 @@
+/* See lookup.h.
+ *
+ * getaddrinfo waits for name servers, by default 5 s for each and twice, and nothing can end it. cairn.h promises its users that no
+ * call outlasts its timeout and that event-driven calls never wait; and no threads, for hosts that can't bear them: because of signals
+ * that arrive in the wrong one, and of data that two of them touch. So a name is looked up by a thread that can do neither: all signals
+ * are blocked in it, it has its own copy of the name and one end of a socket pair, sends the answer there, and ends. Addresses
+ * in numbers, and names that were found before, need none.
+ *
+ * Not a child process: hosts would get its SIGCHLD, or wait for it in the place of their own, and forking a PostgreSQL backend
+ * copies the tables of all its shared memory. Not getaddrinfo_a: threads as well, which stay. Not a resolver library: it doesn't
+ * know what nsswitch.conf may name (mdns, the own host, containers), and what ping finds this must find.
+ *
+ * An address is kept as long as it works. After LOOKUP_FRESH_US, and when a connection failed, the name is looked up again, while the
+ * old addresses are still used: a node that moved is found one attempt later, and a dead name server harms nobody who knows
+ * the way. */
+#include "client/transport/lookup.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <pthread.h>
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/limits.h"
+#include "base/mem.h"
+
+enum {
+    LOOKUP_FRESH_US = 60 * 1000 * 1000,
+    LOOKUP_AGAIN_US = 1000 * 1000, /* between two questions for one name */
+    LOOKUP_HOSTS_MAX = 4 * LIMIT_NODES,
+    HOST_BYTES = 256,
+};
+
+/* What the thread has to itself. */
+struct question {
+    char name[HOST_BYTES];
+    int fd;
+};
+
+struct answer {
+    int code; /* EAI_… */
+    size_t count;
+    struct address addresses[LOOKUP_ADDRESSES_MAX];
+};
+
+/* --- Asking the system */
+
+static void answer_add(struct answer *answer, const struct sockaddr *from)
+{
+    struct address *address = &answer->addresses[answer->count];
+    if (from->sa_family == AF_INET) {
+        memcpy(address->bytes, &((const struct sockaddr_in *)from)->sin_addr, 4);
+    } else if (from->sa_family == AF_INET6) {
+        const struct sockaddr_in6 *six = (const struct sockaddr_in6 *)from;
+        memcpy(address->bytes, &six->sin6_addr, 16);
+        address->scope = six->sin6_scope_id;
+    } else {
+        return;
+    }
+    address->family = from->sa_family;
+    answer->count++;
+}
+
+/* No AI_ADDRCONFIG: a machine with nothing but loopback has no "configured" address, and would not find itself. */
+static void ask_system(const char *name, int flags, struct answer *out)
+{
+    struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = flags };
+    struct addrinfo *found = NULL;
+    memset(out, 0, sizeof *out);
+    out->code = getaddrinfo(name, NULL, &hints, &found);
+    if (out->code) {
+        return;
+    }
+    for (const struct addrinfo *at = found; at && out->count < LOOKUP_ADDRESSES_MAX;
+         at = at->ai_next) {
+        answer_add(out, at->ai_addr);
+    }
+    freeaddrinfo(found);
+}
+
+static void *question_main(void *arg)
+{
+    struct question *question = arg;
+    struct answer answer;
+    ask_system(question->name, 0, &answer);
+    send(question->fd, &answer, sizeof answer, MSG_NOSIGNAL); /* perhaps nobody listens any more */
+    close(question->fd);
+    mem_free(question);
+    return NULL;
+}
+
+static bool question_start(struct question *question)
+{
+    pthread_attr_t attributes;
+    pthread_t thread;
+    sigset_t all;
+    sigfillset(&all);
+    if (pthread_attr_init(&attributes)) {
+        return false;
+    }
+    bool is_started = pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED) == 0 &&
+                      pthread_attr_setsigmask_np(&attributes, &all) == 0 &&
+                      pthread_create(&thread, &attributes, question_main, question) == 0;
+    pthread_attr_destroy(&attributes);
+    return is_started;
+}
+
+static void host_ask(struct host *host, uint64_t now_us)
+{
+    int pair[2];
+    struct question *question = MEM_TRY_NEW(NULL, struct question);
+    host->trouble = "no memory or descriptor to look up the name";
+    if (!question || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair)) {
+        mem_free(question);
+        return;
+    }
+    strcpy(question->name, host->name); /* lookup_find judged its size */
+    question->fd = pair[1];
+    if (!question_start(question)) {
+        host->trouble = "no thread to look up the name";
+        close(pair[0]);
+        close(pair[1]);
+        mem_free(question);
+        return;
+    }
+    host->fd = pair[0];
+    host->asked_us = now_us;
+    host->was_refused = false;
+    host->trouble = NULL;
+}
+
+static const char *code_text(int code)
+{
+    return code == EAI_NONAME || code == EAI_NODATA || code == 0 ? "no such host"
+           : code == EAI_AGAIN                                   ? "the name server does not answer"
+                               : "the name could not be looked up";
+}
+
+static void host_learn(struct host *host, const struct answer *answer)
+{
+    if (answer->count > 0) {
+        memcpy(host->addresses, answer->addresses, sizeof host->addresses);
+        host->count = answer->count;
+        host->best = 0;
+        host->trouble = NULL;
+    } else {
+        host->trouble = code_text(answer->code);
+    }
+}
+
+void lookup_take(struct host *host)
+{
+    struct answer answer = { .code = EAI_SYSTEM };
+    if (recv(host->fd, &answer, sizeof answer, MSG_DONTWAIT) != sizeof answer) {
+        answer = (struct answer){ .code = EAI_SYSTEM };
+    }
+    close(host->fd);
+    host->fd = -1;
+    host_learn(host, &answer);
+}
+
+void lookup_doubt(struct host *host)
+{
+    host->was_refused = true;
+}
+
+/* --- The table */
+
+void lookup_init(struct lookup *lookup)
+{
+    list_init(&lookup->hosts);
+    lookup->count = 0;
+}
+
+static void host_free(struct lookup *lookup, struct host *host)
+{
+    list_remove(&host->node);
+    lookup->count--;
+    if (host->fd >= 0) {
+        close(host->fd);
+    }
+    mem_free(host->name);
+    mem_free(host);
+}
+
+void lookup_fini(struct lookup *lookup)
+{
+    while (!list_is_empty(&lookup->hosts)) {
+        host_free(lookup, container_of(lookup->hosts.next, struct host, node));
+    }
+}
+
+/* Nodes may come and go under new names for years. */
+static void lookup_make_room(struct lookup *lookup)
+{
+    LIST_FOR(node, &lookup->hosts)
+    {
+        struct host *host = container_of(node, struct host, node);
+        if (lookup->count >= LOOKUP_HOSTS_MAX && host->users == 0 && host->fd < 0) {
+            host_free(lookup, host);
+            return;
+        }
+    }
+}
+
+static struct host *host_new(struct lookup *lookup, const char *name)
+{
+    size_t size = strlen(name) + 1;
+    struct host *host = MEM_TRY_NEW(NULL, struct host);
+    char *copy = mem_try_alloc(NULL, size);
+    if (!host || !copy) {
+        mem_free(host);
+        mem_free(copy);
+        return NULL;
+    }
+    host->name = memcpy(copy, name, size);
+    host->fd = -1;
+    struct answer answer;
+    ask_system(name, AI_NUMERICHOST, &answer);
+    host->is_numeric = answer.count > 0;
+    if (host->is_numeric || size > HOST_BYTES) {
+        host_learn(host, &answer);
+        host->is_numeric = true;
+    }
+    list_append(&lookup->hosts, &host->node);
+    lookup->count++;
+    return host;
+}
+
+struct host *lookup_find(struct lookup *lookup, const char *name, uint64_t now_us, bool *is_asked)
+{
+    struct host *host = NULL;
+    LIST_FOR(node, &lookup->hosts)
+    {
+        struct host *one = container_of(node, struct host, node);
+        host = strcmp(one->name, name) == 0 ? one : host;
+    }
+    *is_asked = false;
+    if (!host) {
+        lookup_make_room(lookup);
+        host = host_new(lookup, name);
+    }
+    if (!host || host->is_numeric || host->fd >= 0) {
+        return host;
+    }
+    uint64_t age_us = now_us - host->asked_us;
+    if (host->count == 0 || age_us > LOOKUP_FRESH_US ||
+        (host->was_refused && age_us > LOOKUP_AGAIN_US)) {
+        host_ask(host, now_us);
+        *is_asked = host->fd >= 0;
+    }
+    return host;
+}
+
+struct host *lookup_find_fd(const struct lookup *lookup, int fd)
+{
+    LIST_FOR(node, &lookup->hosts)
+    {
+        struct host *host = container_of(node, struct host, node);
+        if (host->fd == fd) {
+            return host;
+        }
+    }
+    return NULL;
+}
+
+bool address_is_loopback(const struct address *address)
+{
+    static const uint8_t six[16] = { [15] = 1 };
+    return address->family == AF_INET ? address->bytes[0] == 127
+                                      : memcmp(address->bytes, six, sizeof six) == 0;
+}
+
+socklen_t address_pack(const struct address *address, uint16_t port, struct sockaddr_storage *out)
+{
+    memset(out, 0, sizeof *out);
+    if (address->family == AF_INET) {
+        struct sockaddr_in *four = (struct sockaddr_in *)out;
+        four->sin_family = AF_INET;
+        four->sin_port = htons(port);
+        memcpy(&four->sin_addr, address->bytes, 4);
+        return sizeof *four;
+    }
+    struct sockaddr_in6 *six = (struct sockaddr_in6 *)out;
+    six->sin6_family = AF_INET6;
+    six->sin6_port = htons(port);
+    six->sin6_scope_id = address->scope;
+    memcpy(&six->sin6_addr, address->bytes, 16);
+    return sizeof *six;
+}

@@ -1,0 +1,522 @@
+/* Nodes that come and go: see join.h.
+ *
+ * Coming. The new node has an id of its own and knows an address or more. It greets there, and says that it wants to join; whoever answers refuses it
+ * for now, but says in the refusal how the cluster began and who is in it: so the new node finds all others, and the one among them that leads the
+ * control group, which adds it to the topology once it has reached it at its address (join_probe.h). As soon as an answer has a topology with its own id it keeps that, and is a node like any other: replicas
+ * come to it by the plan (cluster/plan.h). Nothing of this is written down but the topology; after any crash it is begun anew, with the same id.
+ *
+ * A name belongs to one node, whether that runs or not, and so does an address: whoever asks for them is refused for good. Only somebody who knows
+ * can tell a node that is down from one that has lost its disk: who says that it is to leave. While that goes on it gets another name, and the new
+ * one takes its place.
+ *
+ * Going. A node that is to leave gets weight 0, so that the plan moves all that it holds. Each node tells in its greeting which nodes the groups
+ * here have as members. When nobody names the leaving one any more, and it says itself that nobody reads snapshots there, it is taken out of the
+ * topology; when it hears of that, or greets, it ends. */
+#include "node/membership/join.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "node/membership/join_probe.h"
+#include "node/node_private.h"
+#include "request/snapshot.h"
+
+enum {
+    WISHES_MAX = 8,
+    WISH_US = 5 * 1000 * 1000, /* who doesn't ask again has gone */
+    TELL_US = 2 * 1000 * 1000,
+    /* A node that leaves repeats so often that snapshots are read there; who is silent for so long isn't waited for: it stands still. */
+    READING_US = 2 * 1000 * 1000,
+    SILENT_US = 10 * 1000 * 1000,
+};
+
+struct wish {
+    uint64_t id, boot_id, asked_us;
+    uint32_t weight, weight_option;
+    struct join_probe probe;
+    char name[LIMIT_NAME_BYTES + 1], address[256];
+};
+
+struct join {
+    struct node *node;
+    bool is_under_way;            /* this node joins */
+    struct buf genesis, topology; /* that it will take */
+    struct buf needs;             /* that the others were told last, and for which epoch */
+    uint64_t met_epoch;           /* of the newest topology by which others were looked for */
+    uint64_t told_us;
+    size_t told_missing;
+    uint64_t filled_epoch; /* of the newest topology for which nothing was missing */
+    uint64_t asked_epoch,
+        asked_us; /* of the newest by which a node is to leave: since when its word is waited for */
+    struct wish wishes[WISHES_MAX];
+    char renamed[LIMIT_NODES][LIMIT_NAME_BYTES + 1];
+};
+
+struct join *join_new(struct node *node)
+{
+    struct join *join = MEM_NEW(struct join);
+    join->node = node;
+    return join;
+}
+
+static void forget_wish(struct wish *wish)
+{
+    join_probe_reset(&wish->probe);
+    *wish = (struct wish){ 0 };
+}
+
+void join_free(struct join *join)
+{
+    if (join) {
+        for (size_t i = 0; i < WISHES_MAX; i++) {
+            forget_wish(&join->wishes[i]);
+        }
+        buf_fini(&join->genesis);
+        buf_fini(&join->topology);
+        buf_fini(&join->needs);
+        mem_free(join);
+    }
+}
+
+/* --- The node with the empty folder */
+
+int join_begin(struct join *join, struct err *err)
+{
+    struct node *node = join->node;
+    char *text = mem_strdup(node->config.join), *rest = text, *item;
+    int status = 0;
+    while (status == 0 && (item = strsep(&rest, ","))) {
+        if (*item && !strchr(item, ':')) {
+            status = err_set(err, ERR_USAGE, "--join: '%.80s' is not HOST:PORT", item);
+        } else if (*item && strcmp(item, node_address(node)) != 0 &&
+                   node->links.count < LIMIT_NODES) {
+            requests_add_peer(&node->requests, peer_links_add_seed(&node->links, item));
+        }
+    }
+    mem_free(text);
+    if (status == 0 && node->links.count == 0) {
+        status =
+            err_set(err, ERR_USAGE,
+                    "--join names only this node itself (%s): it needs one that is in the cluster",
+                    node_address(node));
+    }
+    join->is_under_way = status == 0;
+    node->links.has_moved = true; /* it calls, whatever its name */
+    LOG_INFO(node->logger, "event=joining asked=%s", node->config.join);
+    return status;
+}
+
+bool join_is_under_way(const struct join *join)
+{
+    return join->is_under_way;
+}
+
+static struct peer_link *find_link(const struct node *node, const struct topology_node *other)
+{
+    struct peer_link *link = peer_links_find(&node->links, other->id);
+    for (size_t i = 0; !link && i < node->links.count; i++) {
+        struct peer_link *item = node->links.items[i];
+        link = strcmp(item->address, other->address) == 0 || strcmp(item->name, other->name) == 0
+                   ? item
+                   : NULL;
+    }
+    return link;
+}
+
+/* Who else is there, and where: one of them leads the control group. */
+static void meet_others(struct join *join, const struct topology *topology)
+{
+    struct node *node = join->node;
+    if (topology->epoch < join->met_epoch) {
+        return;
+    }
+    join->met_epoch = topology->epoch;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct topology_node *other = &topology->nodes[i];
+        if (other->id == node->id || strcmp(other->name, node->config.name) == 0) {
+            continue;
+        }
+        struct peer_link *link = find_link(node, other);
+        if (link && !link->conn) {
+            peer_link_move(link, other->address); /* it may have moved since it was met */
+        } else if (!link && node->links.count < LIMIT_NODES) {
+            link = node_add_link(node, other->name, other->address);
+            link->node_id = other->id;
+            peer_link_dial(link);
+        }
+    }
+}
+
+int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err)
+{
+    struct node *node = join->node;
+    struct topology *topology;
+    if (refusal != 0 && refusal != ERR_BUSY) {
+        err_set(err, refusal, "%s",
+                hello->refusal[0] ? hello->refusal : "the cluster does not take this node");
+        node_fail(node, err);
+        return refusal;
+    }
+    if (hello->cluster_level > LEVEL_KNOWN) {
+        node_refuse_level(hello->cluster_level, err);
+        node_fail(node, err);
+        return err->code;
+    }
+    if (hello->topology.len == 0 || join->topology.size > 0 ||
+        topology_unpack(span_of(hello->topology.data, hello->topology.len), &topology, err) != 0) {
+        return err_set(err, ERR_BUSY, "%s has no cluster yet", hello->name);
+    }
+    if (topology_find_node(topology, node->id)) {
+        buf_append(&join->topology, hello->topology.data, hello->topology.len);
+        buf_append(&join->genesis, hello->genesis.data, hello->genesis.len);
+    } else {
+        meet_others(join, topology);
+    }
+    topology_unref(topology);
+    return err_set(err, ERR_BUSY, "this node is joining");
+}
+
+static void enter(struct join *join)
+{
+    struct node *node = join->node;
+    struct err err;
+    int status = identity_keep_topology(node, buf_span(&join->topology), &err);
+    if (status == 0) {
+        status = identity_take_genesis(node, buf_span(&join->genesis), &err);
+    }
+    join->is_under_way = false;
+    if (status != 0) {
+        node_fail(node, &err);
+        return;
+    }
+    node->has_joined = true;
+    genesis_adopt(node);
+    /* Some were not met while it asked, and may look for this node at an earlier address. */
+    for (size_t i = 0; !node->has_failed && i < node->links.count; i++) {
+        peer_link_dial(node->links.items[i]);
+    }
+    if (!node->has_failed) {
+        LOG_INFO(node->logger, "event=joined cluster=%s name=%s nodes=%zu",
+                 node->groups.topology->cluster_name, node->config.name,
+                 node->groups.topology->node_count);
+    }
+}
+
+/* Replicas that are to be here and don't count yet. */
+static size_t count_missing(const struct node *node, size_t *wanted)
+{
+    size_t missing = 0;
+    *wanted = 0;
+    for (size_t i = 0; i < node->groups.topology->partition_count; i++) {
+        const struct topology_partition *group = &node->groups.topology->partitions[i];
+        const struct replica *replica = groups_find(&node->groups, group->group);
+        bool is_wanted = false, is_member = false;
+        for (int j = 0; j < group->replica_count; j++) {
+            is_wanted |= group->replicas[j].node_id == node->id;
+        }
+        for (int j = 0; replica && j < replica_topology(replica)->replica_count; j++) {
+            is_member |= replica_topology(replica)->replicas[j].node_id == node->id;
+        }
+        *wanted += is_wanted;
+        missing += is_wanted && !is_member;
+    }
+    return missing;
+}
+
+static void tell_progress(struct join *join)
+{
+    struct node *node = join->node;
+    uint64_t now_us = env_now_us(node->env);
+    uint64_t epoch = node_epoch(node);
+    if (!node->log || join->filled_epoch == epoch || now_us - join->told_us < TELL_US) {
+        return;
+    }
+    size_t wanted, missing = count_missing(node, &wanted);
+    join->told_us = now_us;
+    join->filled_epoch = missing ? 0 : epoch;
+    if (missing != join->told_missing) {
+        LOG_INFO(node->logger, "event=%s partitions=%zu of=%zu", missing ? "filling" : "filled",
+                 wanted - missing, wanted);
+        join->told_missing = missing;
+    }
+}
+
+/* The others wait for this word where a node is to leave. */
+static void tell_needs(struct join *join)
+{
+    struct node *node = join->node;
+    const struct topology *topology = node->groups.topology;
+    bool is_one_leaving = false, is_read = false;
+    for (size_t i = 0; node->log && i < topology->node_count; i++) {
+        is_one_leaving |= topology->nodes[i].is_leaving;
+        is_read |= topology->nodes[i].is_leaving && topology->nodes[i].id == node->id &&
+                   join_is_read(node);
+    }
+    struct buf needs = { 0 };
+    if (is_one_leaving) {
+        join_tell_needs(node, &needs);
+        put_u64(buf_extend(&needs, 8), topology->epoch);
+        put_u64(buf_extend(&needs, 8), is_read ? env_now_us(node->env) / READING_US : 0);
+    }
+    if (needs.size > 0 &&
+        (needs.size != join->needs.size || memcmp(needs.data, join->needs.data, needs.size) != 0)) {
+        node_greet_again(node);
+    }
+    buf_fini(&join->needs);
+    join->needs = needs;
+}
+
+/* A wish that outlived its node's stay would bring back one that has been removed, and ended. */
+static void forget_old_wishes(struct join *join)
+{
+    const struct node *node = join->node;
+    for (size_t i = 0; node->log && i < WISHES_MAX; i++) {
+        struct wish *wish = &join->wishes[i];
+        if (wish->id != 0 && (topology_find_node(node->groups.topology, wish->id) ||
+                              env_now_us(node->env) - wish->asked_us >= WISH_US)) {
+            forget_wish(wish);
+        }
+    }
+}
+
+void join_tick(struct join *join)
+{
+    forget_old_wishes(join);
+    tell_needs(join);
+    if (join->is_under_way && join->topology.size > 0) {
+        enter(join);
+    } else if (!join->is_under_way) {
+        tell_progress(join);
+    }
+}
+
+/* --- The cluster */
+
+static bool is_good_name(const char *name)
+{
+    size_t size = strlen(name);
+    return size > 0 && size <= LIMIT_NAME_BYTES &&
+           strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.") ==
+               size;
+}
+
+/* Whether name and address are free: 0, ERR_BUSY (it asks again) or why they never are. */
+static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+{
+    const struct topology *topology = node->groups.topology;
+    const struct topology_node *same = topology_find_name(topology, hello->name);
+    if (topology_find_node(topology, hello->node_id)) {
+        return err_set(err, ERR_BUSY, "%s has just joined", hello->name); /* its link comes soon */
+    }
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct topology_node *other = &topology->nodes[i];
+        if (other != same && !other->is_leaving && strcmp(other->address, hello->address) == 0) {
+            return err_set(err, ERR_CLUSTER_MISMATCH,
+                           "%s is at %s already: give this node a --listen or --advertise of its "
+                           "own",
+                           other->name, hello->address);
+        }
+    }
+    if (same && node_is_connected(node, same->id)) {
+        return same->is_leaving
+                   ? err_set(err, ERR_BUSY, "%s is about to leave", same->name)
+                   : err_set(err, ERR_CLUSTER_MISMATCH,
+                             "the cluster '%s' has a node of the name %s, and it runs: choose "
+                             "another name",
+                             topology->cluster_name, same->name);
+    }
+    const struct replica *control = groups_find(&node->groups, 0);
+    if (same && !same->is_leaving) { /* one that is behind may not know that it has left */
+        return err_set(err,
+                       control && replica_is_primary(control) ? ERR_CLUSTER_MISMATCH : ERR_BUSY,
+                       "the cluster '%s' has a node %s, which is down: start it with its own data "
+                       "folder. If that is lost, say `cairn node remove %s` first",
+                       topology->cluster_name, same->name, same->name);
+    }
+    return 0;
+}
+
+void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
+{
+    struct node *node = join->node;
+    const struct topology *topology = node->groups.topology;
+    uint64_t now_us = env_now_us(node->env);
+    if (!node->log) {
+        err_set(err, ERR_BUSY, "the cluster isn't formed yet");
+        return;
+    }
+    if (!is_good_name(hello->name) || hello->node_id == 0 || !hello->address[0] ||
+        strlen(hello->address) >= sizeof join->wishes[0].address) {
+        err_set(err, ERR_USAGE, "a node needs a name and an address that others can reach");
+    } else if (judge_claim(node, hello, err) != 0) {
+        return;
+    } else if (topology->feature_level < LEVEL_MEMBERS) {
+        err_set(err, ERR_BUSY, /* it asks again */
+                "the cluster '%s' takes no nodes before all that it has run this version of Cairn",
+                topology->cluster_name);
+    } else {
+        struct wish *wish = &join->wishes[0];
+        for (size_t i = 0; i < WISHES_MAX; i++) {
+            struct wish *other = &join->wishes[i];
+            if (other->id == hello->node_id) {
+                wish = other;
+                break;
+            }
+            wish = other->asked_us < wish->asked_us ? other : wish;
+        }
+        if (wish->id != hello->node_id || wish->boot_id != hello->boot_id) {
+            forget_wish(wish);
+            *wish = (struct wish){ .id = hello->node_id,
+                                   .boot_id = hello->boot_id,
+                                   .weight = hello->weight ? hello->weight - 1 : 1,
+                                   .weight_option = hello->weight_option };
+            snprintf(wish->name, sizeof wish->name, "%s", hello->name);
+            snprintf(wish->address, sizeof wish->address, "%s", hello->address);
+        }
+        wish->asked_us = now_us;
+        const struct replica *control = groups_find(&node->groups, 0);
+        if (!control || !replica_is_primary(control) ||
+            join_probe_poll(&wish->probe, node->env, wish->id, wish->address, err) == 0) {
+            err_set(err, ERR_BUSY, "%s is about to join", hello->name);
+        }
+    }
+}
+
+void join_tell_needs(const struct node *node, struct buf *out)
+{
+    const struct topology *topology = node->groups.topology;
+    for (size_t i = 0; topology && i < topology->node_count; i++) {
+        bool is_needed = false;
+        for (size_t j = 0; j < node->groups.count && !is_needed; j++) {
+            const struct replica *replica = node->groups.replicas[j];
+            is_needed = replica && replica_needs_node(replica, topology->nodes[i].id);
+        }
+        if (is_needed) {
+            put_u64(buf_extend(out, 8), topology->nodes[i].id);
+        }
+    }
+}
+
+/* While partitions are led here snapshots come and go, and not each of them is worth a greeting. */
+bool join_is_read(const struct node *node)
+{
+    return node->log && snapshots_are_read(node->requests.snapshots, node_has_replicas(node),
+                                           env_now_us(node->env));
+}
+
+static bool names(struct span needs, uint64_t id)
+{
+    for (size_t at = 0; at + 8 <= needs.size; at += 8) {
+        if (get_u64(needs.data + at) == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* By its own word, if it runs and knows that question: it must have been said since it is to leave. */
+static bool may_be_read(const struct node *node, const struct topology *topology, uint64_t id)
+{
+    const struct peer_link *link = peer_links_find(&node->links, id);
+    uint64_t now_us = env_now_us(node->env);
+    struct join *join = node->join;
+    if (join->asked_epoch != topology->epoch) {
+        join->asked_epoch = topology->epoch;
+        join->asked_us = now_us;
+    }
+    bool says_no = link && link->reading == 1 && link->needs_epoch == topology->epoch;
+    return link && link->peer.conn && link->reading != 0 && !says_no &&
+           (now_us < join->asked_us + SILENT_US || now_us < link->told_us + SILENT_US);
+}
+
+/* No group has it as a member, as all others say that stay, and nobody reads there. */
+static bool is_needless(const struct node *node, const struct topology *topology, uint64_t id)
+{
+    struct buf own = { 0 };
+    join_tell_needs(node, &own);
+    bool is_needed = names(buf_span(&own), id) || may_be_read(node, topology, id);
+    buf_fini(&own);
+    for (size_t i = 0; i < topology->partition_count; i++) {
+        for (int j = 0; j < topology->partitions[i].replica_count; j++) {
+            is_needed |= topology->partitions[i].replicas[j].node_id == id;
+        }
+    }
+    for (size_t i = 0; i < topology->node_count && !is_needed; i++) {
+        const struct topology_node *other = &topology->nodes[i];
+        const struct peer_link *link = peer_links_find(&node->links, other->id);
+        bool says_no = link && link->peer.conn && link->needs_epoch == topology->epoch &&
+                       !names(buf_span(&link->needs), id);
+        is_needed = !other->is_leaving && other->id != node->id && !says_no;
+    }
+    return !is_needed;
+}
+
+bool join_has_wishes(const struct join *join)
+{
+    const struct topology *topology = join->node->groups.topology;
+    uint64_t now_us = env_now_us(join->node->env);
+    bool has = false;
+    for (size_t i = 0; i < WISHES_MAX; i++) {
+        const struct wish *wish = &join->wishes[i];
+        has |= wish->probe.is_reached && now_us - wish->asked_us < WISH_US &&
+               !topology_find_node(topology, wish->id);
+    }
+    for (size_t i = 0; i < topology->node_count; i++) {
+        has |= topology->nodes[i].is_leaving;
+    }
+    return has;
+}
+
+/* Another one may have come since it asked. */
+static bool is_free(const struct topology *topology, const struct wish *wish)
+{
+    const struct topology_node *same = topology_find_name(topology, wish->name);
+    return !topology_find_node(topology, wish->id) && (!same || same->is_leaving);
+}
+
+static void add_node(struct join *join, struct topology *changed, struct wish *wish)
+{
+    for (size_t i = 0; i < changed->node_count; i++) {
+        struct topology_node *same = &changed->nodes[i];
+        if (strcmp(same->name, wish->name) == 0) {
+            snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", wish->name,
+                     same->id & 0xffffff);
+            same->name = join->renamed[i];
+        }
+    }
+    changed->nodes[changed->node_count++] =
+        (struct topology_node){ .id = wish->id,
+                                .weight_option = wish->weight_option,
+                                .name = wish->name,
+                                .address = wish->address,
+                                .host = "",
+                                .zone = "",
+                                .weight = wish->weight };
+}
+
+bool join_change(struct join *join, struct topology *changed)
+{
+    struct node *node = join->node;
+    const struct topology *now = node->groups.topology;
+    uint64_t now_us = env_now_us(node->env);
+    bool is_changed = false;
+    size_t kept = 0;
+    for (size_t i = 0; i < changed->node_count; i++) {
+        bool is_gone = changed->nodes[i].is_leaving && is_needless(node, now, changed->nodes[i].id);
+        if (is_gone) {
+            LOG_INFO(node->logger, "event=node_removed name=%s", changed->nodes[i].name);
+            is_changed = true;
+        } else {
+            changed->nodes[kept++] = changed->nodes[i];
+        }
+    }
+    changed->node_count = kept;
+    for (size_t i = 0; i < WISHES_MAX && changed->node_count < LIMIT_NODES; i++) {
+        struct wish *wish = &join->wishes[i];
+        if (wish->probe.is_reached && now_us - wish->asked_us < WISH_US && is_free(changed, wish)) {
+            add_node(join, changed, wish);
+            is_changed = true;
+        }
+    }
+    return is_changed;
+}

@@ -1,0 +1,252 @@
+/* See revocations.h. A revocation never expires, because other certificates may have been issued
+ * for the same key. */
+#include "node/membership/revocations.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "node/node_private.h"
+
+enum { USERS_TEXT_BYTES = 72 }; /* of the list of members in a message */
+
+/* What the member reports is newer than the topology only while it is connected. */
+static struct fingerprints certificate_of(const struct node *node,
+                                          const struct topology_node *member)
+{
+    const struct fingerprints *reported = trust_reported(node->trust, member->id);
+    bool is_newer =
+        node_is_connected(node, member->id) || !fingerprints_are_known(&member->certificate);
+
+    return reported && is_newer ? *reported : member->certificate;
+}
+
+/* "n1, n2": the members that use this certificate or key, cut to fit. Returns their number. */
+static size_t name_users(const struct node *node, const struct topology *topology,
+                         const struct fingerprint *key, char out[USERS_TEXT_BYTES])
+{
+    size_t count = 0;
+
+    out[0] = '\0';
+    for (size_t i = 0; i < topology->node_count; i++) {
+        struct fingerprints used = certificate_of(node, &topology->nodes[i]);
+        if (fingerprints_match(&used, key)) {
+            size_t size = strlen(out);
+            snprintf(out + size, USERS_TEXT_BYTES - size, "%s%s", count++ ? ", " : "",
+                     topology->nodes[i].name);
+        }
+    }
+    return count;
+}
+
+/* --- The list */
+
+/* Gives `changed` a list that may be modified. */
+static void own_list(struct node *node, struct topology *changed)
+{
+    CHECK(changed->revoked || changed->revoked_count == 0);
+    if (!changed->revoked || changed->revoked != node->next_revoked) {
+        if (!node->next_revoked) {
+            node->next_revoked = mem_zalloc(TOPOLOGY_REVOKED_MAX * sizeof *node->next_revoked);
+        }
+        for (size_t i = 0; i < changed->revoked_count; i++) {
+            node->next_revoked[i] = changed->revoked[i];
+        }
+        changed->revoked = node->next_revoked;
+    }
+}
+
+/* False if the list is full. The name is for people: other than printable ASCII becomes '?'. */
+static bool add(struct node *node, struct topology *changed, const struct fingerprint *fingerprint,
+                const char *name, bool is_removal)
+{
+    for (size_t i = 0; i < changed->revoked_count; i++) {
+        if (fingerprint_equal(&changed->revoked[i].fingerprint, fingerprint)) {
+            return true;
+        }
+    }
+    if (changed->revoked_count == TOPOLOGY_REVOKED_MAX) {
+        return false;
+    }
+    own_list(node, changed);
+    struct topology_revocation *entry = &changed->revoked[changed->revoked_count++];
+    *entry = (struct topology_revocation){ .fingerprint = *fingerprint, .is_removal = is_removal };
+    for (size_t i = 0; name[i] && i < sizeof entry->name - 1; i++) {
+        entry->name[i] = (char)(name[i] >= ' ' && name[i] <= '~' ? name[i] : '?');
+    }
+    return true;
+}
+
+/* --- Members */
+
+static void revoke_removed(struct node *node, struct topology *changed,
+                           const struct topology_node *removed)
+{
+    struct fingerprints used = certificate_of(node, removed);
+    char users[USERS_TEXT_BYTES];
+
+    if (fingerprints_are_known(&used) && name_users(node, changed, &used.key, users) == 0 &&
+        !add(node, changed, &used.key, removed->name, true)) {
+        LOG_ERROR(node->logger,
+                  "the certificate of the removed node %s stays valid: the list of revocations is "
+                  "full (%d entries)",
+                  removed->name, TOPOLOGY_REVOKED_MAX);
+    }
+}
+
+bool revocations_update(struct node *node, struct topology *changed)
+{
+    const struct topology *now = node->groups.topology;
+    bool is_changed = false;
+
+    if (!node->config.tls || changed->feature_level < LEVEL_0_2) {
+        return false;
+    }
+    for (size_t i = 0; i < changed->node_count; i++) {
+        struct fingerprints used = certificate_of(node, &changed->nodes[i]);
+        is_changed |= memcmp(&used, &changed->nodes[i].certificate, sizeof used) != 0;
+        changed->nodes[i].certificate = used;
+    }
+    for (size_t i = 0; i < now->node_count; i++) {
+        if (!topology_find_node(changed, now->nodes[i].id)) {
+            revoke_removed(node, changed, &now->nodes[i]);
+        }
+    }
+    return is_changed || changed->revoked_count != now->revoked_count;
+}
+
+/* --- Requests */
+
+/* "KEY CERTIFICATE NAME": see NodeChange in client.proto. Returns NAME; NULL: malformed. */
+static const char *parse_subject(const char *text, struct fingerprints *out)
+{
+    char key[FINGERPRINT_TEXT_BYTES], certificate[FINGERPRINT_TEXT_BYTES];
+    int used = 0;
+    bool is_parsed = sscanf(text, "%64s %64s %n", key, certificate, &used) == 2 &&
+                     fingerprint_parse(key, &out->key) &&
+                     fingerprint_parse(certificate, &out->certificate);
+
+    return is_parsed && fingerprints_are_known(out) ? text + used : NULL;
+}
+
+static bool is_revoked(const struct topology *topology, const struct fingerprints *certificate)
+{
+    for (size_t i = 0; i < topology->revoked_count; i++) {
+        if (fingerprints_match(certificate, &topology->revoked[i].fingerprint)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the control group can still commit, for example an undo, once `key` is revoked too. */
+static bool keeps_majority(const struct node *node, const struct topology *topology,
+                           const struct fingerprint *key)
+{
+    const struct topology_partition *control = &topology->partitions[0];
+    int left = 0;
+
+    for (int i = 0; i < control->replica_count; i++) {
+        const struct topology_node *member =
+            topology_find_node(topology, control->replicas[i].node_id);
+        CHECK(member);
+        struct fingerprints used = certificate_of(node, member);
+        left += !fingerprints_match(&used, key) && !is_revoked(topology, &used);
+    }
+    return control->replica_count == 1 || left > control->replica_count / 2;
+}
+
+static int revoke_key(struct node *node, struct topology *changed, const struct fingerprint *key,
+                      const char *name, bool is_forced, struct buf *text, struct err *err)
+{
+    char digits[FINGERPRINT_TEXT_BYTES], users[USERS_TEXT_BYTES];
+    size_t user_count = name_users(node, changed, key, users);
+
+    if (user_count > 0 && !keeps_majority(node, changed, key)) {
+        return err_set(err, ERR_FAILED,
+                       "revoking the certificate of %s would leave the cluster without a "
+                       "majority, so even --force is refused: replace the certificate first",
+                       users);
+    }
+    if (user_count > 0 && !is_forced) {
+        return err_set(err, ERR_FAILED,
+                       "this certificate is in use by %s, which would be cut off: replace it or "
+                       "remove the node first (--force revokes it anyway)",
+                       users);
+    }
+    if (!add(node, changed, key, name, false)) {
+        return err_set(err, ERR_FAILED,
+                       "the list of revocations is full (%d entries): undo those of expired "
+                       "certificates with `cairn cert revoke --undo`",
+                       TOPOLOGY_REVOKED_MAX);
+    }
+    buf_printf(text, "revoked %s", fingerprint_format(key, digits));
+    if (user_count > 0) {
+        buf_printf(text, "; cut off until the certificate is replaced: %s", users);
+    }
+    return 0;
+}
+
+static int undo(struct node *node, struct topology *changed, const struct fingerprints *subject,
+                struct buf *text, struct err *err)
+{
+    char digits[FINGERPRINT_TEXT_BYTES];
+    size_t kept = 0;
+
+    own_list(node, changed);
+    for (size_t i = 0; i < changed->revoked_count; i++) {
+        if (!fingerprints_match(subject, &changed->revoked[i].fingerprint)) {
+            changed->revoked[kept++] = changed->revoked[i];
+        }
+    }
+    fingerprint_format(&subject->key, digits);
+    if (kept == changed->revoked_count) {
+        return err_set(err, ERR_USAGE, "%s is not revoked; `cairn cert list` shows what is",
+                       digits);
+    }
+    changed->revoked_count = kept;
+    buf_printf(text, "%s is no longer revoked", digits);
+    return 0;
+}
+
+static void list(const struct node *node, const struct topology *topology, struct buf *text)
+{
+    char digits[FINGERPRINT_TEXT_BYTES];
+
+    for (size_t i = 0; i < topology->node_count; i++) {
+        struct fingerprints used = certificate_of(node, &topology->nodes[i]);
+        if (fingerprints_are_known(&used)) {
+            buf_printf(text, "member\t%s\t%s\n", fingerprint_format(&used.key, digits),
+                       topology->nodes[i].name);
+        }
+    }
+    for (size_t i = 0; i < topology->revoked_count; i++) {
+        const struct topology_revocation *entry = &topology->revoked[i];
+        buf_printf(text, "%s\t%s\t%s\n", entry->is_removal ? "removed" : "revoked",
+                   fingerprint_format(&entry->fingerprint, digits), entry->name);
+    }
+}
+
+int revocations_serve(struct node *node, const Cairn__V1__NodeRequest *request,
+                      struct topology *changed, struct buf *text, struct err *err)
+{
+    struct fingerprints subject;
+
+    if (!node->config.tls) {
+        return err_set(err, ERR_USAGE, "this cluster does not use TLS, so it has no certificates");
+    }
+    if (changed->feature_level < LEVEL_0_2) {
+        return err_set(err, ERR_UNSUPPORTED,
+                       "revocations need Cairn 0.2.0 or later on every node: finish the upgrade");
+    }
+    if (request->change == CAIRN__V1__NODE_CHANGE__CERT_LIST) {
+        list(node, changed, text);
+        return 0;
+    }
+    const char *name = parse_subject(request->node, &subject);
+    if (!name) {
+        return err_set(err, ERR_USAGE, "'%.80s' is not a SHA-256 fingerprint", request->node);
+    }
+    return request->change == CAIRN__V1__NODE_CHANGE__CERT_REVOKE
+               ? revoke_key(node, changed, &subject.key, name, request->is_forced, text, err)
+               : undo(node, changed, &subject, text, err);
+}

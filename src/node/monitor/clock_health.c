@@ -1,0 +1,316 @@
+/* The nodes' wall clocks compared: see clock_health.h.
+ *
+ * What is heard of another clock is too old by the way that it took, so the other one always looks further behind than it is. The
+ * least of a few seconds is good to a millisecond or so, and what waited for a paused process, a hung link or a suspended machine is
+ * forgotten with the first frame that did not. When the own clock leaps, all that was heard is void at once. No round trip is measured: a way that takes a second each time, for seconds, is
+ * none that a cluster could work over.
+ *
+ * A majority agrees if so many clocks, of all the cluster's nodes, lie within AGREE_US of each other. What lies farther than FAR_US from
+ * its middle looks wrong; what lies between, as a clock does that is being slewed, stays what it was. With two nodes both must agree, so
+ * neither is ever wrong. Two times keep leadership from going to and fro, as with disks (slow_disk.c): a clock that leaps every few
+ * seconds stays wrong. */
+#include "node/monitor/clock_health.h"
+
+#include <string.h>
+
+#include "base/check.h"
+
+enum {
+    PERIOD_US = 2 * 1000 * 1000,
+    AGREE_US = 1000 * 1000,
+    FAR_US = 2 * 1000 * 1000,
+    WRONG_US = 1000 * 1000,
+    RIGHT_US = 5 * 1000 * 1000,
+    LEAP_US = 200 * 1000, /* of the own clock: slewing does less between two frames */
+};
+
+/* One clock as seen from here, relative to the own one. */
+struct sight {
+    int64_t at_us;
+    size_t other; /* LIMIT_NODES: the own */
+};
+
+static void turn_period(struct clock_ear *ear, uint64_t now_us)
+{
+    if (now_us - ear->begun_us < PERIOD_US) {
+        return;
+    }
+    bool is_next = now_us - ear->begun_us < 2ul * PERIOD_US;
+    ear->least_us[1] = ear->least_us[0];
+    ear->is_known[1] = ear->is_known[0] && is_next;
+    ear->is_known[0] = false;
+    ear->begun_us = now_us;
+}
+
+static int64_t distance(int64_t a, int64_t b)
+{
+    return a > b ? a - b : b - a;
+}
+
+static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own_wall_us)
+{
+    uint64_t began_us = own_wall_us - now_us;
+    if (distance((int64_t)began_us, (int64_t)clocks->own_began_us) > LEAP_US) {
+        memset(clocks->ears, 0, sizeof clocks->ears);
+        clocks->correct_us = 0; /* perhaps it was put right */
+        clocks->is_confirmed = false;
+    }
+    clocks->own_began_us = began_us;
+}
+
+void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us,
+                       uint64_t own_wall_us, uint64_t wall_us)
+{
+    note_leap(clocks, now_us, own_wall_us);
+    CHECK(other < LIMIT_NODES);
+    struct clock_ear *ear = &clocks->ears[other];
+    int64_t behind_us = (int64_t)(own_wall_us - wall_us);
+    turn_period(ear, now_us);
+    ear->last_us = behind_us;
+    if (!ear->is_known[0] || behind_us < ear->least_us[0]) {
+        ear->least_us[0] = behind_us;
+        ear->is_known[0] = true;
+    }
+}
+
+static bool is_heard(const struct clock_ear *ear)
+{
+    return ear->is_known[0] || ear->is_known[1];
+}
+
+static int64_t least(const struct clock_ear *ear)
+{
+    return !ear->is_known[1]                     ? ear->least_us[0]
+           : !ear->is_known[0]                   ? ear->least_us[1]
+           : ear->least_us[0] < ear->least_us[1] ? ear->least_us[0]
+                                                 : ear->least_us[1];
+}
+
+/* All clocks of which something is known, in order; the own one is 0. */
+static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t count,
+                          struct sight sights[LIMIT_NODES + 1])
+{
+    size_t known = 0;
+    CHECK(count <= LIMIT_NODES);
+    for (size_t i = 0; i <= count; i++) {
+        struct sight sight = { 0, LIMIT_NODES };
+        if (i < count) {
+            struct clock_ear *ear = &clocks->ears[i];
+            turn_period(ear, now_us);
+            if (!is_heard(ear)) {
+                continue;
+            }
+            sight = (struct sight){ -least(ear), i };
+        }
+        size_t at = known++;
+        for (; at > 0 && sights[at - 1].at_us > sight.at_us; at--) {
+            sights[at] = sights[at - 1];
+        }
+        sights[at] = sight;
+    }
+    return known;
+}
+
+/* Where the closest `majority` neighbours begin; `known`: they don't agree, or are too few. */
+static size_t find_majority(const struct sight *sights, size_t known, size_t majority)
+{
+    int64_t closest_us = AGREE_US;
+    size_t found = known;
+    for (size_t i = 0; i + majority <= known; i++) {
+        int64_t span_us = sights[i + majority - 1].at_us - sights[i].at_us;
+        if (span_us <= closest_us) {
+            closest_us = span_us;
+            found = i;
+        }
+    }
+    return found;
+}
+
+/* True: is_wrong has changed. */
+static bool judge(struct clock_verdict *verdict, uint64_t now_us, bool looks_wrong)
+{
+    if (looks_wrong == verdict->is_wrong) {
+        verdict->since_us = 0;
+        return false;
+    }
+    if (verdict->since_us == 0) {
+        verdict->since_us = now_us;
+    }
+    if (now_us - verdict->since_us < (verdict->is_wrong ? RIGHT_US : WRONG_US)) {
+        return false;
+    }
+    verdict->is_wrong = !verdict->is_wrong;
+    verdict->since_us = 0;
+    return true;
+}
+
+static bool judge_distance(struct clock_verdict *verdict, uint64_t now_us, int64_t off_us)
+{
+    bool is_between = off_us > AGREE_US && off_us <= FAR_US;
+    return judge(verdict, now_us, is_between ? verdict->is_wrong : off_us > FAR_US);
+}
+
+/* Nobody is wrong for want of a majority; who was stays so until one says otherwise, or all others are as far from each other. */
+static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_us,
+                                     const struct sight *sights, size_t known)
+{
+    const struct sight *first = &sights[0], *last = &sights[known - 1];
+    const struct sight *far = distance(first->at_us, 0) > distance(last->at_us, 0) ? first : last;
+    bool was_wrong = clocks->own.is_wrong;
+    clocks->off_us = -far->at_us;
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        clocks->agrees[i] = i == far->other;
+        judge(&clocks->others[i], now_us, false);
+    }
+    judge(&clocks->own, now_us, false);
+    bool is_split = last->at_us - first->at_us > FAR_US;
+    bool has_changed = judge(&clocks->split, now_us, is_split);
+    return has_changed ? (is_split ? CLOCK_SPLIT : CLOCK_UNITED)
+           : was_wrong && !clocks->own.is_wrong && !is_split ? CLOCK_RIGHT
+                                                             : CLOCK_NO_NEWS;
+}
+
+/* Nodes exchange frames only while one leads a group of the other. A verdict about a node that is
+ * no longer heard lapses, because nothing else would ever correct it. */
+static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!is_heard(&clocks->ears[i])) {
+            judge(&clocks->others[i], now_us, false);
+        }
+    }
+}
+
+void clock_health_remove(struct clock_health *clocks, size_t other, size_t count)
+{
+    size_t last = count - 1;
+    clocks->ears[other] = clocks->ears[last];
+    clocks->others[other] = clocks->others[last];
+    clocks->agrees[other] = clocks->agrees[last];
+    clocks->ears[last] = (struct clock_ear){ 0 };
+    clocks->others[last] = (struct clock_verdict){ 0 };
+    clocks->agrees[last] = false;
+}
+
+/* Remembers the range of a majority of clocks. It contains at least one that is right, and the
+ * monotonic clock carries it on when wall clocks jump or the other nodes fall silent. */
+static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_t last_us)
+{
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    clocks->agreed = (struct clock_date){ own_us + first_us, own_us + last_us };
+    if (first_us >= -AGREE_US && last_us <= AGREE_US) {
+        clocks->is_confirmed = true;
+    } else if (clocks->own.is_wrong) {
+        clocks->is_confirmed = false;
+    }
+}
+
+enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, size_t count)
+{
+    struct sight sights[LIMIT_NODES + 1];
+    size_t known = sort_sights(clocks, now_us, count, sights), majority = (count + 1) / 2 + 1;
+    size_t first = find_majority(sights, known, majority);
+    forget_unheard(clocks, now_us, count);
+    if (first == known) {
+        return known > 1 ? look_at_split(clocks, now_us, sights, known) : CLOCK_NO_NEWS;
+    }
+    note_agreement(clocks, sights[first].at_us, sights[first + majority - 1].at_us);
+    int64_t middle_us = sights[first + majority / 2].at_us;
+    for (size_t i = 0; i < known; i++) {
+        if (sights[i].other < LIMIT_NODES) {
+            int64_t off_us = distance(sights[i].at_us, middle_us);
+            clocks->agrees[sights[i].other] = off_us <= AGREE_US;
+            judge_distance(&clocks->others[sights[i].other], now_us, off_us);
+        }
+    }
+    clocks->off_us = -middle_us;
+    clocks->correct_us = distance(middle_us, 0) > AGREE_US ? -middle_us : 0;
+    bool was_split = judge(&clocks->split, now_us, false);
+    if (judge_distance(&clocks->own, now_us, distance(middle_us, 0))) {
+        return clocks->own.is_wrong ? CLOCK_WRONG : CLOCK_RIGHT;
+    }
+    return was_split ? CLOCK_UNITED : CLOCK_NO_NEWS;
+}
+
+/* --- The date */
+
+/* What each source says of the date. Both bounds are sorted, each on its own. */
+struct votes {
+    int64_t earliest_us[LIMIT_NODES + 2], latest_us[LIMIT_NODES + 2];
+    size_t count;
+};
+
+static void insert_sorted(int64_t *values, size_t count, int64_t value)
+{
+    for (; count > 0 && values[count - 1] > value; count--) {
+        values[count] = values[count - 1];
+    }
+    values[count] = value;
+}
+
+static void vote(struct votes *votes, struct clock_date date)
+{
+    insert_sorted(votes->earliest_us, votes->count, date.earliest_us);
+    insert_sorted(votes->latest_us, votes->count, date.latest_us);
+    votes->count++;
+}
+
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* A frame that looks much older than the ones before it was delayed, or its sender's clock was set
+ * back. The two bounds cover both cases. */
+static struct clock_date date_heard(const struct clock_ear *ear, int64_t own_us)
+{
+    int64_t least_us = least(ear);
+    int64_t most_us = ear->last_us > least_us + LEAP_US ? ear->last_us : least_us;
+    return (struct clock_date){ own_us - most_us, own_us - least_us };
+}
+
+/* The own clock is in doubt, so it is one vote among the clocks that are heard and the last
+ * agreement. More than half of the votes are at or after the earliest date, and more than half are
+ * at or before the latest, so a minority cannot move either bound to the unsafe side. */
+static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_us, size_t count,
+                                      bool needs_witness)
+{
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    struct votes votes = { .count = 0 };
+    bool has_agreed = clocks->agreed.latest_us != 0;
+    vote(&votes, (struct clock_date){ own_us, own_us });
+    if (has_agreed) {
+        vote(&votes, clocks->agreed);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct clock_ear *ear = &clocks->ears[i];
+        turn_period(ear, now_us);
+        if (ear->is_known[0] || ear->is_known[1]) {
+            vote(&votes, date_heard(ear, own_us));
+        }
+    }
+    if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
+        return (struct clock_date){ 0, later(own_us, clocks->told_latest_us) };
+    }
+    int64_t latest_us = votes.latest_us[votes.count / 2];
+    /* Delayed frames make all other clocks look slow. Only an agreement overrules the own one. */
+    return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
+                                has_agreed ? latest_us : later(latest_us, own_us) };
+}
+
+struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us,
+                                    uint64_t own_wall_us, size_t count, bool needs_witness)
+{
+    CHECK(count <= LIMIT_NODES);
+    note_leap(clocks, now_us, own_wall_us);
+    int64_t own_us = (int64_t)clocks->own_began_us;
+    struct clock_date date = clocks->agreed;
+    if (clocks->is_confirmed) {
+        date.earliest_us = own_us < date.earliest_us ? own_us : date.earliest_us;
+        date.latest_us = later(own_us, date.latest_us);
+    } else {
+        date = date_by_vote(clocks, now_us, count, needs_witness);
+    }
+    clocks->told_latest_us = date.latest_us;
+    return date;
+}

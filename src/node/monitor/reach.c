@@ -1,0 +1,99 @@
+/* See reach.h. */
+#include "node/monitor/reach.h"
+
+#include <stdio.h>
+
+#include "node/node_private.h"
+
+/* The link to another member, if it works. */
+static const struct peer_link *working_link(const struct node *node, uint64_t node_id)
+{
+    const struct peer_link *link = peer_links_find(&node->links, node_id);
+    return link && peer_link_works(link) ? link : NULL;
+}
+
+static bool is_reached(const struct node *node, uint64_t node_id)
+{
+    return node_id == node->id || working_link(node, node_id);
+}
+
+static bool has_majority(const struct node *node, const struct topology_partition *members)
+{
+    int count = 0;
+    for (int i = 0; i < members->replica_count; i++) {
+        count += is_reached(node, members->replicas[i].node_id);
+    }
+    return count > members->replica_count / 2;
+}
+
+static bool is_reached_by_another(const struct node *node, const struct topology_partition *members,
+                                  uint64_t node_id)
+{
+    for (int i = 0; i < members->replica_count; i++) {
+        const struct peer_link *link = working_link(node, members->replicas[i].node_id);
+        if (link && peer_link_reaches(link, node_id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_behind_cut_link(const struct node *node, const struct topology_partition *members)
+{
+    for (int i = 0; i < members->replica_count; i++) {
+        uint64_t node_id = members->replicas[i].node_id;
+        if (!is_reached(node, node_id) && is_reached_by_another(node, members, node_id)) {
+            return has_majority(node, members);
+        }
+    }
+    return false;
+}
+
+static bool has_primary(const struct node *node, const struct replica *replica)
+{
+    return replica_leader_node(replica) != 0 || is_behind_cut_link(node, replica_topology(replica));
+}
+
+void reach_tick(struct node *node)
+{
+    for (size_t i = 0; i < node->groups.count; i++) {
+        const struct replica *replica = node->groups.replicas[i];
+        if (replica && replica_is_wanted(replica) && replica_leader_node(replica) == 0) {
+            peer_links_probe(&node->links);
+            return;
+        }
+    }
+}
+
+size_t reach_count_without_majority(const struct node *node)
+{
+    size_t count = 0;
+    for (size_t i = 1; i < node->groups.count; i++) {
+        const struct replica *replica = node->groups.replicas[i];
+        count += replica && !has_primary(node, replica);
+    }
+    return count;
+}
+
+bool node_serves(const struct node *node)
+{
+    for (size_t i = 0; node->log && i < node->groups.count; i++) {
+        const struct replica *replica = node->groups.replicas[i];
+        if (replica && replica_is_wanted(replica) && !has_primary(node, replica)) {
+            return false;
+        }
+    }
+    return node->log != NULL;
+}
+
+void node_list_unreachable(const struct node *node, char *out, size_t size)
+{
+    size_t at = 0;
+    out[0] = 0;
+    for (size_t i = 0; i < node->links.count && at < size; i++) {
+        const struct peer_link *link = node->links.items[i];
+        if (!peer_link_works(link)) {
+            at += (size_t)snprintf(out + at, size - at, "%s%s", at ? ", " : "", link->name);
+        }
+    }
+}

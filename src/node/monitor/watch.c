@@ -1,0 +1,215 @@
+/* What the log says when something goes wrong: see watch.h. */
+#include "node/monitor/watch.h"
+
+#include <stdio.h>
+
+#include "node/node_private.h"
+#include "node/monitor/reach.h"
+
+enum {
+    LOOK_US = 250 * 1000,
+    /* Primaries change many at a time: one line when no more have followed for so long, or after so long at last. */
+    BURST_END_US = 500 * 1000,
+    BURST_MAX_US = 5 * 1000 * 1000,
+    /* A full store or disk has room for a moment with each flush. */
+    FULL_US = 250 * 1000,
+    ROOM_US = 3 * 1000 * 1000,
+    WAITING_FIRST_US = 500 * 1000,
+    WAITING_AGAIN_US = 60 * 1000 * 1000,
+};
+
+bool alarm_look(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us)
+{
+    if (is_bad == alarm->is_on) {
+        alarm->since_us = 0;
+        return false;
+    }
+    if (alarm->since_us == 0) {
+        alarm->since_us = now_us;
+    }
+    if (now_us - alarm->since_us < (is_bad ? on_us : off_us)) {
+        return false;
+    }
+    alarm->is_on = is_bad;
+    alarm->changed_us = now_us;
+    alarm->since_us = 0;
+    return true;
+}
+
+/* --- The majority */
+
+/* Names of the nodes that are missing: "n2, n3 (silent)". One that is paused, or behind a broken network, keeps its connection. */
+static void list_missing(const struct node *node, uint64_t now_us, char *out, size_t size)
+{
+    size_t at = 0;
+    out[0] = 0;
+    for (size_t i = 0; i < node->links.count; i++) {
+        const struct peer_link *link = node->links.items[i];
+        bool is_silent = now_us - link->heard_us >= node->links.silence_us;
+        if ((!link->peer.conn || is_silent) && at < size) {
+            at += (size_t)snprintf(out + at, size - at, "%s%s%s", at ? ", " : "", link->name,
+                                   link->peer.conn ? " (silent)" : "");
+        }
+    }
+}
+
+static void look_at_majority(struct node *node, uint64_t now_us)
+{
+    struct watch *watch = &node->watch;
+    struct alarm *alarm = &watch->majority;
+    size_t count = reach_count_without_majority(node);
+    reach_tick(node);
+    /* An election takes up to twice its timeout, and those after a start begin late. */
+    uint64_t patience_us = 3000 * (uint64_t)node->config.election_timeout_ms;
+    uint64_t lost_us = alarm->changed_us;
+    if (alarm_look(alarm, count > 0, now_us, patience_us, 0)) {
+        char missing[160];
+        list_missing(node, now_us, missing, sizeof missing);
+        if (alarm->is_on) {
+            LOG_WARN(
+                node->logger,
+                "event=majority_lost partitions=%zu not connected: %s (no writes there, no reads "
+                "but stale ones)",
+                count, missing[0] ? missing : "none");
+        } else {
+            LOG_INFO(node->logger, "event=majority_found after_ms=%lu", (now_us - lost_us) / 1000);
+        }
+    }
+}
+
+size_t watch_without_majority(const struct node *node)
+{
+    return node->watch.majority.is_on ? reach_count_without_majority(node) : 0;
+}
+
+/* --- Primaries */
+
+void watch_primary(struct node *node)
+{
+    struct watch *watch = &node->watch;
+    watch->last_us = env_now_us(node->env);
+    watch->first_us = watch->first_us ? watch->first_us : watch->last_us;
+}
+
+static void tell_primaries(struct node *node)
+{
+    struct watch *watch = &node->watch;
+    size_t count = 0;
+    for (size_t i = 1; i < node->groups.count; i++) {
+        count += node->leads[i];
+    }
+    if (count != watch->primaries) {
+        LOG_INFO(node->logger, "event=primaries now=%zu before=%zu", count, watch->primaries);
+    }
+    watch->primaries = count;
+    watch->first_us = 0;
+}
+
+static void look_at_primaries(struct node *node, uint64_t now_us)
+{
+    const struct watch *watch = &node->watch;
+    if (watch->first_us != 0 &&
+        (now_us - watch->last_us >= BURST_END_US || now_us - watch->first_us >= BURST_MAX_US)) {
+        tell_primaries(node);
+    }
+}
+
+void watch_end(struct node *node)
+{
+    if (node->watch.first_us != 0) {
+        tell_primaries(node);
+    }
+}
+
+/* --- Room */
+
+static void look_at_room(struct node *node, uint64_t now_us)
+{
+    struct watch *watch = &node->watch;
+    struct counters counters;
+    node_count_refusals(node, &counters);
+    if (alarm_look(&watch->store, counters.store_full, now_us, FULL_US, ROOM_US)) {
+        const struct store_stats *stats = store_stats(node->store);
+        uint64_t used = stats->used_bytes + store_unflushed_bytes(node->store);
+        if (watch->store.is_on) {
+            LOG_WARN(node->logger,
+                     "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
+                     "something "
+                     "is deleted, or --map-bytes is larger",
+                     used, stats->quota_bytes);
+        } else {
+            LOG_INFO(node->logger, "event=store_has_room used_bytes=%lu of %lu", used,
+                     stats->quota_bytes);
+        }
+    }
+    if (alarm_look(&watch->disk, counters.disk_full, now_us, FULL_US, ROOM_US)) {
+        uint64_t room = disk_reserve_room(node->reserve);
+        if (watch->disk.is_on) {
+            LOG_WARN(node->logger,
+                     "event=disk_full free_bytes=%lu: this node stores no new data until its disk "
+                     "has room",
+                     room);
+        } else {
+            LOG_INFO(node->logger, "event=disk_has_room free_bytes=%lu", room);
+        }
+    }
+}
+
+/* --- No cluster yet */
+
+/* Who has not been heard: "n2 (HOST:PORT), n3 (HOST:PORT)"; else the founder, who has not heard all. */
+static void list_awaited(const struct node *node, char *out, size_t size)
+{
+    size_t at = 0;
+    const struct peer_link *founder = node->links.items[0]; /* links are by name */
+    for (size_t i = 0; i < node->links.count && at < size; i++) {
+        const struct peer_link *link = node->links.items[i];
+        if (!link->is_introduced) {
+            bool is_named = strcmp(link->name, link->address) != 0;
+            at += (size_t)snprintf(out + at, size - at, is_named ? "%s%s (%s)" : "%s%s",
+                                   at ? ", " : "", link->name, link->address);
+        }
+    }
+    if (at == 0) {
+        snprintf(out, size, "%s (%s), which does not hear all others yet", founder->name,
+                 founder->address);
+    }
+}
+
+static void look_for_cluster(struct node *node, uint64_t now_us)
+{
+    struct watch *watch = &node->watch;
+    char awaited[sizeof watch->missing - 72], text[sizeof watch->missing];
+    if (now_us - node->started_us < WAITING_FIRST_US) {
+        return;
+    }
+    list_awaited(node, awaited, sizeof awaited);
+    snprintf(text, sizeof text, "%s %s",
+             join_is_under_way(node->join)
+                 ? "not taken in yet, which needs most of the cluster: waiting for"
+                 : "the cluster is not formed yet: waiting for",
+             awaited);
+    if (strcmp(text, watch->missing) != 0 || now_us - watch->told_us >= WAITING_AGAIN_US) {
+        memcpy(watch->missing, text, sizeof text);
+        watch->told_us = now_us;
+        LOG_INFO(node->logger, "%s", text);
+        requests_admit(&node->requests, ERR_UNAVAILABLE, watch->missing);
+    }
+}
+
+void watch_tick(struct node *node)
+{
+    uint64_t now_us = env_now_us(node->env);
+    if (node->is_stopped || node->is_stopping || now_us - node->watch.looked_us < LOOK_US) {
+        return;
+    }
+    node->watch.looked_us = now_us;
+    if (node->log) {
+        look_at_majority(node, now_us);
+        look_at_primaries(node, now_us);
+        look_at_room(node, now_us);
+        node_update_topology(node);
+    } else if (!node->genesis) {
+        look_for_cluster(node, now_us);
+    }
+}

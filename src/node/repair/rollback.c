@@ -1,0 +1,506 @@
+/* Recall: see recall.h. Invariants
+ *
+ *   R1  A start of this node is durable before anybody hears of it, and a start of another node before anything of it counts here.
+ *   R2  What others know of this node is taken among its own starts only when the suspicion of every replica is durable. Until
+ *       then the others keep what they know, so each further start finds out again.
+ *   R3  An old disk may lack a replica that it had. What others remember of it is kept until it is opened again; and what the newest topology names
+ *       here and isn't there is opened as suspect, before R2.
+ *   R4  A replica that was replaced on this node votes for nobody: who was left behind with it might be elected. */
+#include "node/repair/rollback.h"
+
+#include "base/check.h"
+#include "node/node_private.h"
+#include "node/repair/boot_history.h"
+
+/* Extra time for a peer that is known to run. An old disk may have an outdated address for it, and
+ * then the peer calls here only after 1.5 s (UNCALLED_US in peer/peer_link.c). */
+enum { RUNNING_PEER_US = 2 * 1000 * 1000 };
+
+/* What another node has told. */
+struct witness {
+    bool is_told;       /* it was told what this node remembers, on the connection that stands */
+    uint64_t boot_id;   /* as heard last */
+    bool has_restarted; /* since somebody asked */
+    /* What it remembers of this node was heard since this node's start, and whom it was connected to then. */
+    bool has_told;
+    uint64_t hears[LIMIT_NODES];
+    size_t hears_count;
+    struct buf
+        unheard; /* records of groups that had no replica here, or no member there, as far as was known here */
+};
+
+struct rollback {
+    struct node *node;
+    struct witness witnesses[LIMIT_NODES]; /* by the slot of their links */
+    bool has_begun;                        /* this start is among the starts that the disk knows */
+    struct boot_history starts;
+    bool is_asleep;
+    uint64_t wakes_us; /* at the latest */
+    /* Starts that the own disk has lost, in their order: adopted when no suspicion waits for the disk. */
+    struct boot_history_mark lost[STARTS_KEPT];
+    uint32_t lost_count;
+    uint32_t suspicions;    /* not durable yet */
+    bool may_have_suspects; /* a replica here may be suspect */
+};
+
+struct rollback *rollback_new(struct node *node)
+{
+    struct rollback *recall = MEM_NEW(struct rollback);
+    recall->node = node;
+    recall->may_have_suspects = true;
+    return recall;
+}
+
+int rollback_begin(struct rollback *recall, struct err *err)
+{
+    struct node *node = recall->node;
+    if (node->links.count == 0 || recall->has_begun) {
+        return 0; /* nobody remembers */
+    }
+    int status = boot_history_open(&recall->starts, node->env, node->config.data, err);
+    if (status != 0) {
+        return status;
+    }
+    recall->has_begun = true;
+    boot_history_begin(&recall->starts, node->boot_id);
+    status = boot_history_save(&recall->starts, err);
+    if (status == ERR_DISK_FULL) { /* others will take the disk for an old one, which heals */
+        LOG_WARN(node->logger, "starts: not saved: %s", err->text);
+        status = 0;
+    }
+    return status;
+}
+
+void rollback_forget(struct rollback *recall, const struct peer_link *link)
+{
+    struct witness *last = &recall->witnesses[recall->node->links.count - 1];
+    boot_history_forget(&recall->starts, link->node_id);
+    buf_fini(&recall->witnesses[link->slot].unheard);
+    recall->witnesses[link->slot] = *last;
+    *last = (struct witness){ 0 };
+}
+
+void rollback_free(struct rollback *recall)
+{
+    if (recall) {
+        for (size_t i = 0; i < LIMIT_NODES; i++) {
+            buf_fini(&recall->witnesses[i].unheard);
+        }
+        boot_history_fini(&recall->starts);
+        mem_free(recall);
+    }
+}
+
+/* --- Telling */
+
+/* member: whose promises they are, 0 where the cluster's level is below LEVEL_MEMBERS. */
+static void pack_memory(uint8_t *at, uint32_t group, uint64_t member,
+                        const struct raft_memory *memory)
+{
+    const uint64_t fields[] = { memory->now,        memory->term,     memory->vote_term,
+                                memory->voted_term, memory->ack_term, memory->index,
+                                memory->log_term };
+    put_u32(at, group);
+    put_u32(at + 4, memory->has_led | (uint32_t)member << 1);
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        put_u64(at + 8 + 8 * i, fields[i]);
+    }
+}
+
+static uint32_t unpack_memory(const uint8_t *at, struct raft_memory *memory)
+{
+    *memory = (struct raft_memory){
+        .has_led = get_u32(at + 4) & 1,
+        .now = get_u64(at + 8),
+        .term = get_u64(at + 16),
+        .vote_term = get_u64(at + 24),
+        .voted_term = get_u64(at + 32),
+        .ack_term = get_u64(at + 40),
+        .index = get_u64(at + 48),
+        .log_term = get_u64(at + 56),
+    };
+    return get_u32(at);
+}
+
+/* The record is of this replica, or of whatever one was there. */
+static bool is_of(const uint8_t *record, const struct replica *replica)
+{
+    uint32_t member = get_u32(record + 4) >> 1;
+    return member == 0 || member == (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
+}
+
+/* The record is of a replica that came after this one: the group went on without this one, and the disk doesn't know. */
+static bool is_of_later(const uint8_t *record, const struct replica *replica)
+{
+    return get_u32(record + 4) >> 1 > (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
+}
+
+/* What it told of the replica, when nobody here could hear it. False: nothing. */
+static bool find_unheard(const struct witness *witness, const struct replica *replica,
+                         struct raft_memory *out)
+{
+    bool is_found = false;
+    for (size_t at = 0; at < witness->unheard.size && !is_found; at += RECALL_BYTES) {
+        struct raft_memory of;
+        const uint8_t *record = witness->unheard.data + at;
+        is_found = unpack_memory(record, &of) == replica_group(replica) && is_of(record, replica);
+        *out = is_found ? of : *out;
+    }
+    return is_found;
+}
+
+static void pack_start(struct buf *out, struct boot_history_mark mark)
+{
+    uint8_t *at = buf_extend(out, 16);
+    put_u64(at, mark.number);
+    put_u64(at + 8, mark.boot_id);
+}
+
+static struct boot_history_mark unpack_start(const struct buf *starts, size_t number)
+{
+    const uint8_t *at = starts->data + 16 * number;
+    return (struct boot_history_mark){ get_u64(at), get_u64(at + 8) };
+}
+
+static bool are_starts(const struct buf *starts)
+{
+    return starts->size % 16 == 0 && starts->size / 16 <= STARTS_KEPT;
+}
+
+static uint64_t replica_on(const struct replica *replica, uint64_t node_id)
+{
+    const struct topology_partition *group = replica_topology(replica);
+    for (int i = 0; i < group->replica_count; i++) {
+        if (group->replicas[i].node_id == node_id) {
+            return group->replicas[i].id;
+        }
+    }
+    return 0;
+}
+
+static void tell_memory(const struct node *node, uint64_t node_id, struct buf *out)
+{
+    for (size_t i = 0; i < node->groups.count; i++) {
+        const struct replica *replica = node->groups.replicas[i];
+        uint64_t member = replica ? replica_on(replica, node_id) : 0;
+        if (member != 0) {
+            struct raft_memory memory;
+            raft_recall(replica_raft(replica), member, &memory);
+            pack_memory(buf_extend(out, RECALL_BYTES), replica_group(replica),
+                        node->host.feature_level >= LEVEL_MEMBERS ? member : 0, &memory);
+        }
+    }
+}
+
+void rollback_tell(struct rollback *recall, const struct peer_link *link, struct rollback_told *out)
+{
+    struct node *node = recall->node;
+    recall->witnesses[link->slot].is_told = true;
+    *out = (struct rollback_told){ 0 };
+    for (uint32_t i = 0; i < recall->starts.own_count; i++) {
+        pack_start(&out->starts, recall->starts.own[i]);
+    }
+    struct boot_history_mark known[STARTS_KEPT] = { 0 };
+    size_t known_count = boot_history_all_of(&recall->starts, link->node_id, known);
+    out->known_start = known[0].number;
+    out->known_boot_id = known[0].boot_id;
+    for (size_t i = 1; i < known_count; i++) {
+        pack_start(&out->known_before, known[i]);
+    }
+    tell_memory(node, link->node_id, &out->memory);
+    for (size_t i = 0; i < node->links.count; i++) {
+        if (node->links.items[i]->peer.conn) {
+            put_u64(buf_extend(&out->hears, 8), node->links.items[i]->node_id);
+        }
+    }
+}
+
+bool rollback_has_told(const struct rollback *recall, const struct peer_link *link)
+{
+    return recall->witnesses[link->slot].is_told;
+}
+
+void rollback_link_lost(struct rollback *recall, const struct peer_link *link)
+{
+    recall->witnesses[link->slot].is_told = false;
+}
+
+bool rollback_take_restart(struct rollback *recall, const struct peer_link *link)
+{
+    struct witness *witness = &recall->witnesses[link->slot];
+    bool has_restarted = witness->has_restarted;
+    witness->has_restarted = false;
+    return has_restarted;
+}
+
+void rollback_told_fini(struct rollback_told *told)
+{
+    buf_fini(&told->starts);
+    buf_fini(&told->known_before);
+    buf_fini(&told->memory);
+    buf_fini(&told->hears);
+}
+
+/* --- An older disk */
+
+static void adopt(struct rollback *recall)
+{
+    struct node *node = recall->node;
+    struct err err;
+    boot_history_adopt(&recall->starts, recall->lost, recall->lost_count, node->boot_id);
+    recall->lost_count = 0;
+    if (boot_history_save(&recall->starts, &err) != 0) {
+        node_fail(node, &err);
+        return;
+    }
+    node_greet_again(node);
+}
+
+static void note_lost(struct rollback *recall, struct boot_history_mark known)
+{
+    if (!boot_history_has(recall->starts.own, recall->starts.own_count, known) &&
+        !boot_history_has(recall->lost, recall->lost_count, known)) {
+        boot_history_insert(recall->lost, &recall->lost_count, known);
+    }
+}
+
+/* R2 */
+static void suspect_all(struct rollback *recall, struct boot_history_mark known,
+                        const struct buf *before)
+{
+    struct node *node = recall->node;
+    /* Every hello names the lost start again until it is adopted. Once is enough. */
+    bool is_repeated = boot_history_has(recall->lost, recall->lost_count, known);
+    note_lost(recall, known);
+    for (size_t i = 0; i < before->size / 16; i++) {
+        note_lost(recall, unpack_start(before, i));
+    }
+    if (is_repeated) {
+        return;
+    }
+    LOG_ERROR(node->logger,
+              "this disk is older than the node's last start (number %lu there, %lu here): its "
+              "replicas count for nothing until the others have made them whole",
+              known.number, boot_history_newest(&recall->starts).number);
+    node->counters.disks_older++;
+    recall->may_have_suspects = true;
+    for (size_t i = 0; i < node->groups.count; i++) {
+        struct replica *replica = node->groups.replicas[i];
+        if (replica && replica_topology(replica)->replica_count != 1) {
+            recall->suspicions++;
+            replica_suspect(replica);
+        }
+    }
+}
+
+void rollback_opened(struct rollback *recall, struct replica *replica)
+{
+    const struct node *node = recall->node;
+    recall->may_have_suspects = true;
+    for (size_t i = 0; i < node->links.count; i++) {
+        struct raft_memory told;
+        const struct peer_link *link = node->links.items[i];
+        if (find_unheard(&recall->witnesses[link->slot], replica, &told)) {
+            replica_remind(replica, replica_on(replica, link->node_id), &told);
+        }
+    }
+    if (recall->lost_count > 0 && replica_topology(replica)->replica_count != 1) {
+        recall->suspicions++;
+        replica_suspect(replica);
+    }
+}
+
+/* R2, R3 */
+static void adopt_when_done(struct rollback *recall)
+{
+    const struct node *node = recall->node;
+    bool is_current = node->log && node->followed == node->groups.topology &&
+                      !node->lacks_replicas && node->retired_count == 0;
+    for (size_t i = 0; i < node->links.count; i++) {
+        is_current = is_current && node->links.items[i]->epoch <= node_epoch(node);
+    }
+    if (recall->lost_count > 0 && recall->suspicions == 0 && is_current) {
+        adopt(recall);
+    }
+}
+
+void rollback_suspect_durable(struct rollback *recall)
+{
+    recall->suspicions -= recall->suspicions > 0;
+}
+
+/* --- Hearing */
+
+/* R1 */
+static void learn_start(struct rollback *recall, const struct peer_link *link,
+                        const struct boot_history_mark *own, size_t count)
+{
+    struct err err;
+    if (count == 0 ||
+        boot_history_are_older(own, count, boot_history_of(&recall->starts, link->node_id)) ||
+        !boot_history_learn(&recall->starts, link->node_id, own, count)) {
+        return;
+    }
+    int status = boot_history_save(&recall->starts, &err);
+    if (status == ERR_DISK_FULL) { /* it is known as long as this process lives */
+        LOG_WARN(recall->node->logger, "starts: not saved: %s", err.text);
+    } else if (status != 0) {
+        node_fail(recall->node, &err);
+    }
+}
+
+/* A group has members on that node since it told what it remembers: of this replica nothing that matters, or what it said then. */
+static void hear_late(struct rollback *recall, struct replica *replica,
+                      const struct peer_link *link)
+{
+    const struct witness *witness = &recall->witnesses[link->slot];
+    uint64_t member = replica_on(replica, link->node_id);
+    if (!witness->has_told || member == 0 || raft_has_heard(replica_raft(replica), member)) {
+        return;
+    }
+    struct raft_memory told = { 0 };
+    find_unheard(witness, replica, &told);
+    replica_remind(replica, member, &told);
+}
+
+static void look_at_suspects(struct rollback *recall)
+{
+    struct node *node = recall->node;
+    bool has_one = false;
+    for (size_t i = 0; recall->may_have_suspects && i < node->groups.count; i++) {
+        struct replica *replica = node->groups.replicas[i];
+        if (!replica || !replica_raft(replica)->is_suspect) {
+            continue;
+        }
+        has_one = true;
+        for (size_t j = 0; j < node->links.count; j++) {
+            hear_late(recall, replica, node->links.items[j]);
+        }
+    }
+    recall->may_have_suspects = has_one;
+}
+
+static void hear_memory(struct node *node, const struct peer_link *link, struct span memory)
+{
+    struct witness *witness = &node->recall->witnesses[link->slot];
+    uint64_t forgotten = 0;
+    buf_clear(&witness->unheard);
+    for (size_t at = 0; at < memory.size; at += RECALL_BYTES) {
+        struct raft_memory told;
+        struct replica *replica = node_find_replica(node, unpack_memory(memory.data + at, &told));
+        uint64_t member = replica ? replica_on(replica, link->node_id) : 0;
+        bool is_heard = replica && is_of(memory.data + at, replica);
+        if (replica && is_of_later(memory.data + at, replica) &&
+            replica_raft(replica)->config.replica_count > 1 &&
+            !replica_raft(replica)->is_suspect) {
+            node->recall->may_have_suspects = true;
+            node->recall->suspicions++;
+            replica_suspect(replica); /* R4 */
+        }
+        forgotten += is_heard && replica_remind(replica, member, &told);
+        if (!is_heard || member == 0) {
+            buf_append(&witness->unheard, memory.data + at, RECALL_BYTES);
+        }
+    }
+    if (forgotten > 0) {
+        LOG_ERROR(node->logger,
+                  "peer=%s remembers promises of %lu replicas here that the disk knows nothing of; "
+                  "they are kept",
+                  link->name, forgotten);
+        node->counters.promises_recalled += forgotten;
+    }
+}
+
+bool rollback_hear(struct rollback *recall, const struct peer_link *link,
+                   const struct rollback_told *told, uint64_t boot_id)
+{
+    struct witness *witness = &recall->witnesses[link->slot];
+    struct boot_history_mark own[STARTS_KEPT];
+    size_t count = told->starts.size / 16;
+    if (!are_starts(&told->starts) || !are_starts(&told->known_before) ||
+        told->memory.size % RECALL_BYTES != 0 || told->hears.size % 8 != 0 ||
+        told->hears.size / 8 > LIMIT_NODES) {
+        return false;
+    }
+    for (size_t i = 0; i < count; i++) {
+        own[i] = unpack_start(&told->starts, i);
+    }
+    struct boot_history_mark known = { told->known_start, told->known_boot_id };
+    if (boot_history_are_older(recall->starts.own, recall->starts.own_count, known)) {
+        suspect_all(recall, known, &told->known_before);
+    }
+    if (!witness->has_told) { /* what it remembers is of earlier lives */
+        hear_memory(recall->node, link, buf_span(&told->memory));
+    }
+    learn_start(recall, link, own, count);
+    witness->has_restarted |= witness->boot_id != boot_id;
+    witness->boot_id = boot_id;
+    witness->has_told = true;
+    witness->hears_count = told->hears.size / 8;
+    for (size_t i = 0; i < witness->hears_count; i++) {
+        witness->hears[i] = get_u64(told->hears.data + 8 * i);
+    }
+    return true;
+}
+
+/* --- Sleep */
+
+void rollback_sleep(struct rollback *recall)
+{
+    struct node *node = recall->node;
+    recall->is_asleep = node->links.count > 0;
+    recall->wakes_us = env_now_us(node->env) + (uint64_t)node->config.election_timeout_ms * 1000;
+}
+
+bool rollback_is_asleep(const struct rollback *recall)
+{
+    return recall->is_asleep;
+}
+
+/* Whether a node that has told hears that one. */
+static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
+{
+    const struct node *node = recall->node;
+    for (size_t i = 0; i < node->links.count; i++) {
+        const struct witness *witness = &recall->witnesses[i];
+        for (size_t j = 0; witness->has_told && j < witness->hears_count; j++) {
+            if (witness->hears[j] == node_id) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* The node waits for each peer that another node is connected to, because that peer may be the only
+ * one that remembers. For peers that nobody is connected to it waits only without a majority: the
+ * nodes that have answered may themselves be cut off, or removed without knowing it. */
+static bool is_waiting(const struct rollback *recall, uint64_t now_us)
+{
+    const struct node *node = recall->node;
+    size_t told_count = 0;
+    bool is_one_missing = false;
+    for (size_t i = 0; i < node->links.count; i++) {
+        const struct witness *witness = &recall->witnesses[i];
+        told_count += witness->has_told;
+        is_one_missing |=
+            !witness->has_told && is_heard_by_others(recall, node->links.items[i]->node_id);
+    }
+    bool has_majority = (told_count + 1) * 2 > node->links.count + 1;
+    return is_one_missing ? now_us < recall->wakes_us + RUNNING_PEER_US
+                          : !has_majority && now_us < recall->wakes_us;
+}
+
+void rollback_tick(struct rollback *recall)
+{
+    struct node *node = recall->node;
+    if (recall->is_asleep && !vows_rest(&node->vows) &&
+        !is_waiting(recall, env_now_us(node->env))) {
+        recall->is_asleep = false;
+        LOG_DEBUG(node->logger, "awake: the others have told what they remember");
+    }
+    if (node->ticks % NODE_TELL_TICKS == 0) {
+        look_at_suspects(recall);
+        adopt_when_done(recall);
+    }
+}

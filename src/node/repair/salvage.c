@@ -1,0 +1,561 @@
+/* Recovery from the loss of majorities: see salvage.h.
+ *
+ * A group that still has a majority of its members goes on as it is, and lets the lost ones go as it always does. Of one that hasn't, the copy
+ * whose log is the newest becomes the only member; the other copies follow it, and new ones are made by the plan. One of which no copy is left
+ * begins anew, empty, under another number.
+ *
+ * Why that is safe
+ *   V1  The newest log has all that any other copy that is left knows to be committed: whoever led in its last term had it (Raft, 5.4).
+ *   V2  The copies that are left of such a group are no majority of its members. So without the chosen one they elect nobody, though their logs still
+ *       name the old members.
+ *   V3  Nodes that were lost can't come back into this cluster, nor do those left speak to them: its id is another one. Logs and stores keep the
+ *       mark that they had (Genesis.data_id). One that starts and hears of it ends, so that several don't go on as the old cluster
+ *       (Genesis.replaced, greeting.c).
+ *   V4  A node's part changes with one file, `identity`. What the next start needs besides, the topology and the members, stands in the file
+ *       `salvage` before, which counts for nothing until then.
+ *   V5  A decision about members is older than what the group decides later: it takes the place only of members of an earlier epoch. When it
+ *       is durable in the log the file goes.
+ *   V6  No version is given out twice: those of writes that were lost are in clients' hands. The first write of each partition lifts its versions
+ *       above them. */
+#include "node/repair/salvage.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "cluster/plan.h"
+#include "node/node_private.h"
+
+enum {
+    TOLD_MAX = 8, /* partitions that are named one by one */
+};
+#define LOST_VERSIONS_MAX (1ull << 40)
+
+struct copy {
+    struct node *node;
+    const struct replica *replica;
+};
+
+/* One partition: its place is that in the topology. */
+struct outlook {
+    struct copy copies[LIMIT_NODES];
+    int count, usable;
+    struct copy best;  /* of the usable ones; replica NULL: there is none */
+    bool has_majority; /* of its members */
+};
+
+struct salvage {
+    struct node *nodes[LIMIT_NODES];
+    size_t count;
+    const struct topology *newest;
+    struct outlook *outlooks;
+    struct topology *topology; /* the new cluster's */
+    struct buf packed;         /* it */
+};
+
+/* What one folder still has to make true. */
+struct recovered {
+    uint64_t epoch;
+    Cairn__Control__Salvage *message;
+};
+
+struct salvage *salvage_new(void)
+{
+    return MEM_NEW(struct salvage);
+}
+
+void salvage_free(struct salvage *salvage)
+{
+    if (salvage) {
+        topology_unref(salvage->topology);
+        buf_fini(&salvage->packed);
+        mem_free(salvage->outlooks);
+        mem_free(salvage);
+    }
+}
+
+int salvage_add(struct salvage *salvage, struct node *node, struct err *err)
+{
+    CHECK(salvage->count < LIMIT_NODES && node->log);
+    for (size_t i = 0; i < salvage->count; i++) {
+        const struct node *other = salvage->nodes[i];
+        if (memcmp(other->genesis->cluster_id.data, node->genesis->cluster_id.data, 16) != 0) {
+            return err_set(err, ERR_CLUSTER_MISMATCH, "%s is of another cluster than %s",
+                           node->config.data, other->config.data);
+        }
+        if (other->id == node->id) {
+            return err_set(err, ERR_USAGE, "%s and %s are of the same node, %s", node->config.data,
+                           other->config.data, node->config.name);
+        }
+    }
+    salvage->nodes[salvage->count++] = node;
+    if (!salvage->newest || node->groups.topology->epoch > salvage->newest->epoch) {
+        salvage->newest = node->groups.topology;
+    }
+    return 0;
+}
+
+/* --- What is left */
+
+static bool is_usable(const struct replica *replica)
+{
+    const struct raft *raft = replica_raft(replica);
+    return !replica_is_damaged(replica) && !raft->needs_image && raft->hole == 0 &&
+           raft_members_newest(raft)->count > 0;
+}
+
+/* The first one's log is newer. */
+static bool is_newer(const struct replica *one, const struct replica *other)
+{
+    const struct raft *a = replica_raft(one), *b = replica_raft(other);
+    uint64_t term = raft_term_at(a, a->last_index), other_term = raft_term_at(b, b->last_index);
+    return term != other_term ? term > other_term : a->last_index > b->last_index;
+}
+
+static void look(const struct salvage *salvage, uint32_t group, struct outlook *out)
+{
+    *out = (struct outlook){ 0 };
+    for (size_t i = 0; i < salvage->count; i++) {
+        struct node *node = salvage->nodes[i];
+        const struct replica *replica = groups_find(&node->groups, group);
+        if (!replica) {
+            continue;
+        }
+        out->copies[out->count++] = (struct copy){ node, replica };
+        out->usable += is_usable(replica);
+        if (is_usable(replica) && (!out->best.replica || is_newer(replica, out->best.replica))) {
+            out->best = out->copies[out->count - 1];
+        }
+    }
+    if (out->best.replica) {
+        const struct raft_members *members = raft_members_newest(replica_raft(out->best.replica));
+        int voters = 0;
+        for (int i = 0; i < out->count; i++) {
+            const struct raft *raft = replica_raft(out->copies[i].replica);
+            voters += !raft->is_suspect && raft_members_find(members, raft->config.self);
+        }
+        out->has_majority = voters * 2 > members->count;
+    }
+}
+
+/* --- The new topology */
+
+static uint64_t find_epoch(const struct salvage *salvage)
+{
+    uint64_t epoch = salvage->newest->epoch;
+    for (size_t i = 0; i < salvage->count; i++) {
+        const struct groups *groups = &salvage->nodes[i]->groups;
+        for (size_t j = 0; j < groups->count; j++) {
+            const struct raft *raft =
+                groups->replicas[j] ? replica_raft(groups->replicas[j]) : NULL;
+            uint64_t of = raft ? raft_members_newest(raft)->epoch : 0;
+            epoch = of > epoch ? of : epoch;
+        }
+    }
+    return epoch + 1;
+}
+
+/* V6. The time in µs, as for a restore (tools/backup/ctl_restore.c); and far above what the copies know, should the clock be off. */
+static uint64_t find_versions_above(const struct salvage *salvage)
+{
+    uint64_t above = env_wall_us(salvage->nodes[0]->env);
+    for (size_t i = 0; i < salvage->newest->partition_count; i++) {
+        struct replica *best = (struct replica *)(uintptr_t)salvage->outlooks[i].best.replica;
+        uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
+                                    replica_raft(best)->last_index
+                              : 0;
+        above = known + LOST_VERSIONS_MAX > above ? known + LOST_VERSIONS_MAX : above;
+    }
+    return above;
+}
+
+static void take_nodes(const struct salvage *salvage, struct topology *out)
+{
+    for (size_t i = 0; i < salvage->count; i++) {
+        struct node *node = salvage->nodes[i];
+        const struct topology_node *known = topology_find_node(salvage->newest, node->id);
+        known = known ? known : topology_find_node(node->groups.topology, node->id);
+        struct topology_node *to = &out->nodes[out->node_count++];
+        *to = known ? *known
+                    : (struct topology_node){ .id = node->id,
+                                              .name = (char *)node->config.name,
+                                              .address = (char *)node->config.advertise,
+                                              .host = "",
+                                              .zone = "" };
+        to->weight = to->weight ? to->weight : 1; /* it is needed now */
+        to->is_leaving = to->is_replaced = false;
+    }
+}
+
+/* The copies that are left, the best one first; of none: nobody, and another number. */
+static void take_copies(const struct outlook *outlook, struct topology *out,
+                        struct topology_partition *partition, uint32_t *next_group)
+{
+    partition->replica_count = 0;
+    partition->since = out->epoch;
+    if (!outlook->best.replica) {
+        partition->group = partition->group == 0 ? 0 : (*next_group)++;
+        return;
+    }
+    for (int i = 0; i < outlook->count && partition->replica_count < LIMIT_REPLICAS; i++) {
+        const struct copy *copy = &outlook->copies[i];
+        uint64_t id = replica_raft(copy->replica)->config.self;
+        out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
+        if (!is_usable(copy->replica)) {
+            continue; /* its log may be the newer one: another takes its place */
+        }
+        int at = copy->replica == outlook->best.replica ? 0 : partition->replica_count;
+        partition->replicas[partition->replica_count++] = partition->replicas[at];
+        partition->replicas[at] = (struct topology_replica){ id, copy->node->id };
+    }
+}
+
+static int make_topology(struct salvage *salvage, struct err *err)
+{
+    const struct topology *old = salvage->newest;
+    struct topology changed = *old;
+    changed.epoch = find_epoch(salvage);
+    changed.is_paused = false;
+    changed.held_below = 0;
+    changed.versions_above = find_versions_above(salvage);
+    changed.feature_level = old->feature_level > LEVEL_MEMBERS ? old->feature_level : LEVEL_MEMBERS;
+    env_random(salvage->nodes[0]->env, changed.cluster_id, sizeof changed.cluster_id);
+    changed.nodes = mem_zalloc(salvage->count * sizeof *changed.nodes);
+    changed.node_count = 0;
+    take_nodes(salvage, &changed);
+    changed.partitions = mem_dup(old->partitions, old->partition_count * sizeof *old->partitions);
+    uint32_t next_group = 0;
+    for (size_t i = 0; i < salvage->count; i++) {
+        uint32_t count = (uint32_t)salvage->nodes[i]->groups.count;
+        next_group = count > next_group ? count : next_group;
+    }
+    for (size_t i = 0; i < old->partition_count; i++) {
+        take_copies(&salvage->outlooks[i], &changed, &changed.partitions[i], &next_group);
+    }
+    plan_make(&changed, NULL, 0);
+    for (size_t i = 0; i < old->partition_count; i++) {
+        if (!salvage->outlooks[i].best.replica) {
+            changed.partitions[i].since = 0; /* it begins with these */
+        }
+    }
+    topology_pack(&changed, &salvage->packed);
+    mem_free(changed.nodes);
+    mem_free(changed.partitions);
+    return topology_unpack(buf_span(&salvage->packed), &salvage->topology, err);
+}
+
+int salvage_plan(struct salvage *salvage, struct err *err)
+{
+    const struct topology *old = salvage->newest;
+    CHECK(salvage->count > 0 && !salvage->outlooks);
+    salvage->outlooks = mem_zalloc(old->partition_count * sizeof *salvage->outlooks);
+    for (size_t i = 0; i < old->partition_count; i++) {
+        look(salvage, old->partitions[i].group, &salvage->outlooks[i]);
+    }
+    if (salvage->outlooks[0].count > 0 && !salvage->outlooks[0].best.replica) {
+        return err_set(err, ERR_CORRUPT,
+                       "the control group's only copies are damaged: add another node's folder, or "
+                       "restore a backup");
+    }
+    return make_topology(salvage, err);
+}
+
+/* --- What people are told */
+
+static void tell_nodes(const struct salvage *salvage, struct buf *out)
+{
+    const struct topology *old = salvage->newest;
+    const char *before = "left:";
+    for (size_t i = 0; i < salvage->topology->node_count; i++) {
+        buf_printf(out, "%s %s", before, salvage->topology->nodes[i].name);
+        before = ",";
+    }
+    before = "\nlost:";
+    for (size_t i = 0; i < old->node_count; i++) {
+        if (!topology_find_node(salvage->topology, old->nodes[i].id)) {
+            buf_printf(out, "%s %s", before, old->nodes[i].name);
+            before = ",";
+        }
+    }
+    buf_printf(out, "\n");
+}
+
+/* "N of M partitions WHAT (partitions 3, 5, …)". */
+static void tell_some(const struct salvage *salvage, bool is_gone, const char *what,
+                      struct buf *out)
+{
+    struct buf names = { 0 };
+    size_t count = 0, all = salvage->newest->partition_count;
+    for (size_t i = 1; i < all; i++) {
+        const struct outlook *outlook = &salvage->outlooks[i];
+        bool is_one =
+            is_gone ? !outlook->best.replica : outlook->best.replica && !outlook->has_majority;
+        if (is_one && count++ < TOLD_MAX) {
+            buf_printf(&names, "%s%u", count > 1 ? ", " : "", salvage->newest->partitions[i].group);
+        }
+    }
+    if (count > 0) {
+        buf_printf(out, "%zu of %zu partitions %s (%.*s%s)\n", count, all - 1, what,
+                   (int)names.size, (const char *)names.data, count > TOLD_MAX ? ", …" : "");
+    }
+    buf_fini(&names);
+}
+
+void salvage_tell(const struct salvage *salvage, struct buf *out)
+{
+    bool has_control = salvage->outlooks[0].best.replica != NULL;
+    tell_nodes(salvage, out);
+    tell_some(salvage, true, "have no copy here: all their keys are LOST", out);
+    tell_some(salvage, false,
+              "have lost their majority: their last writes may be lost, acknowledged ones, too",
+              out);
+    if (!has_control && salvage->newest->has_users) {
+        buf_printf(out, "the list of users is LOST: nobody is let in before an administrator makes "
+                        "it anew\n");
+    }
+}
+
+/* --- Writing it */
+
+static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *outlook,
+                         const struct copy *copy, struct arena *arena)
+{
+    const struct raft *raft = replica_raft(copy->replica);
+    uint8_t *members = arena_alloc(arena, RAFT_MEMBERS_BYTES_MAX);
+    cairn__control__salvaged__init(out);
+    out->group = raft->config.group;
+    out->replica = raft->config.self;
+    out->is_sole = !outlook->has_majority && copy->replica == outlook->best.replica;
+    out->members.data = members;
+    out->members.len = raft_members_pack(raft_members_newest(raft), members);
+}
+
+static int save_salvage(const struct salvage *salvage, const struct node *node, struct err *err)
+{
+    struct arena arena = { 0 };
+    size_t count = salvage->newest->partition_count;
+    Cairn__Control__Salvage message = CAIRN__CONTROL__SALVAGE__INIT;
+    message.topology = (ProtobufCBinaryData){ salvage->packed.size, salvage->packed.data };
+    message.replicas = arena_alloc(&arena, count * sizeof *message.replicas);
+    for (size_t i = 0; i < count; i++) {
+        const struct outlook *outlook = &salvage->outlooks[i];
+        for (int j = 0; j < outlook->count && outlook->best.replica; j++) {
+            if (outlook->copies[j].node == node && is_usable(outlook->copies[j].replica)) {
+                Cairn__Control__Salvaged *replica = arena_alloc(&arena, sizeof *replica);
+                pack_replica(replica, outlook, &outlook->copies[j], &arena);
+                message.replicas[message.n_replicas++] = replica;
+            }
+        }
+    }
+    struct buf packed = { 0 };
+    size_t size = cairn__control__salvage__get_packed_size(&message);
+    cairn__control__salvage__pack(&message, buf_extend(&packed, size));
+    int status =
+        files_save(node->env, node->config.data, "salvage", MAGIC_SALVAGE, buf_span(&packed), err);
+    buf_fini(&packed);
+    arena_fini(&arena);
+    return status;
+}
+
+/* Those that were lost stay: --bootstrap may go on to name them. */
+static void add_to_genesis(Cairn__Control__Genesis *genesis, const struct topology_node *node,
+                           struct arena *arena)
+{
+    for (size_t i = 0; i < genesis->n_nodes; i++) {
+        if (genesis->nodes[i]->id == node->id) {
+            return;
+        }
+    }
+    Cairn__Control__Node *to = arena_alloc(arena, sizeof *to);
+    cairn__control__node__init(to);
+    to->id = node->id;
+    to->name = node->name;
+    to->address = node->address;
+    to->weight = node->weight;
+    genesis->nodes[genesis->n_nodes++] = to;
+}
+
+static int save_identity(const struct salvage *salvage, const struct node *node, struct err *err)
+{
+    const struct topology *topology = salvage->topology;
+    struct arena arena = { 0 };
+    Cairn__Control__Genesis genesis = *node->genesis;
+    genesis.cluster_id = (ProtobufCBinaryData){ 16, (uint8_t *)topology->cluster_id };
+    genesis.data_id = (ProtobufCBinaryData){ 16, (uint8_t *)identity_data_id(node) };
+    genesis.feature_level = topology->feature_level;
+    struct buf replaced = { 0 };
+    buf_append(&replaced, node->genesis->replaced.data, node->genesis->replaced.len);
+    buf_append(&replaced, node->genesis->cluster_id.data, node->genesis->cluster_id.len);
+    genesis.replaced = (ProtobufCBinaryData){ replaced.size, replaced.data };
+    genesis.nodes =
+        arena_alloc(&arena, (genesis.n_nodes + topology->node_count) * sizeof *genesis.nodes);
+    memcpy(genesis.nodes, node->genesis->nodes, genesis.n_nodes * sizeof *genesis.nodes);
+    for (size_t i = 0; i < topology->node_count; i++) {
+        add_to_genesis(&genesis, &topology->nodes[i], &arena);
+    }
+    struct buf content = { 0 };
+    put_u64(buf_extend(&content, 8), node->id);
+    size_t size = cairn__control__genesis__get_packed_size(&genesis);
+    cairn__control__genesis__pack(&genesis, buf_extend(&content, size));
+    int status = files_save(node->env, node->config.data, "identity", MAGIC_IDENTITY,
+                            buf_span(&content), err);
+    buf_fini(&content);
+    buf_fini(&replaced);
+    arena_fini(&arena);
+    return status;
+}
+
+int salvage_apply(struct salvage *salvage, struct err *err)
+{
+    int status = 0;
+    for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        status = save_salvage(salvage, salvage->nodes[i], err);
+    }
+    for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        status = save_identity(salvage, salvage->nodes[i], err);
+    }
+    for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        status = identity_keep_topology(salvage->nodes[i], buf_span(&salvage->packed), err);
+    }
+    return status;
+}
+
+/* --- The next start */
+
+static int take_salvage(struct node *node, struct span packed, struct err *err)
+{
+    Cairn__Control__Salvage *message =
+        cairn__control__salvage__unpack(NULL, packed.size, packed.data);
+    struct topology *topology = NULL;
+    if (!message) {
+        return err_set(err, ERR_CORRUPT, "%s/salvage: malformed", node->config.data);
+    }
+    struct span of = span_of(message->topology.data, message->topology.len);
+    int status = topology_unpack(of, &topology, err);
+    bool is_ours = status == 0 &&
+                   memcmp(topology->cluster_id, node->genesis->cluster_id.data, 16) == 0; /* V4 */
+    if (is_ours) {
+        node->recovered = MEM_NEW(struct recovered);
+        *node->recovered = (struct recovered){ topology->epoch, message };
+        if (!node->groups.topology) {
+            status = node_take_topology(node, of, err);
+            status = status == 0 ? identity_keep_topology(node, of, err) : status;
+        }
+    } else {
+        cairn__control__salvage__free_unpacked(message, NULL);
+    }
+    topology_unref(topology);
+    return status;
+}
+
+int salvage_load(struct node *node, struct err *err)
+{
+    struct buf content = { 0 };
+    int status = files_load(node->env, node->config.data, "salvage", MAGIC_SALVAGE, &content, err);
+    if (status == 0) {
+        status = take_salvage(node, buf_span(&content), err);
+    }
+    buf_fini(&content);
+    return status == ERR_NOT_FOUND ? 0 : status;
+}
+
+void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members)
+{
+    const Cairn__Control__Salvage *message = node->recovered->message;
+    const Cairn__Control__Salvaged *found = NULL;
+    struct raft_members known;
+    for (size_t i = 0; i < message->n_replicas && !found; i++) {
+        const Cairn__Control__Salvaged *of = message->replicas[i];
+        found = of->group == start->group && of->replica == start->replica ? of : NULL;
+    }
+    bool is_known = raft_members_unpack(start->members, &known) == 0 && known.count > 0;
+    if (!found || (is_known && (!found->is_sole || known.epoch >= node->recovered->epoch))) {
+        return; /* V5 */
+    }
+    if (found->is_sole) {
+        known = (struct raft_members){ .index = start->raft.last_index,
+                                       .epoch = node->recovered->epoch,
+                                       .count = 1,
+                                       .items = { { found->replica, node->id } } };
+        start->members = span_of(members, raft_members_pack(&known, members));
+        if (start->raft.is_suspect) { /* nobody is left who could know more */
+            log_append_healed(node->log, start->group, start->raft.term, start->raft.vote);
+            start->raft.is_suspect = false;
+        }
+        LOG_WARN(node->logger, "event=recovered part=%u index=%lu members=1", start->group,
+                 start->raft.last_index);
+    } else if (found->members.len <= RAFT_MEMBERS_BYTES_MAX) {
+        memcpy(members, found->members.data, found->members.len);
+        start->members = span_of(members, found->members.len);
+    }
+}
+
+void salvage_fini(struct node *node)
+{
+    if (node->recovered) {
+        cairn__control__salvage__free_unpacked(node->recovered->message, NULL);
+        mem_free(node->recovered);
+        node->recovered = NULL;
+    }
+}
+
+/* --- Versions */
+
+struct lift {
+    struct replica_write write;
+    struct node *node;
+};
+
+static void lift_done(struct replica_write *write, int status, const struct store_result *result)
+{
+    struct lift *lift = container_of(write, struct lift, write);
+    lift->node->lifting--;
+    mem_free(lift);
+}
+
+void salvage_lift(struct node *node, struct replica *replica)
+{
+    const struct topology *topology = node->groups.topology;
+    uint64_t version =
+        store_replica_partition(replica_store(replica))->version_base + replica_applied(replica);
+    if (version >= topology->versions_above || topology->feature_level < LEVEL_RAISE ||
+        replica_group(replica) == 0 || !replica_is_primary(replica)) {
+        return;
+    }
+    uint8_t value[COMMAND_RAISE_BYTES];
+    put_u64(value, topology->versions_above);
+    struct command command = { .type = COMMAND_RAISE,
+                               .feature_level = (uint16_t)topology->feature_level,
+                               .value = span_of(value, sizeof value) };
+    struct lift *lift = MEM_NEW(struct lift);
+    lift->node = node;
+    lift->write.done = lift_done;
+    lift->write.payload = command_pack(&command);
+    node->lifting++;
+    replica_write(replica, &lift->write);
+}
+
+/* What was refused, or had to wait for the feature level, is made up for. */
+static void lift_all(struct node *node)
+{
+    bool is_due = node->groups.topology->versions_above != 0 && node->lifting == 0;
+    for (size_t i = 0; is_due && i < node->groups.count; i++) {
+        if (node->groups.replicas[i]) {
+            salvage_lift(node, node->groups.replicas[i]);
+        }
+    }
+}
+
+void salvage_tick(struct node *node)
+{
+    struct err err;
+    lift_all(node);
+    if (!node->recovered || log_is_busy(node->log)) {
+        return;
+    }
+    char *path = mem_printf("%s/salvage", node->config.data);
+    if (env_file_remove(node->env, path, &err) != 0) {
+        LOG_WARN(node->logger, "salvage: %s", err.text);
+    }
+    mem_free(path);
+    salvage_fini(node);
+}

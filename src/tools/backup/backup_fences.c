@@ -1,0 +1,143 @@
+/* See backup_fences.h. */
+#include "tools/backup/backup_fences.h"
+
+#include <stdlib.h>
+
+#include "base/mem.h"
+
+enum { ENTRY_HEAD_BYTES = 10, RECORD_BYTES = 256 << 10 };
+
+static void free_key(struct fence *fence)
+{
+    mem_free((void *)(uintptr_t)fence->key.data);
+}
+
+void fences_add(struct fences *fences, struct fence fence)
+{
+    if (fences->count == fences->capacity) {
+        fences->capacity = fences->capacity * 2 + 64;
+        fences->items = mem_realloc(fences->items, fences->capacity * sizeof *fences->items);
+    }
+    fence.key.data = memcpy(mem_alloc(fence.key.size), fence.key.data, fence.key.size);
+    fences->items[fences->count++] = fence;
+}
+
+static bool add_entries(struct fences *fences, struct span packed, struct span prefix,
+                        bool is_in_cluster)
+{
+    struct reader reader = reader_of(packed);
+    for (size_t used = 0; used < packed.size;) {
+        struct fence fence = { .number = reader_u64(&reader), .is_in_cluster = is_in_cluster };
+        fence.key = reader_span(&reader, reader_u16(&reader));
+        if (reader.bad || fence.number == 0 || fence.key.size == 0 ||
+            fence.key.size > CAIRN_KEY_BYTES_MAX) {
+            return false;
+        }
+        if (span_has_prefix(fence.key, prefix)) {
+            fences_add(fences, fence);
+        }
+        used += ENTRY_HEAD_BYTES + fence.key.size;
+    }
+    return true;
+}
+
+bool fences_add_packed(struct fences *fences, struct span packed, bool is_in_cluster)
+{
+    return add_entries(fences, packed, span_of_string(""), is_in_cluster);
+}
+
+static int compare_keys(const void *left, const void *right)
+{
+    return span_compare(((const struct fence *)left)->key, ((const struct fence *)right)->key);
+}
+
+static void combine(struct fence *kept, const struct fence *other)
+{
+    if (other->number > kept->number) {
+        kept->number = other->number;
+        kept->is_in_cluster = other->is_in_cluster;
+    } else if (other->number == kept->number && other->is_in_cluster) {
+        kept->is_in_cluster = true;
+    }
+    kept->is_linked = kept->is_linked || other->is_linked;
+}
+
+void fences_sort(struct fences *fences)
+{
+    if (fences->count == 0) {
+        return;
+    }
+    qsort(fences->items, fences->count, sizeof *fences->items, compare_keys);
+    size_t last = 0;
+    for (size_t i = 1; i < fences->count; i++) {
+        if (span_equal(fences->items[last].key, fences->items[i].key)) {
+            combine(&fences->items[last], &fences->items[i]);
+            free_key(&fences->items[i]);
+        } else {
+            fences->items[++last] = fences->items[i];
+        }
+    }
+    fences->count = last + 1;
+}
+
+struct fence *fences_find(const struct fences *fences, struct span key)
+{
+    const struct fence wanted = { .key = key };
+    return fences->count == 0
+               ? NULL
+               : bsearch(&wanted, fences->items, fences->count, sizeof wanted, compare_keys);
+}
+
+void fences_fini(struct fences *fences)
+{
+    for (size_t i = 0; i < fences->count; i++) {
+        free_key(&fences->items[i]);
+    }
+    mem_free(fences->items);
+    *fences = (struct fences){ 0 };
+}
+
+int fences_write_layer(const struct fences *fences, struct layer_writer *writer, struct err *err)
+{
+    struct buf body = { 0 };
+    size_t at = 0;
+    int code = 0;
+    if (!fences->is_known) {
+        return 0;
+    }
+    do { /* at least one record: an empty one says that there are no fences */
+        buf_clear(&body);
+        for (; at < fences->count && body.size < RECORD_BYTES; at++) {
+            const struct fence *fence = &fences->items[at];
+            uint8_t *head = buf_extend(&body, ENTRY_HEAD_BYTES);
+            put_u64(head, fence->number);
+            put_u16(head + 8, (uint16_t)fence->key.size);
+            buf_append_span(&body, fence->key);
+        }
+        code = layer_add(writer, LAYER_FENCES, span_of(NULL, 0), buf_span(&body), err);
+    } while (code == 0 && at < fences->count);
+    buf_fini(&body);
+    return code;
+}
+
+int fences_read_layer(struct fences *fences, const struct backup_set *set, size_t at,
+                      struct span prefix, struct err *err)
+{
+    struct layer_reader reader;
+    struct layer_record record;
+    struct layer_end end;
+    int code = layer_open(&reader, set->folder, set->layers[at].number, &end, err);
+    while (code >= 0 && (code = layer_next(&reader, &record, err)) == 1) {
+        if (record.kind != LAYER_FENCES) {
+            continue;
+        }
+        fences->is_known = true;
+        if (!add_entries(fences, record.body, prefix, false)) {
+            code = err_set(err, ERR_CORRUPT, "%s is damaged: a list of fences is malformed",
+                           reader.keys.path);
+        }
+    }
+    layer_reader_fini(&reader);
+    fences_sort(fences);
+    return code;
+}

@@ -1,0 +1,96 @@
+/* See backup_keep.h. A death at any point leaves all moments that stay: the whole layer takes the place of the one that was an addition in one step, and
+ * what came before is removed from the newest on, so that what is left of it makes sense, too. */
+#include "tools/backup/backup_keep.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "tools/backup/backup_fences.h"
+
+static int copy_keys(struct layer_writer *writer, struct backup_walk *walk, uint64_t *count,
+                     struct err *err)
+{
+    struct buf value = { 0 };
+    struct layer_record record;
+    int code = walk->users.size
+                   ? layer_add(writer, LAYER_USERS, span_of(NULL, 0), buf_span(&walk->users), err)
+                   : 0;
+    int got = 0;
+    while (code == 0 && (got = backup_walk_next(walk, &record, err)) == 1) {
+        ++*count;
+        buf_clear(&value);
+        code = backup_walk_value(walk, &record, &value, err);
+        code =
+            code ? code : layer_add_value(writer, record.key, &record.meta, buf_span(&value), err);
+    }
+    buf_fini(&value);
+    return code ? code : got;
+}
+
+/* The layer holds all of its moment from now on. */
+static int make_full(const struct backup_set *set, size_t at, struct err *err)
+{
+    const struct backup_layer *layer = &set->layers[at];
+    struct layer_head head = layer->head;
+    struct layer_end end = layer->end;
+    struct layer_writer writer = { 0 };
+    struct fences fences = { 0 };
+    struct backup_walk walk;
+    head.is_full = true;
+    end.added = 0; /* not end.keys, which leaves out the inodes of hard links */
+    end.gone = 0;
+    int code = backup_walk_open(&walk, set, at, err);
+    code = code ? code : layer_create(&writer, set->folder, layer->number, &head, err);
+    code = code ? code : copy_keys(&writer, &walk, &end.added, err);
+    code = code ? code : fences_read_layer(&fences, set, at, span_of_string(""), err);
+    code = code ? code : fences_write_layer(&fences, &writer, err);
+    fences_fini(&fences);
+    uint64_t old = code ? 0 : walk.readers[walk.count - 1].keys.id;
+    code = code ? code : layer_finish(&writer, &end, err);
+    if (code == 0) {
+        char *path = layer_values_path(set->folder, layer->number, old);
+        unlink(path); /* else the next run does */
+        mem_free(path);
+    }
+    layer_writer_fini(&writer);
+    backup_walk_fini(&walk);
+    return code;
+}
+
+/* Its values go with the next run's rubbish if this one dies. */
+static int remove_layer(const struct backup_set *set, const struct backup_layer *layer,
+                        struct err *err)
+{
+    struct stream_reader reader;
+    char *keys = layer_keys_path(set->folder, layer->number);
+    stream_open(&reader, keys, 0, NULL);
+    char *values = layer_values_path(set->folder, layer->number, reader.id);
+    stream_reader_fini(&reader);
+    int code = unlink(keys) == 0 || errno == ENOENT
+                   ? 0
+                   : err_set(err, ERR_IO, "removing %s: %s", keys, strerror(errno));
+    if (code == 0) {
+        unlink(values);
+    }
+    mem_free(keys);
+    mem_free(values);
+    return code;
+}
+
+int backup_keep(const struct backup_set *set, size_t keep, struct err *err)
+{
+    size_t moments = 0, at = set->count;
+    for (size_t i = set->count; i-- > 0;) {
+        moments += set->layers[i].err.code == 0 && set->layers[i].end.is_moment;
+        at = moments == keep && at == set->count ? i : at;
+    }
+    if (moments < 2 * keep || at == set->count) {
+        return 0;
+    }
+    int code = set->layers[at].head.is_full ? 0 : make_full(set, at, err);
+    for (size_t i = at; i-- > 0 && code == 0;) {
+        code = remove_layer(set, &set->layers[i], err);
+    }
+    return code;
+}

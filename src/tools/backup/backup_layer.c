@@ -1,0 +1,377 @@
+/* See backup_layer.h. */
+#include "tools/backup/backup_layer.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "base/attributes.h"
+#include "base/mem.h"
+#include "base/name.h"
+#include "tools/transfer/local_file.h"
+
+enum {
+    FORMAT = 1,
+    HEAD_BYTES = 128,
+    NAME_AT = 64,
+    RECORD_HEAD_BYTES = 8,
+    RECORD_MAY_SKIP = 1,
+    VALUE_BYTES = 32 + ATTRIBUTES_PACKED_BYTES,
+    END_BYTES = 64,
+    END_SIZE_MAX = 4096, /* of ends to come */
+    BODY_BYTES_MAX = 64 << 20,
+};
+
+static const char magic[16] = "cairn backup";
+
+char *layer_keys_path(const char *folder, uint32_t number)
+{
+    return mem_printf("%s/%06u.keys", folder, number);
+}
+
+char *layer_values_path(const char *folder, uint32_t number, uint64_t stream)
+{
+    return mem_printf("%s/%06u-%016llx.values", folder, number, (unsigned long long)stream);
+}
+
+/* --- Writing */
+
+int layer_new_id(uint64_t *out, struct err *err)
+{
+    do {
+        if (getrandom(out, sizeof *out, 0) != sizeof *out) {
+            return err_set(err, ERR_FAILED, "no random numbers: %s", strerror(errno));
+        }
+    } while (*out == 0);
+    return 0;
+}
+
+int layer_create(struct layer_writer *writer, const char *folder, uint32_t number,
+                 const struct layer_head *head, struct err *err)
+{
+    uint8_t packed[HEAD_BYTES] = { 0 };
+    *writer = (struct layer_writer){ .folder = mem_strdup(folder), .number = number };
+    memcpy(packed, magic, sizeof magic);
+    put_u32(packed + 16, FORMAT);
+    put_u32(packed + 20, head->is_full);
+    put_u64(packed + 24, head->id);
+    put_u64(packed + 32, head->before);
+    memcpy(packed + 40, head->cluster_id, sizeof head->cluster_id);
+    put_u64(packed + 56, head->begun_us);
+    memcpy(packed + NAME_AT, head->cluster_name, strnlen(head->cluster_name, HEAD_BYTES - NAME_AT));
+    uint64_t stream = 0;
+    int code = layer_new_id(&stream, err);
+    if (code != 0) {
+        return code;
+    }
+    char *values = layer_values_path(folder, number, stream),
+         *keys = mem_printf("%s/keys.part", folder);
+    /* Keys come first and go last, so that values without either file of keys tell of a loss. */
+    code = stream_create(&writer->keys, keys, stream, err);
+    code = code ? code : stream_create(&writer->values, values, stream, err);
+    mem_free(values);
+    mem_free(keys);
+    return code ? code : stream_write(&writer->keys, packed, sizeof packed, err);
+}
+
+int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
+              struct err *err)
+{
+    struct buf *record = &writer->record;
+    buf_clear(record);
+    uint8_t *head = buf_extend(record, RECORD_HEAD_BYTES);
+    head[0] = (uint8_t)kind;
+    head[1] = kind == LAYER_FENCES ? RECORD_MAY_SKIP : 0;
+    put_u16(head + 2, (uint16_t)key.size);
+    put_u32(head + 4, (uint32_t)body.size);
+    buf_append_span(record, key);
+    buf_append_span(record, body);
+    return stream_write(&writer->keys, record->data, record->size, err);
+}
+
+static struct attributes attributes_of(const struct cairn_attributes *from)
+{
+    return (struct attributes){ .mask = from->mask,
+                                .mode = from->mode,
+                                .uid = from->uid,
+                                .gid = from->gid,
+                                .flags = from->flags,
+                                .mtime_us = from->mtime_us,
+                                .expires_at_us = from->expires_at_us };
+}
+
+int layer_add_value(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
+                    struct span value, struct err *err)
+{
+    uint8_t body[VALUE_BYTES];
+    struct attributes attributes = attributes_of(&meta->attributes);
+    put_u64(body, meta->version);
+    put_u64(body + 8, meta->time_us);
+    put_u64(body + 16, writer->values.size);
+    put_u64(body + 24, value.size);
+    attributes_pack(&attributes, body + 32);
+    int code = stream_write(&writer->values, value.data, value.size, err);
+    enum layer_kind kind = meta->attributes.form == CAIRN_NAME ? LAYER_NAME : LAYER_VALUE;
+    return code ? code : layer_add(writer, kind, key, span_of(body, sizeof body), err);
+}
+
+static int add_end(struct layer_writer *writer, const struct layer_end *end, struct err *err)
+{
+    uint8_t body[END_BYTES];
+    put_u64(body, end->moment_us);
+    put_u64(body + 8, end->keys);
+    put_u64(body + 16, end->bytes);
+    put_u64(body + 24, end->version_max);
+    put_u64(body + 32, end->added);
+    put_u64(body + 40, end->gone);
+    put_u64(body + 48, end->values_size);
+    put_u32(body + 56, end->is_moment);
+    put_u32(body + 60, RECORD_HEAD_BYTES + END_BYTES);
+    return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
+}
+
+static int sync_folder(const char *folder, struct err *err)
+{
+    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, folder, "syncing");
+    if (fd >= 0) {
+        close(fd);
+    }
+    return code;
+}
+
+int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err)
+{
+    end->values_size = writer->values.size;
+    int code = add_end(writer, end, err);
+    code = code ? code : stream_end(&writer->values, err);
+    code = code ? code : stream_end(&writer->keys, err);
+    code = code ? code : sync_folder(writer->folder, err);
+    if (code != 0) {
+        return code;
+    }
+    char *path = layer_keys_path(writer->folder, writer->number);
+    if (rename(writer->keys.path, path) != 0) {
+        code = local_file_fail(err, writer->keys.path, "renaming");
+    }
+    mem_free(path);
+    writer->is_there = code == 0;
+    return code ? code : sync_folder(writer->folder, err);
+}
+
+uint64_t layer_file_bytes(const struct layer_writer *writer)
+{
+    uint64_t blocks = writer->keys.number + writer->values.number;
+    return writer->keys.size + writer->values.size + blocks * STREAM_HEAD_BYTES;
+}
+
+void layer_writer_fini(struct layer_writer *writer)
+{
+    if (!writer->is_there && writer->values.path) {
+        unlink(writer->values.path);
+    }
+    if (!writer->is_there && writer->keys.path) {
+        unlink(writer->keys.path);
+    }
+    stream_writer_fini(&writer->keys);
+    stream_writer_fini(&writer->values);
+    buf_fini(&writer->record);
+    mem_free(writer->folder);
+    *writer = (struct layer_writer){ 0 };
+}
+
+/* --- Reading */
+
+static int damaged(const struct layer_reader *reader, const char *why, struct err *err)
+{
+    return err_set(err, ERR_CORRUPT, "%s is damaged: %s", reader->keys.path, why);
+}
+
+static int read_head(struct layer_reader *reader, struct err *err)
+{
+    uint8_t packed[HEAD_BYTES];
+    int code = stream_read(&reader->keys, packed, sizeof packed, err);
+    if (code != 0) {
+        return code;
+    }
+    if (memcmp(packed, magic, sizeof magic) != 0) {
+        return damaged(reader, "it is no part of a backup", err);
+    }
+    if (get_u32(packed + 16) != FORMAT) {
+        return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
+                       reader->keys.path);
+    }
+    struct layer_head *head = &reader->head;
+    *head = (struct layer_head){ .is_full = get_u32(packed + 20) & 1,
+                                 .id = get_u64(packed + 24),
+                                 .before = get_u64(packed + 32),
+                                 .begun_us = get_u64(packed + 56) };
+    memcpy(head->cluster_id, packed + 40, sizeof head->cluster_id);
+    memcpy(head->cluster_name, packed + NAME_AT, HEAD_BYTES - NAME_AT);
+    return 0;
+}
+
+static int read_end(struct layer_reader *reader, struct layer_end *end, struct err *err)
+{
+    uint8_t packed[END_SIZE_MAX];
+    uint64_t all = reader->keys.size;
+    stream_seek(&reader->keys, all - 4);
+    int code = stream_read(&reader->keys, packed, 4, err);
+    uint32_t size = code == 0 ? get_u32(packed) : 0;
+    if (code == 0 &&
+        (size < RECORD_HEAD_BYTES + END_BYTES || size > sizeof packed || size > all - HEAD_BYTES)) {
+        return damaged(reader, "it has no end", err);
+    }
+    reader->end_at = all - size;
+    stream_seek(&reader->keys, reader->end_at);
+    code = code ? code : stream_read(&reader->keys, packed, size, err);
+    if (code != 0) {
+        return code;
+    }
+    const uint8_t *body = packed + RECORD_HEAD_BYTES;
+    if (packed[0] != LAYER_END) {
+        return damaged(reader, "it has no end", err);
+    }
+    *end = (struct layer_end){ .moment_us = get_u64(body),
+                               .keys = get_u64(body + 8),
+                               .bytes = get_u64(body + 16),
+                               .version_max = get_u64(body + 24),
+                               .added = get_u64(body + 32),
+                               .gone = get_u64(body + 40),
+                               .values_size = get_u64(body + 48),
+                               .is_moment = get_u32(body + 56) & 1 };
+    return 0;
+}
+
+int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
+               struct layer_end *end, struct err *err)
+{
+    *reader = (struct layer_reader){ .values = { .fd = -1 } };
+    char *path = layer_keys_path(folder, number);
+    int code = stream_open(&reader->keys, path, 0, err);
+    mem_free(path);
+    code = code ? code : read_head(reader, err);
+    code = code ? code : read_end(reader, end, err);
+    stream_seek(&reader->keys, HEAD_BYTES);
+    if (code != 0) {
+        return code;
+    }
+    path = layer_values_path(folder, number, reader->keys.id);
+    code = stream_open(&reader->values, path, reader->keys.id, err);
+    mem_free(path);
+    if (code == ERR_NOT_FOUND) {
+        err->code = code = ERR_CORRUPT; /* its keys are there */
+    }
+    if (code == 0 && reader->values.size != end->values_size) {
+        code = err_set(err, ERR_CORRUPT, "%s is damaged: it has another size", reader->values.path);
+    }
+    return code;
+}
+
+static int read_into(struct layer_reader *reader, struct buf *out, size_t size, struct err *err)
+{
+    buf_clear(out);
+    return stream_read(&reader->keys, buf_extend(out, size), size, err);
+}
+
+static bool take_value(const struct layer_reader *reader, struct layer_record *record)
+{
+    struct reader body = reader_of(record->body);
+    struct attributes attributes = { 0 };
+    record->meta.version = reader_u64(&body);
+    record->meta.time_us = reader_u64(&body);
+    record->value_at = reader_u64(&body);
+    record->meta.size = reader_u64(&body);
+    struct span packed = reader_span(&body, ATTRIBUTES_PACKED_BYTES);
+    if (body.bad || record->key.size == 0 || record->value_at > reader->values.size ||
+        record->meta.size > reader->values.size - record->value_at) {
+        return false;
+    }
+    struct reader inner = reader_of(packed);
+    if (get_u32(packed.data) != 0 && !attributes_unpack(&inner, &attributes)) {
+        return false;
+    }
+    record->meta.attributes =
+        (struct cairn_attributes){ .mask = attributes.mask,
+                                   .mode = attributes.mode,
+                                   .uid = attributes.uid,
+                                   .gid = attributes.gid,
+                                   .flags = attributes.flags,
+                                   .mtime_us = attributes.mtime_us,
+                                   .expires_at_us = attributes.expires_at_us };
+    if (record->kind == LAYER_NAME) {
+        record->meta.attributes.form = CAIRN_NAME;
+        return attributes_are_name(&attributes) && record->meta.size == 0;
+    }
+    return true;
+}
+
+/* 1, or an error. */
+static int take_record(struct layer_reader *reader, const uint8_t *head,
+                       struct layer_record *record, struct err *err)
+{
+    size_t key_size = get_u16(head + 2), body_size = get_u32(head + 4);
+    if (key_size > CAIRN_KEY_BYTES_MAX || body_size > BODY_BYTES_MAX) {
+        return damaged(reader, "it holds an impossible record", err);
+    }
+    struct buf before = reader->before;
+    reader->before = reader->key;
+    reader->key = before;
+    int code = read_into(reader, &reader->key, key_size, err);
+    code = code ? code : read_into(reader, &reader->body, body_size, err);
+    if (code != 0) {
+        return code;
+    }
+    *record = (struct layer_record){ .kind = head[0],
+                                     .key = buf_span(&reader->key),
+                                     .body = buf_span(&reader->body) };
+    if (key_size > 0 && span_compare(buf_span(&reader->before), record->key) >= 0) {
+        return damaged(reader, "its keys are out of order", err);
+    }
+    if (layer_is_key(record) && !take_value(reader, record)) {
+        return damaged(reader, "it holds an impossible record", err);
+    }
+    return 1;
+}
+
+int layer_next(struct layer_reader *reader, struct layer_record *record, struct err *err)
+{
+    for (;;) {
+        uint8_t head[RECORD_HEAD_BYTES];
+        uint64_t at = reader->keys.position;
+        if (at == reader->end_at) {
+            return 0;
+        }
+        int code = stream_read(&reader->keys, head, sizeof head, err);
+        if (code != 0) {
+            return code;
+        }
+        bool is_known = head[0] >= LAYER_VALUE && head[0] <= LAYER_FENCES;
+        if (!is_known && !(head[1] & RECORD_MAY_SKIP)) {
+            return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
+                           reader->keys.path);
+        }
+        code = take_record(reader, head, record, err);
+        record->at = at;
+        if (is_known || code < 0) {
+            return code;
+        }
+    }
+}
+
+void layer_seek(struct layer_reader *reader, uint64_t at)
+{
+    stream_seek(&reader->keys, at);
+    buf_clear(&reader->key); /* whose order is no matter then */
+}
+
+void layer_reader_fini(struct layer_reader *reader)
+{
+    stream_reader_fini(&reader->keys);
+    stream_reader_fini(&reader->values);
+    buf_fini(&reader->key);
+    buf_fini(&reader->body);
+    buf_fini(&reader->before);
+}

@@ -1,0 +1,63 @@
+/* See backup_verify.h. */
+#include "tools/backup/backup_verify.h"
+
+#include <stdio.h>
+
+/* Reads the bytes between what was read and `to`, so that they are compared with their checksums. */
+static int read_to(struct stream_reader *reader, uint64_t to, struct err *err)
+{
+    int code = 0;
+    while (code == 0 && reader->position < to) {
+        struct span span;
+        uint64_t left = to - reader->position;
+        code = stream_peek(reader, left < SIZE_MAX ? (size_t)left : SIZE_MAX, &span, err);
+    }
+    return code;
+}
+
+/* Puts the key behind an error that its value has. */
+static int name_key(int code, struct span key, struct err *err)
+{
+    enum { SHOWN = 60 };
+    char text[sizeof err->text];
+    size_t size = key.size < SHOWN ? key.size : SHOWN;
+    if (code == 0 || size == 0) {
+        return code;
+    }
+    int written = snprintf(text, sizeof text, "%.170s (value of ", err->text);
+    for (size_t i = 0; i < size; i++) {
+        bool is_plain = key.data[i] >= ' ' && key.data[i] != 0x7f;
+        text[written++] = is_plain ? (char)key.data[i] : '?';
+    }
+    text[written] = '\0';
+    return err_set(err, code, "%s%s)", text, size < key.size ? "…" : "");
+}
+
+int backup_verify(const struct backup_set *set, size_t at, void (*tell)(void *ctx, uint64_t done),
+                  void *ctx, uint64_t *done, struct err *err)
+{
+    struct layer_reader reader;
+    struct layer_record record;
+    struct layer_end end;
+    uint64_t added = 0, gone = 0;
+    int got = 0, code = layer_open(&reader, set->folder, set->layers[at].number, &end, err);
+    while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
+        uint64_t before = reader.values.position;
+        if (layer_is_key(&record)) {
+            code = read_to(&reader.values, record.value_at + record.meta.size, err);
+            code = name_key(code, record.key, err);
+        }
+        added += layer_is_key(&record);
+        gone += record.kind == LAYER_GONE;
+        *done += record.key.size + record.body.size + (reader.values.position - before);
+        tell(ctx, *done);
+    }
+    code = code ? code : got < 0 ? got : 0;
+    code = code ? code : read_to(&reader.values, reader.values.size, err);
+    code = code ? code : read_to(&reader.keys, reader.keys.size, err);
+    if (code == 0 && (added != end.added || gone != end.gone)) {
+        code = err_set(err, ERR_CORRUPT, "%s is damaged: records are missing", reader.keys.path);
+    }
+    layer_reader_fini(&reader);
+    return code;
+}

@@ -1,0 +1,22 @@
+/* Reads and raises the fences of a cluster, for `cairn backup` and `cairn restore`. */
+#ifndef TOOLS_CTL_FENCES_H
+#define TOOLS_CTL_FENCES_H
+
+#include "tools/backup/backup_fences.h"
+#include "tools/cli/ctl.h"
+
+/* Adds the cluster's fences to the set, and sorts it. The fence of a file with hard links is added
+ * under each of its names, because a restore gives the file a new inode. The names are read from
+ * ctl->snapshot if that is open. 0 or a status; CAIRN_UNSUPPORTED: a node is older than 0.2.0. */
+int fences_read_cluster(struct ctl *ctl, struct fences *fences);
+
+enum fences_scope {
+    FENCES_ABSENT_KEYS, /* the key keeps such a fence when it is created later */
+    FENCES_ALL_KEYS,    /* a key that exists gets a new version */
+};
+
+/* Raises the fences that are not is_in_cluster, and marks them. It never lowers a fence or changes
+ * a value. 0, or the exit code after a message. */
+int fences_raise(struct ctl *ctl, struct fences *fences, enum fences_scope scope);
+
+#endif

@@ -1,0 +1,452 @@
+/* `cairn restore`: what backups (backup_set.h) are good for.
+ *
+ * A restored key gets a new version. So that none of them, and none to come, is one that somebody holds from the lost cluster, all versions are lifted first
+ * (client/versions.h): above the present time in µs. No partition takes a million writes a second for long, so the versions of a cluster that began so stay
+ * below the time, too; and whatever is restored later, from whichever backup, begins above them. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/mem.h"
+#include "base/name.h"
+#include "base/units.h"
+#include "client/features/lock.h"
+#include "client/features/names.h"
+#include "client/versions.h"
+#include "tools/backup/backup_links.h"
+#include "tools/cli/ctl.h"
+#include "tools/backup/ctl_fences.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/transfer/ctl_load.h"
+#include "tools/cli/ctl_progress.h"
+#include "tools/backup/ctl_restore_users.h"
+#include "tools/backup/ctl_verify.h"
+#include "tools/cli/iso_time.h"
+#include "tools/transfer/xattrs.h"
+
+static uint64_t now_us(void)
+{
+    struct timespec time;
+    clock_gettime(CLOCK_REALTIME, &time);
+    return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
+}
+
+/* --- Moments */
+
+static int list_moments(const struct ctl *ctl, const struct backup_set *set)
+{
+    bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
+    json_t *list = json_array();
+    if (!is_json) {
+        printf("%-8s %-28s %12s %10s %10s\n", "NUMBER", "MOMENT", "KEYS", "SIZE", "ADDED");
+    }
+    for (size_t i = 0; i < set->count; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        char when[40], all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES];
+        if (layer->err.code) {
+            fprintf(stderr, "cairn: %s\n", layer->err.text);
+        }
+        if (layer->err.code || !layer->end.is_moment) {
+            continue;
+        }
+        ctl_format_time((int64_t)layer->end.moment_us, when);
+        if (is_json) {
+            json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s}", "number",
+                                                  (int)layer->number, "moment", when, "keys",
+                                                  (json_int_t)layer->end.keys, "bytes",
+                                                  (json_int_t)layer->end.bytes, "bytes_added",
+                                                  (json_int_t)layer->end.values_size,
+                                                  "cluster_name", layer->head.cluster_name));
+        } else {
+            printf("%-8u %-28s %12llu %10s %10s\n", layer->number, when,
+                   (unsigned long long)layer->end.keys, units_format_bytes(layer->end.bytes, all),
+                   units_format_bytes(layer->end.values_size, added));
+        }
+    }
+    if (is_json) {
+        ctl_print_json(list, ctl->output == CTL_JSON);
+    } else {
+        json_decref(list);
+    }
+    return ctl_finish_output(0);
+}
+
+/* The newest moment, or the one that --at names. 0 or an exit code. */
+static int choose_moment(const struct ctl *ctl, const struct backup_set *set, size_t *out)
+{
+    const char *at = ctl_option(ctl, "at");
+    uint64_t number = 0;
+    int64_t until = INT64_MAX;
+    if (at && !units_parse_number(at, &number) && !iso_time_parse(at, &until)) {
+        return ctl_usage("--at: \"%s\" is neither a number of --list nor a time such as "
+                         "2026-01-31T12:34:56Z",
+                         at);
+    }
+    for (size_t i = set->count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (layer->err.code && !at) { /* an older one in its place would be a surprise */
+            return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
+        }
+        bool is_it = number ? layer->number == number : (int64_t)layer->end.moment_us <= until;
+        if (layer->err.code == 0 && layer->end.is_moment && is_it) {
+            *out = i;
+            return 0;
+        }
+    }
+    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->folder,
+                    at ? " of " : "", at ? at : "");
+}
+
+/* --- restore */
+
+struct restore {
+    struct ctl *ctl;
+    struct backup_set set;
+    const struct backup_layer *moment;
+    struct span prefix;
+    struct backup_walk walk;
+    struct backup_links links;
+    struct fences fences; /* of the backup and of the cluster */
+    struct load load;
+    struct progress progress;
+    uint64_t seen, expired;
+    uint64_t damaged; /* with --skip-damaged: keys whose values can't be read */
+};
+
+/* 0 or an exit code. */
+static int check_target(struct restore *restore)
+{
+    struct cairn_scan_options options = { .limit = 1, .keys_only = true };
+    struct cairn_scan *scan;
+    struct cairn_entry entry;
+    if (ctl_flag(restore->ctl, "merge")) {
+        return 0;
+    }
+    int status = cairn_scan_open(ctl_open(restore->ctl), &options, &scan);
+    if (status == 0) {
+        status = cairn_scan_next(scan, &entry);
+        cairn_scan_close(scan);
+    }
+    return status < 0 ? ctl_fail_last(restore->ctl, status)
+           : status == 1
+               ? ctl_fail(CAIRN_EXISTS, "the cluster holds keys already; --merge replaces "
+                                        "those that the backup has, and leaves the others")
+               : 0;
+}
+
+/* A lock's fence is a version of its key, which may have been deleted before the backup. So a fence
+ * can exceed all versions in the backup, and new locks must get greater ones. A number far beyond
+ * all versions was chosen by an application, and no lock could write under it before either. */
+static uint64_t include_fences(const struct fences *fences, uint64_t version)
+{
+    const uint64_t reach = 1ULL << 40; /* more log entries than a partition ever has */
+    uint64_t greatest = version;
+    for (size_t i = 0; i < fences->count; i++) {
+        uint64_t number = fences->items[i].number;
+        if (number > greatest && number - version < reach) {
+            greatest = number;
+        }
+    }
+    return greatest;
+}
+
+/* Within the cluster that was backed up versions go on rising by themselves. */
+static int lift_versions(const struct restore *restore)
+{
+    const struct backup_layer *moment = restore->moment;
+    uint64_t above = now_us();
+    char *text, id[2 * sizeof moment->head.cluster_id + 1];
+    bool is_same = false;
+    for (size_t i = 0; i < sizeof moment->head.cluster_id; i++) {
+        snprintf(id + 2 * i, 3, "%02x", moment->head.cluster_id[i]);
+    }
+    int status = cairn_status_json(ctl_open(restore->ctl), NULL, &text);
+    if (status == 0) {
+        json_t *cluster = json_loads(text, 0, NULL);
+        const char *found = json_string_value(json_object_get(cluster, "cluster_id"));
+        is_same = found && strcmp(found, id) == 0;
+        json_decref(cluster);
+        free(text);
+    }
+    if (status || (is_same && ctl_flag(restore->ctl, "merge"))) {
+        return status;
+    }
+    above = above > moment->end.moment_us ? above : moment->end.moment_us; /* a clock that is off */
+    above = above > moment->end.version_max ? above : moment->end.version_max;
+    return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
+}
+
+/* What a value that can't be read means: an exit code, or 0: the others are restored. */
+static int judge_damage(struct restore *restore, const struct layer_record *record, int code,
+                        const struct err *err)
+{
+    char key[100];
+    progress_end(&restore->progress);
+    if (code != ERR_CORRUPT || !ctl_flag(restore->ctl, "skip-damaged")) {
+        return ctl_fail(code, "%s", err->text);
+    }
+    restore->damaged++;
+    ctl_fail(code, "left out: %s: %s",
+             ctl_escape(record->key.data, record->key.size, key, sizeof key), err->text);
+    return 0;
+}
+
+/* Extended attributes stand under keys of their own, by which files mean them (xattrs.h). All of a backup is restored with these, into nothing. Else the files get
+ * new ones: those that they had may be another file's by now. */
+static bool keeps_xattrs(const struct restore *restore)
+{
+    return restore->load.over == LOAD_INTO_NOTHING && restore->prefix.size == 0;
+}
+
+static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta,
+                          struct cairn_request *put)
+{
+    const struct backup_content *content =
+        backup_links_find_xattrs(&restore->links, xattr_id(meta));
+    struct layer_record found;
+    struct buf list = { 0 };
+    struct err err = { 0 };
+    if (!content || keeps_xattrs(restore)) {
+        return 0;
+    }
+    put->attributes.flags &= ~xattr_id(meta);
+    int code = backup_links_read(&restore->links, content, &found, &list, &err);
+    if (code != 0) {
+        char key[XATTR_KEY_BYTES];
+        xattr_key(xattr_id(meta), key);
+        found.key = span_of_string(key);
+        buf_fini(&list);
+        return judge_damage(restore, &found, code, &err);
+    }
+    int exit_code = xattrs_store_list(restore->ctl, buf_span(&list), put);
+    buf_fini(&list);
+    return exit_code;
+}
+
+/* Its modification time is the time that it was written at, if it had none. */
+static struct cairn_request put_of(const struct layer_record *record, const struct buf *value)
+{
+    struct cairn_request put = { .verb = CAIRN_PUT,
+                                 .key = record->key.data,
+                                 .key_size = record->key.size,
+                                 .value = value->data,
+                                 .value_size = value->size,
+                                 .attributes = record->meta.attributes };
+    if (!(put.attributes.mask & CAIRN_ATTR_MTIME)) {
+        put.attributes.mask |= CAIRN_ATTR_MTIME;
+        put.attributes.mtime_us = record->meta.time_us;
+    }
+    return put;
+}
+
+static int restore_value(struct restore *restore, const struct layer_record *record,
+                         struct buf *value, struct err *err)
+{
+    const struct cairn_attributes *attributes = &record->meta.attributes;
+    if (attributes->mask & CAIRN_ATTR_EXPIRES && attributes->expires_at_us <= now_us()) {
+        restore->expired++;
+        return 0;
+    }
+    buf_clear(value);
+    int code = backup_walk_value(&restore->walk, record, value, err);
+    if (code != 0) {
+        return judge_damage(restore, record, code, err);
+    }
+    if (attributes->mask & CAIRN_ATTR_EXPIRES && lock_is_value(value->data, value->size)) {
+        return 0; /* nobody would keep it alive, and others would wait for its end */
+    }
+    struct cairn_request put = put_of(record, value);
+    int exit_code = restore_xattrs(restore, &record->meta, &put);
+    return exit_code ? exit_code : load_put(&restore->load, &put);
+}
+
+/* The content comes with the first of its names that are restored. If that is the only one, it is a file like others. */
+static int restore_name(struct restore *restore, const struct layer_record *record,
+                        struct buf *value, struct err *err)
+{
+    struct backup_content *content = backup_links_find(&restore->links, &record->meta);
+    struct layer_record found;
+    struct cairn_request put;
+    bool is_first = !content->is_stored;
+    if (is_first) {
+        buf_clear(value);
+        int code = backup_links_read(&restore->links, content, &found, value, err);
+        if (code != 0) {
+            return judge_damage(restore, record, code, err);
+        }
+        put = put_of(&found, value);
+        put.key = record->key.data;
+        put.key_size = record->key.size;
+        int exit_code = restore_xattrs(restore, &found.meta, &put);
+        if (exit_code != 0) {
+            return exit_code;
+        }
+        content->is_stored = true;
+    }
+    if (content->names == 1) {
+        return load_put(&restore->load, &put);
+    }
+    return load_name(&restore->load, record->key, content->number,
+                     record->meta.attributes.mode << NAME_TYPE_SHIFT, is_first ? &put : NULL);
+}
+
+/* What names have in common comes with them. */
+static int restore_key(struct restore *restore, const struct layer_record *record,
+                       struct buf *value, struct err *err)
+{
+    /* The fence of a hard link belongs to its inode, and the key is about to get another inode. */
+    struct fence *fence = fences_find(&restore->fences, record->key);
+    if (fence && (fence->is_linked || record->kind == LAYER_NAME)) {
+        fence->is_in_cluster = false;
+    }
+    if (record->kind == LAYER_NAME) {
+        return restore_name(restore, record, value, err);
+    }
+    uint32_t id;
+    bool is_shared =
+        name_read_number(record->key) != 0 ||
+        (!keeps_xattrs(restore) && xattrs_take_id(record->key.data, record->key.size, &id));
+    return is_shared ? 0 : restore_value(restore, record, value, err);
+}
+
+static int restore_keys(struct restore *restore)
+{
+    struct err err = { 0 };
+    struct buf value = { 0 };
+    struct layer_record record;
+    int exit_code = 0, got = 0;
+    while (exit_code == 0 && (got = backup_walk_next(&restore->walk, &record, &err)) == 1) {
+        progress_tell(&restore->progress, ++restore->seen);
+        if (span_has_prefix(record.key, restore->prefix)) {
+            exit_code = restore_key(restore, &record, &value, &err);
+        }
+        if (exit_code == 0 && follow_is_over()) {
+            exit_code = ctl_fail(CAIRN_CANCELLED, "interrupted");
+        }
+    }
+    buf_fini(&value);
+    if (got < 0) {
+        exit_code = ctl_fail(got, "%s", err.text);
+    }
+    return exit_code ? exit_code : load_flush(&restore->load);
+}
+
+/* Reads the fences of the backup and of the cluster. 0 or an exit code. */
+static int read_fences(struct restore *restore, size_t last)
+{
+    struct err err = { 0 };
+    int code = fences_read_layer(&restore->fences, &restore->set, last, restore->prefix, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
+    }
+    if (!restore->fences.is_known) {
+        fprintf(stderr,
+                "cairn: warning: backup %u has no fences, because it was made with a client or "
+                "nodes of 0.1.0; stop the former holders of locks before they can write again\n",
+                restore->moment->number);
+    }
+    /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
+     * They accept those of the backup all the same. */
+    int status = fences_read_cluster(restore->ctl, &restore->fences);
+    if (status == CAIRN_DENIED) {
+        fprintf(stderr, "cairn: warning: only an administrator can list the cluster's fences; a "
+                        "hard link that is replaced keeps only the fence that the backup has\n");
+        return 0;
+    }
+    return status && status != CAIRN_UNSUPPORTED ? ctl_fail_last(restore->ctl, status) : 0;
+}
+
+/* Fences come before the keys, so that a former holder of a lock cannot overwrite a restored key.
+ * Users come last, because they may lock out the caller. */
+static int restore_all(struct restore *restore)
+{
+    struct ctl *ctl = restore->ctl;
+    bool is_asked = ctl_flag(ctl, "users");
+    int exit_code = fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
+    progress_begin(&restore->progress, "restoring", "keys", restore->moment->end.keys);
+    exit_code = exit_code ? exit_code : restore_keys(restore);
+    progress_end(&restore->progress);
+    exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
+    if (exit_code == 0 && restore->walk.users.size > 0 && (is_asked || restore->prefix.size == 0)) {
+        exit_code = restore_users(ctl, buf_span(&restore->walk.users), is_asked);
+    }
+    return exit_code;
+}
+
+/* All but the last steps may be repeated, so a run that ended early is repeated with --merge. */
+static int run(struct restore *restore)
+{
+    struct err err = { 0 };
+    size_t first, last = (size_t)(restore->moment - restore->set.layers);
+    int code = backup_set_chain(&restore->set, last, &first, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
+    }
+    int exit_code = check_target(restore);
+    if (exit_code == 0 && !ctl_flag(restore->ctl, "skip-damaged")) {
+        exit_code = verify_layers(&restore->set, first, last, NULL);
+        if (exit_code != 0 && !follow_is_over()) {
+            fprintf(stderr, "cairn: nothing was restored; --skip-damaged restores what is whole\n");
+        }
+    }
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    code = backup_links_open(&restore->links, &restore->set, last, restore->prefix, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
+    }
+    exit_code = read_fences(restore, last);
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    int status = lift_versions(restore);
+    if (status != 0) {
+        return ctl_fail_last(restore->ctl, status);
+    }
+    code = backup_walk_open(&restore->walk, &restore->set, last, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
+    }
+    load_begin(&restore->load, restore->ctl);
+    restore->load.over = ctl_flag(restore->ctl, "merge") ? LOAD_AS_WAS : LOAD_INTO_NOTHING;
+    exit_code = restore_all(restore);
+    if (exit_code != 0) {
+        fprintf(stderr,
+                "cairn: %llu keys were restored; the same command with --merge does it all\n",
+                (unsigned long long)restore->load.stored);
+    }
+    if (exit_code == 0 && restore->damaged > 0) {
+        exit_code = ctl_fail(ERR_CORRUPT, "%llu damaged values were left out, all others restored",
+                             (unsigned long long)restore->damaged);
+    }
+    if (restore->expired > 0) {
+        fprintf(stderr, "cairn: %llu keys have expired since\n",
+                (unsigned long long)restore->expired);
+    }
+    load_fini(&restore->load);
+    return ctl_print_count(restore->ctl, "restored", restore->load.stored, exit_code);
+}
+
+int ctl_restore(struct ctl *ctl)
+{
+    struct restore restore = { .ctl = ctl };
+    size_t at = 0;
+    if (ctl->argc > 1) {
+        restore.prefix = span_of_string(ctl->argv[1]);
+    }
+    int exit_code = verify_open(&restore.set, ctl->argv[0]);
+    if (exit_code == 0 && ctl_flag(ctl, "list")) {
+        exit_code = list_moments(ctl, &restore.set);
+    } else if (exit_code == 0 && (exit_code = choose_moment(ctl, &restore.set, &at)) == 0) {
+        follow_until_signal();
+        restore.moment = &restore.set.layers[at];
+        exit_code = run(&restore);
+    }
+    backup_walk_fini(&restore.walk);
+    backup_links_fini(&restore.links);
+    fences_fini(&restore.fences);
+    backup_set_fini(&restore.set);
+    return exit_code;
+}

@@ -1,0 +1,188 @@
+/* `cairn verify`: which backups of a folder (backup_set.h) can be restored, and what is to be done about the others. */
+#include "tools/backup/ctl_verify.h"
+
+#include "base/mem.h"
+#include "base/units.h"
+#include "tools/backup/backup_links.h"
+#include "tools/backup/backup_verify.h"
+#include "tools/cli/ctl.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/cli/ctl_progress.h"
+
+int verify_open(struct backup_set *set, const char *folder)
+{
+    struct err err = { 0 };
+    *set = (struct backup_set){ .lock = -1 };
+    int code = backup_set_read(set, folder, false, &err);
+    return code ? ctl_fail(code, "%s", err.text) : 0;
+}
+
+static void tell_progress(void *ctx, uint64_t done)
+{
+    progress_tell(ctx, done);
+}
+
+int verify_layers(const struct backup_set *set, size_t from, size_t last, int *codes)
+{
+    struct progress progress;
+    struct err err = { 0 };
+    uint64_t done = 0, all = 0;
+    int exit_code = 0;
+    for (size_t i = from; i <= last; i++) {
+        all += set->layers[i].end.values_size;
+    }
+    progress_begin(&progress, "verifying", NULL, all);
+    for (size_t i = from; i <= last && !follow_is_over(); i++) {
+        err = set->layers[i].err;
+        int code =
+            err.code ? err.code : backup_verify(set, i, tell_progress, &progress, &done, &err);
+        size_t first;
+        if (code == 0) {
+            code = backup_set_chain(set, i, &first, &err);
+            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code; /* that was told */
+        }
+        if (code != 0) {
+            progress_end(&progress);
+            exit_code = ctl_fail(code, "%s", err.text);
+        }
+        if (codes) {
+            codes[i] = code;
+        }
+    }
+    progress_end(&progress);
+    return exit_code ? exit_code : follow_is_over() ? ctl_fail(CAIRN_CANCELLED, "interrupted") : 0;
+}
+
+/* A layer is of no use if it rests on a bad one. So no good one needs any that is bad, and all of those can be deleted. */
+static void spread_damage(const struct backup_set *set, bool *is_bad)
+{
+    for (size_t i = 1; i < set->count; i++) {
+        is_bad[i] = is_bad[i] || (is_bad[i - 1] && !set->layers[i].head.is_full);
+    }
+}
+
+/* That the newest good moment has what its names mean; each layer by itself is whole. */
+static int verify_links(const struct backup_set *set, bool *is_bad)
+{
+    struct backup_links links = { 0 };
+    struct err err = { 0 };
+    size_t at = set->count;
+    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_moment)) {
+        at--;
+    }
+    int code = at > 0 ? backup_links_open(&links, set, at - 1, span_of(NULL, 0), &err) : 0;
+    backup_links_fini(&links);
+    if (code == 0) {
+        return 0;
+    }
+    is_bad[at - 1] = true;
+    spread_damage(set, is_bad);
+    return ctl_fail(code, "%s", err.text);
+}
+
+/* --- The verdict */
+
+/* Of the good backups, or of all layers that are bad. */
+static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bool wants_bad)
+{
+    json_t *numbers = json_array();
+    for (size_t i = 0; i < set->count; i++) {
+        if (wants_bad ? is_bad[i] : !is_bad[i] && set->layers[i].end.is_moment) {
+            json_array_append_new(numbers, json_integer(set->layers[i].number));
+        }
+    }
+    return numbers;
+}
+
+static long long number_at(const json_t *numbers, size_t index)
+{
+    return json_integer_value(json_array_get(numbers, index));
+}
+
+/* As "1 to 4, 7". */
+static void print_numbers(const char *title, const json_t *numbers)
+{
+    size_t count = json_array_size(numbers);
+    printf("%s: %s", title, count ? "" : "none");
+    for (size_t first = 0, last = 0; first < count; first = ++last) {
+        while (last + 1 < count && number_at(numbers, last + 1) == number_at(numbers, last) + 1) {
+            last++;
+        }
+        printf("%s%lld", first ? ", " : "", number_at(numbers, first));
+        if (last > first) {
+            printf(" to %lld", number_at(numbers, last));
+        }
+    }
+    putchar('\n');
+}
+
+static void print_damage(const char *folder, const json_t *good, const json_t *bad,
+                         bool is_newest_bad)
+{
+    print_numbers("good backups", good);
+    print_numbers("damaged, or resting on what is", bad);
+    if (is_newest_bad) {
+        printf("take a new one first: cairn backup --full %s\n", folder);
+    }
+    printf("no good backup needs these files of %s; delete them:", folder);
+    for (size_t i = 0; i < json_array_size(bad); i++) {
+        printf(" %06lld*", number_at(bad, i));
+    }
+    putchar('\n');
+}
+
+static void print_verdict(const struct ctl *ctl, const struct backup_set *set, const bool *is_bad)
+{
+    json_t *good = list_numbers(set, is_bad, false), *bad = list_numbers(set, is_bad, true);
+    size_t count = json_array_size(good);
+    bool is_whole = json_array_size(bad) == 0;
+    char text[UNITS_TEXT_BYTES];
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        bytes += is_bad[i] ? 0 : set->layers[i].end.values_size;
+    }
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:b, s:O, s:O, s:I}", "whole", is_whole, "good", good, "damaged",
+                                 bad, "bytes", (json_int_t)bytes),
+                       ctl->output == CTL_JSON);
+    } else if (is_whole) {
+        printf("%zu backup%s, %s of values: whole\n", count, count == 1 ? "" : "s",
+               units_format_bytes(bytes, text));
+    } else {
+        print_damage(set->folder, good, bad, is_bad[set->count - 1]);
+    }
+    json_decref(good);
+    json_decref(bad);
+}
+
+static int verify_all(const struct ctl *ctl, const struct backup_set *set)
+{
+    bool *is_bad = mem_zalloc(set->count * sizeof *is_bad);
+    int *codes = mem_zalloc(set->count * sizeof *codes);
+    follow_until_signal();
+    int exit_code = verify_layers(set, 0, set->count - 1, codes);
+    /* What was not read, for want of rights or of a newer program, is neither good nor to be deleted. */
+    bool is_all_read = !follow_is_over();
+    for (size_t i = 0; i < set->count; i++) {
+        is_bad[i] = codes[i] != 0;
+        is_all_read = is_all_read && (codes[i] == 0 || codes[i] == ERR_CORRUPT);
+    }
+    if (is_all_read) {
+        spread_damage(set, is_bad);
+        int links = verify_links(set, is_bad);
+        exit_code = exit_code ? exit_code : links;
+        print_verdict(ctl, set, is_bad);
+    }
+    mem_free(is_bad);
+    mem_free(codes);
+    return ctl_finish_output(exit_code);
+}
+
+int ctl_verify(struct ctl *ctl)
+{
+    struct backup_set set;
+    int exit_code = verify_open(&set, ctl->argv[0]);
+    exit_code = exit_code ? exit_code : verify_all(ctl, &set);
+    backup_set_fini(&set);
+    return exit_code;
+}

@@ -1,0 +1,58 @@
+/* See ctl_cluster.h. */
+#include "tools/cli/ctl_cluster.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { LOADS_MAX = 10, AGAIN_US = 50 * 1000 };
+
+const char cluster_paused_text[] =
+    "partitions stay where they are, on nodes that are to leave, too: "
+    "`cairn topology pause --undo` lets them move";
+
+static int load_once(struct ctl *ctl, json_t **out)
+{
+    char *text;
+    int status = cairn_status_json(ctl_open(ctl), NULL, &text);
+    if (status) {
+        return ctl_fail_last(ctl, status);
+    }
+    *out = json_loads(text, 0, NULL);
+    free(text);
+    if (!*out) {
+        return ctl_fail(-2, "the status is no JSON");
+    }
+    cluster_settle(*out);
+    return 0;
+}
+
+/* No node knows a newer topology than the one that the status goes by. */
+static bool is_newest(const json_t *status)
+{
+    size_t i;
+    json_t *node;
+    json_array_foreach(json_object_get(status, "nodes"), i, node)
+    {
+        if (cluster_number(node, "epoch") > cluster_number(status, "epoch")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int cluster_load(struct ctl *ctl, json_t **out)
+{
+    int exit_code = load_once(ctl, out);
+    /* The node that was asked for the topology may hear of a change a moment after it was answered. */
+    for (int i = 1; exit_code == 0 && i < LOADS_MAX && !is_newest(*out); i++) {
+        json_decref(*out);
+        usleep(AGAIN_US);
+        exit_code = load_once(ctl, out);
+    }
+    return exit_code;
+}
+
+bool cluster_is_paused(const json_t *cluster)
+{
+    return json_is_true(json_object_get(cluster, "moves_paused"));
+}

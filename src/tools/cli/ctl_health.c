@@ -1,0 +1,70 @@
+/* `cairn health`: the exit code says whether the cluster serves, and one line for each trouble says
+ * what to do. health/troubles.h makes the diagnosis. */
+#include <stdio.h>
+#include <time.h>
+
+#include "tools/cli/ctl_cluster.h"
+
+enum {
+    ELECTION_MS = 3000, /* time for an election, or for a primary without a majority to step down */
+    POLL_MS = 100
+};
+
+static const int exit_codes[] = { [HEALTH_OK] = 0, [HEALTH_DEGRADED] = 1, [HEALTH_DOWN] = 5 };
+
+static int64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Loads the status, again and again while an election may be in progress. */
+static int load_settled(struct ctl *ctl, json_t **cluster)
+{
+    struct timespec pause = { 0, POLL_MS * 1000000 };
+    for (int64_t end_ms = now_ms() + ELECTION_MS;;) {
+        int exit_code = cluster_load(ctl, cluster);
+        if (exit_code || cluster_is_settled(*cluster) || now_ms() >= end_ms) {
+            return exit_code;
+        }
+        json_decref(*cluster);
+        nanosleep(&pause, NULL);
+    }
+}
+
+static void print_health(enum health health, const json_t *troubles, const json_t *cluster)
+{
+    size_t i;
+    json_t *trouble;
+    printf("%s: %zu nodes, %zu partitions\n", health_name(health),
+           json_array_size(json_object_get(cluster, "members")),
+           json_array_size(json_object_get(cluster, "partitions")) - 1);
+    json_array_foreach(troubles, i, trouble)
+    {
+        const char *node = json_string_value(json_object_get(trouble, "node"));
+        printf("%s%s%s; %s\n", node ? node : "", node ? ": " : "", cluster_text(trouble, "trouble"),
+               cluster_text(trouble, "do"));
+    }
+}
+
+int ctl_health(struct ctl *ctl)
+{
+    json_t *cluster = NULL, *troubles = json_array();
+    enum health health = HEALTH_DOWN;
+    if (load_settled(ctl, &cluster) == 0) {
+        health = troubles_of_cluster(cluster, time(NULL), troubles);
+    } else { /* the cause is already on standard error */
+        troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
+                     "start the nodes, or name others with --endpoints");
+    }
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles),
+                       ctl->output == CTL_JSON);
+    } else if (cluster) {
+        print_health(health, troubles, cluster);
+    }
+    json_decref(troubles);
+    json_decref(cluster);
+    return exit_codes[health];
+}

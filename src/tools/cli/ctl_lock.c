@@ -1,0 +1,133 @@
+/* lock: runs a command while a lock is held. docs/EXPIRY.md says what becomes of the command when the lock is lost.
+ *
+ *   waits ──held──▶ command runs ──ends──▶ lock is given back ──▶ exit with the command's status
+ *     │                 │ lost: SIGTERM, and SIGKILL when others may have the lock ──▶ exit 125
+ *     └─ a signal, or it can't be had ──▶ exit 125 */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/cli/ctl.h"
+#include "tools/cli/job.h"
+
+enum { OWN_FAILURE = 125, STEP_US = 100 * 1000 };
+
+struct locking {
+    struct ctl *ctl;
+    struct cairn_lock *lock;
+    bool is_held, is_over;
+    int status;
+};
+
+static void told(void *arg, int status)
+{
+    struct locking *locking = arg;
+    locking->is_held = status == 0;
+    locking->is_over = status != 0;
+    locking->status = status;
+}
+
+static int run_command(struct locking *locking, uint32_t ttl_ms)
+{
+    struct ctl *ctl = locking->ctl;
+    uint32_t reserve_ms = ttl_ms / 10; /* between the library's end of the lock and others' */
+    char fence[24];
+    bool is_ended = false;
+    snprintf(fence, sizeof fence, "%llu", (unsigned long long)cairn_lock_fence(locking->lock));
+    setenv("CAIRN_LOCK", ctl->argv[0], 1);
+    setenv("CAIRN_FENCE", fence, 1);
+    ctl_export_credentials(ctl);
+    if (!job_start(ctl->argv + 1)) {
+        ctl_fail(CAIRN_FAILED, "no process for the command: %s", strerror(errno));
+        return OWN_FAILURE;
+    }
+    do {
+        if (!locking->is_over) {
+            job_keep(cairn_lock_left_ms(locking->lock) + reserve_ms);
+        } else if (!is_ended) {
+            fprintf(stderr, "cairn: the lock %s is lost: the command is ended\n", ctl->argv[0]);
+            job_end(reserve_ms);
+            is_ended = true;
+        }
+        cairn_run(ctl_open(ctl), STEP_US);
+    } while (job_turn());
+    /* It may have been killed because this process stood still. */
+    bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
+    if (is_lost && !is_ended) {
+        fprintf(stderr, "cairn: the lock %s was lost before the command had ended\n", ctl->argv[0]);
+    }
+    return is_lost ? OWN_FAILURE : job_status();
+}
+
+/* Says why there is no lock. */
+static int refuse(struct locking *locking)
+{
+    const char *name = locking->ctl->argv[0];
+    if (locking->status == CAIRN_EXISTS) {
+        ctl_fail(locking->status, "others hold the lock %s", name);
+    } else if (locking->status == CAIRN_TIMEOUT) {
+        ctl_fail(locking->status, "others held the lock %s all the time", name);
+    } else if (locking->status == CAIRN_USAGE) {
+        ctl_fail(locking->status, "the key %s holds something else than a lock", name);
+    } else {
+        ctl_fail_last(locking->ctl, locking->status);
+    }
+    return OWN_FAILURE;
+}
+
+static int take_options(struct ctl *ctl, struct cairn_lock_options *options)
+{
+    const char *ttl = ctl_option(ctl, "ttl"), *wait = ctl_option(ctl, "wait");
+    uint64_t ttl_ms = 10000, wait_ms = 0;
+    if (ctl->literal_from != 1 || ctl->argc < 2) {
+        return ctl_usage("lock: the command goes behind --: cairn lock NAME -- CMD…");
+    }
+    if ((ttl && !ctl_parse_life_ms("--ttl", ttl, &ttl_ms)) ||
+        (wait && !ctl_parse_life_ms("--wait", wait, &wait_ms))) {
+        return CTL_USAGE_EXIT;
+    }
+    if (ttl_ms < 1000 || ttl_ms > UINT32_MAX || wait_ms > UINT32_MAX) {
+        return ctl_usage("lock: --ttl is at least 1s, and both are at most 49 days");
+    }
+    options->key = ctl->argv[0];
+    options->key_size = strlen(ctl->argv[0]);
+    options->is_shared = ctl_flag(ctl, "shared");
+    options->is_try = wait && wait_ms == 0;
+    options->ttl_ms = (uint32_t)ttl_ms;
+    options->timeout_ms = (uint32_t)wait_ms;
+    return 0;
+}
+
+int ctl_lock(struct ctl *ctl)
+{
+    struct cairn_lock_options options = { 0 };
+    struct locking locking = { .ctl = ctl };
+    char host[100] = "?", owner[180];
+    if (take_options(ctl, &options) != 0) {
+        return OWN_FAILURE;
+    }
+    gethostname(host, sizeof host - 1);
+    snprintf(owner, sizeof owner, "%s pid %d", host, (int)getpid());
+    options.owner = owner;
+    struct cairn *cairn = ctl_open(ctl);
+    job_take_signals();
+    int status = cairn_lock_begin(cairn, &options, told, &locking, &locking.lock);
+    if (status != 0) {
+        ctl_fail(status, "%s", cairn_error(status)->text);
+        return OWN_FAILURE;
+    }
+    while (!locking.is_held && !locking.is_over && job_signal() == 0) {
+        cairn_run(cairn, STEP_US);
+    }
+    int exit_code = OWN_FAILURE;
+    if (locking.is_held) {
+        exit_code = run_command(&locking, options.ttl_ms);
+    } else if (locking.is_over) {
+        refuse(&locking);
+    }
+    (void)cairn_unlock(locking.lock); /* else it ends by itself */
+    job_pass_interrupt();
+    return exit_code;
+}

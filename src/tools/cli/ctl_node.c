@@ -1,0 +1,223 @@
+/* node drain, node remove: say what is to be, then wait until the cluster has made it so. topology plan, apply and pause, partition move: say
+ * what moves. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+
+#include "tools/cli/ctl.h"
+#include "tools/cli/ctl_cluster.h"
+#include "tools/cli/ctl_outage.h"
+#include "tools/dev/dev_process.h"
+
+enum { LOOK_US = 500 * 1000 };
+
+/* How many partitions the node holds, of those that are members of anything; -1: the cluster has no such node. *is_up: it says so itself. */
+static long long count_held(const json_t *status, const char *name, bool *is_up)
+{
+    size_t i;
+    json_t *member;
+    bool is_member = false;
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        is_member |= strcmp(cluster_text(member, "name"), name) == 0;
+    }
+    const json_t *node = cluster_node(status, name);
+    *is_up = node != NULL;
+    return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
+}
+
+/* What holds the moves up, other than the node `but`; told when it has changed since *told. */
+static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
+{
+    struct buf text = { 0 };
+    size_t i;
+    json_t *member;
+    if (cluster_is_paused(status)) {
+        buf_printf(&text, "%s\n", cluster_paused_text);
+    }
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        const char *name = cluster_text(member, "name");
+        if (strcmp(name, but) != 0 && !cluster_node(status, name) &&
+            !json_is_true(json_object_get(member, "leaving"))) {
+            buf_printf(&text,
+                       "this may wait for %s, which doesn't answer: start it, or say "
+                       "`cairn node remove %s`\n",
+                       name, name);
+        }
+    }
+    if (!span_equal(buf_span(&text), buf_span(told)) && text.size > 0) {
+        fwrite(text.data, 1, text.size, stderr);
+    }
+    buf_fini(told);
+    *told = text;
+}
+
+/* Another operator has said that it is to stay. */
+static bool is_called_off(const json_t *status, const char *name, bool leaves)
+{
+    size_t i;
+    json_t *member;
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        if (strcmp(cluster_text(member, "name"), name) == 0) {
+            return cluster_number(member, "weight") > 0 ||
+                   (leaves && !json_is_true(json_object_get(member, "leaving")));
+        }
+    }
+    return false;
+}
+
+/* Until the node holds nothing or, if it leaves, is gone; name "": until nothing moves. */
+static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
+{
+    struct buf hindrance = { 0 };
+    int exit_code;
+    json_t *status;
+    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(LOOK_US)) {
+        bool is_up;
+        size_t lost, moving = cluster_count_moving(status);
+        long long held = count_held(status, name, &is_up);
+        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+                               : moving == 0 && cluster_count_orphans(status, &lost) == 0;
+        long long left = is_up ? held : (long long)moving;
+        if (!is_done) {
+            tell_hindrance(status, name, &hindrance);
+        }
+        bool is_off = is_called_off(status, name, leaves);
+        json_decref(status);
+        if (is_off) {
+            exit_code = ctl_fail(CAIRN_FAILED, "somebody has undone that: %s stays", name);
+        }
+        if (is_done || is_off) {
+            break;
+        }
+        if (left != before && is_up) {
+            fprintf(stderr, "%s holds %lld partitions\n", name, left);
+        } else if (left != before && left > 0) {
+            fprintf(stderr, "%lld partitions still have to move\n", left);
+        }
+        before = left;
+    }
+    buf_fini(&hindrance);
+    return exit_code;
+}
+
+/* Soon there is a new primary after a node was lost, or the other change is done. All but a move may be said twice. */
+static bool may_try_again(int status, unsigned what)
+{
+    bool is_move = (what & (CAIRN_CHANGE_FORCED - 1)) == CAIRN_PARTITION_MOVE;
+    return status == CAIRN_UNAVAILABLE || status == CAIRN_BUSY ||
+           (status == CAIRN_UNKNOWN_OUTCOME && !is_move);
+}
+
+int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text)
+{
+    bool may_have_happened = false;
+    long long end_ms = process_now_ms() + ctl->timeout_ms;
+    int status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    while (may_try_again(status, what) && process_now_ms() < end_ms) {
+        may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
+        usleep(LOOK_US);
+        status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    }
+    if (may_have_happened && may_try_again(status, what)) {
+        return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
+                        "most nodes of the control group are away, so this may hold or not: say "
+                        "it again when they are back");
+    }
+    return status ? outage_fail(ctl, status) : 0;
+}
+
+static unsigned forced(const struct ctl *ctl)
+{
+    return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
+}
+
+/* `done`: what it waits for, in words; NULL: it doesn't wait. */
+static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
+{
+    char *text = NULL;
+    int exit_code = ctl_change_cluster(ctl, name, what, &text);
+    if (exit_code) {
+        return exit_code;
+    }
+    fprintf(stderr, "%s\n", text ? text : "");
+    if (done) {
+        exit_code = wait_for_moves(ctl, name, (what & ~CAIRN_CHANGE_FORCED) == CAIRN_NODE_REMOVE);
+    }
+    if (exit_code == 0 && ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s*, s:s?, s:b}", "node", name[0] ? name : NULL, "told", text,
+                                 "waited", done != NULL),
+                       ctl->output == CTL_JSON);
+    } else if (exit_code == 0 && done) {
+        printf("%s %s\n", name, done);
+    }
+    free(text);
+    return exit_code;
+}
+
+int ctl_node_drain(struct ctl *ctl)
+{
+    if (ctl_flag(ctl, "undo")) {
+        return change_node(ctl, ctl->argv[0], CAIRN_NODE_FILL, NULL);
+    }
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_DRAIN | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "holds nothing");
+}
+
+int ctl_node_remove(struct ctl *ctl)
+{
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_REMOVE | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "has left the cluster");
+}
+
+int ctl_topology_pause(struct ctl *ctl)
+{
+    return change_node(ctl, "", ctl_flag(ctl, "undo") ? CAIRN_BALANCE_RESUME : CAIRN_BALANCE_PAUSE,
+                       NULL);
+}
+
+/* All arguments as one text. */
+static int change_by_words(struct ctl *ctl, unsigned what, const char *between, bool waits)
+{
+    struct buf words = { 0 };
+    char *text = NULL;
+    for (int i = 0; i < ctl->argc; i++) {
+        buf_printf(&words, "%s%s", i ? between : "", ctl->argv[i]);
+    }
+    buf_append(&words, "", 1);
+    int exit_code = ctl_change_cluster(ctl, (const char *)words.data,
+                                       what | (ctl_is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
+    buf_fini(&words);
+    if (exit_code) {
+        return exit_code;
+    }
+    json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
+    if (ctl_is_json(ctl)) { /* an older node answers in words */
+        ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
+    } else {
+        printf("%s\n", text ? text : "");
+    }
+    free(text);
+    fflush(stdout);
+    return waits ? wait_for_moves(ctl, "", false) : 0;
+}
+
+int ctl_topology_plan(struct ctl *ctl)
+{
+    return change_by_words(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
+}
+
+int ctl_topology_apply(struct ctl *ctl)
+{
+    return change_by_words(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",", ctl_flag(ctl, "wait"));
+}
+
+int ctl_partition_move(struct ctl *ctl)
+{
+    return change_by_words(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
+}

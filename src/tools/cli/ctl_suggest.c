@@ -1,0 +1,87 @@
+/* What was meant by a command that doesn't exist, and by a variable that nobody reads. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/nearest.h"
+#include "tools/cli/ctl.h"
+
+/* As other stores, and shells, call it. */
+static const char *synonym(const char *word)
+{
+    static const char *const words[][2] = {
+        { "set", "put" },
+        { "add", "put" },
+        { "write", "put" },
+        { "rm", "del" },
+        { "remove", "del" },
+        { "delete", "del" },
+        { "unset", "del" },
+        { "list", "ls" },
+        { "dir", "ls" },
+        { "keys", "ls" },
+        { "read", "get" },
+        { "cat", "get" },
+        { "show", "get" },
+        { "member", "node list" },
+        { "members", "node list" },
+        { "nodes", "node list" },
+        { "endpoint", "health" },
+        { "endpoints", "health" },
+        { "ping", "health" },
+        { "info", "status" },
+        { "benchmark", "bench" },
+        { "unmount", "umount" },
+        { "partitions", "partition list" },
+    };
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (strcmp(words[i][0], word) == 0) {
+            return words[i][1];
+        }
+    }
+    return NULL;
+}
+
+int ctl_unknown_command(const char *word)
+{
+    struct nearest nearest = nearest_to(word);
+    char family[256] = "";
+    size_t size = strlen(word);
+    for (const struct ctl_command *row = ctl_commands; row->name; row++) {
+        if (!row->run) {
+            continue;
+        }
+        nearest_weigh(&nearest, row->name);
+        if (strncmp(row->name, word, size) == 0 && row->name[size] == ' ') {
+            size_t at = strlen(family);
+            snprintf(family + at, sizeof family - at, "%s%s", at ? ", " : "", row->name);
+        }
+    }
+    if (family[0]) {
+        return ctl_usage("\"%s\" needs another word: %s", word, family);
+    }
+    const char *meant = synonym(word) ? synonym(word) : nearest.name;
+    if (meant) {
+        return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists them", word,
+                         meant);
+    }
+    return ctl_usage("unknown command \"%s\"; `cairn help` lists them", word);
+}
+
+void ctl_warn_of_variables(void)
+{
+    static const char known[] = "CAIRN_ENDPOINTS";
+    for (char **at = environ; *at; at++) {
+        char name[sizeof known + 2] = "";
+        size_t size = strcspn(*at, "=");
+        if (size >= sizeof name || strncmp(*at, "CAIRN_", 6) != 0) {
+            continue; /* others, such as those that Kubernetes makes of a service's name, are no typos */
+        }
+        memcpy(name, *at, size);
+        struct nearest nearest = { .typed = name, .distance = 3 };
+        nearest_weigh(&nearest, known);
+        if (nearest.name && nearest.distance > 0) {
+            fprintf(stderr, "cairn: %s is no variable of Cairn; did you mean %s?\n", name, known);
+        }
+    }
+}

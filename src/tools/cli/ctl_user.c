@@ -1,0 +1,593 @@
+/* `cairn user`: the list of users is read, changed and put back, on the condition that nobody else has changed it meanwhile; else once more. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "client/transport/sockets.h"
+#include "client/users.h"
+#include "cluster/rights.h"
+#include "health/cluster_view.h"
+#include "proto/control.pb-c.h"
+#include "tools/cli/ctl.h"
+#include "wire/message.h"
+#include "wire/secret.h"
+
+enum {
+    PAUSE_US = 50 * 1000,
+    HEARD_US = 3000 * 1000, /* how long all nodes may take to hear of a change */
+};
+
+typedef Cairn__Control__User User;
+typedef Cairn__Control__Users Users;
+
+struct list {
+    struct arena arena; /* holds all of it */
+    Users *users;
+    uint64_t version;
+};
+
+/* A token that is to be told. */
+struct token {
+    char text[SECRET_TEXT_BYTES];
+    uint8_t hash[SECRET_HASH_BYTES];
+    const char *path; /* --save; NULL: it is printed */
+    int fd;
+    bool is_new; /* the file was made for it */
+};
+
+/* --- The list */
+
+static int list_read(struct ctl *ctl, struct list *list, bool is_self)
+{
+    struct buf packed = { 0 };
+    int status = users_read(ctl_open(ctl), is_self, &packed, &list->version);
+    arena_fini(&list->arena);
+    list->arena = (struct arena){ 0 };
+    if (!status) {
+        ProtobufCAllocator allocator = message_allocator(&list->arena);
+        list->users =
+            message_unpack(&cairn__control__users__descriptor, &allocator, buf_span(&packed));
+        status = list->users ? 0 : CAIRN_FAILED;
+    }
+    buf_fini(&packed);
+    return status;
+}
+
+static User *list_find(const struct list *list, const char *name)
+{
+    for (size_t i = 0; i < list->users->n_users; i++) {
+        if (strcmp(list->users->users[i]->name, name) == 0) {
+            return list->users->users[i];
+        }
+    }
+    return NULL;
+}
+
+static User *list_add(struct list *list, const char *name)
+{
+    Users *users = list->users;
+    User **items = arena_alloc(&list->arena, (users->n_users + 1) * sizeof *items);
+    User *user = arena_alloc(&list->arena, sizeof *user);
+    if (users->n_users) {
+        memcpy(items, users->users, users->n_users * sizeof *items);
+    }
+    cairn__control__user__init(user);
+    user->name = (char *)(uintptr_t)name;
+    items[users->n_users++] = user;
+    users->users = items;
+    return user;
+}
+
+static void list_remove_user(struct list *list, const char *name)
+{
+    Users *users = list->users;
+    size_t kept = 0;
+    for (size_t i = 0; i < users->n_users; i++) {
+        if (strcmp(users->users[i]->name, name) != 0) {
+            users->users[kept++] = users->users[i];
+        }
+    }
+    users->n_users = kept;
+}
+
+static ProtobufCBinaryData prefix_of(const char *text)
+{
+    return (ProtobufCBinaryData){ strlen(text), (uint8_t *)(uintptr_t)text };
+}
+
+static size_t find_prefix(const ProtobufCBinaryData *prefixes, size_t count, const char *text)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (prefixes[i].len == strlen(text) && memcmp(prefixes[i].data, text, strlen(text)) == 0) {
+            return i;
+        }
+    }
+    return count;
+}
+
+/* Adds what the option names to the prefixes, or takes it out. 0 or an exit code. */
+static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *option,
+                         bool is_grant, ProtobufCBinaryData **prefixes, size_t *count)
+{
+    size_t at = 0, most = *count + ctl->given_count;
+    ProtobufCBinaryData *items = arena_alloc(&list->arena, (most + 1) * sizeof *items);
+    if (*count) {
+        memcpy(items, *prefixes, *count * sizeof *items);
+    }
+    for (const char *text; (text = ctl_next_value(ctl, option, &at));) {
+        size_t found = find_prefix(items, *count, text);
+        if (is_grant && found == *count) {
+            items[(*count)++] = prefix_of(text);
+        } else if (!is_grant && found == *count) {
+            char shown[100];
+            return ctl_fail(CAIRN_NOT_FOUND, "the user has no right to %s \"%s\"", option,
+                            ctl_escape(text, strlen(text), shown, sizeof shown));
+        } else if (!is_grant) {
+            items[found] = items[--*count];
+        }
+    }
+    *prefixes = items;
+    return 0;
+}
+
+static int edit_rights(const struct ctl *ctl, struct list *list, User *user, bool is_grant)
+{
+    user->is_admin = ctl_flag(ctl, "admin") ? is_grant : user->is_admin;
+    int exit_code = edit_prefixes(ctl, list, "read", is_grant, &user->reads, &user->n_reads);
+    return exit_code ? exit_code
+                     : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
+}
+
+/* After the grants on the command line have been given. */
+static void warn_of_internal_grants(const struct ctl *ctl)
+{
+    static const char *const options[] = { "read", "write" };
+    for (size_t i = 0; i < sizeof options / sizeof *options && !ctl_flag(ctl, "admin"); i++) {
+        size_t at = 0;
+        for (const char *text; (text = ctl_next_value(ctl, options[i], &at));) {
+            char shown[100];
+            if (rights_is_internal_grant(span_of_string(text))) {
+                ctl_escape(text, strlen(text), shown, sizeof shown);
+                fprintf(stderr,
+                        "cairn: warning: --%s %s gives %s access to other users' hard-linked "
+                        "files, extended attributes and locks. Only clients and nodes older than "
+                        "0.2.0 need it (remove it with: cairn user revoke %s --%s %s)\n",
+                        options[i], shown, ctl->argv[0], ctl->argv[0], options[i], shown);
+            }
+        }
+    }
+}
+
+static int fail_absent(const char *name)
+{
+    return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` shows them", name);
+}
+
+/* --- Changing it */
+
+/* The version that a node's list has; a node that is away hears when it comes back. */
+static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
+{
+    const json_t *node = cluster_node(cluster, cluster_text(member, "name"));
+    return !node ||
+           (uint64_t)cluster_number(json_object_get(node, "counters"), "users_version") >= version;
+}
+
+/* Until it holds on all nodes: so the next command finds what this one did, whichever node it asks. */
+static void wait_until_heard(struct ctl *ctl, uint64_t version)
+{
+    uint64_t until_us = sockets_now_us() + HEARD_US;
+    bool is_heard = false;
+    char *text;
+    while (!is_heard && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
+        json_t *cluster = json_loads(text, 0, NULL), *member;
+        size_t i;
+        free(text);
+        is_heard = true;
+        json_array_foreach(json_object_get(cluster, "members"), i, member)
+        {
+            bool has = has_heard(cluster, member, version);
+            is_heard = is_heard && has;
+            if (!has && sockets_now_us() >= until_us) {
+                fprintf(stderr, "cairn: %s has not heard of it yet\n",
+                        cluster_text(member, "name"));
+            }
+        }
+        json_decref(cluster);
+        if (sockets_now_us() >= until_us) {
+            return;
+        }
+        if (!is_heard) {
+            usleep(PAUSE_US);
+        }
+    }
+}
+
+static struct buf pack(const struct list *list)
+{
+    struct buf packed = { 0 };
+    size_t size = cairn__control__users__get_packed_size(list->users);
+    cairn__control__users__pack(list->users, buf_extend(&packed, size));
+    return packed;
+}
+
+/* An answer was lost: whether the list is now what it was to be. */
+static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *wanted)
+{
+    struct buf now = { 0 };
+    bool is_same = users_read(ctl_open(ctl), false, &now, &list->version) == 0 &&
+                   span_equal(buf_span(&now), buf_span(wanted));
+    buf_fini(&now);
+    return is_same;
+}
+
+/* 0: done; 1: to be tried again; or an error. */
+static int replace(struct ctl *ctl, struct list *list)
+{
+    struct buf packed = pack(list);
+    int status = users_replace(ctl_open(ctl), buf_span(&packed), &list->version);
+    if (status == CAIRN_UNKNOWN_OUTCOME) {
+        status = was_replaced(ctl, list, &packed) ? 0 : 1;
+    } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED) {
+        status = 1;
+    }
+    buf_fini(&packed);
+    return status;
+}
+
+/* change: 0, or an exit code when the error is told. It may be called again, with what others have made of the list. */
+static int change_list(struct ctl *ctl,
+                       int (*change)(struct ctl *ctl, struct list *list, void *ctx), void *ctx)
+{
+    struct list list = { 0 };
+    uint64_t until_us = sockets_now_us() + (uint64_t)ctl->timeout_ms * 1000;
+    int exit_code = 0, status;
+    do {
+        status = list_read(ctl, &list, false);
+        exit_code = status ? 0 : change(ctl, &list, ctx);
+        status = status || exit_code ? status : replace(ctl, &list);
+        bool is_over = !status || sockets_now_us() >= until_us ||
+                       (status != 1 && !cairn_error(status)->is_retryable);
+        if (is_over || exit_code) {
+            break;
+        }
+        usleep(PAUSE_US);
+    } while (true);
+    if (!exit_code && status) {
+        exit_code = status == 1
+                        ? ctl_fail(CAIRN_BUSY, "others change the users all the time; try again")
+                        : ctl_fail_last(ctl, status);
+    } else if (!exit_code) {
+        wait_until_heard(ctl, list.version);
+    }
+    arena_fini(&list.arena);
+    return exit_code;
+}
+
+/* --- Tokens */
+
+/* Before anything is changed: a file that can't be written would lose the token. 0 or an exit code. */
+static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
+{
+    uint8_t random[SECRET_RANDOM_BYTES];
+    struct err err;
+    token->fd = -1;
+    token->is_new = is_new;
+    if (sockets_random(random, sizeof random, &err)) {
+        return ctl_fail(err.code, "%s", err.text);
+    }
+    secret_text(random, token->text);
+    secret_hash(span_of_string(token->text), token->hash);
+    token->path = ctl_option(ctl, "save");
+    if (token->path) {
+        /* Another user's token may stand in a file that exists, perhaps the only administrator's. */
+        token->fd =
+            open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
+        if (token->fd < 0 || fchmod(token->fd, 0600)) {
+            int error = errno;
+            if (token->fd >= 0) {
+                close(token->fd);
+            }
+            return ctl_fail(CAIRN_FAILED, "%s: %s", token->path, strerror(error));
+        }
+    }
+    return 0;
+}
+
+static int token_tell(struct ctl *ctl, struct token *token, const char *name)
+{
+    size_t size = strlen(token->text);
+    if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
+        ctl_print_json(json_pack("{s:s, s:s}", "name", name, "token", token->text), false);
+    } else if (!token->path) {
+        printf("%s\n", token->text);
+    }
+    if (token->path) {
+        token->text[size] = '\n';
+        bool is_written = ftruncate(token->fd, 0) == 0 &&
+                          write(token->fd, token->text, size + 1) == (ssize_t)size + 1;
+        int error = errno;
+        close(token->fd);
+        if (!is_written) {
+            return ctl_fail(CAIRN_FAILED, "%s: %s; `cairn user token %s` gives another token",
+                            token->path, strerror(error), name);
+        }
+    }
+    return 0;
+}
+
+static void token_drop(const struct token *token)
+{
+    if (token->fd >= 0) {
+        close(token->fd);
+        if (token->is_new) {
+            unlink(token->path);
+        }
+    }
+}
+
+static void set_hash(struct list *list, User *user, const struct token *token)
+{
+    uint8_t *hash = arena_alloc(&list->arena, sizeof token->hash);
+    memcpy(hash, token->hash, sizeof token->hash);
+    user->token_hash = (ProtobufCBinaryData){ sizeof token->hash, hash };
+}
+
+/* --- Commands */
+
+struct addition {
+    struct token *token; /* NULL: none */
+    bool is_first;
+};
+
+static int add(struct ctl *ctl, struct list *list, void *ctx)
+{
+    struct addition *addition = ctx;
+    const char *name = ctl->argv[0];
+    addition->is_first = list->users->n_users == 0;
+    if (list_find(list, name)) {
+        return ctl_fail(CAIRN_EXISTS,
+                        "user %s exists; `cairn user grant`, `revoke` and `token` change it", name);
+    }
+    if (addition->is_first && !ctl_flag(ctl, "admin")) {
+        return ctl_usage("there are no users yet, so everybody may do everything; the first one "
+                         "must be an administrator: cairn user add NAME --admin");
+    }
+    User *user = list_add(list, name);
+    if (addition->token) {
+        set_hash(list, user, addition->token);
+    }
+    int exit_code = edit_rights(ctl, list, user, true);
+    if (!exit_code && addition->is_first && strcmp(name, rights_anonymous) != 0) {
+        /* Whoever is at work now goes on. */
+        User *others = list_add(list, rights_anonymous);
+        others->reads = others->writes = arena_alloc(&list->arena, sizeof *others->reads);
+        others->reads[0] = prefix_of("");
+        others->n_reads = others->n_writes = 1;
+    }
+    return exit_code;
+}
+
+static int judge_name(const char *name)
+{
+    return rights_is_name(name)
+               ? 0
+               : ctl_usage("\"%s\" is no user's name: 1 to 63 letters, digits and . _ @ + -", name);
+}
+
+int ctl_user_add(struct ctl *ctl)
+{
+    const char *name = ctl->argv[0];
+    bool has_token = !ctl_flag(ctl, "no-token") && strcmp(name, rights_anonymous) != 0;
+    struct token token = { .fd = -1 };
+    struct addition addition = { .token = has_token ? &token : NULL };
+    int exit_code = judge_name(name);
+    if (!exit_code && has_token) {
+        exit_code = token_begin(ctl, &token, true);
+    }
+    exit_code = exit_code ? exit_code : change_list(ctl, add, &addition);
+    if (exit_code) {
+        token_drop(&token);
+        return exit_code;
+    }
+    warn_of_internal_grants(ctl);
+    if (addition.is_first) {
+        fprintf(stderr,
+                "cairn: everybody else may still read and write everything, as user anonymous; "
+                "`cairn user remove anonymous` ends that\n");
+    }
+    return has_token ? token_tell(ctl, &token, name) : 0;
+}
+
+static int edit(struct ctl *ctl, struct list *list, bool is_grant)
+{
+    User *user = list_find(list, ctl->argv[0]);
+    return user ? edit_rights(ctl, list, user, is_grant) : fail_absent(ctl->argv[0]);
+}
+
+static int give(struct ctl *ctl, struct list *list, void *ctx)
+{
+    return edit(ctl, list, true);
+}
+
+static int take_away(struct ctl *ctl, struct list *list, void *ctx)
+{
+    return edit(ctl, list, false);
+}
+
+static int check_given(const struct ctl *ctl)
+{
+    return ctl->given_count || ctl_flag(ctl, "admin")
+               ? 0
+               : ctl_usage("%s what? --read PREFIX, --write PREFIX or --admin", ctl->command->name);
+}
+
+int ctl_user_grant(struct ctl *ctl)
+{
+    int exit_code = check_given(ctl);
+    exit_code = exit_code ? exit_code : change_list(ctl, give, NULL);
+    if (!exit_code) {
+        warn_of_internal_grants(ctl);
+    }
+    return exit_code;
+}
+
+int ctl_user_revoke(struct ctl *ctl)
+{
+    int exit_code = check_given(ctl);
+    return exit_code ? exit_code : change_list(ctl, take_away, NULL);
+}
+
+static int renew(struct ctl *ctl, struct list *list, void *ctx)
+{
+    User *user = list_find(list, ctl->argv[0]);
+    if (!user) {
+        return fail_absent(ctl->argv[0]);
+    }
+    user->token_hash = (ProtobufCBinaryData){ 0 };
+    if (ctx) {
+        set_hash(list, user, ctx);
+    }
+    return 0;
+}
+
+int ctl_user_token(struct ctl *ctl)
+{
+    struct token token = { .fd = -1 };
+    bool has_token = !ctl_flag(ctl, "no-token");
+    int exit_code = has_token ? token_begin(ctl, &token, false) : 0;
+    exit_code = exit_code ? exit_code : change_list(ctl, renew, has_token ? &token : NULL);
+    if (exit_code) {
+        token_drop(&token);
+        return exit_code;
+    }
+    return has_token ? token_tell(ctl, &token, ctl->argv[0]) : 0;
+}
+
+static int drop(struct ctl *ctl, struct list *list, void *ctx)
+{
+    for (int i = 0; i < ctl->argc; i++) {
+        if (!list_find(list, ctl->argv[i])) {
+            return fail_absent(ctl->argv[i]);
+        }
+        list_remove_user(list, ctl->argv[i]);
+    }
+    return list->users->n_users || ctl_flag(ctl, "yes")
+               ? 0
+               : ctl_usage("that leaves no users, and then everybody may do everything: --yes");
+}
+
+int ctl_user_remove(struct ctl *ctl)
+{
+    return change_list(ctl, drop, NULL);
+}
+
+/* --- Showing */
+
+static json_t *prefixes_json(const ProtobufCBinaryData *prefixes, size_t count)
+{
+    json_t *list = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_t *item = json_object();
+        ctl_json_bytes(item, "prefix", prefixes[i].data, prefixes[i].len);
+        json_array_append_new(list, item);
+    }
+    return list;
+}
+
+static json_t *user_json(const User *user, bool is_self)
+{
+    json_t *out = json_pack("{s:s, s:b}", "name", user->name, "admin", user->is_admin);
+    if (!is_self) {
+        json_object_set_new(out, "has_token", json_boolean(user->token_hash.len));
+    }
+    json_object_set_new(out, "read", prefixes_json(user->reads, user->n_reads));
+    json_object_set_new(out, "write", prefixes_json(user->writes, user->n_writes));
+    return out;
+}
+
+static void print_prefixes(const char *what, const ProtobufCBinaryData *prefixes, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        printf("  %s ", what);
+        if (prefixes[i].len) {
+            ctl_print_escaped(prefixes[i].data, prefixes[i].len);
+        } else {
+            printf("all keys");
+        }
+        printf("\n");
+    }
+}
+
+static void print_user(const User *user, bool is_self)
+{
+    printf("%s%s\n", user->name,
+           is_self || user->token_hash.len || strcmp(user->name, rights_anonymous) == 0
+               ? ""
+               : " (no token)");
+    if (user->is_admin) {
+        printf("  administrator\n");
+    }
+    print_prefixes("read", user->reads, user->n_reads);
+    print_prefixes("write", user->writes, user->n_writes);
+}
+
+/* Those of this name, or all. */
+static int show(struct ctl *ctl, const char *name, bool is_self)
+{
+    struct list list = { 0 };
+    int status = list_read(ctl, &list, is_self);
+    bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
+    if (status) {
+        return ctl_fail_last(ctl, status);
+    }
+    if (name && !list_find(&list, name)) {
+        arena_fini(&list.arena);
+        return fail_absent(name);
+    }
+    json_t *all = json_array();
+    for (size_t i = 0; i < list.users->n_users; i++) {
+        const User *user = list.users->users[i];
+        if (name && strcmp(user->name, name) != 0) {
+            continue;
+        }
+        if (is_json) {
+            json_array_append_new(all, user_json(user, is_self));
+        } else {
+            print_user(user, is_self);
+        }
+    }
+    if (!list.users->n_users) {
+        fprintf(stderr, "cairn: there are no users: everybody may do everything\n");
+    }
+    size_t i;
+    json_t *user;
+    bool is_one = name || is_self;
+    json_array_foreach(all, i, user)
+    {
+        if (is_one || ctl->output == CTL_JSONL) {
+            ctl_print_json(json_incref(user), ctl->output == CTL_JSON);
+        }
+    }
+    if (ctl->output == CTL_JSON && !is_one) {
+        ctl_print_json(json_incref(all), true);
+    }
+    json_decref(all);
+    arena_fini(&list.arena);
+    return 0;
+}
+
+int ctl_user_list(struct ctl *ctl)
+{
+    return show(ctl, NULL, false);
+}
+
+int ctl_user_show(struct ctl *ctl)
+{
+    return show(ctl, ctl->argc ? ctl->argv[0] : NULL, ctl->argc == 0);
+}

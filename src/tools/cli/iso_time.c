@@ -1,0 +1,150 @@
+/* See iso_time.h. strptime(3) would take "2026-02-31" for a day in March, and "26-1-2" for one in the year 26. */
+#include "tools/cli/iso_time.h"
+
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+
+enum { FRACTION_DIGITS = 6, OFFSET_HOURS_MAX = 15 }; /* the latter as PostgreSQL has it */
+
+/* Takes just so many digits. */
+static bool take_digits(const char **at, int count, int *out)
+{
+    int number = 0;
+    for (int i = 0; i < count; i++) {
+        if ((*at)[i] < '0' || (*at)[i] > '9') {
+            return false;
+        }
+        number = number * 10 + (*at)[i] - '0';
+    }
+    *at += count;
+    *out = number;
+    return true;
+}
+
+static void skip_spaces(const char **at)
+{
+    *at += strspn(*at, " \t");
+}
+
+/* Two digits; behind `between`, if that is not 0, one will do. Leaves *at where it is if there are none. */
+static bool take_next(const char **at, char between, int *out)
+{
+    const char *digits = *at + (between != 0);
+    if ((between != 0 && **at != between) ||
+        (!take_digits(&digits, 2, out) && (between == 0 || !take_digits(&digits, 1, out)))) {
+        return false;
+    }
+    *at = digits;
+    return true;
+}
+
+/* 2026-01-31, 2026/01/31, 20260131 */
+static bool take_date(const char **at, struct tm *tm)
+{
+    static const int days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
+    int year, month, day;
+    if (!take_digits(at, 4, &year)) {
+        return false;
+    }
+    char between = **at == '-' || **at == '/' ? **at : 0;
+    if (!take_next(at, between, &month) || !take_next(at, between, &day) || month < 1 ||
+        month > 12) {
+        return false;
+    }
+    bool is_leap = (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
+    tm->tm_year = year - 1900;
+    tm->tm_mon = month - 1;
+    tm->tm_mday = day;
+    return day >= 1 && day <= days[month - 1] + (month == 2 && is_leap);
+}
+
+/* .789012345 or ,789: rounded */
+static bool take_fraction(const char **at, int64_t *part_us)
+{
+    int count = 0, digit;
+    if (**at != '.' && **at != ',') {
+        return true;
+    }
+    for (++*at; take_digits(at, 1, &digit); count++) {
+        *part_us = count < FRACTION_DIGITS ? *part_us * 10 + digit
+                                           : *part_us + (count == FRACTION_DIGITS && digit >= 5);
+    }
+    for (int i = count; i < FRACTION_DIGITS; i++) {
+        *part_us *= 10;
+    }
+    return count > 0;
+}
+
+/* 12:34:56.789, 12:34, 123456, 12 */
+static bool take_clock(const char **at, struct tm *tm, int64_t *part_us)
+{
+    bool is_short = (*at)[0] != '\0' && (*at)[1] == ':';
+    if (!take_digits(at, is_short ? 1 : 2, &tm->tm_hour)) {
+        return false;
+    }
+    char between = **at == ':' ? ':' : 0;
+    if (take_next(at, between, &tm->tm_min) && take_next(at, between, &tm->tm_sec) &&
+        !take_fraction(at, part_us)) {
+        return false;
+    }
+    bool is_midnight = tm->tm_hour == 24 && tm->tm_min == 0 && tm->tm_sec == 0 && *part_us == 0;
+    return (tm->tm_hour <= 23 || is_midnight) && tm->tm_min <= 59 && tm->tm_sec <= 60;
+}
+
+/* Z, UTC, +01, +0100, +01:00, and with seconds, as places had them before there were time zones. */
+static bool take_offset(const char **at, int64_t *east_s)
+{
+    static const char *const names[] = { "UTC", "GMT", "Z" };
+    int hours, minutes = 0, seconds = 0;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (strncasecmp(*at, names[i], strlen(names[i])) == 0) {
+            *at += strlen(names[i]);
+            return true;
+        }
+    }
+    int sign = **at == '-' ? -1 : 1;
+    ++*at;
+    if (!take_digits(at, 2, &hours)) {
+        return false;
+    }
+    char between = **at == ':' ? ':' : 0;
+    if (take_next(at, between, &minutes)) {
+        take_next(at, between, &seconds);
+    }
+    *east_s = sign * (int64_t)(hours * 3600 + minutes * 60 + seconds);
+    return hours <= OFFSET_HOURS_MAX && minutes <= 59 && seconds <= 59;
+}
+
+bool iso_time_parse(const char *text, int64_t *time_us)
+{
+    struct tm tm = { .tm_isdst = -1 };
+    int64_t part_us = 0, east_s = 0;
+    const char *at = text;
+    skip_spaces(&at);
+    if (!take_date(&at, &tm)) {
+        return false;
+    }
+    bool has_letter = *at == 'T' || *at == 't', has_offset = false;
+    const char *behind = at;
+    at += has_letter;
+    skip_spaces(&at);
+    bool has_clock = has_letter || (at > behind && *at != '\0');
+    if (has_clock) {
+        if (!take_clock(&at, &tm, &part_us)) {
+            return false;
+        }
+        skip_spaces(&at);
+        has_offset = *at != '\0';
+        if (has_offset && (!strchr("+-ZzUuGg", *at) || !take_offset(&at, &east_s))) {
+            return false;
+        }
+        skip_spaces(&at);
+    }
+    if (*at != '\0') {
+        return false;
+    }
+    int64_t seconds = has_offset ? timegm(&tm) - east_s : mktime(&tm);
+    *time_us = seconds * 1000000 + part_us;
+    return true;
+}

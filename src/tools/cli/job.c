@@ -1,0 +1,360 @@
+/* See job.h.
+ *
+ *   this process ──┬── command ── what it starts    (a group of their own; orphans come to this process)
+ *                  └── guard                        (another)
+ *
+ * The terminal belongs to one group at a time. The command's gets it at once if there is nobody else who could want it, else (`… | less`) when the command
+ * was stopped because it asked for it. While this group has it, Ctrl-C and Ctrl-Z come here and are passed on. */
+#include "tools/cli/job.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { NOT_RUNNABLE = 126, NOT_FOUND = 127, REST_MS = 5000 };
+
+static const int passed_on[] = { SIGINT, SIGTERM, SIGHUP };
+enum { PASSED_ON = sizeof passed_on / sizeof *passed_on };
+
+static volatile sig_atomic_t last_signal, group; /* the command's process id; 0: none */
+static volatile sig_atomic_t was_continued;
+
+static struct {
+    pid_t guard;
+    int terminal;                /* -1: there is none */
+    _Atomic uint64_t *killed_ms; /* when the group is; shared with the guard */
+    bool is_taken[PASSED_ON];
+    bool has_ended, is_paused, is_ending;
+    int status;
+    pid_t interrupted; /* by Ctrl-C, too, as kill() names them; -1: it hasn't ended the job */
+} job = { .terminal = -1, .interrupted = -1 };
+
+static uint64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now); /* goes on while the machine is suspended */
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+/* --- Signals */
+
+static void signal_group(int number)
+{
+    if (group > 0) {
+        kill(-(pid_t)group, number);
+    }
+}
+
+static void pass_on(int number)
+{
+    int error = errno;
+    signal_group(number);
+    last_signal = number;
+    errno = error;
+}
+
+static void note_continued(int number)
+{
+    (void)number;
+    was_continued = 1;
+}
+
+/* Ctrl-Z: the command decides whether it stops, and then this process does. */
+static void pass_on_stop(int number)
+{
+    int error = errno;
+    signal_group(number);
+    errno = error;
+}
+
+static void note_child(int number)
+{
+    (void)number; /* ends the wait */
+}
+
+static void handle(int number, void (*handler)(int))
+{
+    struct sigaction action = { .sa_handler = handler };
+    sigemptyset(&action.sa_mask);
+    sigaction(number, &action, NULL);
+}
+
+void job_take_signals(void)
+{
+    job.terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
+    for (size_t i = 0; i < PASSED_ON; i++) {
+        struct sigaction before;
+        sigaction(passed_on[i], NULL, &before);
+        job.is_taken[i] = before.sa_handler != SIG_IGN; /* nohup stays what it is */
+        if (job.is_taken[i]) {
+            handle(passed_on[i], pass_on);
+        }
+    }
+}
+
+int job_signal(void)
+{
+    return last_signal;
+}
+
+/* --- The terminal */
+
+static pid_t in_front(void)
+{
+    return job.terminal >= 0 ? tcgetpgrp(job.terminal) : -1;
+}
+
+/* Only who has the terminal may give it away, or who doesn't hear SIGTTOU. */
+static void give_terminal(pid_t to)
+{
+    sigset_t blocked, before;
+    sigemptyset(&blocked);
+    sigaddset(&blocked, SIGTTOU);
+    sigprocmask(SIG_BLOCK, &blocked, &before);
+    tcsetpgrp(job.terminal, to);
+    sigprocmask(SIG_SETMASK, &before, NULL);
+}
+
+static void take_terminal_back(void)
+{
+    if (in_front() == group) {
+        give_terminal(getpgrp());
+    }
+}
+
+/* Stops this process and its group, as the terminal would have, until a shell continues them. */
+static void stop_as_well(int number)
+{
+    uint64_t killed_ms = atomic_load(job.killed_ms);
+    take_terminal_back();
+    atomic_store(job.killed_ms, UINT64_MAX); /* what stands still does no harm */
+    was_continued = 0;
+    handle(number, SIG_DFL);
+    kill(0, number);
+    handle(SIGTSTP, pass_on_stop);
+    if (!was_continued && in_front() != getpgrp()) {
+        /* No shell looks after this group, so none would ever continue it. The kernel treats such groups in the same way. */
+        signal_group(SIGHUP);
+    }
+    if (job.is_ending) {
+        atomic_store(job.killed_ms, killed_ms);
+    }
+    job.is_paused = true;
+}
+
+static void note_stop(int number)
+{
+    pid_t front = in_front();
+    bool wants_terminal = front >= 0 && (number == SIGTTIN || number == SIGTTOU);
+    if (wants_terminal && front == getpgrp()) {
+        give_terminal(group);
+        signal_group(SIGCONT);
+    } else if (wants_terminal && front == group) {
+        signal_group(SIGCONT); /* it has it by now */
+    } else if (wants_terminal || front == group || (number == SIGTSTP && front == getpgrp())) {
+        stop_as_well(number == SIGSTOP ? SIGTSTP : number);
+    } /* else somebody has stopped it by hand, and will continue it */
+}
+
+static void go_on(void)
+{
+    job.is_paused = false;
+    if (in_front() == getpgrp() && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
+        give_terminal(group);
+    }
+    signal_group(SIGCONT);
+}
+
+/* --- Starting */
+
+static _Noreturn void guard(pid_t parent)
+{
+    sigset_t all;
+    sigfillset(&all);                /* they are blocked */
+    prctl(PR_SET_NAME, "job-guard"); /* who kills all of this program's name doesn't mean it */
+    prctl(PR_SET_PDEATHSIG, SIGUSR1);
+    syscall(SYS_close_range, 0u, ~0u, 0u); /* else who reads our output would wait for this one */
+    for (uint64_t now; getppid() == parent && (now = now_ms()) < atomic_load(job.killed_ms);) {
+        uint64_t left_ms = atomic_load(job.killed_ms) - now;
+        struct timespec wait = { .tv_sec = 1 };
+        if (left_ms < 1000) {
+            wait = (struct timespec){ .tv_nsec = (long)left_ms * 1000000 };
+        }
+        sigtimedwait(&all, NULL, &wait);
+    }
+    signal_group(SIGKILL);
+    _exit(0);
+}
+
+static _Noreturn void run(char *const argv[], int go, const sigset_t *mask)
+{
+    char byte;
+    ssize_t size;
+    /* It is in the new group before anything can be sent there. */
+    setpgid(0, 0);
+    prctl(PR_SET_PDEATHSIG, SIGKILL); /* the guard might be killed, too */
+    group = 0;
+    for (size_t i = 0; i < PASSED_ON; i++) {
+        if (job.is_taken[i]) {
+            signal(passed_on[i], SIG_DFL);
+        }
+    }
+    signal(SIGTSTP, SIG_DFL);
+    sigprocmask(SIG_SETMASK, mask, NULL);
+    while ((size = read(go, &byte, 1)) < 0 && errno == EINTR) {
+    }
+    if (size != 1) {
+        _exit(NOT_RUNNABLE); /* there is no guard */
+    }
+    execvp(argv[0], argv);
+    fprintf(stderr, "cairn: %s: %s\n", argv[0], strerror(errno));
+    _exit(errno == ENOENT ? NOT_FOUND : NOT_RUNNABLE);
+}
+
+static bool start_both(char *const argv[], const int go[2], const sigset_t *mask)
+{
+    pid_t own = getpid(), command = fork();
+    if (command == 0) {
+        close(go[1]);
+        run(argv, go[0], mask);
+    }
+    if (command < 0) {
+        return false;
+    }
+    setpgid(command, command); /* whoever comes first */
+    group = command;
+    job.guard = fork();
+    if (job.guard == 0) {
+        setpgid(0, 0);
+        guard(own);
+    }
+    if (job.guard < 0) {
+        int error = errno;
+        kill(command, SIGKILL);
+        waitpid(command, NULL, 0);
+        group = 0;
+        errno = error;
+        return false;
+    }
+    return true;
+}
+
+bool job_start(char *const argv[])
+{
+    int go[2];
+    sigset_t all, before;
+    void *shared = mmap(NULL, sizeof *job.killed_ms, PROT_READ | PROT_WRITE,
+                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared == MAP_FAILED || pipe2(go, O_CLOEXEC) != 0) {
+        return false;
+    }
+    job.killed_ms = shared;
+    atomic_init(job.killed_ms, UINT64_MAX);
+    /* Orphans of the command come here: where the machine's first process doesn't look after its children, as in containers, they would stay in the
+     * group for ever. */
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    handle(SIGCHLD, note_child);
+    handle(SIGCONT, note_continued);
+    handle(SIGTSTP, pass_on_stop);
+    fflush(NULL);
+    sigfillset(&all);
+    sigprocmask(SIG_BLOCK, &all, &before);
+    bool is_started = start_both(argv, go, &before);
+    if (is_started) {
+        go_on();
+        is_started = write(go[1], "", 1) == 1;
+    }
+    if (is_started && last_signal != 0) {
+        signal_group(last_signal); /* it came before the command was there */
+    }
+    close(go[0]);
+    close(go[1]);
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    return is_started;
+}
+
+/* --- Running */
+
+static void note_end(int status)
+{
+    job.has_ended = true;
+    job.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    pid_t front = in_front();
+    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGINT) {
+        job.interrupted = front == group ? 0 : front == getpgrp() ? getpid() : -1;
+    }
+    take_terminal_back();
+    if (last_signal != 0 || job.interrupted >= 0) {
+        job_end(REST_MS); /* shells start what is in the background deaf to Ctrl-C */
+    }
+}
+
+bool job_turn(void)
+{
+    int status;
+    if (job.is_paused) {
+        go_on();
+    }
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
+        if (pid == group && WIFSTOPPED(status)) {
+            note_stop(WSTOPSIG(status));
+        } else if (pid == group) {
+            note_end(status);
+        }
+    }
+    if (now_ms() >= atomic_load(job.killed_ms)) {
+        signal_group(SIGKILL);
+    }
+    if (!job.has_ended || kill(-(pid_t)group, 0) == 0 || errno != ESRCH) {
+        return true;
+    }
+    group = 0;
+    kill(job.guard, SIGKILL);
+    waitpid(job.guard, NULL, 0);
+    return false;
+}
+
+void job_keep(uint64_t ms)
+{
+    if (!job.is_ending) {
+        atomic_store(job.killed_ms, now_ms() + ms);
+    }
+}
+
+void job_end(uint64_t ms)
+{
+    uint64_t killed_ms = now_ms() + ms;
+    if (killed_ms < atomic_load(job.killed_ms)) {
+        atomic_store(job.killed_ms, killed_ms);
+    }
+    job.is_ending = true;
+    job.is_paused = false;
+    signal_group(SIGTERM);
+    signal_group(SIGCONT);
+}
+
+int job_status(void)
+{
+    return job.status;
+}
+
+void job_pass_interrupt(void)
+{
+    if (!job.has_ended && last_signal == SIGINT && in_front() == getpgrp()) {
+        job.interrupted = getpid(); /* before there was a job */
+    }
+    if (job.interrupted >= 0) {
+        signal(SIGINT, SIG_DFL);
+        kill(job.interrupted, SIGINT);
+    }
+}

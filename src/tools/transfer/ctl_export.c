@@ -1,0 +1,328 @@
+/* `cairn export`: keys as a text file. It is written beside its place and takes that when it is whole; a run that ends early leaves what it has, and
+ * --resume goes on behind its last row. The rows don't tell what was asked for, so format and prefix stand in a note beside them until then. A link's target is replaced, not the link; devices and fifos are written to. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "client/features/names.h"
+#include "tools/cli/ctl.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/cli/ctl_outage.h"
+#include "tools/cli/ctl_progress.h"
+#include "tools/transfer/local_file.h"
+#include "tools/transfer/table.h"
+#include "tools/transfer/xattrs.h"
+
+enum { WRITE_BYTES = 1 << 20 };
+static const char escaped_csv[] = "csv --escape-formulas";
+
+struct export
+{
+    struct ctl *ctl;
+    const char *path;
+    char *part;  /* NULL: stdout, or what is no regular file */
+    char *place; /* of the file, when it is whole */
+    char *note;  /* beside the part: the format's name, a line feed, the prefix */
+    const char *prefix;
+    FILE *file;
+    struct table_writer writer;
+    struct buf text, last; /* to be written; the last key */
+    uint64_t rows;
+    struct progress progress;
+};
+
+static int fail_file(const struct export *export, const char *doing)
+{
+    struct err err;
+    const char *path = strcmp(export->path, "-") == 0 ? "stdout" : export->path;
+    int code = local_file_fail(&err, export->part ? export->part : path, doing);
+    return ctl_fail(code, "%s", err.text);
+}
+
+/* Only whole rows. */
+static int write_text(struct export *export)
+{
+    size_t size = export->text.size;
+    bool is_well =
+        fwrite(export->text.data, 1, size, export->file) == size && fflush(export->file) == 0;
+    buf_clear(&export->text);
+    return is_well ? 0 : fail_file(export, "writing");
+}
+
+static const char *format_name(const struct export *export)
+{
+    if (export->writer.escapes_formulas) {
+        return escaped_csv;
+    }
+    return export->writer.format == TABLE_CSV ? "csv" : "jsonl";
+}
+
+static int write_note(const struct export *export)
+{
+    FILE *file = fopen(export->note, "we");
+    bool is_written = file && fprintf(file, "%s\n%s", format_name(export), export->prefix) > 0;
+    bool is_closed = file && fclose(file) == 0;
+    return is_written && is_closed ? 0 : fail_file(export, "writing the note beside");
+}
+
+/* Whether the part was begun by the same command: else the file would pass for whole, and hold other keys. 0 or an exit code. */
+static int check_note(const struct export *export)
+{
+    char text[sizeof escaped_csv + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
+    FILE *file = fopen(export->note, "re");
+    if (file) {
+        text[fread(text, 1, sizeof text - 1, file)] = '\0';
+        fclose(file);
+    }
+    char *prefix = strchr(text, '\n');
+    if (!prefix) {
+        return 0; /* Older versions leave none; find_last still looks at the keys. */
+    }
+    *prefix++ = '\0';
+    if (strcmp(text, format_name(export)) == 0 && strcmp(prefix, export->prefix) == 0) {
+        return 0;
+    }
+    return ctl_usage("%s was begun as %s with the prefix \"%s\"; --resume needs the same, and "
+                     "without it the export begins anew",
+                     export->part, text, ctl_escape(prefix, strlen(prefix), shown, sizeof shown));
+}
+
+/* Finds the last whole row, and cuts off what is behind it. 0 or an exit code. */
+static int find_last(struct export *export)
+{
+    struct table_reader reader = { 0 };
+    struct table_row row;
+    struct err err;
+    uint64_t good = 0;
+    int code = table_open(&reader, export->file, export->writer.format, &err);
+    good = table_position(&reader);
+    while (code == 0 && table_next(&reader, &row, &err) == 1) {
+        uint64_t position = table_position(&reader);
+        const char *at = reader.input.bytes + reader.input.at;
+        bool is_whole = reader.input.at > 0 && at[-1] == '\n';
+        if (is_whole) {
+            good = position;
+            buf_clear(&export->last);
+            buf_append(&export->last, row.key, row.put.key_size);
+            export->rows++;
+        }
+        table_row_fini(&row);
+    }
+    table_fini(&reader);
+    if (export->rows == 0) {
+        good = 0;
+    } else if (!span_has_prefix(buf_span(&export->last), span_of_string(export->prefix))) {
+        return ctl_usage("%s has keys of another prefix; without --resume the export begins anew",
+                         export->part);
+    }
+    if (ftruncate(fileno(export->file), (off_t)good) != 0 ||
+        fseeko(export->file, (off_t)good, SEEK_SET) != 0) {
+        return fail_file(export, "cutting");
+    }
+    return 0;
+}
+
+static int open_file(struct export *export)
+{
+    bool is_resumed = ctl_flag(export->ctl, "resume");
+    if (strcmp(export->path, "-") == 0) {
+        export->file = stdout;
+        return is_resumed ? ctl_usage("--resume needs a file") : 0;
+    }
+    struct stat there;
+    if (stat(export->path, &there) == 0 && !S_ISREG(there.st_mode)) {
+        export->file = is_resumed ? NULL : fopen(export->path, "w");
+        return is_resumed      ? ctl_usage("--resume needs a file")
+               : !export->file ? fail_file(export, "opening")
+                               : 0;
+    }
+    char *target = realpath(export->path, NULL);
+    export->place = mem_printf("%s", target ? target : export->path);
+    export->part = mem_printf("%s.part", export->place);
+    export->note = mem_printf("%s.part.of", export->place);
+    free(target);
+    export->file = fopen(export->part, is_resumed ? "r+" : "w");
+    if (!export->file) {
+        return is_resumed && errno == ENOENT
+                   ? ctl_fail(CAIRN_NOT_FOUND, "there is no %s to go on with", export->part)
+                   : fail_file(export, "opening");
+    }
+    if (!is_resumed) {
+        return write_note(export);
+    }
+    int exit_code = check_note(export);
+    return exit_code ? exit_code : find_last(export);
+}
+
+/* The scan gave what names the bytes, or the file: here are those. *link: by which a file with several names is known; 0: it has one. */
+static int read_whole(struct export *export, struct cairn_entry *entry, struct cairn_result *found,
+                      uint64_t *link)
+{
+    char names[CAIRN_CONTENT_KEY_BYTES];
+    bool is_name = entry->meta.attributes.form == CAIRN_NAME;
+    struct cairn_request asks[] = { { .verb = CAIRN_GET,
+                                      .key = entry->key,
+                                      .key_size = entry->key_size,
+                                      .consistency = CAIRN_SNAPSHOT,
+                                      .snapshot = export->ctl->snapshot },
+                                    { .verb = CAIRN_GET,
+                                      .key = names,
+                                      .consistency = CAIRN_SNAPSHOT,
+                                      .snapshot = export->ctl->snapshot } };
+    cairn_names_key(&entry->meta, names);
+    asks[1].key_size = strlen(names);
+    int status = cairn_call_many(ctl_open(export->ctl), asks, is_name ? 2 : 1, found);
+    status = status ? status : found[0].status;
+    *link = is_name && name_read_count(&found[1]) > 1 ? name_number(&entry->meta) : 0;
+    entry->meta = found[0].meta;
+    entry->value = found[0].value;
+    entry->value_size = found[0].value_size;
+    return status;
+}
+
+/* With its extended attributes; their own records are no rows. */
+static int add_row(struct export *export, struct cairn_entry *entry)
+{
+    struct cairn_result found[2] = { 0 };
+    json_t *xattrs = NULL;
+    uint64_t link = 0;
+    int status = entry->meta.attributes.form ? read_whole(export, entry, found, &link) : 0;
+    status =
+        status ? status : xattrs_read(export->ctl, &entry->meta, export->ctl->snapshot, &xattrs);
+    if (status == 0) {
+        table_write(&export->writer, &export->text, entry, xattrs, link);
+    }
+    cairn_result_free(&found[0]);
+    cairn_result_free(&found[1]);
+    json_decref(xattrs);
+    if (status != 0) {
+        return status;
+    }
+    buf_clear(&export->last);
+    buf_append(&export->last, entry->key, entry->key_size);
+    progress_tell(&export->progress, ++export->rows);
+    return 0;
+}
+
+/* 0: all; CAIRN_SNAPSHOT_LOST: to be gone on with; or an error. *exit_code: of the file. */
+static int write_rows(struct export *export, int *exit_code)
+{
+    const char *prefix = export->prefix;
+    struct cairn_scan_options options = { .prefix = prefix,
+                                          .prefix_size = strlen(prefix),
+                                          .from = export->last.data,
+                                          .from_size = export->last.size,
+                                          .consistency = CAIRN_SNAPSHOT,
+                                          .references = true };
+    struct cairn *cairn = ctl_open(export->ctl);
+    struct cairn_scan *scan;
+    struct cairn_entry entry;
+    int status = cairn_snapshot_open(cairn, 0, &export->ctl->snapshot);
+    options.snapshot = export->ctl->snapshot;
+    status = status ? status : cairn_scan_open(cairn, &options, &scan);
+    if (status) {
+        cairn_snapshot_close(export->ctl->snapshot);
+        export->ctl->snapshot = NULL;
+        return status;
+    }
+    while (*exit_code == 0 && (status = cairn_scan_next(scan, &entry)) == 1) {
+        struct span key = span_of(entry.key, entry.key_size);
+        bool is_content = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
+        bool is_attributes = xattrs_is_record(entry.key, entry.key_size) &&
+                             !xattrs_is_record(prefix, strlen(prefix));
+        if (span_equal(key, buf_span(&export->last)) || is_content || is_attributes) {
+            continue; /* where it goes on; or what stands under the names of a file, or beside it */
+        }
+        status = add_row(export, &entry);
+        if (status != 0) {
+            break;
+        }
+        if (export->text.size >= WRITE_BYTES) {
+            *exit_code = write_text(export);
+        }
+        if (follow_is_over()) {
+            status = CAIRN_CANCELLED;
+            break;
+        }
+    }
+    cairn_scan_close(scan);
+    cairn_snapshot_close(export->ctl->snapshot);
+    export->ctl->snapshot = NULL;
+    return *exit_code ? 0 : status;
+}
+
+static int run(struct export *export)
+{
+    int exit_code = open_file(export), status = CAIRN_SNAPSHOT_LOST;
+    if (exit_code) {
+        return exit_code;
+    }
+    bool is_begun = export->rows > 0;
+    if (!is_begun) {
+        table_write_head(&export->writer, &export->text);
+    }
+    progress_begin(&export->progress, "exporting", "keys", 0);
+    while (status == CAIRN_SNAPSHOT_LOST && exit_code == 0) {
+        if (is_begun) {
+            progress_end(&export->progress);
+            fprintf(stderr, "cairn: what follows the first %llu keys is of a later moment\n",
+                    (unsigned long long)export->rows);
+        }
+        status = write_rows(export, &exit_code);
+        is_begun = true;
+    }
+    progress_end(&export->progress);
+    exit_code = exit_code ? exit_code : write_text(export);
+    if (exit_code == 0 && status) {
+        exit_code = status == CAIRN_CANCELLED ? ctl_fail(status, "interrupted")
+                                              : outage_fail(export->ctl, status);
+    }
+    if (export->part && exit_code == 0 &&
+        (fsync(fileno(export->file)) != 0 || rename(export->part, export->place) != 0)) {
+        exit_code = fail_file(export, "finishing");
+    } else if (export->part && exit_code != 0) {
+        fprintf(stderr, "cairn: %s has %llu keys; with --resume the same command goes on there\n",
+                export->part, (unsigned long long)export->rows);
+    }
+    return exit_code;
+}
+
+int ctl_export(struct ctl *ctl)
+{
+    struct export export = { .ctl = ctl,
+                             .path = ctl->argv[0],
+                             .prefix = ctl->argc > 1 ? ctl->argv[1] : "" };
+    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.writer.format)) {
+        return CTL_USAGE_EXIT;
+    }
+    export.writer.format = export.writer.format ? export.writer.format : TABLE_JSONL;
+    export.writer.escapes_formulas = ctl_flag(ctl, "escape-formulas");
+    if (export.writer.escapes_formulas && export.writer.format != TABLE_CSV) {
+        return ctl_usage("--escape-formulas needs CSV: add --format csv");
+    }
+    follow_until_signal();
+    int exit_code = run(&export);
+    if (export.writer.formulas > 0) {
+        fprintf(stderr,
+                "cairn: warning: a spreadsheet would run %llu cell%s of this file as a formula "
+                "(text that starts with =, +, - or @); --escape-formulas prevents that\n",
+                (unsigned long long)export.writer.formulas, export.writer.formulas == 1 ? "" : "s");
+    }
+    if (export.file && export.file != stdout) {
+        fclose(export.file);
+    }
+    if (export.part && exit_code == 0) {
+        unlink(export.note);
+        exit_code = ctl_print_count(ctl, "exported", export.rows, 0);
+    }
+    mem_free(export.part);
+    mem_free(export.place);
+    mem_free(export.note);
+    buf_fini(&export.text);
+    buf_fini(&export.last);
+    return exit_code;
+}

@@ -1,0 +1,179 @@
+/* `cairn import`: keys from a text file. Rows are stored as they come, so whoever meets a wrong one can mend it and go on with its line. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "tools/cli/ctl.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/transfer/ctl_load.h"
+#include "tools/cli/ctl_progress.h"
+#include "tools/transfer/table.h"
+#include "tools/transfer/xattrs.h"
+
+struct import {
+    struct ctl *ctl;
+    const char *prefix;
+    struct table_reader reader;
+    struct load load;
+    struct progress progress;
+    bool is_check;
+    uint64_t rows;
+    uint64_t open_line; /* of the first row that the cluster may not have yet; 0: none */
+    json_t *links; /* what the first row of each file with several names says of it, as a hash */
+};
+
+static uint64_t hash_row(const struct table_row *row, const struct cairn_request *put)
+{
+    char *xattrs = row->xattrs ? json_dumps(row->xattrs, JSON_SORT_KEYS) : NULL;
+    struct span attributes = span_of(&put->attributes, sizeof put->attributes);
+    uint64_t hash = hash_key(hash_bytes(put->value, put->value_size), attributes);
+    hash = xattrs ? hash_key(hash, span_of_string(xattrs)) : hash;
+    free(xattrs);
+    return hash;
+}
+
+/* One of several names. A row that says something else than the first one of its file was changed since, and makes a file of its own. */
+static int store_name(struct import *import, const struct table_row *row, struct cairn_request *put)
+{
+    char id[24];
+    uint64_t hash = hash_row(row, put);
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)row->link);
+    const json_t *first = json_object_get(import->links, id);
+    bool is_same = first && (uint64_t)json_integer_value(first) == hash;
+    int exit_code = row->xattrs && !is_same ? xattrs_store(import->ctl, row->xattrs, put) : 0;
+    if (exit_code || (first && !is_same)) {
+        return exit_code ? exit_code : load_put(&import->load, put);
+    }
+    json_object_set_new(import->links, id, json_integer((json_int_t)hash));
+    return load_name(&import->load, span_of(put->key, put->key_size), row->link,
+                     put->attributes.mode, first ? NULL : put);
+}
+
+/* With the prefix in front of its key. */
+static int store(struct import *import, const struct table_row *row)
+{
+    struct cairn_request put = row->put;
+    size_t prefix_size = strlen(import->prefix);
+    char key[CAIRN_KEY_BYTES_MAX];
+    if (prefix_size + row->put.key_size > sizeof key) {
+        return ctl_fail(CAIRN_KEY_TOO_LONG, "line %llu: with the prefix %s",
+                        (unsigned long long)import->reader.line,
+                        cairn_error(CAIRN_KEY_TOO_LONG)->text);
+    }
+    memcpy(key, import->prefix, prefix_size);
+    memcpy(key + prefix_size, row->key, row->put.key_size);
+    put.key = key;
+    put.key_size += prefix_size;
+    import->rows++;
+    if (import->is_check) {
+        return 0;
+    }
+    import->open_line = import->open_line ? import->open_line : import->reader.line;
+    int exit_code = 0;
+    bool may_have_names = !(put.attributes.mask & (CAIRN_ATTR_EXPIRES | CAIRN_ATTR_FLAGS));
+    if (row->link && may_have_names) { /* neither a folder, nor a file that ends by itself */
+        exit_code = store_name(import, row, &put);
+    } else {
+        exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put) : 0;
+        exit_code = exit_code ? exit_code : load_put(&import->load, &put);
+    }
+    import->open_line = exit_code == 0 && import->load.batch.count == 0 ? 0 : import->open_line;
+    return exit_code;
+}
+
+/* 0 or an exit code. What came before a wrong row is stored. */
+static int store_all(struct import *import, struct err *err)
+{
+    struct table_row row;
+    int exit_code = 0, got = 0;
+    while (exit_code == 0 && (got = table_next(&import->reader, &row, err)) == 1) {
+        exit_code = store(import, &row);
+        table_row_fini(&row);
+        progress_tell(&import->progress, table_position(&import->reader));
+        if (follow_is_over() && exit_code == 0) {
+            exit_code = ctl_fail(CAIRN_CANCELLED, "interrupted");
+        }
+    }
+    table_row_fini(&row);
+    progress_end(&import->progress);
+    if (exit_code == 0 || follow_is_over()) {
+        int flushed = import->is_check ? 0 : load_flush(&import->load);
+        import->open_line = flushed ? import->open_line : 0;
+        exit_code = exit_code ? exit_code : flushed;
+    }
+    if (got < 0) {
+        import->open_line = import->open_line ? import->open_line : import->reader.line;
+        return ctl_fail(got, "%s", err->text);
+    }
+    if (exit_code && !import->open_line) {
+        import->open_line = import->reader.line + 1; /* behind the last that was read */
+    }
+    return exit_code;
+}
+
+static uint64_t size_of(FILE *file)
+{
+    struct stat stat;
+    return fstat(fileno(file), &stat) == 0 && S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
+}
+
+static int run(struct import *import, FILE *file, enum table_format format)
+{
+    struct err err;
+    int code = table_open(&import->reader, file, format, &err);
+    if (code != 0) {
+        return ctl_fail(code, "%s", err.text);
+    }
+    progress_begin(&import->progress, import->is_check ? "checking" : "importing", NULL,
+                   size_of(file));
+    int exit_code = store_all(import, &err);
+    if (ferror(file)) {
+        exit_code = ctl_fail(-4, "reading %s: %s", import->ctl->argv[0], strerror(errno));
+    }
+    if (exit_code == 0 && import->rows == 0) {
+        fprintf(stderr, "cairn: warning: the input has no rows to import\n");
+    } else if (exit_code && !import->is_check && import->rows == 0) {
+        fprintf(stderr, "cairn: nothing was stored\n");
+    } else if (exit_code && !import->is_check && import->open_line > 1) {
+        fprintf(stderr, "cairn: all before line %llu is stored; --from-line %llu goes on there\n",
+                (unsigned long long)import->open_line, (unsigned long long)import->open_line);
+    }
+    return exit_code;
+}
+
+int ctl_import(struct ctl *ctl)
+{
+    const char *path = ctl->argv[0], *from = ctl_option(ctl, "from-line"),
+               *prefix = ctl_option(ctl, "prefix");
+    struct import import = { .ctl = ctl,
+                             .prefix = prefix ? prefix : "",
+                             .is_check = ctl_flag(ctl, "check") };
+    enum table_format format;
+    if (!table_choose(ctl_option(ctl, "format"), path, &format) ||
+        (from && !ctl_parse_u64("--from-line", from, &import.reader.from_line))) {
+        return CTL_USAGE_EXIT;
+    }
+    import.reader.key_name = ctl_option(ctl, "key");
+    import.reader.value_name = ctl_option(ctl, "value");
+    import.reader.encoding = ctl_option(ctl, "encoding");
+    FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (!file) {
+        return ctl_fail(errno == ENOENT ? CAIRN_NOT_FOUND : -4, "opening %s: %s", path,
+                        strerror(errno));
+    }
+    import.links = json_object();
+    follow_until_signal();
+    load_begin(&import.load, ctl);
+    import.load.over = LOAD_AS_TYPE;
+    int exit_code = run(&import, file, format);
+    exit_code = ctl_print_count(ctl, import.is_check ? "rows" : "stored",
+                                import.is_check ? import.rows : import.load.stored, exit_code);
+    load_fini(&import.load);
+    json_decref(import.links);
+    table_fini(&import.reader);
+    fclose(file);
+    return exit_code;
+}

@@ -1,0 +1,426 @@
+/* See ctl_load.h. Puts of whole values may be repeated whatever became of them, so an unknown outcome is no end.
+ *
+ * A put keeps what it doesn't name of what was there, and goes through names: then the bytes of a file would become a link's target, or another file's. So what stands
+ * there is looked at before, and the put names all that is not to stay. What is a name, or is to be one, goes by a transaction (ctl_names.h).
+ *
+ * A large value can't be part of one. It waits under a key that no scan shows, and ends there by itself if this program does. */
+#include "tools/transfer/ctl_load.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/name.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/transfer/ctl_names.h"
+
+enum { PATIENCE_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
+/* A user may create contents only in a transaction that is sent in one piece. */
+enum { CONTENTS_BYTES_MAX = 4 << 20 };
+#define WAITS_US (24ull * 3600 * 1000000) /* a large value */
+
+static uint64_t draw_number(void)
+{
+    uint64_t number;
+    if (getrandom(&number, sizeof number, 0) != sizeof number) {
+        exit(ctl_fail(CAIRN_FAILED, "no random numbers: %s", strerror(errno)));
+    }
+    return number;
+}
+
+void load_begin(struct load *load, struct ctl *ctl)
+{
+    *load = (struct load){ .ctl = ctl, .numbers = draw_number() };
+    batch_init(&load->batch);
+    batch_init(&load->contents);
+}
+
+static bool may_repeat(int status)
+{
+    return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
+}
+
+/* --- What stands there */
+
+/* *there: as ctl_names.h wants it; to be freed. */
+static int look(const struct load *load, const struct cairn_request *puts, size_t count,
+                struct cairn_meta **there)
+{
+    struct cairn_request *asks = calloc(count, sizeof *asks);
+    struct cairn_result *found = calloc(count, sizeof *found);
+    *there = calloc(count, sizeof **there);
+    int status = asks && found && *there ? 0 : CAIRN_NO_MEMORY;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        asks[i] = (struct cairn_request){ .verb = CAIRN_GET_META,
+                                          .key = puts[i].key,
+                                          .key_size = puts[i].key_size,
+                                          .attributes.form = CAIRN_NAME };
+    }
+    status = status ? status : cairn_call_many(ctl_open(load->ctl), asks, count, found);
+    for (size_t i = 0; i < count && status == 0; i++) {
+        if (found[i].status == 0) {
+            (*there)[i] = found[i].meta;
+        }
+    }
+    free(asks);
+    free(found);
+    return status;
+}
+
+/* The put names what would stay and is not to. A file that has no mode is shown with this one, and as the user's who has mounted. */
+static void name_all(const struct load *load, const struct cairn_meta *there,
+                     struct cairn_request *put)
+{
+    enum { OWNED = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS };
+    const struct cairn_attributes *has = &there->attributes;
+    struct cairn_attributes *gets = &put->attributes;
+    uint32_t type = has->mask & CAIRN_ATTR_MODE ? has->mode & S_IFMT : 0;
+    uint32_t stays = has->form == CAIRN_NAME        ? OWNED
+                     : load->over == LOAD_AS_WAS    ? has->mask & OWNED
+                     : type != 0 && type != S_IFREG ? CAIRN_ATTR_MODE
+                                                    : 0;
+    stays &= ~gets->mask;
+    gets->mask |= stays;
+    gets->mode = stays & CAIRN_ATTR_MODE ? FILE_MODE : gets->mode;
+    gets->uid = stays & CAIRN_ATTR_UID ? getuid() : gets->uid;
+    gets->gid = stays & CAIRN_ATTR_GID ? getgid() : gets->gid;
+    gets->flags = stays & CAIRN_ATTR_FLAGS ? 0 : gets->flags;
+}
+
+/* --- Sending */
+
+/* The first requests are done with. */
+static void drop(struct batch *batch, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        free((void *)(uintptr_t)batch->requests[i].key);
+        free((void *)(uintptr_t)batch->requests[i].value);
+    }
+    batch->count -= count;
+    memmove(batch->requests, batch->requests + count, batch->count * sizeof *batch->requests);
+}
+
+static void swap(struct batch *batch, struct cairn_meta *there, size_t one, size_t other)
+{
+    struct cairn_request request = batch->requests[one];
+    struct cairn_meta meta = there[one];
+    batch->requests[one] = batch->requests[other];
+    batch->requests[other] = request;
+    there[one] = there[other];
+    there[other] = meta;
+}
+
+static int compare_places(const void *left, const void *right)
+{
+    const struct cairn_request *a = *(const struct cairn_request *const *)left;
+    const struct cairn_request *b = *(const struct cairn_request *const *)right;
+    int order = span_compare(span_of(a->key, a->key_size), span_of(b->key, b->key_size));
+    return order ? order : (a > b) - (a < b);
+}
+
+/* How many requests there are before the first whose key came already. 0: there is no memory. */
+static size_t count_different(const struct batch *batch)
+{
+    const struct cairn_request **sorted = calloc(batch->count, sizeof *sorted);
+    size_t count = sorted ? batch->count : 0;
+    for (size_t i = 0; i < batch->count && sorted; i++) {
+        sorted[i] = &batch->requests[i];
+    }
+    if (sorted) {
+        qsort(sorted, batch->count, sizeof *sorted, compare_places);
+    }
+    for (size_t i = 1; i < batch->count && sorted; i++) {
+        const struct cairn_request *before = sorted[i - 1], *at = sorted[i];
+        size_t place = (size_t)(at - batch->requests);
+        if (place < count &&
+            span_equal(span_of(before->key, before->key_size), span_of(at->key, at->key_size))) {
+            count = place;
+        }
+    }
+    free(sorted);
+    return count;
+}
+
+static bool needs_transaction(const struct cairn_request *put, const struct cairn_meta *there)
+{
+    return put->attributes.form == CAIRN_NAME || there->attributes.form == CAIRN_NAME;
+}
+
+/* Those that need a transaction come first in the batch, and go. *count: how many requests of the others may follow. */
+static int send_named(struct load *load, size_t *count)
+{
+    struct batch *batch = &load->batch;
+    struct cairn_meta *there = NULL;
+    size_t named = 0, different = batch->count;
+    int status = look(load, batch->requests, batch->count, &there);
+    for (size_t i = 0; i < batch->count && status == 0; i++) {
+        named += needs_transaction(&batch->requests[i], &there[i]);
+        if (batch->requests[i].attributes.form != CAIRN_NAME) {
+            name_all(load, &there[i], &batch->requests[i]);
+        }
+    }
+    if (status == 0 && named > 0) { /* a transaction writes each key once */
+        different = count_different(batch);
+        status = different > 0 ? 0 : CAIRN_NO_MEMORY;
+        named = 0;
+    }
+    for (size_t i = 0; i < different && status == 0; i++) {
+        if (needs_transaction(&batch->requests[i], &there[i])) {
+            swap(batch, there, i, named++);
+        }
+    }
+    if (status == 0 && named > 0) {
+        status = names_put(load->ctl, batch->requests, there, named, &load->contents, NULL);
+    }
+    if (status == 0) {
+        load->stored += named;
+        drop(batch, named);
+        *count = different - named;
+    }
+    free(there);
+    return status;
+}
+
+/* Leaves what is to be sent again, and what lies behind. Returns the first status that forbids it, and *wrong is at that request; or 0. */
+static int sort_out(struct load *load, size_t count, size_t *wrong)
+{
+    struct batch *batch = &load->batch;
+    size_t left = 0;
+    for (size_t i = 0; i < count; i++) {
+        int status = batch->results[i].status;
+        if (status != 0 && !may_repeat(status)) {
+            *wrong = i;
+            return status;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        bool is_done = batch->results[i].status == 0;
+        cairn_result_free(&batch->results[i]);
+        load->stored += is_done;
+        if (is_done) {
+            free((void *)(uintptr_t)batch->requests[i].key);
+            free((void *)(uintptr_t)batch->requests[i].value);
+        } else {
+            batch->requests[left++] = batch->requests[i];
+        }
+    }
+    memmove(batch->requests + left, batch->requests + count,
+            (batch->count - count) * sizeof *batch->requests);
+    batch->count -= count - left;
+    return 0;
+}
+
+/* All of the batch, once. Leaves what is to be sent again. 0 or a status; *wrong: SIZE_MAX, or whose it is. */
+static int send_batch(struct load *load, size_t *wrong)
+{
+    struct batch *batch = &load->batch;
+    size_t count = batch->count;
+    int status = 0;
+    *wrong = SIZE_MAX;
+    if (load->over != LOAD_INTO_NOTHING || load->has_names) {
+        status = send_named(load, &count);
+    }
+    if (status != 0 || count == 0) {
+        return status;
+    }
+    status = cairn_call_many(ctl_open(load->ctl), batch->requests, count, batch->results);
+    int final = sort_out(load, count, wrong);
+    return final ? final : status;
+}
+
+int load_flush(struct load *load)
+{
+    struct batch *batch = &load->batch;
+    time_t until = time(NULL) + PATIENCE_S;
+    while (batch->count > 0) {
+        size_t wrong;
+        int status = send_batch(load, &wrong);
+        if (wrong != SIZE_MAX) {
+            const struct cairn_request *request = &batch->requests[wrong];
+            return ctl_fail_key(load->ctl, status, request->key, request->key_size);
+        }
+        if (status != 0 && (!may_repeat(status) || follow_is_over() || time(NULL) > until)) {
+            return ctl_fail_last(load->ctl, status);
+        }
+        if (status != 0) {
+            usleep(PAUSE_US);
+        }
+    }
+    batch_clear(batch);
+    batch_clear(&load->contents);
+    load->has_names = false;
+    return 0;
+}
+
+/* --- Large values */
+
+static int store_large(struct cairn *cairn, const struct cairn_request *put)
+{
+    struct cairn_content *content;
+    struct cairn_result result = { 0 };
+    struct cairn_request store = *put;
+    int status = cairn_content_open(cairn, put->key, put->key_size, NULL, &content);
+    if (status) {
+        return status;
+    }
+    store.verb = CAIRN_PUT;
+    store.value = NULL;
+    store.value_size = 0;
+    status = cairn_content_write(content, 0, put->value, put->value_size);
+    status = status ? status : cairn_content_store(content, &store, &result);
+    cairn_result_free(&result);
+    cairn_content_close(content);
+    return status;
+}
+
+/* Under the key of a content that has no name yet. It is created empty first, because that gives a
+ * user the ticket for the upload. */
+static int store_waiting(struct cairn *cairn, const char *key, const struct cairn_request *put)
+{
+    struct cairn_request waiting = *put;
+    waiting.key = key;
+    waiting.key_size = strlen(key);
+    waiting.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
+    waiting.attributes.expires_at_us = WAITS_US;
+    struct cairn_request create = { .verb = CAIRN_PUT,
+                                    .key = key,
+                                    .key_size = waiting.key_size,
+                                    .condition = CAIRN_IF_ABSENT,
+                                    .attributes = waiting.attributes };
+    struct cairn_result result = { 0 };
+    int status = cairn_call(cairn, &create, &result);
+    cairn_result_free(&result);
+    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &waiting) : status;
+}
+
+/* Of a name's record: base/name.h. */
+static struct cairn_meta name_of(uint64_t number, uint32_t mode)
+{
+    return (
+        struct cairn_meta){ .attributes = { .mask = CAIRN_ATTR_MODE | CAIRN_ATTR_UID |
+                                                    CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS,
+                                            .mode = NAME_MODE | (mode & S_IFMT) >> NAME_TYPE_SHIFT,
+                                            .uid = (uint32_t)(number >> 32),
+                                            .gid = (uint32_t)number,
+                                            .form = CAIRN_NAME } };
+}
+
+/* In place of a name: it waits elsewhere, and moves there. */
+static int replace_name(const struct load *load, const struct cairn_request *put,
+                        const struct cairn_meta *there)
+{
+    struct cairn *cairn = ctl_open(load->ctl);
+    struct cairn_meta place = name_of(draw_number(), 0);
+    char key[CAIRN_CONTENT_KEY_BYTES];
+    cairn_content_key(&place, key);
+    struct cairn_request get = {
+        .verb = CAIRN_GET, .key = key, .key_size = strlen(key), .attributes.form = CAIRN_LARGE
+    };
+    struct cairn_result found = { 0 };
+    int status = store_waiting(cairn, key, put);
+    status = status ? status : cairn_call(cairn, &get, &found);
+    if (status == 0) {
+        struct cairn_request move = *put, leave = get;
+        move.verb = CAIRN_PUT;
+        leave.verb = CAIRN_DELETE;
+        move.value = leave.value = found.value;
+        move.value_size = leave.value_size = found.value_size;
+        move.attributes.form = CAIRN_LARGE;
+        status = names_put(load->ctl, &move, there, 1, NULL, &leave);
+    }
+    cairn_result_free(&found);
+    return status;
+}
+
+static int put_over(const struct load *load, const struct cairn_request *put)
+{
+    struct cairn_request named = *put;
+    struct cairn_meta *there = NULL;
+    int status = load->over == LOAD_INTO_NOTHING ? 0 : look(load, put, 1, &there);
+    if (status == 0 && there) {
+        name_all(load, there, &named);
+    }
+    status = status ? status
+             : there && there->attributes.form == CAIRN_NAME
+                 ? replace_name(load, &named, there)
+                 : store_large(ctl_open(load->ctl), &named);
+    free(there);
+    return status;
+}
+
+/* By itself, behind all that came before: a key that comes twice holds what came last. content: its key, where it is to wait for its first name; else NULL. */
+static int put_large(struct load *load, const struct cairn_request *put, const char *content)
+{
+    int status, exit_code = load_flush(load);
+    if (exit_code) {
+        return exit_code;
+    }
+    time_t until = time(NULL) + PATIENCE_S;
+    while ((status = content ? store_waiting(ctl_open(load->ctl), content, put)
+                             : put_over(load, put)) != 0) {
+        if (!may_repeat(status)) {
+            return ctl_fail_key(load->ctl, status, put->key, put->key_size);
+        }
+        if (follow_is_over() || time(NULL) > until) {
+            return ctl_fail_last(load->ctl, status);
+        }
+        usleep(PAUSE_US);
+    }
+    return 0;
+}
+
+/* --- Gathering */
+
+static void add(struct batch *batch, const struct cairn_request *request, const void *key,
+                size_t key_size)
+{
+    batch_add(batch, request->verb, key, key_size, request->value, request->value_size);
+    batch->requests[batch->count - 1].attributes = request->attributes;
+}
+
+int load_put(struct load *load, const struct cairn_request *put)
+{
+    if (put->value_size > CAIRN_VALUE_BYTES_MAX) {
+        int exit_code = put_large(load, put, NULL);
+        load->stored += exit_code == 0;
+        return exit_code;
+    }
+    add(&load->batch, put, put->key, put->key_size);
+    return batch_is_full(&load->batch) ? load_flush(load) : 0;
+}
+
+int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode,
+              const struct cairn_request *content)
+{
+    const struct cairn_meta name = name_of(number ^ load->numbers, mode);
+    const struct cairn_request put = { .verb = CAIRN_PUT, .attributes = name.attributes };
+    char shared[CAIRN_CONTENT_KEY_BYTES];
+    int exit_code = 0;
+    cairn_content_key(&name, shared);
+    if (content && content->value_size > CONTENTS_BYTES_MAX) {
+        /* It stays as soon as it has a name. */
+        struct cairn_request stay = { .verb = CAIRN_SETATTR,
+                                      .attributes.mask = CAIRN_ATTR_EXPIRES };
+        exit_code = put_large(load, content, shared);
+        add(&load->contents, &stay, shared, strlen(shared));
+    } else if (content) {
+        if (load->contents.bytes + content->value_size > CONTENTS_BYTES_MAX) {
+            exit_code = load_flush(load);
+        }
+        add(&load->contents, content, shared, strlen(shared));
+    }
+    add(&load->batch, &put, key.data, key.size);
+    load->has_names = true;
+    bool is_full = batch_is_full(&load->batch) || batch_is_full(&load->contents);
+    return exit_code || !is_full ? exit_code : load_flush(load);
+}
+
+void load_fini(struct load *load)
+{
+    batch_fini(&load->batch);
+    batch_fini(&load->contents);
+}

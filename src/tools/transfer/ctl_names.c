@@ -1,0 +1,234 @@
+/* See ctl_names.h. The records are those that base/name.h describes; client/features/names.c makes and removes them one by one. */
+#include "tools/transfer/ctl_names.h"
+
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "client/features/names.h"
+#include "tools/transfer/xattrs.h"
+
+/* A content whose names change. */
+struct shared {
+    uint64_t number;
+    int64_t change;
+    uint64_t count, version; /* of its names, before; 0: it has none */
+    uint32_t xattrs;         /* 0: it has none */
+    struct name_key content, names;
+    char text[NAME_COUNT_BYTES];
+};
+
+struct named {
+    struct shared *shared; /* by number */
+    size_t shared_count;
+    struct cairn_request *writes;
+    size_t write_count;
+};
+
+static int compare(const void *left, const void *right)
+{
+    const struct shared *a = left, *b = right;
+    return (a->number > b->number) - (a->number < b->number);
+}
+
+static void add_change(struct named *named, const struct cairn_attributes *name, int64_t change)
+{
+    if (name->form == CAIRN_NAME) {
+        const struct cairn_meta meta = { .attributes = *name };
+        named->shared[named->shared_count++] =
+            (struct shared){ .number = name_number(&meta), .change = change };
+    }
+}
+
+/* Each content once. */
+static void sum_up(struct named *named)
+{
+    size_t count = 0;
+    if (named->shared_count > 0) {
+        qsort(named->shared, named->shared_count, sizeof *named->shared, compare);
+    }
+    for (size_t i = 0; i < named->shared_count; i++) {
+        if (count > 0 && named->shared[count - 1].number == named->shared[i].number) {
+            named->shared[count - 1].change += named->shared[i].change;
+        } else {
+            named->shared[count++] = named->shared[i];
+        }
+    }
+    named->shared_count = count;
+}
+
+/* A user has no rights on a content that does not exist yet. If it exists after all, creating it
+ * fails. */
+static int first_failure(const struct named *named, const struct cairn_result *found)
+{
+    for (size_t i = 0; i < 2 * named->shared_count; i++) {
+        bool is_new = found[i].status == CAIRN_DENIED && named->shared[i / 2].change > 0;
+        if (!is_new && !err_is_answer(found[i].status)) {
+            return found[i].status;
+        }
+    }
+    return 0;
+}
+
+static int ask_counts(struct ctl *ctl, struct named *named)
+{
+    size_t count = named->shared_count;
+    struct cairn_request *asks = calloc(2 * count + 1, sizeof *asks);
+    struct cairn_result *found = calloc(2 * count + 1, sizeof *found);
+    int status = asks && found ? 0 : CAIRN_NO_MEMORY;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        struct shared *shared = &named->shared[i];
+        shared->content = name_key_of(shared->number, "");
+        shared->names = name_key_of(shared->number, NAME_COUNT);
+        asks[2 * i] = (struct cairn_request){ .verb = CAIRN_GET,
+                                              .key = shared->names.text,
+                                              .key_size = strlen(shared->names.text) };
+        asks[2 * i + 1] = (struct cairn_request){ .verb = CAIRN_GET_META,
+                                                  .key = shared->content.text,
+                                                  .key_size = strlen(shared->content.text) };
+    }
+    if (status == 0 && count > 0) {
+        status = cairn_call_many(ctl_open(ctl), asks, 2 * count, found);
+        status = status == CAIRN_DENIED ? first_failure(named, found) : status;
+    }
+    for (size_t i = 0; i < count && found; i++) {
+        const struct cairn_result *names = &found[2 * i], *content = &found[2 * i + 1];
+        named->shared[i].count = name_read_count(names);
+        named->shared[i].version = names->status == 0 ? names->meta.version : 0;
+        named->shared[i].xattrs = content->status == 0 ? xattr_id(&content->meta) : 0;
+        cairn_result_free(&found[2 * i]);
+        cairn_result_free(&found[2 * i + 1]);
+    }
+    free(asks);
+    free(found);
+    return status;
+}
+
+/* --- Writes */
+
+static void add_puts(struct named *named, const struct cairn_request *puts,
+                     const struct cairn_meta *there, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct cairn_request *write = &named->writes[named->write_count++];
+        *write = puts[i];
+        write->condition = there[i].version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT;
+        write->version = there[i].version;
+        if (write->attributes.form == CAIRN_NAME) {
+            write->attributes.form = 0;
+        }
+    }
+}
+
+/* CAIRN_NOT_FOUND: one was there, and somebody has removed all of its names since. */
+static int add_contents(struct named *named, const struct batch *contents)
+{
+    size_t missing = 0;
+    for (size_t i = 0; i < named->shared_count; i++) {
+        missing += named->shared[i].change > 0 && named->shared[i].count == 0;
+    }
+    for (size_t i = 0; contents && i < contents->count; i++) {
+        const struct cairn_request *content = &contents->requests[i];
+        struct shared wanted = { .number =
+                                     name_read_number(span_of(content->key, content->key_size)) };
+        const struct shared *shared = named->shared_count > 0
+                                          ? bsearch(&wanted, named->shared, named->shared_count,
+                                                    sizeof *named->shared, compare)
+                                          : NULL;
+        if (shared && shared->change > 0 && shared->count == 0) {
+            struct cairn_request *write = &named->writes[named->write_count++];
+            *write = *content;
+            /* Creating the content gives a user the right to refer to it. */
+            write->condition = write->verb == CAIRN_PUT ? CAIRN_IF_ABSENT : write->condition;
+            missing--;
+        }
+    }
+    return missing == 0 ? 0 : CAIRN_NOT_FOUND;
+}
+
+static bool is_over(const struct shared *shared)
+{
+    return shared->change < 0 && (uint64_t)-shared->change >= shared->count;
+}
+
+/* How many names there are now. With the last one its content goes. */
+static void add_count(struct named *named, struct shared *shared)
+{
+    if (shared->change == 0) {
+        return;
+    }
+    struct cairn_request count = { .verb = is_over(shared) ? CAIRN_DELETE : CAIRN_PUT,
+                                   .key = shared->names.text,
+                                   .key_size = strlen(shared->names.text),
+                                   .condition =
+                                       shared->version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                                   .version = shared->version };
+    if (is_over(shared)) {
+        named->writes[named->write_count++] =
+            (struct cairn_request){ .verb = CAIRN_DELETE,
+                                    .key = shared->content.text,
+                                    .key_size = strlen(shared->content.text) };
+    } else {
+        unsigned long long names = shared->count + (uint64_t)shared->change;
+        count.value = shared->text;
+        count.value_size = (size_t)snprintf(shared->text, sizeof shared->text, "%llu", names);
+    }
+    named->writes[named->write_count++] = count;
+}
+
+static int transact(struct ctl *ctl, const struct named *named)
+{
+    struct cairn_transaction transaction = { .writes = named->writes,
+                                             .write_count = named->write_count };
+    struct cairn_outcome outcome;
+    int status = cairn_transact(ctl_open(ctl), &transaction, &outcome);
+    bool is_refused = status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND ||
+                      status == CAIRN_CONDITION_FAILED || status == CAIRN_LINKED;
+    cairn_outcome_free(&outcome);
+    return is_refused ? CAIRN_ABORTED : status;
+}
+
+/* Of contents that are gone. */
+static void drop_xattrs(struct ctl *ctl, const struct named *named)
+{
+    uint32_t *ids = calloc(named->shared_count + 1, sizeof *ids);
+    size_t count = 0;
+    for (size_t i = 0; i < named->shared_count && ids; i++) {
+        if (is_over(&named->shared[i]) && named->shared[i].xattrs) {
+            ids[count++] = named->shared[i].xattrs;
+        }
+    }
+    xattrs_drop(ctl, ids, count);
+    free(ids);
+}
+
+int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
+              size_t count, const struct batch *contents, const struct cairn_request *behind)
+{
+    size_t most = count + 1 + (contents ? contents->count : 0) + 4 * count;
+    struct named named = { .shared = calloc(2 * count + 1, sizeof *named.shared),
+                           .writes = calloc(most, sizeof *named.writes) };
+    int status = named.shared && named.writes ? 0 : CAIRN_NO_MEMORY;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        add_change(&named, &puts[i].attributes, 1);
+        add_change(&named, &there[i].attributes, -1);
+    }
+    sum_up(&named);
+    status = status ? status : ask_counts(ctl, &named);
+    if (status == 0) {
+        add_puts(&named, puts, there, count);
+        if (behind) {
+            named.writes[named.write_count++] = *behind;
+        }
+        status = add_contents(&named, contents);
+        for (size_t i = 0; i < named.shared_count; i++) {
+            add_count(&named, &named.shared[i]);
+        }
+        status = status ? status : transact(ctl, &named);
+        if (status == 0) {
+            drop_xattrs(ctl, &named);
+        }
+    }
+    free(named.shared);
+    free(named.writes);
+    return status;
+}

@@ -1,0 +1,221 @@
+/* sync: keeps a folder equal to the keys below a prefix. First all of them are compared, then changes come as they are made. Whatever goes wrong on the
+ * way ends in comparing all of them again. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "client/users.h"
+#include "cluster/rights.h"
+#include "base/mem.h"
+#include "tools/cli/ctl.h"
+#include "tools/cli/ctl_follow.h"
+#include "tools/transfer/mirror.h"
+
+enum {
+    LOOK_MS = 250,
+    SETTLE_MS = 50,       /* changes that come together are one for the command, */
+    SETTLE_MAX_MS = 1000, /* but it doesn't wait longer than that */
+    AGAIN_S = 2,
+    SILENCE_MS = 5 * 1000,
+};
+
+struct syncing {
+    struct ctl *ctl;
+    struct mirror *mirror;
+    const char *directory, *command;
+    char *prefix;
+    bool is_once, has_begun;    /* it was whole once */
+    bool is_silent;             /* that has been said */
+    bool is_partial;            /* the user may not read all of it */
+    uint64_t changed, since_ms; /* what the command has not heard of yet */
+    int exit_code;
+};
+
+static uint64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+static void run_command(struct syncing *syncing)
+{
+    char count[24];
+    snprintf(count, sizeof count, "%llu", (unsigned long long)syncing->changed);
+    /* The command would take a leading dash for an option. */
+    char *directory =
+        mem_printf("%s%s", syncing->directory[0] == '-' ? "./" : "", syncing->directory);
+    const struct follow_variable variables[] = {
+        { "CAIRN_DIR", directory, strlen(directory) },
+        { "CAIRN_CHANGES", count, strlen(count) },
+        { 0 },
+    };
+    int status = follow_run(syncing->command, variables, "", 0);
+    mem_free(directory);
+    if (status != 0 && !follow_is_over()) {
+        fprintf(stderr, "cairn: the command ended with status %d\n", status);
+    }
+}
+
+/* The folder may have changed, and nothing more comes for the moment, or not for long. */
+static void settle(struct syncing *syncing, bool is_quiet)
+{
+    bool is_due = is_quiet || now_ms() - syncing->since_ms > SETTLE_MAX_MS;
+    if (syncing->changed > 0 && syncing->has_begun && is_due) {
+        if (syncing->command) {
+            run_command(syncing);
+        }
+        syncing->changed = 0;
+    }
+}
+
+static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *watch)
+{
+    uint64_t silence_ms = cairn_watch_silence_ms(watch);
+    if (silence_ms > SILENCE_MS && !syncing->is_silent) {
+        fprintf(stderr, "cairn: the cluster is out of reach; %s stays as it is until it is back\n",
+                syncing->directory);
+        syncing->is_silent = true;
+    } else if (silence_ms < SILENCE_MS / 2 && syncing->is_silent) {
+        fprintf(stderr, "cairn: the cluster is back\n");
+        syncing->is_silent = false;
+    }
+}
+
+/* What a user may not read is no change to him, as it is in no listing: only his rights tell that something is missing. */
+static void look_at_rights(struct syncing *syncing)
+{
+    struct buf list = { 0 };
+    struct rights *rights = NULL;
+    struct err ignored;
+    uint64_t version;
+    if (users_read(syncing->ctl->cairn, true, &list, &version) == 0 &&
+        rights_unpack(buf_span(&list), version, &rights, &ignored) == 0 && rights->count > 0 &&
+        !rights_allow(&rights->users[0], RIGHTS_READ, span_of_string(syncing->prefix))) {
+        fprintf(stderr, "cairn: %s may not read all keys below \"%s\": %s lacks the others\n",
+                rights->users[0].name, syncing->prefix, syncing->directory);
+        syncing->is_partial = true;
+    }
+    rights_free(rights);
+    buf_fini(&list);
+}
+
+static int take(struct syncing *syncing, const struct cairn_change *change)
+{
+    if (change->kind == CAIRN_CHANGE_READY) {
+        int status = mirror_end(syncing->mirror);
+        if (!syncing->has_begun) {
+            look_at_rights(syncing);
+        }
+        syncing->has_begun = true;
+        return status;
+    }
+    return change->kind == CAIRN_CHANGE_DELETE
+               ? mirror_delete(syncing->mirror, change->key, change->key_size)
+               : mirror_put(syncing->mirror, change);
+}
+
+/* Until it is over (0), or all is to be compared again (an error; 1: of the folder). */
+static int follow(struct syncing *syncing, struct cairn_watch *watch)
+{
+    struct cairn_change change;
+    while (!follow_is_over()) {
+        int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : LOOK_MS);
+        if (status < 0) {
+            return status;
+        }
+        if (status == 0) {
+            settle(syncing, true);
+            tell_of_silence(syncing, watch);
+            continue;
+        }
+        int taken = take(syncing, &change);
+        if (taken > 0 && syncing->changed++ == 0) {
+            syncing->since_ms = now_ms();
+        }
+        if (taken < 0) {
+            return 1;
+        }
+        if (change.kind == CAIRN_CHANGE_READY && syncing->is_once) {
+            settle(syncing, true);
+            return 0;
+        }
+        settle(syncing, false);
+    }
+    return 0;
+}
+
+static void wait_a_little(void)
+{
+    for (int i = 0; i < AGAIN_S * 4 && !follow_is_over(); i++) {
+        usleep(250 * 1000);
+    }
+}
+
+/* One comparison of all, and what follows. True: once more. */
+static bool run_once(struct syncing *syncing)
+{
+    struct cairn_watch *watch;
+    struct cairn_watch_options options = { .prefix = syncing->prefix,
+                                           .prefix_size = strlen(syncing->prefix),
+                                           .initial = true };
+    int status = cairn_watch_open(ctl_open(syncing->ctl), &options, &watch);
+    if (status == 0) {
+        mirror_begin(syncing->mirror);
+        status = follow(syncing, watch);
+        cairn_watch_close(watch);
+    }
+    if (status == 0) {
+        return false;
+    }
+    bool is_folder = status == 1,
+         may_pass = is_folder || cairn_error(status)->is_retryable || status == CAIRN_TOO_OLD;
+    if (!may_pass || !syncing->has_begun || syncing->is_once) {
+        syncing->exit_code = is_folder ? 1 : ctl_fail_last(syncing->ctl, status);
+        return false;
+    }
+    if (status != CAIRN_TOO_OLD) {
+        if (!is_folder && !syncing->is_silent) {
+            fprintf(stderr, "cairn: %s; tries again\n", cairn_last_error(syncing->ctl->cairn));
+            syncing->is_silent = true;
+        }
+        wait_a_little();
+    }
+    return !follow_is_over();
+}
+
+int ctl_sync(struct ctl *ctl)
+{
+    char text[256];
+    size_t size = strlen(ctl->argv[0]);
+    struct syncing syncing = { .ctl = ctl,
+                               .directory = ctl->argv[1],
+                               .command = ctl_option(ctl, "exec"),
+                               .is_once = ctl_flag(ctl, "once"),
+                               .prefix = calloc(1, size + 2) };
+    if (!syncing.prefix) {
+        return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
+    }
+    memcpy(syncing.prefix, ctl->argv[0], size);
+    if (size > 0 && syncing.prefix[size - 1] != '/') {
+        syncing.prefix[size] = '/'; /* a folder, as for a mount */
+    }
+    follow_until_signal();
+    syncing.mirror =
+        mirror_open(syncing.directory, syncing.prefix, ctl_flag(ctl, "take-over"), text);
+    if (!syncing.mirror) {
+        free(syncing.prefix);
+        return ctl_fail(CAIRN_FAILED, "%s", text);
+    }
+    while (run_once(&syncing)) {
+    }
+    mirror_close(syncing.mirror);
+    free(syncing.prefix);
+    if (syncing.exit_code == 0 && syncing.is_once && syncing.is_partial) {
+        return cairn_error(CAIRN_DENIED)->exit_code;
+    }
+    return syncing.exit_code;
+}

@@ -1,0 +1,613 @@
+/* A folder that holds keys as files: see mirror.h.
+ *
+ * The journal, ".cairn-sync%+", is a row of texts that end in NUL: '+', what it is (enum kind) and its path, before it is made; '-' and the path, after it
+ * is gone. So what a process leaves behind that dies is the mirror's own for the next one. (A name that ends in "%+" is a piece of a longer one, and so
+ * short a piece never is.)
+ *
+ * A key with others below it is a folder, and its own value the file "%V" in there: a file becomes a folder, and the other way round, as keys come and go. */
+#include "tools/transfer/mirror.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <jansson.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fuse/mapping.h"
+#include "tools/cli/ctl.h"
+
+#define JOURNAL ".cairn-sync%+"
+#define DRAFT ".cairn-draft%+"
+#define VALUE "%V"
+
+enum kind {
+    KIND_FILE = 'f',
+    KIND_FOLDER = 'd',
+    KIND_MARKED = 'm' /* a folder that a key asks for */
+};
+
+struct mirror {
+    int root, journal; /* descriptors */
+    bool takes_over;
+    struct mapping mapping;
+    json_t *owned; /* path → kind + 256 * the listing that it was seen in last */
+    json_int_t listing;
+};
+
+/* A name in an open folder. */
+struct spot {
+    int folder;
+    const char *name; /* within the path */
+};
+
+/* --- What is ours */
+
+static int get_kind(const struct mirror *mirror, const char *path)
+{
+    return (int)(json_integer_value(json_object_get(mirror->owned, path)) & 255);
+}
+
+static void remember(struct mirror *mirror, const char *path, int kind)
+{
+    json_object_set_new_nocheck(mirror->owned, path, json_integer(kind + 256 * mirror->listing));
+}
+
+static bool write_journal(const struct mirror *mirror, char sign, int kind, const char *path)
+{
+    char line[MAPPING_PATH_MAX + 8];
+    int size = sign == '+' ? snprintf(line, sizeof line, "+%c%s", kind, path)
+                           : snprintf(line, sizeof line, "-%s", path);
+    return write(mirror->journal, line, (size_t)size + 1) == size + 1;
+}
+
+/* Before it is made. False: there is no room to say so. */
+static bool own(struct mirror *mirror, const char *path, int kind)
+{
+    bool is_new = get_kind(mirror, path) != kind;
+    bool is_noted = !is_new || write_journal(mirror, '+', kind, path);
+    if (is_noted) {
+        remember(mirror, path, kind);
+    }
+    return is_noted;
+}
+
+static void disown(struct mirror *mirror, const char *path)
+{
+    if (json_object_del(mirror->owned, path) == 0) {
+        write_journal(mirror, '-', 0, path);
+    }
+}
+
+static int fail(const char *path, const char *what)
+{
+    char text[300];
+    fprintf(stderr, "cairn: %s: %s: %s\n", ctl_escape(path, strlen(path), text, sizeof text), what,
+            strerror(errno));
+    return -1;
+}
+
+static int leave(const char *path)
+{
+    char text[300];
+    fprintf(stderr, "cairn: %s is not from here and stays; --take-over replaces it\n",
+            ctl_escape(path, strlen(path), text, sizeof text));
+    return 0;
+}
+
+/* --- Folders */
+
+/* The file at the spot becomes a folder with the file's content as "%V". */
+static bool make_room_below(struct mirror *mirror, const struct spot *spot, const char *path)
+{
+    char value[MAPPING_PATH_MAX + 4];
+    snprintf(value, sizeof value, "%s/%s", path, VALUE);
+    if (renameat(spot->folder, spot->name, spot->folder, DRAFT) != 0 ||
+        !own(mirror, path, KIND_FOLDER) || !own(mirror, value, KIND_FILE) ||
+        mkdirat(spot->folder, spot->name, 0777) != 0) {
+        return false;
+    }
+    int folder = openat(spot->folder, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    bool is_moved = folder >= 0 && renameat(spot->folder, DRAFT, folder, VALUE) == 0;
+    if (folder >= 0) {
+        close(folder);
+    }
+    return is_moved;
+}
+
+/* Opens the folder of a name, or (makes) makes what is missing on the way. The path is cut while it is looked at. -1 with errno; ENOTDIR: something of
+ * others is in the way. */
+static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spot)
+{
+    int folder = dup(mirror->root);
+    char *name = path, *slash;
+    for (; folder >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
+        *slash = '\0';
+        struct spot at = { folder, name };
+        int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+        int next = openat(folder, name, flags);
+        if (next < 0 && errno == ENOTDIR && makes && get_kind(mirror, path) == KIND_FILE &&
+            make_room_below(mirror, &at, path)) {
+            next = openat(folder, name, flags);
+        } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_FOLDER) &&
+                   mkdirat(folder, name, 0777) == 0) {
+            next = openat(folder, name, flags);
+        }
+        int error = errno;
+        if (next >= 0 && get_kind(mirror, path)) {
+            remember(mirror, path, get_kind(mirror, path));
+        }
+        close(folder);
+        *slash = '/';
+        folder = next;
+        errno = error;
+    }
+    *spot = (struct spot){ folder, name };
+    return folder >= 0 ? 0 : -1;
+}
+
+/* Whether the folder holds nothing, or nothing but "%V". */
+static int count_names(int folder, bool *has_value)
+{
+    int count = 0, copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *listing = copy >= 0 ? fdopendir(copy) : NULL;
+    *has_value = false;
+    for (struct dirent *entry; listing && count < 2 && (entry = readdir(listing));) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
+            *has_value = *has_value || strcmp(entry->d_name, VALUE) == 0;
+            count++;
+        }
+    }
+    if (listing) {
+        closedir(listing);
+    }
+    return listing ? count : 2;
+}
+
+/* A name has gone: so do folders of ours that were made for it, upwards. One that holds only its own value becomes a file again. */
+static void tidy_up(struct mirror *mirror, char *path)
+{
+    for (char *slash; (slash = strrchr(path, '/'));) {
+        *slash = '\0';
+        struct spot spot;
+        if (get_kind(mirror, path) != KIND_FOLDER || enter(mirror, path, false, &spot) != 0) {
+            return;
+        }
+        bool has_value, is_gone = false;
+        int folder =
+            openat(spot.folder, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        int count = folder >= 0 ? count_names(folder, &has_value) : 2;
+        char value[MAPPING_PATH_MAX + 4];
+        snprintf(value, sizeof value, "%s/%s", path, VALUE);
+        if (count == 0) {
+            is_gone = unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0;
+        } else if (count == 1 && has_value && get_kind(mirror, value) == KIND_FILE &&
+                   renameat(folder, VALUE, spot.folder, DRAFT) == 0 &&
+                   unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0 &&
+                   own(mirror, path, KIND_FILE)) {
+            renameat(spot.folder, DRAFT, spot.folder, spot.name);
+            disown(mirror, value);
+        }
+        close(folder);
+        close(spot.folder);
+        if (!is_gone) {
+            return;
+        }
+        disown(mirror, path);
+    }
+}
+
+/* --- Files */
+
+/* Where the key's value is: the path, with "/%V" if it is a folder. False: it has no name. */
+static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
+                      struct mapping_path *path)
+{
+    struct stat found;
+    if (!mapping_key_to_path(&mirror->mapping, key, key_size, false, path)) {
+        return false;
+    }
+    path->text[path->size] = '\0';
+    struct spot spot;
+    if (enter(mirror, path->text, false, &spot) == 0) {
+        bool is_folder = fstatat(spot.folder, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
+                         S_ISDIR(found.st_mode);
+        close(spot.folder);
+        if (is_folder && path->size + sizeof "/" VALUE < sizeof path->text) {
+            strcpy(path->text + path->size, "/" VALUE);
+        }
+    }
+    return true;
+}
+
+static uint32_t mode_of(const struct cairn_meta *meta)
+{
+    return meta->attributes.mask & CAIRN_ATTR_MODE ? meta->attributes.mode & 0777 : 0644;
+}
+
+static bool is_link(const struct cairn_change *change)
+{
+    return strcmp(cairn_type(&change->meta), "symlink") == 0;
+}
+
+/* As text; false: too long for one. */
+static bool read_target(const struct cairn_change *change, char target[PATH_MAX])
+{
+    size_t size = change->value_size;
+    if (size < PATH_MAX) {
+        memcpy(target, change->value, size);
+        target[size] = '\0';
+    }
+    return size < PATH_MAX;
+}
+
+static bool is_same_link(const struct spot *spot, const struct cairn_change *change)
+{
+    char target[PATH_MAX];
+    ssize_t size = readlinkat(spot->folder, spot->name, target, sizeof target);
+    return size >= 0 && (size_t)size == change->value_size &&
+           memcmp(target, change->value, change->value_size) == 0;
+}
+
+static bool is_same(const struct spot *spot, const struct stat *found,
+                    const struct cairn_change *change)
+{
+    size_t size = change->value_size, done = 0;
+    if (is_link(change)) {
+        return S_ISLNK(found->st_mode) && is_same_link(spot, change);
+    }
+    if (!S_ISREG(found->st_mode) || (size_t)found->st_size != size) {
+        return false;
+    }
+    int fd = openat(spot->folder, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    char bytes[1 << 14];
+    ssize_t got = 1;
+    while (fd >= 0 && done < size && (got = read(fd, bytes, sizeof bytes)) > 0 &&
+           done + (size_t)got <= size &&
+           memcmp((const char *)change->value + done, bytes, (size_t)got) == 0) {
+        done += (size_t)got;
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return fd >= 0 && done == size;
+}
+
+static bool write_draft(const struct spot *spot, const struct cairn_change *change)
+{
+    uint64_t time_us = change->meta.attributes.mask & CAIRN_ATTR_MTIME
+                           ? change->meta.attributes.mtime_us
+                           : change->meta.time_us;
+    struct timespec times[2] = {
+        { .tv_nsec = UTIME_OMIT }, { (time_t)(time_us / 1000000), (long)(time_us % 1000000 * 1000) }
+    };
+    unlinkat(spot->folder, DRAFT, 0); /* of one that died */
+    if (is_link(change)) {
+        char target[PATH_MAX];
+        return read_target(change, target) && symlinkat(target, spot->folder, DRAFT) == 0 &&
+               utimensat(spot->folder, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
+    }
+    int fd =
+        openat(spot->folder, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+    bool is_fine = fd >= 0;
+    for (size_t done = 0; is_fine && done < change->value_size;) {
+        ssize_t written = write(fd, (const char *)change->value + done, change->value_size - done);
+        is_fine = written > 0 || (written < 0 && errno == EINTR);
+        done += written > 0 ? (size_t)written : 0;
+    }
+    is_fine = is_fine && fchmod(fd, mode_of(&change->meta)) == 0;
+    if (is_fine) {
+        futimens(
+            fd,
+            times); /* a time that the file system can't hold is no reason to go without the file */
+    }
+    int error = errno;
+    is_fine = fd >= 0 && close(fd) == 0 && is_fine;
+    if (!is_fine) {
+        errno = error;
+    }
+    return is_fine;
+}
+
+static int put_file(struct mirror *mirror, const char *path, const struct spot *spot,
+                    const struct cairn_change *change)
+{
+    struct stat found;
+    bool is_there = fstatat(spot->folder, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
+    bool is_equal = is_there && is_same(spot, &found, change);
+    bool is_ours = get_kind(mirror, path) == KIND_FILE;
+    if (is_there && !is_ours && !is_equal && !mirror->takes_over) {
+        return leave(path);
+    }
+    if (!own(mirror, path, KIND_FILE)) {
+        return fail(path, "noting it");
+    }
+    if (is_equal && (is_link(change) || (found.st_mode & 0777) == mode_of(&change->meta))) {
+        return 0;
+    }
+    if (!write_draft(spot, change) ||
+        renameat(spot->folder, DRAFT, spot->folder, spot->name) != 0) {
+        int status = fail(path, "writing it");
+        unlinkat(spot->folder, DRAFT, 0);
+        return status;
+    }
+    return 1;
+}
+
+/* A marker's folder: the key ends in '/', and its path in "/%E". */
+static int put_folder(struct mirror *mirror, struct mapping_path *path)
+{
+    struct spot spot;
+    char *slash = strrchr(path->text, '/');
+    if (!slash) {
+        return 0; /* the folder itself */
+    }
+    /* What leads to something in it leads to it. */
+    if (enter(mirror, path->text, true, &spot) != 0) {
+        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "making its folder");
+    }
+    close(spot.folder);
+    *slash = '\0';
+    if (get_kind(mirror, path->text)) { /* else others made it */
+        own(mirror, path->text, KIND_MARKED);
+    }
+    return 0;
+}
+
+static bool is_up(const char *target)
+{
+    return strncmp(target, "..", 2) == 0 && (target[2] == '/' || target[2] == '\0');
+}
+
+/* Whether a link stays within the folder, whatever other links it meets: it goes up first, not above the top, and then only down. */
+static bool stays_inside(const char *path, const char *target)
+{
+    const char *at = target;
+    for (const char *slash = strchr(path, '/'); slash && is_up(at);
+         slash = strchr(slash + 1, '/')) {
+        at += at[2] == '/' ? 3 : 2;
+    }
+    bool is_inside = *target != '/' && !is_up(at);
+    for (; is_inside && (at = strchr(at, '/')); at++) {
+        is_inside = !is_up(at + 1);
+    }
+    return is_inside;
+}
+
+/* Fifos, sockets and devices mean something only on the host that made them. */
+static bool can_be_here(const struct mapping_path *path, const struct cairn_change *change)
+{
+    char target[PATH_MAX], text[300];
+    if (!is_link(change)) {
+        return strcmp(cairn_type(&change->meta), "file") == 0;
+    }
+    bool is_inside = read_target(change, target) && stays_inside(path->text, target);
+    if (!is_inside) {
+        fprintf(stderr, "cairn: %s is a link that leads out of the folder, and left out\n",
+                ctl_escape(path->text, path->size, text, sizeof text));
+    }
+    return is_inside;
+}
+
+int mirror_put(struct mirror *mirror, const struct cairn_change *change)
+{
+    struct mapping_path path;
+    struct spot spot;
+    bool is_marker = change->meta.attributes.mask & CAIRN_ATTR_FLAGS &&
+                     change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY;
+    if (!find_path(mirror, change->key, change->key_size, &path)) {
+        return 0;
+    }
+    if (is_marker) {
+        return put_folder(mirror, &path);
+    }
+    if (!change->value) {
+        return 0; /* another one follows */
+    }
+    if (!can_be_here(&path, change)) {
+        return mirror_delete(mirror, change->key, change->key_size);
+    }
+    if (enter(mirror, path.text, true, &spot) != 0) {
+        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "making its folder");
+    }
+    int status = put_file(mirror, path.text, &spot, change);
+    close(spot.folder);
+    return status;
+}
+
+/* False: it can't be removed. */
+static bool drop(struct mirror *mirror, char *path)
+{
+    struct spot spot;
+    if (get_kind(mirror, path) != KIND_FILE) {
+        return true; /* folders go when they are empty */
+    }
+    if (enter(mirror, path, false, &spot) == 0) {
+        bool is_gone = unlinkat(spot.folder, spot.name, 0) == 0 || errno == ENOENT;
+        close(spot.folder);
+        if (!is_gone) {
+            return false;
+        }
+    }
+    disown(mirror, path);
+    tidy_up(mirror, path);
+    return true;
+}
+
+/* The folder is no longer asked for by a key. */
+static void unmark(struct mirror *mirror, char *path)
+{
+    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_FOLDER)) {
+        char below[MAPPING_PATH_MAX + 4];
+        snprintf(below, sizeof below, "%s/x", path); /* as if something had gone there */
+        tidy_up(mirror, below);
+    }
+}
+
+int mirror_delete(struct mirror *mirror, const void *key, size_t key_size)
+{
+    struct mapping_path path;
+    if (!find_path(mirror, key, key_size, &path)) {
+        return 0;
+    }
+    bool is_ours = get_kind(mirror, path.text) == KIND_FILE;
+    char *slash = strrchr(path.text, '/');
+    if (!is_ours && slash && strcmp(slash, "/%E") == 0) {
+        *slash = '\0';
+        unmark(mirror, path.text);
+        return 1;
+    }
+    char copy[MAPPING_PATH_MAX + 4];
+    snprintf(copy, sizeof copy, "%s", path.text);
+    return !drop(mirror, path.text) ? fail(copy, "removing it") : is_ours;
+}
+
+/* --- Listings */
+
+void mirror_begin(struct mirror *mirror)
+{
+    mirror->listing++;
+}
+
+static int compare_backwards(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)b, *(char *const *)a);
+}
+
+int mirror_end(struct mirror *mirror)
+{
+    size_t count = 0, size = json_object_size(mirror->owned);
+    char **paths = calloc(size + 1, sizeof *paths);
+    const char *path;
+    json_t *value;
+    int status = 0;
+    if (!paths) {
+        return fail(".", "looking for what is left over");
+    }
+    json_object_foreach(mirror->owned, path, value)
+    {
+        if (json_integer_value(value) / 256 != mirror->listing) {
+            paths[count++] = strdup(path);
+        }
+    }
+    qsort(paths, count, sizeof *paths, compare_backwards); /* what is below comes first */
+    for (size_t i = 0; i < count; i++) {
+        char copy[MAPPING_PATH_MAX + 4];
+        if (paths[i] && strlen(paths[i]) < sizeof copy) {
+            strcpy(copy, paths[i]);
+            unmark(mirror, copy);
+            strcpy(copy, paths[i]);
+            status = drop(mirror, copy) ? status : fail(paths[i], "removing it");
+        }
+        free(paths[i]);
+    }
+    free(paths);
+    return status < 0 ? status : count > 0;
+}
+
+/* --- The journal */
+
+static void read_journal(struct mirror *mirror, const char *text, size_t size)
+{
+    for (const char *at = text, *end; (end = memchr(at, '\0', size - (size_t)(at - text)));
+         at = end + 1) {
+        if (at[0] == '+' && at[1] && at[2]) {
+            remember(mirror, at + 2, at[1]);
+        } else if (at[0] == '-') {
+            json_object_del(mirror->owned, at + 1);
+        }
+    }
+}
+
+static char *read_all(int fd, size_t *size)
+{
+    struct stat found;
+    char *text = fstat(fd, &found) == 0 ? calloc(1, (size_t)found.st_size + 1) : NULL;
+    ssize_t got = 1;
+    *size = 0;
+    while (text && *size < (size_t)found.st_size && got > 0) {
+        got = pread(fd, text + *size, (size_t)found.st_size - *size, (off_t)*size);
+        *size += got > 0 ? (size_t)got : 0;
+    }
+    return text;
+}
+
+/* As short as it can be. 0, or -1 with errno. */
+static int open_journal(struct mirror *mirror)
+{
+    size_t size;
+    const char *path;
+    json_t *value;
+    int flags = O_RDWR | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC;
+    mirror->journal = openat(mirror->root, JOURNAL, flags, 0600);
+    if (mirror->journal < 0 || flock(mirror->journal, LOCK_EX | LOCK_NB) != 0) {
+        return -1;
+    }
+    char *text = read_all(mirror->journal, &size);
+    if (!text) {
+        return -1;
+    }
+    read_journal(mirror, text, size);
+    free(text);
+    size_t lines = json_object_size(mirror->owned);
+    if (size < 64 * 1024 || size / 200 < lines) {
+        return 0;
+    }
+    /* Most of it is past. */
+    int before = mirror->journal;
+    unlinkat(mirror->root, DRAFT, 0);
+    mirror->journal = openat(mirror->root, DRAFT, flags | O_EXCL, 0600);
+    bool is_fine = mirror->journal >= 0 && flock(mirror->journal, LOCK_EX | LOCK_NB) == 0;
+    json_object_foreach(mirror->owned, path, value)
+    {
+        is_fine = is_fine && write_journal(mirror, '+', get_kind(mirror, path), path);
+    }
+    is_fine = is_fine && renameat(mirror->root, DRAFT, mirror->root, JOURNAL) == 0;
+    close(before);
+    return is_fine ? 0 : -1;
+}
+
+struct mirror *mirror_open(const char *directory, const char *prefix, bool takes_over,
+                           char *error_text)
+{
+    struct mirror *mirror = calloc(1, sizeof *mirror);
+    if (!mirror || strlen(prefix) > sizeof mirror->mapping.prefix) {
+        snprintf(error_text, 256, "%s", mirror ? "the prefix is too long" : "out of memory");
+        free(mirror);
+        return NULL;
+    }
+    mirror->takes_over = takes_over;
+    mirror->owned = json_object();
+    mirror->mapping.prefix_size = strlen(prefix);
+    memcpy(mirror->mapping.prefix, prefix, mirror->mapping.prefix_size);
+    mirror->journal = -1;
+    if (mkdir(directory, 0777) != 0 && errno != EEXIST) {
+        mirror->root = -1;
+    } else {
+        mirror->root = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    }
+    if (mirror->root < 0 || open_journal(mirror) != 0) {
+        snprintf(error_text, 256, "%s: %s", directory,
+                 errno == EWOULDBLOCK ? "another sync works there" : strerror(errno));
+        mirror_close(mirror);
+        return NULL;
+    }
+    return mirror;
+}
+
+void mirror_close(struct mirror *mirror)
+{
+    if (mirror->journal >= 0) {
+        close(mirror->journal);
+    }
+    if (mirror->root >= 0) {
+        close(mirror->root);
+    }
+    json_decref(mirror->owned);
+    free(mirror);
+}
