@@ -228,8 +228,8 @@ int core_ask_any(struct core *core, uint16_t verb, struct span message, core_ask
     return ask_begin(core, "", verb, &copy, done, arg, 0, now_us, id);
 }
 
-int core_order(struct core *core, const char *node, const char *subject, uint32_t change,
-               core_asked done, void *arg, uint64_t now_us, uint64_t *id)
+int core_admin_request(struct core *core, const char *node, const char *subject, uint32_t change,
+                       core_asked done, void *arg, uint64_t now_us, uint64_t *id)
 {
     Cairn__V1__NodeRequest order = CAIRN__V1__NODE_REQUEST__INIT;
     struct buf packed = { 0 };

@@ -60,7 +60,7 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
 
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)
 {
-    core_keep_access(cairn->core, span_of(key, key_size), sockets_now_us());
+    core_cache_access(cairn->core, span_of(key, key_size), sockets_now_us());
 }
 
 struct waiting_users {

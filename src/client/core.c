@@ -21,7 +21,7 @@
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
-#include "client/features/keep.h"
+#include "client/features/cache.h"
 #include "client/features/ticket_cache.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
@@ -197,7 +197,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
 void core_close(struct core *core)
 {
     locks_drop(core);
-    core_keep_close(core->keep);
+    core_cache_close(core->keep);
     CHECK(list_is_empty(&core->streams) && list_is_empty(&core->watches));
     call_cancel_all(core);
     ask_fini(core);

@@ -127,7 +127,7 @@ int core_ask(struct core *core, const char *node, uint16_t verb, core_asked done
 int core_ask_any(struct core *core, uint16_t verb, struct span message, core_asked done, void *arg,
                  uint64_t now_us, uint64_t *id);
 /* Tells one node what is to become of another, `subject` (VERB_NODE). */
-int core_order(struct core *core, const char *node, const char *subject, uint32_t change, core_asked done, void *arg,
+int core_admin_request(struct core *core, const char *node, const char *subject, uint32_t change, core_asked done, void *arg,
                uint64_t now_us, uint64_t *id);
 /* Calls back (status 0) once a topology is held, or with why not. */
 int core_want_topology(struct core *core, core_asked done, void *arg, uint32_t timeout_ms,
@@ -139,16 +139,16 @@ uint64_t core_value_bytes_max(const struct core *core);
  * unknown. */
 uint64_t core_primary(const struct core *core, size_t partition);
 
-/* As cairn_look. Until `done`, which a later core_step calls, core_look_forget ends it without that. */
-struct core_look;
-int core_look(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us, struct core_look **out);
-void core_look_forget(struct core_look *look);
+/* As cairn_look. Until `done`, which a later core_step calls, core_lookup_forget ends it without that. */
+struct core_lookup;
+int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us, struct core_lookup **out);
+void core_lookup_forget(struct core_lookup *look);
 
 /* As cairn_may_write. */
 bool core_may_write(struct core *core, struct span key, uint64_t now_us);
 /* As in file_access.h. */
 void core_note_lock_place(struct core *core, struct span place, uint64_t now_us);
-void core_keep_access(struct core *core, struct span key, uint64_t now_us);
+void core_cache_access(struct core *core, struct span key, uint64_t now_us);
 
 /* --- Scans; see cairn.h */
 

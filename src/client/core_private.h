@@ -12,7 +12,7 @@
  *   txn.c      transactions: attempts, and what is read when a condition failed
  *   stage.c    what large ones send before
  *   ask.c      questions to one node
- *   look.c     what stands under a name, and below it
+ *   path_lookup.c     what stands under a name, and below it
  *   tickets.c  access to the internal records of files
  *   own_rights.c  what the user may do, for who wants to know before he asks
  *
@@ -423,7 +423,7 @@ void ask_topology_came(struct core *core);
 void ask_refused(struct core *core, int status);
 int ask_callbacks(struct core *core);
 
-/* --- look.c */
+/* --- path_lookup.c */
 
 int look_callbacks(struct core *core);
 void look_fini(struct core *core);
@@ -536,7 +536,7 @@ struct core {
     struct list streams;
     bool streams_dirty; /* a scan may want a page or have something to say */
     struct list locks;
-    struct core_keep *keep; /* what is kept of what was read; NULL: nothing */
+    struct core_cache *keep; /* what is kept of what was read; NULL: nothing */
     struct list watches;
     bool watches_dirty; /* the same */
     uint32_t watch_bytes; /* of a page of changes, about; 0: what nodes like */

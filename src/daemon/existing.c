@@ -6,9 +6,9 @@
 
 #include "base/check.h"
 #include "daemon/config_private.h"
-#include "node/data_folder.h"
+#include "node/data_directory.h"
 
-static int refuse_standalone(struct config *config, const struct data_folder *folder,
+static int refuse_standalone(struct config *config, const struct data_directory *folder,
                              struct err *err)
 {
     config_warn(config, "%s: its node starts with --name %s --bootstrap %s", config->data,
@@ -31,10 +31,10 @@ static void compare_number(struct config *config, int index, uint64_t wanted, ui
 
 int existing_check(struct env *env, struct config *config, bool *exists, struct err *err)
 {
-    struct data_folder folder;
+    struct data_directory folder;
     int status = 0;
 
-    *exists = data_folder_read(env, config->data, &folder, NULL) == 0;
+    *exists = data_directory_read(env, config->data, &folder, NULL) == 0;
     if (!*exists) {
         return 0;
     }
@@ -61,6 +61,6 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
     compare_number(config, CONFIG_partitions, config->partitions, folder.partitions,
                    folder.cluster);
     compare_number(config, CONFIG_replicas, config->replicas, folder.replicas, folder.cluster);
-    data_folder_fini(&folder);
+    data_directory_fini(&folder);
     return status;
 }

@@ -9,14 +9,14 @@
 #include "base/mem.h"
 #include "daemon/config.h"
 #include "env/env_uv.h"
-#include "node/data_folder.h"
+#include "node/data_directory.h"
 #include "node/repair/salvage.h"
 
 struct folder {
     struct env *env;
     struct logger logger;
     struct config config;
-    struct data_folder known;
+    struct data_directory known;
     struct node *node;
 };
 
@@ -44,7 +44,7 @@ static int folder_open(struct folder *folder, const char *path, struct err *err)
         status = config_load(folder->env, 4, options, nothing, &folder->config, &action, err);
     }
     if (status == 0) {
-        status = data_folder_read(folder->env, path, &folder->known, err);
+        status = data_directory_read(folder->env, path, &folder->known, err);
     }
     if (status != 0) {
         return status;
@@ -67,7 +67,7 @@ static void folder_close(struct folder *folder)
         }
         env_uv_free(folder->env);
     }
-    data_folder_fini(&folder->known);
+    data_directory_fini(&folder->known);
     config_fini(&folder->config);
 }
 

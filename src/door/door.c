@@ -61,7 +61,7 @@ static void tick(struct env_timer *timer)
         door_conn_tick(container_of(link, struct door_conn, link));
     }
     grpc_node_tick(door);
-    parties_tick(door);
+    principals_tick(door);
     env_timer_start(door->env, timer, TICK_US);
     door_consider_end(door);
 }
@@ -75,7 +75,7 @@ static void on_accept(void *ctx, struct env_conn *raw)
 
 static int open_library(struct door *door, struct err *err)
 {
-    door->nobody = party_new_nobody(door, err);
+    door->nobody = principal_new_nobody(door, err);
     if (!door->nobody) {
         return err_prefix(err, "http");
     }
@@ -83,7 +83,7 @@ static int open_library(struct door *door, struct err *err)
     door->config.tls = NULL;
     int status = env_uv_watch(door->config.loop, cairn_fd(door->cairn), library_ready, door, err);
     if (status) {
-        parties_close(door);
+        principals_close(door);
     }
     return status;
 }
@@ -110,7 +110,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
     door->tick.fire = tick;
     list_init(&door->conns);
     list_init(&door->watchers);
-    list_init(&door->parties);
+    list_init(&door->principals);
     list_init(&door->cluster.waiting);
     int status = env_listen(env, config->listen, on_accept, door, &door->listener, err);
     if (status) {
@@ -173,7 +173,7 @@ void door_close(struct door *door)
         door_conn_end(container_of(link, struct door_conn, link));
     }
     env_uv_unwatch(door->config.loop);
-    parties_close(door); /* answers what is under way, to nobody */
+    principals_close(door); /* answers what is under way, to nobody */
 }
 
 void door_free(struct door *door)

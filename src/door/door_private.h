@@ -7,7 +7,7 @@
  *   http_exchange.c  one request and its answer, whatever protocol brought it
  *   serve.c       who serves a request
  *   guard.c       who may ask: no page of another site
- *   party.c       who asks: a user of the cluster, or nobody in particular
+ *   principal.c       who asks: a user of the cluster, or nobody in particular
  *   rest_*.c      what is served */
 #ifndef DOOR_DOOR_PRIVATE_H
 #define DOOR_DOOR_PRIVATE_H
@@ -25,7 +25,7 @@ enum {
 };
 
 /* Who asks: handles of the client library that show the same token, or speak for the same certificate. */
-struct door_party {
+struct door_principal {
     struct list link; /* door->parties */
     struct door *door;
     char *token, *user; /* NULL: none */
@@ -50,9 +50,9 @@ struct door {
     struct door_config config; /* strings are owned */
     struct env_listener *listener;
     struct cairn *cairn; /* the nobody's; the others' stand beside it */
-    struct door_party *nobody;
-    struct list parties; /* users */
-    size_t party_count;
+    struct door_principal *nobody;
+    struct list principals; /* users */
+    size_t principal_count;
     struct env_task step; /* gives the client library its turn, when everything that arrived has been looked at */
     struct env_timer tick;
     struct list conns;
@@ -91,22 +91,22 @@ void door_consider_end(struct door *door);
 
 /* As cairn_submit, for who asks. */
 int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done, void *arg);
-void writers_close(struct door_party *party);
+void writers_close(struct door_principal *principal);
 
-/* --- party.c */
+/* --- principal.c */
 
 /* Finds out who asks. False: it is answered. */
-bool party_enter(struct exchange *exchange);
-void party_leave(struct exchange *exchange);
+bool principal_enter(struct exchange *exchange);
+void principal_leave(struct exchange *exchange);
 /* Runs the exchange's handler if who asks is a user, or there are none. */
-void party_check(struct exchange *exchange);
+void principal_check(struct exchange *exchange);
 /* Of the door's own handle. NULL: err says why. */
-struct door_party *party_new_nobody(struct door *door, struct err *err);
+struct door_principal *principal_new_nobody(struct door *door, struct err *err);
 /* A handle that asks as this party does. */
-int party_open_handle(const struct door_party *party, struct cairn **out, char *error_text);
+int principal_open_handle(const struct door_principal *principal, struct cairn **out, char *error_text);
 /* Closes those that were not heard of for a while. */
-void parties_tick(struct door *door);
-void parties_close(struct door *door);
+void principals_tick(struct door *door);
+void principals_close(struct door *door);
 
 /* --- door_conn.c */
 

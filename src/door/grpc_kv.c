@@ -275,7 +275,7 @@ static void scan_run(struct grpc_call *call)
         .timeout_ms = call->timeout_ms,
     };
     struct scan *scan = MEM_NEW(struct scan);
-    int status = cairn_scan_open(call->exchange->party->cairn, &options, &scan->scan);
+    int status = cairn_scan_open(call->exchange->principal->cairn, &options, &scan->scan);
 
     if (status) {
         mem_free(scan);

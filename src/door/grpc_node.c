@@ -250,7 +250,7 @@ static void cluster_told(void *arg, int status, char *text)
 static void cluster_run(struct grpc_call *call)
 {
     struct door *door = call->exchange->door;
-    int status = cairn_status_fetch(call->exchange->party->cairn, NODE_MS, cluster_told, call);
+    int status = cairn_status_fetch(call->exchange->principal->cairn, NODE_MS, cluster_told, call);
 
     if (status) {
         grpc_fail(call, status, NULL);

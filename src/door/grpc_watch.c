@@ -124,7 +124,7 @@ static void watch_run(struct grpc_call *call)
         .meta_only = asked->meta_only,
     };
     struct stream *stream = MEM_NEW(struct stream);
-    int status = cairn_watch_open(call->exchange->party->cairn, &options, &stream->watch);
+    int status = cairn_watch_open(call->exchange->principal->cairn, &options, &stream->watch);
 
     stream->call = call;
     stream->timer.fire = on_tick;

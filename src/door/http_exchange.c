@@ -57,7 +57,7 @@ void exchange_reset(struct exchange *exchange)
 {
     CHECK(!exchange->is_running); /* I2 */
     exchange->door->held_bytes -= exchange->held;
-    party_leave(exchange);
+    principal_leave(exchange);
     free(exchange->owned);
     buf_keep_small(&exchange->text);
     buf_keep_small(&exchange->body);

@@ -81,7 +81,7 @@ struct exchange {
     const struct exchange_carrier *carrier; /* NULL: nobody waits any more */
     void *carrier_ctx;
     struct env_conn *raw; /* the connection; as long as there is a carrier */
-    struct door_party *party; /* who asks, from serve_head on; NULL: nobody has asked yet */
+    struct door_principal *principal; /* who asks, from serve_head on; NULL: nobody has asked yet */
     struct list waiting; /* among those that wait for the same answer of the cluster: of its party, or of the page */
     bool is_http2;
 

@@ -188,7 +188,7 @@ static void cluster_run(struct exchange *exchange)
     }
     int status = page->is_asking
                      ? 0
-                     : cairn_status_fetch(exchange->party->cairn, NODE_MS, cluster_told, door);
+                     : cairn_status_fetch(exchange->principal->cairn, NODE_MS, cluster_told, door);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;

@@ -93,9 +93,9 @@ void rest_send_content(struct exchange *exchange, int status, const struct cairn
         return;
     }
     struct sending *sending = MEM_TRY_NEW(NULL, struct sending);
-    int error = sending
-                    ? cairn_content_open(exchange->party->cairn, NULL, 0, result, &sending->content)
-                    : ERR_NO_MEMORY;
+    int error =
+        sending ? cairn_content_open(exchange->principal->cairn, NULL, 0, result, &sending->content)
+                : ERR_NO_MEMORY;
 
     if (error) {
         mem_free(sending);
@@ -238,8 +238,8 @@ static void receive_run(struct exchange *exchange)
         buf_fini(&key);
         return;
     }
-    int status =
-        cairn_content_open(exchange->party->cairn, key.data, key.size, NULL, &receiving->content);
+    int status = cairn_content_open(exchange->principal->cairn, key.data, key.size, NULL,
+                                    &receiving->content);
     receiving->put.key = NULL; /* the content knows it */
     receiving->put.key_size = 0;
     receiving->key = key;

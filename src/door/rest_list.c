@@ -77,7 +77,7 @@ static int scan_begin(struct listing *listing)
         listing->scan = NULL;
     }
     listing->skipped = 0;
-    return cairn_scan_open(listing->exchange->party->cairn, &options, &listing->scan);
+    return cairn_scan_open(listing->exchange->principal->cairn, &options, &listing->scan);
 }
 
 /* The folder that a key lies in, seen from the prefix; size 0: in none. */

@@ -257,7 +257,7 @@ static void watch_run(struct exchange *exchange)
             /* a browser that comes back asks for the same once more */
             .initial = !has_since && http_text_parameter(exchange->query, "initial").data,
         };
-        int status = cairn_watch_open(exchange->party->cairn, &options, &stream->watch);
+        int status = cairn_watch_open(exchange->principal->cairn, &options, &stream->watch);
         if (status) {
             stream_end(stream, status, NULL);
         } else {

@@ -134,7 +134,7 @@ static void run(struct exchange *exchange)
     exchange->is_running = true;
     exchange->door->in_flight++;
     if (exchange->handler->is_for_users) {
-        party_check(exchange);
+        principal_check(exchange);
     } else {
         exchange->handler->run(exchange);
     }
@@ -227,7 +227,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
                         LIMIT_HTTP_REQUESTS);
     } else if (!exchange_has_room(exchange, length)) {
         exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
-    } else if ((is_public || party_enter(exchange)) && handler->take) {
+    } else if ((is_public || principal_enter(exchange)) && handler->take) {
         run(exchange);
     }
 }

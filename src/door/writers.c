@@ -25,14 +25,14 @@ static bool is_resting(const struct writer *writer)
 }
 
 /* The first that doesn't rest, opened if need be. When all do, they wait within the library. */
-static struct writer *choose_writer(struct door_party *party)
+static struct writer *choose_writer(struct door_principal *principal)
 {
     for (size_t i = 0; i < DOOR_WRITERS; i++) {
-        struct writer *writer = &party->writers[i];
+        struct writer *writer = &principal->writers[i];
         if (!writer->cairn) {
             if (i == 0) {
-                writer->cairn = party->cairn;
-            } else if (party_open_handle(party, &writer->cairn, NULL)) {
+                writer->cairn = principal->cairn;
+            } else if (principal_open_handle(principal, &writer->cairn, NULL)) {
                 break;
             }
             list_init(&writer->unanswered);
@@ -41,7 +41,7 @@ static struct writer *choose_writer(struct door_party *party)
             return writer;
         }
     }
-    return &party->writers[0];
+    return &principal->writers[0];
 }
 
 static void write_done(void *arg, struct cairn_result *result)
@@ -58,13 +58,13 @@ static void write_done(void *arg, struct cairn_result *result)
 int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done,
                 void *arg)
 {
-    struct door_party *party = exchange->party;
+    struct door_principal *principal = exchange->principal;
 
     door_wake(exchange->door);
     if (request->verb == CAIRN_GET || request->verb == CAIRN_GET_META) {
-        return cairn_submit(party->cairn, request, done, arg, NULL);
+        return cairn_submit(principal->cairn, request, done, arg, NULL);
     }
-    struct writer *writer = choose_writer(party);
+    struct writer *writer = choose_writer(principal);
     struct write *write = MEM_TRY_NEW(NULL, struct write);
     int status =
         write ? cairn_submit(writer->cairn, request, write_done, write, NULL) : ERR_NO_MEMORY;
@@ -79,11 +79,11 @@ int door_submit(struct exchange *exchange, const struct cairn_request *request, 
     return 0;
 }
 
-void writers_close(struct door_party *party)
+void writers_close(struct door_principal *principal)
 {
     for (size_t i = 1; i < DOOR_WRITERS; i++) {
-        if (party->writers[i].cairn) {
-            cairn_close(party->writers[i].cairn);
+        if (principal->writers[i].cairn) {
+            cairn_close(principal->writers[i].cairn);
         }
     }
 }

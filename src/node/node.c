@@ -29,7 +29,7 @@ static void node_stopped(struct node *node, int status, const char *text)
     if (node->is_stopped) {
         return;
     }
-    watch_end(node);
+    alarms_end(node);
     node->is_stopped = true;
     env_timer_stop(node->env, &node->tick);
     read_index_stop(&node->reads);
@@ -534,14 +534,14 @@ static void node_tick(struct env_timer *timer)
             return;
         }
         if (node->ticks % NODE_USERS_TICKS == 0) {
-            node_look_at_users(node);
+            node_check_users(node);
             requests_add_ticket_secret(&node->requests);
         }
         node_look_at_budget(node);
         look_at_disks(node);
-        node_look_at_clocks(node);
+        node_check_clocks(node);
         expire_keys(node);
-        vows_tick(node);
+        lease_grace_tick(node);
         rollback_tick(node->recall);
         if (!rollback_is_asleep(node->recall)) {
             tick_partitions(node);
@@ -550,7 +550,7 @@ static void node_tick(struct env_timer *timer)
         images_tick(node->images);
         scrub_tick(node->scrub);
         node_flush_tick(node);
-        if (store_folders_step(node->store)) {
+        if (store_directories_step(node->store)) {
             node_wake(node); /* the turn's end gives back what was read */
         }
         if (node->held_us != 0) {
@@ -565,7 +565,7 @@ static void node_tick(struct env_timer *timer)
         requests_sweep(&node->requests, node->ticks % NODE_SWEEP_TICKS == 0);
     }
     trust_tick(node->trust);
-    watch_tick(node);
+    alarms_tick(node);
     if (node->is_stopping) {
         continue_stop(node);
     }

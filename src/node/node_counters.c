@@ -45,9 +45,9 @@ void node_count(void *ctx, struct counters *out)
         out->tls_expiry_time_seconds = tls_expires_us(tls_env_current(node->config.tls)) / 1000000;
     }
     out->users_with_internal_grants = rights_count_internal_grants(node->requests.access.rights);
-    out->holders = node->promises.holder_count;
-    out->holders_asked = node->promises.asked;
-    out->holders_lapsed = node->promises.lapsed;
+    out->holders = node->cache_leases.holder_count;
+    out->holders_asked = node->cache_leases.asked;
+    out->holders_lapsed = node->cache_leases.lapsed;
     for (size_t i = 0; i < LATENCY_VERBS; i++) {
         if (i == VERB_TOPOLOGY || i == VERB_STATUS) {
             continue;
@@ -65,7 +65,7 @@ void node_count(void *ctx, struct counters *out)
     if (!node->log) {
         return;
     }
-    out->groups_without_majority = watch_without_majority(node);
+    out->groups_without_majority = alarms_without_majority(node);
     uint64_t room = disk_reserve_room(node->reserve);
     out->disk_free_bytes = room != UINT64_MAX ? room : 0;
     for (size_t i = 0; i < node->groups.count; i++) {

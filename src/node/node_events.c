@@ -176,7 +176,7 @@ static void on_role_changed(void *ctx, struct replica *replica)
     uint64_t leader = replica_leader_node(replica);
     bool is_primary = replica_is_primary(replica);
     if (is_primary != node->leads[replica_group(replica)] && replica_group(replica) != 0) {
-        watch_primary(node);
+        alarms_primary(node);
     }
     node->leads[replica_group(replica)] = is_primary;
     if (leader != 0) {
@@ -219,7 +219,7 @@ static void on_applied(void *ctx, struct replica *replica)
         if (store_get(replica_store(replica), span_of_string("topology"), &record, &err) == 0) {
             node_hear_topology(node, record.value);
         }
-        node_look_at_users(node);
+        node_check_users(node);
     }
 }
 

@@ -128,7 +128,7 @@ static void make_host(struct node *node)
         .reserve = node->reserve,
         .budget = &node->budget,
         .move_pace = &node->move_pace,
-        .promises = &node->promises,
+        .cache_leases = &node->cache_leases,
         .scratch = node->scratch,
         .hash_seed = node->groups.topology->hash_seed,
         .feature_level = node->groups.topology->feature_level,
@@ -173,9 +173,9 @@ int node_open_cluster(struct node *node, struct err *err)
     }
     rollback_sleep(node->recall);
     if (status == 0) {
-        node_look_at_users(node); /* before the first client is heard */
+        node_check_users(node); /* before the first client is heard */
         requests_admit(&node->requests, 0, NULL);
-        vows_begin(node, node->has_joined);
+        lease_grace_begin(node, node->has_joined);
     }
     return status;
 }
@@ -187,7 +187,7 @@ static void on_round_settled(void *ctx)
     node_wake(ctx);
 }
 
-static void on_gate_opened(void *ctx, struct promise_gate *gate)
+static void on_gate_opened(void *ctx, struct lease_gate *gate)
 {
     replica_opened(gate);
 }
@@ -220,7 +220,7 @@ static void begin_parts(struct node *node)
                              .wake = on_round_settled,
                              .observe = node->config.observe_turn ? on_round_observed : NULL,
                              .ctx = node };
-    promises_init(&node->promises, node->env, on_gate_opened, node);
+    cache_leases_init(&node->cache_leases, node->env, on_gate_opened, node);
     struct request_host host = { .env = node->env,
                                  .logger = node->logger,
                                  .groups = &node->groups,
@@ -235,10 +235,10 @@ static void begin_parts(struct node *node)
                                  .replaced_ms = node->config.keep_replaced_ms,
                                  .upload_ms = node->config.upload_ms,
                                  .count = node_count,
-                                 .change_node = orders_take,
+                                 .change_node = admin_handle,
                                  .publications = &node->publications,
-                                 .promises = &node->promises,
-                                 .vow = vows_write,
+                                 .cache_leases = &node->cache_leases,
+                                 .record_lease = lease_grace_write,
                                  .ctx = node };
     requests_init(&node->requests, &host);
 }
@@ -348,7 +348,7 @@ void node_abandon(struct node *node)
         }
     }
     node_follow_fini(node);
-    promises_fini(&node->promises);
+    cache_leases_fini(&node->cache_leases);
     images_free(node->images);
     scrub_free(node->scrub);
     join_free(node->join);

@@ -19,8 +19,8 @@
 #include "node/repair/rollback.h"
 #include "node/repair/scrub.h"
 #include "node/membership/trust.h"
-#include "node/vows.h"
-#include "node/monitor/watch.h"
+#include "node/lease_grace.h"
+#include "node/monitor/alarms.h"
 #include "replica/disk_reserve.h"
 #include "proto/client.pb-c.h"
 #include "proto/control.pb-c.h"
@@ -133,11 +133,11 @@ struct node {
     bool is_refusing; /* ordinary writes, for the log's sake */
     bool is_tight; /* see replica.h */
 
-    struct promises promises; /* to those who keep what they read here */
-    struct vows vows;
+    struct cache_leases cache_leases; /* to those who keep what they read here */
+    struct lease_grace lease_grace;
     bool has_joined; /* in this process's life */
 
-    struct watch watch;
+    struct alarms alarms;
 
     bool is_stopping, is_stopped, has_failed;
     uint64_t stop_deadline_us;
@@ -241,7 +241,7 @@ void node_publish_topology(struct node *node);
 /* node_users.c */
 
 /* Now and then, and when the control group has applied something: takes newer users from there, and tells them to nodes that have older ones. */
-void node_look_at_users(struct node *node);
+void node_check_users(struct node *node);
 /* Takes them if they are newer. */
 void node_hear_users(struct node *node, struct span packed, uint64_t version);
 /* For a greeting. False: the other side has them. */
@@ -270,7 +270,7 @@ void node_hear_time(struct node *node, uint64_t time);
 void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t wall_us);
 /* The frames that leave now say what the own one shows: those of one turn in a millisecond. */
 void node_tell_clock(struct node *node);
-void node_look_at_clocks(struct node *node);
+void node_check_clocks(struct node *node);
 /* Bounds on the date, as of this moment. */
 struct clock_date node_date(struct node *node);
 bool node_is_clock_wrong(const struct node *node, uint64_t node_id);
@@ -316,18 +316,18 @@ void balance_tick(struct node *node);
 /* Those that are not connected, as bits by their position: see plan_make. */
 uint64_t balance_away(const struct node *node, const struct topology *topology);
 
-/* orders.c */
+/* admin.c */
 
 /* request_host.change_node; ctx: the node. ERR_NOT_PRIMARY: another node leads the control group; ERR_USAGE: it names what there is not; ERR_FAILED:
  * partitions would suffer; ERR_BUSY: another change is on its way. */
-int orders_take(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
+int admin_handle(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
 /* Whether all groups can do without a node; 0, or ERR_FAILED with why not. */
-int orders_judge_leave(const struct node *node, uint64_t id, struct err *err);
+int admin_check_leave(const struct node *node, uint64_t id, struct err *err);
 
-/* orders_plan.c */
+/* admin_plan.c */
 
 /* Appends what moves between the present topology and `changed`, for people or as a JSON object. */
-void orders_tell_plan(const struct node *node, const struct topology *changed, const uint64_t *sizes, bool as_json, struct buf *text);
+void admin_report_plan(const struct node *node, const struct topology *changed, const uint64_t *sizes, bool as_json, struct buf *text);
 
 /* salvage.c */
 
@@ -364,7 +364,7 @@ void identity_fini(struct node *node);
 enum {
     MAGIC_IDENTITY = 0x49524e43, /* "CNRI": the node's id, 8 bytes; then the genesis, once there is one */
     MAGIC_TOPOLOGY = 0x54524e43, /* "CNRT" */
-    MAGIC_VOWS = 0x57524e43, /* "CNRW": it is there, or not */
+    MAGIC_LEASE_GRACE = 0x57524e43, /* "CNRW": it is there, or not */
     MAGIC_SALVAGE = 0x56524e43, /* "CNRV" */
 };
 int files_save(struct env *env, const char *directory, const char *name, uint32_t magic, struct span content, struct err *err);

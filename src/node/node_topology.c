@@ -226,7 +226,7 @@ void node_update_topology(struct node *node)
         node_publish_topology(node); /* it was written again by an entry from before */
         return;
     }
-    bool has_wishes = join_has_wishes(node->join);
+    bool has_wishes = join_has_requests(node->join);
     size_t room = has_wishes ? LIMIT_NODES : topology->node_count;
     changed.nodes = mem_zalloc(room * sizeof *changed.nodes);
     memcpy(changed.nodes, topology->nodes, topology->node_count * sizeof *changed.nodes);

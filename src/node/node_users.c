@@ -62,7 +62,7 @@ bool node_tell_users(const struct node *node, struct peer_link *link, struct buf
     return true;
 }
 
-void node_look_at_users(struct node *node)
+void node_check_users(struct node *node)
 {
     struct access *access = &node->requests.access;
     if (node->groups.topology->feature_level < LEVEL_USERS) {

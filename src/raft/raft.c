@@ -189,9 +189,9 @@ struct raft_message *raft_emit(struct raft *raft, uint8_t type, uint64_t to)
 {
     struct raft_private *p = raft->private;
     struct raft_effects *out = &raft->out;
-    bool promises = type != RAFT_PRE_VOTE && type != RAFT_PRE_VOTE_REPLY;
+    bool cache_leases = type != RAFT_PRE_VOTE && type != RAFT_PRE_VOTE_REPLY;
     struct raft_message *message;
-    if (promises && !p->state_durable) {
+    if (cache_leases && !p->state_durable) {
         bool full = p->held_count == LIMIT_RAFT_HELD_MESSAGES;
         message = full ? &p->dropped : &p->held[p->held_count++];
     } else {

@@ -49,7 +49,7 @@
  * I11 A replica ends only when the topology doesn't name it, and a primary that knows that topology has removed it, durably. Its id is
  *    never given again, and it never speaks again, whatever a majority that still counted it may ask.
  *
- * I12 An entry counts as durable here when the log has it, and those who keep what it changes have dropped that, or are given up (promises.h). */
+ * I12 An entry counts as durable here when the log has it, and those who keep what it changes have dropped that, or are given up (cache_leases.h). */
 #include "replica/replica.h"
 
 #include <stddef.h>
@@ -438,13 +438,13 @@ void replica_beat_answered(struct replica *replica, uint64_t node_id,
 void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *const *payloads,
                          uint32_t count)
 {
-    struct promises *promises = replica->host->promises;
-    promise_gate_cut(&replica->gate, first);
+    struct cache_leases *cache_leases = replica->host->cache_leases;
+    lease_gate_cut(&replica->gate, first);
     if (replica->group.group == 0) {
         return; /* nobody keeps what it holds */
     }
-    for (uint32_t i = 0; i < count && promises->folders.count > 0; i++) {
-        promise_gate_ask(&replica->gate, promises, first + i, blob_span(payloads[i]));
+    for (uint32_t i = 0; i < count && cache_leases->folders.count > 0; i++) {
+        lease_gate_ask(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
     }
 }
 
@@ -452,7 +452,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
 static void tell_durable(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
-    uint64_t index = replica->written_index, first = promise_gate_first(&replica->gate);
+    uint64_t index = replica->written_index, first = lease_gate_first(&replica->gate);
     bool is_there = index > raft->durable_index && index <= raft->last_index &&
                     raft_term_at(raft, index) == replica->written_term;
     if (is_there && first <= index) {
@@ -472,7 +472,7 @@ void replica_durable(struct replica *replica, uint64_t index, uint64_t term)
     tell_durable(replica);
 }
 
-void replica_opened(struct promise_gate *gate)
+void replica_opened(struct lease_gate *gate)
 {
     tell_durable(container_of(gate, struct replica, gate));
 }

@@ -17,7 +17,7 @@
 #include "replica/log_budget.h"
 #include "replica/disk_reserve.h"
 #include "replica/move_pace.h"
-#include "replica/promises.h"
+#include "replica/cache_leases.h"
 #include "log/log.h"
 #include "raft/raft.h"
 #include "store/store.h"
@@ -67,7 +67,7 @@ struct replica_host {
     struct disk_reserve *reserve;
     struct log_budget *budget; /* of the log; the partition counts what it takes and proposes */
     struct move_pace *move_pace;
-    struct promises *promises; /* who must have dropped what before an entry counts here */
+    struct cache_leases *cache_leases; /* who must have dropped what before an entry counts here */
     uint64_t hash_seed;
     uint32_t feature_level;
     uint32_t election_timeout_ms, heartbeat_ms;
@@ -199,8 +199,8 @@ void replica_message(struct replica *replica, uint64_t node_id, const struct raf
 bool replica_beat(struct replica *replica, uint64_t node_id, const struct raft_beat *beat);
 void replica_beat_answered(struct replica *replica, uint64_t node_id, const struct raft_beat *answer, bool is_followed);
 void replica_durable(struct replica *replica, uint64_t index, uint64_t term);
-/* Entries that had to wait for holders (promises.h) may count now; the gate is the replica's. */
-void replica_opened(struct promise_gate *gate);
+/* Entries that had to wait for holders (cache_leases.h) may count now; the gate is the replica's. */
+void replica_opened(struct lease_gate *gate);
 void replica_state_durable(struct replica *replica, uint64_t term, uint64_t vote);
 void replica_flushed(struct replica *replica);
 /* The log's holes of this group are others than before. */

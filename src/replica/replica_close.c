@@ -20,7 +20,7 @@ static void finish_all(struct replica *replica, int status)
 void replica_close(struct replica *replica)
 {
     replica->is_closing = true;
-    promise_gate_fini(&replica->gate, replica->host->promises);
+    lease_gate_fini(&replica->gate, replica->host->cache_leases);
     replica_note_behind(replica, true);
     finish_all(replica, ERR_SHUTDOWN);
     raft_fini(&replica->raft);
@@ -34,7 +34,7 @@ void replica_retire(struct replica *replica)
     replica_note_behind(replica, true);
     replica_count_unapplied(replica, 0, replica->unapplied);
     finish_all(replica, ERR_NOT_PRIMARY);
-    promise_gate_fini(&replica->gate, replica->host->promises);
+    lease_gate_fini(&replica->gate, replica->host->cache_leases);
 }
 
 bool replica_may_stay_readable(const struct replica *replica)

@@ -295,7 +295,7 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
     replica->self_node_id = self_node_id;
     replica->self = self;
     init_lists(replica);
-    promise_gate_init(&replica->gate, &replica->raft);
+    lease_gate_init(&replica->gate, &replica->raft);
     int status = store_replica_open(host->store, group->group, self, host->hash_seed, group->prefix,
                                     group->bits, &replica->store, err);
     struct raft_start raft_start = { .log_start = 1 };

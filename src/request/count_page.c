@@ -58,7 +58,7 @@ static int add_odd(struct counting *counting, struct span key, const struct reco
 
 static struct store_view view_of(const struct count_page *page, const struct store_replica *replica)
 {
-    return page->moment ? store_moment_view(page->moment, replica)
+    return page->moment ? store_snapshot_view(page->moment, replica)
                         : store_replica_view(replica, page->hidden_us);
 }
 
@@ -78,8 +78,8 @@ static int walk_replica(struct counting *counting, struct store_replica *replica
     struct count_page *page = counting->page;
     struct store_cursor *cursor;
     int status = page->moment
-                     ? store_moment_cursor(page->moment, replica, page->from, counting->bound,
-                                           false, &cursor, err)
+                     ? store_snapshot_cursor(page->moment, replica, page->from, counting->bound,
+                                             false, &cursor, err)
                      : store_cursor_open(replica, page->from, counting->bound, false, &cursor, err);
     if (status < 0) {
         return status;

@@ -65,8 +65,8 @@ struct request_host {
      * one is on its way. */
     int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
     const struct publications *publications;
-    struct promises *promises; /* to holders */
-    int (*vow)(void *ctx);     /* before one is given: 0, or why none can be */
+    struct cache_leases *cache_leases; /* to holders */
+    int (*record_lease)(void *ctx);     /* before one is given: 0, or why none can be */
     void *ctx;
 };
 

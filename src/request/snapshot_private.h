@@ -4,7 +4,7 @@
 
 #include "proto/peer.pb-c.h"
 #include "request/request_private.h"
-#include "store/store_moment.h"
+#include "store/store_snapshot.h"
 #include "store/txn_table.h"
 
 /* A group that is led here. */
@@ -21,7 +21,7 @@ struct snapshot_hold {
     uint64_t id;             /* 0: nothing */
     struct request *request; /* is answered when all is pinned; NULL: it was */
     struct env_timer timer;
-    struct store_moment *moment;
+    struct store_snapshot *moment;
     struct snapshot_held *held;
     size_t count;
 };

@@ -59,10 +59,10 @@ bool kv_waits_for_lock(const struct operation *operation)
     }
     struct replica *replica =
         groups_find_moment(operation->request->host->groups, operation->group);
-    const struct store_moment *moment =
+    const struct store_snapshot *moment =
         snapshot_moment(operation->request, operation->max_staleness_ms);
     return replica && moment &&
-           store_moment_is_key_locked(moment, replica_store(replica), operation->key);
+           store_snapshot_is_key_locked(moment, replica_store(replica), operation->key);
 }
 
 /* An earlier try was sent, and not heard of again. If it is applied here, at whichever primary it was committed, its session knows the

@@ -34,8 +34,9 @@ static int read_store(struct operation *operation, struct replica *replica, stru
     if (!kv_is_snapshot_read(operation)) {
         return store_get(store, operation->key, &operation->record, err);
     }
-    struct store_moment *moment = snapshot_moment(operation->request, operation->max_staleness_ms);
-    return moment ? store_moment_get(moment, store, operation->key, &operation->record, err)
+    struct store_snapshot *moment =
+        snapshot_moment(operation->request, operation->max_staleness_ms);
+    return moment ? store_snapshot_get(moment, store, operation->key, &operation->record, err)
                   : ERR_SNAPSHOT_LOST;
 }
 

@@ -96,7 +96,7 @@ static void look_below(struct request *request, const struct store_replica *stor
     struct replica *const *replicas = request->host->groups->replicas;
     uint64_t possible[BITS_WORDS];
     memcpy(possible, groups, words * sizeof *possible);
-    store_find_folder(store, looking->folder, possible, words);
+    store_find_directory(store, looking->folder, possible, words);
     for (size_t i = 0; i < words; i++) {
         while (possible[i] != 0 && !looking->response.has_more) {
             size_t bit = (size_t)__builtin_ctzll(possible[i]);
@@ -212,7 +212,7 @@ static void look_start(struct request *request, const struct frame *frame)
         return;
     }
     request->host->counters->looks++;
-    store_folders_want(store, (uint32_t)request->host->groups->count);
+    store_directories_want(store, (uint32_t)request->host->groups->count);
     read_index_all(request->host->reads, &looking->read);
 }
 

@@ -16,7 +16,7 @@ enum {
 struct snapshot {
     struct list link;
     uint64_t id, made_us, read_us;
-    struct store_moment *moment; /* NULL: nothing is held here */
+    struct store_snapshot *moment; /* NULL: nothing is held here */
     uint32_t readers, left;
     uint8_t has_ended[SNAPSHOT_READERS / 8];
     size_t group_count;
@@ -41,7 +41,7 @@ static void forget(struct snapshots *snapshots, struct snapshot *snapshot)
 {
     list_remove(&snapshot->link);
     snapshots->count--;
-    store_moment_close(snapshot->moment);
+    store_snapshot_close(snapshot->moment);
     mem_free(snapshot);
 }
 
@@ -82,7 +82,7 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
     {
         const struct snapshot *snapshot = container_of(link, struct snapshot, link);
         if (snapshot->moment && is_read(snapshot, now_us) &&
-            store_moment_is_settled(snapshot->moment, replica_store(replica))) {
+            store_snapshot_is_settled(snapshot->moment, replica_store(replica))) {
             return true;
         }
     }
@@ -152,7 +152,7 @@ uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t gr
     return 0;
 }
 
-struct store_moment *snapshot_moment(const struct request *request, uint64_t id)
+struct store_snapshot *snapshot_moment(const struct request *request, uint64_t id)
 {
     struct snapshot *snapshot = find(snapshots_of(request), id);
     if (!snapshot) {
@@ -175,7 +175,7 @@ void snapshot_hold_end(struct snapshots *snapshots)
             replica_release(replica);
         }
     }
-    store_moment_close(hold->moment);
+    store_snapshot_close(hold->moment);
     mem_free(hold->held);
     hold->id = hold->count = 0;
     hold->moment = NULL;
@@ -299,7 +299,7 @@ static void pin(struct snapshots *snapshots)
         replicas[i] = replica_store(replica);
         response.groups[response.n_groups++] = hold->held[i].group;
     }
-    hold->moment = store_moment_open(replicas, hold->count);
+    hold->moment = store_snapshot_open(replicas, hold->count);
     if (!hold->moment) {
         give_up(snapshots, ERR_NO_MEMORY);
         return;
@@ -400,14 +400,14 @@ static bool is_sound(const Cairn__V1__PinRequest *asked)
 
 /* With the transactions that belong to it. False: there is no memory, or a group went on though it was held: under another primary. */
 static bool begin_moment(struct request *request, const Cairn__V1__PinRequest *asked,
-                         struct store_moment *moment)
+                         struct store_snapshot *moment)
 {
     size_t count = asked->decided.len / TXN_ID_BYTES;
     struct txn_id *ids = count ? request_try_alloc(request, count * sizeof *ids) : NULL;
     for (size_t i = 0; ids && i < count; i++) {
         ids[i] = txn_id_unpack(asked->decided.data + i * TXN_ID_BYTES);
     }
-    return (count == 0 || ids) && store_moment_begin(moment, ids, count);
+    return (count == 0 || ids) && store_snapshot_begin(moment, ids, count);
 }
 
 static void keep(struct request *request, const Cairn__V1__PinRequest *asked)

@@ -1,9 +1,9 @@
-/* The verbs promise and hold: clients that keep what they read of folders (replica/promises.h has the rules, docs/PROMISES.md the whole).
+/* The verbs promise and hold: clients that keep what they read of folders (replica/cache_leases.h has the rules, docs/PROMISES.md the whole).
  *
  * One question of verb promise waits here for each of them, as a watcher's does. It renews the promise, says what was dropped, and takes along what is to be
  * dropped next. Verb hold adds folders. Its answer waits until all that was in the logs here is committed or replaced, for nobody was asked about that. */
 #include "base/level.h"
-#include "replica/promises.h"
+#include "replica/cache_leases.h"
 #include "request/request_private.h"
 
 struct promising {
@@ -59,7 +59,7 @@ static void leave_holder(struct request *request)
 
 static void promise_answer(struct request *request)
 {
-    struct promises *promises = request->host->promises;
+    struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = request->promising->question.holder;
     Cairn__V1__PromiseResponse response = CAIRN__V1__PROMISE_RESPONSE__INIT;
     if (!holder) {
@@ -67,16 +67,16 @@ static void promise_answer(struct request *request)
         return;
     }
     bool has_news = holder_has_news(holder);
-    uint8_t *names = has_news ? request_try_alloc(request, PROMISE_NAMES_MAX * 8ul) : NULL;
+    uint8_t *names = has_news ? request_try_alloc(request, CACHE_LEASE_NAMES_MAX * 8ul) : NULL;
     if (has_news && !names) {
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    size_t count = has_news ? holder_tell(holder, names, PROMISE_NAMES_MAX) : 0;
+    size_t count = has_news ? holder_tell(holder, names, CACHE_LEASE_NAMES_MAX) : 0;
     response.names = (ProtobufCBinaryData){ 8 * count, names };
     response.reign = holder->reign;
     response.asked = holder->told;
-    response.settled = holder_settled(promises, holder);
+    response.settled = holder_settled(cache_leases, holder);
     response.spare = count_spare(request);
     request->started_us = env_now_us(request->host->env); /* its wait is no latency */
     leave_holder(request);
@@ -98,21 +98,22 @@ static uint64_t rights_of(const struct request *request)
 static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequest *asked,
                            int *status)
 {
-    struct promises *promises = request->host->promises;
-    struct holder *holder = promises_find(promises, asked->holder);
+    struct cache_leases *cache_leases = request->host->cache_leases;
+    struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     if (holder && holder->reign == asked->reign) { /* also of one who is refused from now on */
         for (size_t at = 0; at + 8 <= asked->muted.len; at += 8) {
-            holder_mute(promises, holder, get_u64(asked->muted.data + at));
+            holder_mute(cache_leases, holder, get_u64(asked->muted.data + at));
         }
         holder->told = asked->heard < holder->told ? asked->heard : holder->told;
-        holder_dropped(promises, holder, asked->ends ? UINT64_MAX : asked->dropped);
+        holder_dropped(cache_leases, holder, asked->ends ? UINT64_MAX : asked->dropped);
     }
     if (holder && holder->question) {
         promise_answer(asker_of(holder)); /* he has asked anew */
     }
-    *status = request->host->vow(request->host->ctx);
+    *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
-        *status = promises_hear(promises, asked->holder, asked->reign, rights_of(request), &holder);
+        *status = cache_leases_hear(cache_leases, asked->holder, asked->reign, rights_of(request),
+                                    &holder);
     }
     return *status == 0 ? holder : NULL;
 }
@@ -137,11 +138,11 @@ static void promise_start(struct request *request, const struct frame *frame)
     holder->question = &request->promising->question;
     if (asked->ends) {
         leave_holder(request);
-        holder_end(request->host->promises, holder);
+        holder_end(request->host->cache_leases, holder);
         request_fail(request, ERR_CANCELLED, NULL);
         return;
     }
-    uint64_t latest_us = request->started_us + PROMISE_WAIT_US;
+    uint64_t latest_us = request->started_us + CACHE_LEASE_WAIT_US;
     request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
     if (asked->at_once || asked->reign != holder->reign || holder_has_news(holder)) {
         promise_answer(request);
@@ -150,11 +151,11 @@ static void promise_start(struct request *request, const struct frame *frame)
 
 void requests_tell_holders(struct requests *requests)
 {
-    struct promises *promises = requests->host.promises;
-    if (!promises || !promises_has_holders(promises)) {
+    struct cache_leases *cache_leases = requests->host.cache_leases;
+    if (!cache_leases || !cache_leases_has_holders(cache_leases)) {
         return;
     }
-    LIST_FOR_SAFE(at, &promises->holders)
+    LIST_FOR_SAFE(at, &cache_leases->holders)
     {
         const struct holder *holder = container_of(at, struct holder, link);
         if (holder->question && holder_has_news(holder)) {
@@ -222,20 +223,20 @@ static bool note_logs(struct request *request)
 
 static int take_folders(struct request *request, const Cairn__V1__HoldRequest *asked)
 {
-    struct promises *promises = request->host->promises;
-    struct holder *holder = promises_find(promises, asked->holder);
+    struct cache_leases *cache_leases = request->host->cache_leases;
+    struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     if (!holder || holder->reign != asked->reign) {
         return ERR_NOT_FOUND;
     }
     struct span folder, left = span_of(asked->left.data, asked->left.len);
     struct span folders = span_of(asked->folders.data, asked->folders.len);
     while (promise_next_folder(&left, &folder)) {
-        holder_leave(promises, holder, folder);
+        holder_leave(cache_leases, holder, folder);
     }
     while (promise_next_folder(&folders, &folder)) {
         bool may = !request_is_judged(request) ||
                    rights_list_some(request->origin->principal->user, folder);
-        int status = may ? holder_hold(promises, holder, folder) : ERR_DENIED;
+        int status = may ? holder_hold(cache_leases, holder, folder) : ERR_DENIED;
         if (status != 0) {
             return status;
         }

@@ -483,11 +483,11 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     struct scan_source *source = request_try_alloc(request, sizeof *source);
     struct span begin = span_of(asked->from.data, asked->from.len);
     struct span end = span_of(asked->to.data, asked->to.len);
-    struct store_moment *moment =
+    struct store_snapshot *moment =
         is_of_snapshot(request->scan) ? snapshot_moment(request, asked->max_staleness_ms) : NULL;
     int status = !source  ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
-                 : moment ? store_moment_cursor(moment, from, begin, end, asked->reverse,
-                                                &source->cursor, err)
+                 : moment ? store_snapshot_cursor(moment, from, begin, end, asked->reverse,
+                                                  &source->cursor, err)
                  : is_of_snapshot(request->scan)
                      ? err_set(err, ERR_SNAPSHOT_LOST, "%s", err_info(ERR_SNAPSHOT_LOST)->text)
                      : store_cursor_open(from, begin, end, asked->reverse, &source->cursor, err);
@@ -805,7 +805,7 @@ static bool pass_locks(struct request *request)
     struct scan *scan = request->scan;
     struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
     struct span to = span_of(scan->asked->to.data, scan->asked->to.len);
-    const struct store_moment *moment =
+    const struct store_snapshot *moment =
         is_of_snapshot(scan) ? snapshot_moment(request, scan->asked->max_staleness_ms) : NULL;
     bool is_free = true;
     for (size_t i = 0; i < scan->part_count; i++) {
@@ -815,7 +815,7 @@ static bool pass_locks(struct request *request)
         if (is_of_snapshot(scan)) {
             is_free =
                 is_free && !(moment && part->state == PART_READABLE &&
-                             store_moment_is_locked(moment, replica_store(replica), from, to));
+                             store_snapshot_is_locked(moment, replica_store(replica), from, to));
             continue;
         }
         bool waits_for_ends = !(part->is_alone && is_stale_part(part));

@@ -369,7 +369,7 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
                       const struct attributes *attributes)
 {
     if (!list_is_empty(&replica->moments)) {
-        store_moment_keep(replica, place->node, command->key);
+        store_snapshot_keep(replica, place->node, command->key);
     }
     struct overlay_node *node =
         place->node ? place->node
@@ -382,7 +382,7 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
                      attributes->mask != 0 ? attributes : NULL);
     }
     if (replica->store->folders.index.rows && !entry->is_deleted) {
-        folder_index_note(&replica->store->folders.index, replica->group, command->key);
+        directory_index_note(&replica->store->folders.index, replica->group, command->key);
     }
     set.is_blind |= overlay_entry(node)->is_blind; /* of the first put */
     set.is_past_mark = place->node && leave_mark(replica, node);
@@ -1045,9 +1045,9 @@ void store_close(struct store *store)
     while (!list_is_empty(&store->replicas)) {
         store_replica_free(container_of(store->replicas.next, struct store_replica, link));
     }
-    store_moments_fini(store);
+    store_snapshots_fini(store);
     changes_free(store->changes);
-    folder_index_fini(&store->folders.index);
+    directory_index_fini(&store->folders.index);
     generation_free(store->active);
     generation_free(store->frozen);
     generation_free(store->released);

@@ -37,7 +37,7 @@ struct store_config {
     uint64_t spare_bytes;
     uint64_t quota_bytes;      /* users' bytes are refused (ERR_STORE_FULL) beyond it; 0: nine tenths of the map */
     uint64_t overlay_bytes_max; /* admission refuses (ERR_BUSY) beyond it, both generations; 0: 768 MiB */
-    uint64_t moment_bytes_max; /* what moments may keep (store_moment.h); 0: 256 MiB */
+    uint64_t moment_bytes_max; /* what moments may keep (store_snapshot.h); 0: 256 MiB */
     uint64_t flush_transaction_bytes; /* of pages that a flush changes in one transaction, about; 0: 32 MiB; smaller for tests and the simulator */
     uint32_t databases_max;    /* 0: LIMIT_PARTITIONS_MAX and some */
     uint64_t changes_bytes;    /* memory for the last changes (changes.h); 0: 32 MiB */
@@ -244,15 +244,15 @@ void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us);
 /* What is applied from now on was committed long ago: what remains of a life can't be measured from now. */
 void store_replica_is_late(struct store_replica *replica, bool is_late);
 
-/* --- Folders: what keys have up to one of their '/' (store_folders.c) */
+/* --- Folders: what keys have up to one of their '/' (store_directories.c) */
 
 /* From now on it is noted which replicas of the store of this one may have keys below which folder. groups: above the number of each. */
-void store_folders_want(struct store_replica *replica, uint32_t groups);
+void store_directories_want(struct store_replica *replica, uint32_t groups);
 /* Goes on with the keys that were there before, if that is due: to be called now and then. True: something was read, so the turn must end. */
-bool store_folders_step(struct store *store);
+bool store_directories_step(struct store *store);
 /* Takes out of `groups` (a bit for each group number, `words` × 64 of them) those whose replicas here certainly have no key that begins with `folder`,
  * which ends in '/'. */
-void store_find_folder(const struct store_replica *replica, struct span folder, uint64_t *groups, size_t words);
+void store_find_directory(const struct store_replica *replica, struct span folder, uint64_t *groups, size_t words);
 /* That left one in, and a look found nothing. */
 void store_had_none_below(struct store_replica *replica);
 

@@ -1,5 +1,5 @@
 /* Cursors: ordered sources, the smallest (in reverse the greatest) key wins, the first source among equals. They are overlays, that is what
- * a moment kept (store_moment.c), the active generation and the frozen one; and at last LMDB.
+ * a moment kept (store_snapshot.c), the active generation and the frozen one; and at last LMDB.
  *
  * LMDB is asked for a pair while the one before is still to be delivered: a scan merges many cursors
  * and comes back to this one later, and the processor need not wait for LMDB's pages until then. */

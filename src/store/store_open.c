@@ -214,7 +214,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
     store->release_timer.fire = store_release_more;
     store->retry_timer.fire = store_flush_again;
     store->remove_timer.fire = store_remove_again;
-    store->moment_timer.fire = store_moments_tidy;
+    store->moment_timer.fire = store_snapshots_tidy;
     store->stats.quota_bytes = store->config.quota_bytes;
     int rc = env_dir_make(config->env, config->directory, err);
     rc = rc == 0 ? store_check_condemned(config, err) : rc;
@@ -457,8 +457,8 @@ static int load_replica(struct store_replica *replica, struct err *err)
 
 void store_replica_free(struct store_replica *replica)
 {
-    store_folders_forget(replica);
-    store_moments_forget(replica);
+    store_directories_forget(replica);
+    store_snapshots_forget(replica);
     list_remove(&replica->link);
     session_table_fini(replica->sessions);
     mem_free(replica->sessions);
@@ -500,7 +500,7 @@ int store_replica_open(struct store *store, uint32_t group, uint64_t id, uint64_
     }
     replica->sessions->gate = env_gate(store->config.env, MEM_STORE);
     store_reader_reset(store); /* an older read transaction does not know the new database */
-    store_folders_forget(replica);
+    store_directories_forget(replica);
     list_append(&store->replicas, &replica->link);
     changes_begin(store->changes, group, replica->applied);
     store_expiry_begin(replica);

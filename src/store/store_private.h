@@ -11,11 +11,11 @@
  *   store_damage.c    what is done about damage
  *   store_remove.c    removing replaced databases bit by bit
  *   store_state.c     what is neither a record nor a session
- *   store_moment.c    what replicas held at one time, for readers
+ *   store_snapshot.c    what replicas held at one time, for readers
  *   store_large.c     bytes of large values, and who frees them
  *   store_txn.c       transactions: many keys in one entry, and what is prepared for later
  *   store_expiry.c    keys that end, and fences
- *   store_folders.c   which replicas may have keys below which folder
+ *   store_directories.c   which replicas may have keys below which folder
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
  *   store_meta.c      a replica's meta record, names and prefixes
  *   changes.c         what changed last, for watchers
@@ -88,11 +88,11 @@
 #include "base/limits.h"
 #include "store/changes.h"
 #include "store/expiry_table.h"
-#include "store/folder_index.h"
+#include "store/directory_index.h"
 #include "store/overlay.h"
 #include "store/session.h"
 #include "store/store.h"
-#include "store/store_moment.h"
+#include "store/store_snapshot.h"
 #include "store/txn_table.h"
 
 enum {
@@ -194,7 +194,7 @@ struct store_replica {
     struct txn_table *txns;
     struct expiry_table *expiries;
     bool is_late; /* what is applied now was committed long ago: see store_replica_is_late */
-    struct list moments;           /* store_moment.c */
+    struct list moments;           /* store_snapshot.c */
     const struct txn_id *settling; /* the transaction whose prepared writes are being installed */
     struct buf frozen_sessions; /* packed changes, for the job */
 };
@@ -215,9 +215,9 @@ struct store_map {
     size_t page_bytes;
 };
 
-/* store_folders.c */
-struct store_folders {
-    struct folder_index index; /* without rows: nobody has asked for it */
+/* store_directories.c */
+struct store_directories {
+    struct directory_index index; /* without rows: nobody has asked for it */
     uint32_t groups;
     size_t bytes;
     uint64_t vain;
@@ -272,12 +272,12 @@ struct store {
     size_t retired_count, retired_capacity;
     /* Of the last flush that had any: blind entries, and those that were new keys. */
     uint64_t blind_seen, blind_new;
-    struct list moments, old_moments; /* in use; being freed: store_moment.c */
+    struct list moments, old_moments; /* in use; being freed: store_snapshot.c */
     size_t moment_count;
     uint64_t moment_bytes; /* that they keep */
     struct env_timer moment_timer;
     struct changes *changes;
-    struct store_folders folders;
+    struct store_directories folders;
     uint64_t settled; /* see store_settled */
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
@@ -296,10 +296,10 @@ static inline struct span span_of_val(MDB_val val)
     return span_of(val.mv_data, val.mv_size);
 }
 
-/* --- store_folders.c */
+/* --- store_directories.c */
 
 /* The replica's content is another one, or it is going. */
-void store_folders_forget(struct store_replica *replica);
+void store_directories_forget(struct store_replica *replica);
 
 /* --- store.c */
 
@@ -464,14 +464,14 @@ enum { STORE_EXPIRY_KIND = 'K' };
 /* The replica has another table: what is due is to be found anew. */
 void store_expiry_begin(struct store_replica *replica);
 
-/* --- store_moment.c */
+/* --- store_snapshot.c */
 
 /* A key of a replica that has moments is about to be changed; active: its node in the active generation, or NULL. */
-void store_moment_keep(struct store_replica *replica, const struct overlay_node *active, struct span key);
+void store_snapshot_keep(struct store_replica *replica, const struct overlay_node *active, struct span key);
 /* The replica goes, or its content is replaced. */
-void store_moments_forget(struct store_replica *replica);
-void store_moments_tidy(struct env_timer *timer);
-void store_moments_fini(struct store *store);
+void store_snapshots_forget(struct store_replica *replica);
+void store_snapshots_tidy(struct env_timer *timer);
+void store_snapshots_fini(struct store *store);
 
 /* --- store_cursor.c */
 

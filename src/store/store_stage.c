@@ -638,7 +638,7 @@ static void take_over(struct store_replica *replica, struct store_stage *stage)
 {
     const struct store_meta *meta = &stage->meta_after;
     CHECK(!replica->frozen); /* I8 */
-    store_folders_forget(replica);
+    store_directories_forget(replica);
     replica->dbi = stage->data;
     replica->generation = meta->generation;
     replica->applied = replica->flushed = replica->frozen_applied = meta->applied;
@@ -681,7 +681,7 @@ void store_install_end(struct store *store)
     struct store_replica *replica = stage->replica;
     store_reader_reset(store); /* S3 */
     struct store_name old = store_replica_name(replica);
-    store_moments_forget(replica);
+    store_snapshots_forget(replica);
     take_over(replica, stage);
     store->is_swapped = store->is_installing = false;
     list_remove(&stage->install_link);

@@ -620,12 +620,12 @@ void session_look(struct session *session, struct span key,
                                 const struct cairn_look *found))
 {
     struct workload *workload = session->part->workload;
-    struct core_look *look;
+    struct core_lookup *look;
     begin_call(session, (uint64_t)workload->config.timeout_ms * 1000);
     session->looked = heard;
     workload->stats.calls++;
-    int status = core_look(session->caller->core, key, on_looked, session,
-                           caller_now_us(session->caller), &look);
+    int status = core_lookup(session->caller->core, key, on_looked, session,
+                             caller_now_us(session->caller), &look);
     if (status != 0) {
         on_looked(session, status, NULL);
     }

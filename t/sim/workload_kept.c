@@ -1,4 +1,4 @@
-/* Answers that clients keep (client/features/keep.c). Every client reads names in one folder, writes there, and looks again and again at what it has kept; so does
+/* Answers that clients keep (client/features/cache.c). Every client reads names in one folder, writes there, and looks again and again at what it has kept; so does
  * its kernel, which was given some of it for as long as it was good then, forgets it a while after it was told to, and goes on when the client stands still.
  *
  *   K   the history of each key is linearizable, looks included: a look is a read that takes no time
@@ -8,8 +8,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/promise.h"
-#include "client/features/keep.h"
+#include "base/cache_lease.h"
+#include "client/features/cache.h"
 #include "sim/workload_module.h"
 
 enum {
@@ -53,7 +53,7 @@ struct copy {
 struct keeper {
     struct part *part;
     struct caller *caller;
-    struct core_keep *keep; /* NULL: not yet */
+    struct core_cache *keep; /* NULL: not yet */
     bool has_ended;
     struct copy copies[NAMES_MAX];
     struct schedule_event look;
@@ -149,7 +149,7 @@ static void look(struct keeper *keeper, uint32_t name)
         note_look(keeper, name, copy->given);
         return;
     }
-    uint64_t left_us = is_running ? core_keep_left_us(keeper->keep, &copy->kept, now_us) : 0;
+    uint64_t left_us = is_running ? core_cache_left_us(keeper->keep, &copy->kept, now_us) : 0;
     if (left_us > 0) {
         note_look(keeper, name, copy->shown);
         memcpy(copy->given, copy->shown, sizeof copy->given);
@@ -167,13 +167,13 @@ static void on_look(struct schedule_event *event)
         return;
     }
     if (workload->is_ending && keeper->has_ended) { /* nothing waits at nodes any more */
-        core_keep_close(keeper->keep);
+        core_cache_close(keeper->keep);
         keeper->keep = NULL;
         return;
     }
     if (workload->is_ending) { /* writes under way needn't wait for it */
         keeper->has_ended = true;
-        core_keep_end(keeper->keep);
+        core_cache_end(keeper->keep);
         caller_rouse(keeper->caller);
         schedule_add(workload->schedule, event, workload->schedule->now_us + END_US);
         return;
@@ -210,7 +210,7 @@ static void on_forgotten(struct env_timer *timer)
     struct keeper *keeper = container_of(timer, struct keeper, drop);
     forget_given(keeper);
     for (size_t i = 0; i < keeper->ticket_count && keeper->keep; i++) {
-        core_keep_dropped(keeper->keep, keeper->tickets[i], caller_now_us(keeper->caller));
+        core_cache_dropped(keeper->keep, keeper->tickets[i], caller_now_us(keeper->caller));
     }
     keeper->ticket_count = 0;
     caller_wake(keeper->caller);
@@ -251,10 +251,10 @@ static struct keeper *keeper_of(struct session *session)
         struct random *random = &session->part->random;
         env_sim_drift(session->caller->env,
                       (int64_t)random_below(random, 2 * DRIFT_PPM) - DRIFT_PPM);
-        int status = core_keep_open(session->caller->core, &events, keeper,
-                                    caller_now_us(session->caller), &keeper->keep);
+        int status = core_cache_open(session->caller->core, &events, keeper,
+                                     caller_now_us(session->caller), &keeper->keep);
         CHECK(status == 0);
-        core_keep_stand(keeper->keep, UINT32_MAX);
+        core_cache_stand(keeper->keep, UINT32_MAX);
         schedule_add(workload->schedule, &keeper->look, workload->schedule->now_us + LOOK_US);
     }
     return keeper;
@@ -302,7 +302,7 @@ static void hear(struct session *session, const struct cairn_result *results, si
     }
     struct keeper *keeper = keeper_of(session);
     struct copy *copy = &keeper->copies[asking->name];
-    if (core_keep_came(keeper->keep, &copy->kept, asking->turn, is_deep(asking->name))) {
+    if (core_cache_came(keeper->keep, &copy->kept, asking->turn, is_deep(asking->name))) {
         memcpy(copy->shown, shown, sizeof copy->shown);
     }
 }
@@ -328,14 +328,13 @@ static void hear_listing(struct session *session, const struct cairn_result *res
             is_definite &= shown[j].outcome == LINEAR_OK || shown[j].outcome == LINEAR_ABSENT;
         }
         name_key(2 * name, text);
-        if (is_definite &&
-            core_keep_listed(asking->listing, &copy->kept, span_of_string(text), is_deep(name),
-                             caller_now_us(session->caller))) {
+        if (is_definite && core_cache_listed(asking->listing, &copy->kept, span_of_string(text),
+                                             is_deep(name), caller_now_us(session->caller))) {
             memcpy(copy->shown, &shown[i], sizeof copy->shown);
         }
     }
     if (keeper->keep) {
-        core_keep_list_end(asking->listing);
+        core_cache_list_end(asking->listing);
     }
     asking->listing = NULL;
 }
@@ -348,8 +347,8 @@ static void ask_listing(struct session *session, uint32_t first)
     struct cairn_request requests[2 * LISTED_MAX] = { 0 };
     struct keeper *keeper = keeper_of(session);
     asking->count = 0;
-    asking->listing = core_keep_list(keeper->keep, span_of_string("kept/"),
-                                     caller_now_us(session->caller));
+    asking->listing =
+        core_cache_list(keeper->keep, span_of_string("kept/"), caller_now_us(session->caller));
     for (uint32_t key = 2 * first; asking->count < 2 * LISTED_MAX && key < 2 * own->names; key++) {
         size_t at = asking->count;
         name_key(key, names[at]);
@@ -380,8 +379,8 @@ static void ask_read(struct session *session, uint32_t name, bool is_final)
     if (!is_final) {
         struct keeper *keeper = keeper_of(session);
         asking->turn =
-            core_keep_begin(keeper->keep, &keeper->copies[name].kept, span_of_string("kept/"),
-                            span_of_string(names[0]), caller_now_us(session->caller));
+            core_cache_begin(keeper->keep, &keeper->copies[name].kept, span_of_string("kept/"),
+                             span_of_string(names[0]), caller_now_us(session->caller));
     }
     session_call(session, requests, count, hear);
 }
@@ -475,8 +474,8 @@ static void kept_ask(struct session *session)
         ask_write(session, 2 * name + is_below);
     }
     if (random_one_in(random, 10000)) {
-        core_keep_leave(keeper_of(session)->keep, span_of_string("kept/"),
-                        caller_now_us(session->caller));
+        core_cache_leave(keeper_of(session)->keep, span_of_string("kept/"),
+                         caller_now_us(session->caller));
     }
 }
 

@@ -253,7 +253,7 @@ void core_note_lock_place(struct core *core, struct span place, uint64_t now_us)
     note_source(core, internal_key_parse(internal_key_of_place(place, table)), place);
 }
 
-void core_keep_access(struct core *core, struct span key, uint64_t now_us)
+void core_cache_access(struct core *core, struct span key, uint64_t now_us)
 {
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     for (struct entry *entry; (entry = find(core->tickets, internal_key_parse(key)));) {

@@ -4,7 +4,7 @@
  * handle. Its hash table finds a socket by the number that its events bear.
  *
  * A connection that can't be begun at all (bad name, no descriptor) fails like one that is refused:
- * from the next poll. Host names are looked up elsewhere (lookup.c): a connection waits for that as it
+ * from the next poll. Host names are looked up elsewhere (resolver.c): a connection waits for that as it
  * does for the other side. The addresses of a name are tried one by one, first the one that worked last; one that says
  * nothing has SOCKETS_PATIENCE_US, if others are left.
  *
@@ -38,7 +38,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "client/transport/credentials.h"
-#include "client/transport/lookup.h"
+#include "client/transport/resolver.h"
 #include "wire/tls.h"
 
 enum {
@@ -75,7 +75,7 @@ struct sockets_set {
     uint64_t armed_us;    /* 0: not armed */
     bool is_coarse;       /* epoll_pwait2 is missing here */
     struct hashtab table; /* by event number */
-    struct lookup lookup;
+    struct resolver resolver;
     uint64_t next_event;
     struct list members, touched;
     struct list waiting; /* for a handshake */
@@ -103,7 +103,7 @@ static const uint64_t lookup_number = 1ull << 63; /* and below that: its descrip
 static void set_free(struct sockets_set *set)
 {
     hashtab_fini(&set->table);
-    lookup_fini(&set->lookup);
+    resolver_fini(&set->resolver);
     buf_fini(&set->plain);
     if (set->timer_fd >= 0) {
         close(set->timer_fd);
@@ -123,7 +123,7 @@ static int set_new(struct sockets_set **out, struct err *err)
     list_init(&set->members);
     list_init(&set->touched);
     list_init(&set->waiting);
-    lookup_init(&set->lookup);
+    resolver_init(&set->resolver);
     set->next_event = 1;
     set->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     set->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
@@ -332,7 +332,7 @@ static void sock_try_next(struct sock *sock, int error)
         error = error && says_little ? error : errno;
     }
     sock_set_due(sock, 0);
-    lookup_doubt(host);
+    resolver_doubt(host);
     sock_break(sock, strerrordesc_np(error ? error : EIO));
 }
 
@@ -376,13 +376,13 @@ static struct host *find_host(struct sockets_set *set, const char *address, uint
     name[size] = '\0';
     *port = (uint16_t)strtoul(colon + 1, NULL, 10);
     bool is_asked;
-    struct host *host = lookup_find(&set->lookup, name, sockets_now_us(), &is_asked);
+    struct host *host = resolver_find(&set->resolver, name, sockets_now_us(), &is_asked);
     mem_free(name);
     if (host && is_asked) {
         struct epoll_event event = { .events = EPOLLIN,
                                      .data.u64 = lookup_number | (uint64_t)host->fd };
         if (epoll_ctl(set->epoll_fd, EPOLL_CTL_ADD, host->fd, &event)) {
-            lookup_take(host); /* gives up: nobody would hear the answer */
+            resolver_take(host); /* gives up: nobody would hear the answer */
         }
     }
     return host;
@@ -666,11 +666,11 @@ static void set_tell_broken(struct sockets_set *set)
 /* A name was looked up: connections that waited for it begin. */
 static void set_looked_up(struct sockets_set *set, int fd)
 {
-    struct host *host = lookup_find_fd(&set->lookup, fd);
+    struct host *host = resolver_find_fd(&set->resolver, fd);
     if (!host) {
         return;
     }
-    lookup_take(host);
+    resolver_take(host);
     size_t at = 0;
     struct sock *sock;
     while ((sock = hashtab_next(&set->table, &at, NULL))) {

@@ -252,7 +252,7 @@ static bool may_replace(const struct node *node, const struct topology *changed,
         others +=
             of->id != id && of->weight > 0 && !of->is_leaving && node_is_connected(node, of->id);
     }
-    return others >= changed->replicas && orders_judge_leave(node, id, &err) == 0;
+    return others >= changed->replicas && admin_check_leave(node, id, &err) == 0;
 }
 
 bool balance_replace(struct node *node, struct topology *changed)

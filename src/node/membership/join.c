@@ -451,7 +451,7 @@ static bool is_needless(const struct node *node, const struct topology *topology
     return !is_needed;
 }
 
-bool join_has_wishes(const struct join *join)
+bool join_has_requests(const struct join *join)
 {
     const struct topology *topology = join->node->groups.topology;
     uint64_t now_us = env_now_us(join->node->env);

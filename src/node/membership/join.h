@@ -28,7 +28,7 @@ void join_tick(struct join *join);
 /* A stranger asks to be taken in: err says what it is told meanwhile. */
 void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err);
 /* Whether there is anything for join_change. */
-bool join_has_wishes(const struct join *join);
+bool join_has_requests(const struct join *join);
 /* Adds who has asked, to `changed`, whose array of nodes has room for LIMIT_NODES, and takes out who is to leave and isn't needed any more. The
  * strings are borrowed until the next event. True: it is another one now. */
 bool join_change(struct join *join, struct topology *changed);

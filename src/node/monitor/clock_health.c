@@ -205,7 +205,7 @@ static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_
     }
 }
 
-enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, size_t count)
+enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     struct sight sights[LIMIT_NODES + 1];
     size_t known = sort_sights(clocks, now_us, count, sights), majority = (count + 1) / 2 + 1;

@@ -56,7 +56,7 @@ void clock_health_remove(struct clock_health *clocks, size_t other, size_t count
 
 enum clock_news { CLOCK_NO_NEWS, CLOCK_WRONG, CLOCK_RIGHT, CLOCK_SPLIT, CLOCK_UNITED };
 /* From the tick; count: of the other nodes. What has changed for the own clock. */
-enum clock_news clock_health_look(struct clock_health *clocks, uint64_t now_us, size_t count);
+enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us, size_t count);
 
 /* Returns bounds on the date. A TTL starts at the latest date and is compared with the earliest,
  * so a wrong clock can delay an expiry but cannot advance it. `count` is the number of other nodes.

@@ -58,7 +58,7 @@ static void list_names(const struct node *node, char names[NAMES_BYTES])
     }
 }
 
-void node_look_at_clocks(struct node *node)
+void node_check_clocks(struct node *node)
 {
     static const struct {
         const char *event, *text;
@@ -75,7 +75,7 @@ void node_look_at_clocks(struct node *node)
     }
     node_date(node); /* notices a jump of the own clock, also where no other node is heard */
     enum clock_news news =
-        clock_health_look(&node->clocks, env_now_us(node->env), node->links.count);
+        clock_health_update(&node->clocks, env_now_us(node->env), node->links.count);
     node->hlc.ahead_us = node->clocks.correct_us;
     if (news == CLOCK_NO_NEWS) {
         return;

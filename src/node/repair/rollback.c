@@ -494,7 +494,7 @@ static bool is_waiting(const struct rollback *recall, uint64_t now_us)
 void rollback_tick(struct rollback *recall)
 {
     struct node *node = recall->node;
-    if (recall->is_asleep && !vows_rest(&node->vows) &&
+    if (recall->is_asleep && !lease_grace_rest(&node->lease_grace) &&
         !is_waiting(recall, env_now_us(node->env))) {
         recall->is_asleep = false;
         LOG_DEBUG(node->logger, "awake: the others have told what they remember");

@@ -17,7 +17,7 @@
 #include "client/features/names.h"
 #include "client/users.h"
 #include "health/cluster_view.h"
-#include "tools/backup/backup_keep.h"
+#include "tools/backup/backup_retention.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_batch.h"
 #include "tools/backup/ctl_fences.h"
@@ -392,7 +392,7 @@ static int thin_out(struct run *run, uint64_t keep)
 {
     struct backup_set set = { .lock = -1 };
     int code = keep ? backup_set_read(&set, run->folder, true, &run->err) : 0;
-    code = code || !keep ? code : backup_keep(&set, keep, &run->err);
+    code = code || !keep ? code : backup_retain(&set, keep, &run->err);
     backup_set_fini(&set);
     return code ? ctl_fail(code, "the backup is there, but old ones could not be removed: %s",
                            run->err.text)

@@ -1,9 +1,9 @@
-/* What a client may keep, and until when: keep.c over three nodes that promise, ask and fall silent as a test says. Whole schedules are the simulator's
+/* What a client may keep, and until when: cache.c over three nodes that promise, ask and fall silent as a test says. Whole schedules are the simulator's
  * (t/sim/workload_kept.c). */
 #include "fake_cluster.h"
 
-#include "base/promise.h"
-#include "client/features/keep.h"
+#include "base/cache_lease.h"
+#include "client/features/cache.h"
 
 /* What the three nodes do, and what they were told. */
 static struct nodes {
@@ -77,38 +77,38 @@ static void pass(struct fake *fake, uint64_t ms)
     }
 }
 
-static struct core_keep *open_keep(struct fake *fake, struct cairn_kept *kept)
+static struct core_cache *open_keep(struct fake *fake, struct cairn_kept *kept)
 {
     static const struct cairn_keep_events events = { on_drop, on_dropped };
-    struct core_keep *keep;
+    struct core_cache *keep;
     nodes = (struct nodes){ .reign = { 1, 2, 3 } };
     fake->on_watch = answer;
     struct cairn_request request = fake_request(CAIRN_GET, "a/b", NULL);
     fake_call(fake, &request, NULL); /* the topology comes */
-    assert_int_equal(core_keep_open(fake->core, &events, NULL, fake->now_us, &keep), 0);
-    assert_int_equal(core_keep_begin(keep, kept, folder, name, fake->now_us), 0);
+    assert_int_equal(core_cache_open(fake->core, &events, NULL, fake->now_us, &keep), 0);
+    assert_int_equal(core_cache_begin(keep, kept, folder, name, fake->now_us), 0);
     pass(fake, 50);
     return keep;
 }
 
-static uint64_t left_us(struct fake *fake, const struct core_keep *keep,
+static uint64_t left_us(struct fake *fake, const struct core_cache *keep,
                         const struct cairn_kept *kept)
 {
-    return core_keep_left_us(keep, kept, fake->now_us);
+    return core_cache_left_us(keep, kept, fake->now_us);
 }
 
 static void it_keeps_what_was_read_while_nodes_promise(void **state)
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
+    struct core_cache *keep = open_keep(fake, &kept);
+    uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_int_not_equal(turn, 0);
     assert_int_equal(left_us(fake, keep, &kept), 0); /* it hasn't come */
-    assert_true(core_keep_came(keep, &kept, turn, true));
+    assert_true(core_cache_came(keep, &kept, turn, true));
     for (int i = 0; i < 20; i++) {
         uint64_t left = left_us(fake, keep, &kept);
-        assert_true(left > PROMISE_TRUSTED_US / 2 && left <= PROMISE_TRUSTED_US);
+        assert_true(left > CACHE_LEASE_TRUSTED_US / 2 && left <= CACHE_LEASE_TRUSTED_US);
         pass(fake, 100);
     }
     fake_kill(fake, 0); /* one of three may be away, */
@@ -117,7 +117,7 @@ static void it_keeps_what_was_read_while_nodes_promise(void **state)
     fake_kill(fake, 1); /* two may not */
     pass(fake, 1000);
     assert_int_equal(left_us(fake, keep, &kept), 0);
-    core_keep_close(keep);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -125,25 +125,25 @@ static void it_drops_what_a_node_names_and_keeps_nothing_new_before_that_is_sett
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
+    struct core_cache *keep = open_keep(fake, &kept);
+    uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     for (int i = 0; i < FAKE_NODES; i++) {
         nodes.name[i] = promise_name(name);
     }
     pass(fake, 100);
     assert_int_equal(nodes.drops, 1);
-    assert_false(core_keep_came(keep, &kept, turn, true)); /* the read was under way */
+    assert_false(core_cache_came(keep, &kept, turn, true)); /* the read was under way */
     assert_int_equal(nodes.tickets, FAKE_NODES);
     assert_int_equal(nodes.dropped[0], 1);
-    assert_int_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
+    assert_int_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
     nodes.settled[0] = nodes.settled[1] = 1; /* two suffice */
     pass(fake, 100);
-    turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
+    turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_int_not_equal(turn, 0);
-    uint64_t second = core_keep_begin(keep, &kept, folder, name, fake->now_us);
-    assert_false(core_keep_came(keep, &kept, turn, true)); /* another read has begun since */
-    assert_true(core_keep_came(keep, &kept, second, true));
-    core_keep_close(keep);
+    uint64_t second = core_cache_begin(keep, &kept, folder, name, fake->now_us);
+    assert_false(core_cache_came(keep, &kept, turn, true)); /* another read has begun since */
+    assert_true(core_cache_came(keep, &kept, second, true));
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -151,16 +151,16 @@ static void it_says_that_something_is_dropped_when_the_caller_does(void **state)
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
+    struct core_cache *keep = open_keep(fake, &kept);
     nodes.is_slow = true;
     nodes.name[1] = promise_name(name);
     pass(fake, 100);
     assert_int_equal(nodes.tickets, 1);
     assert_int_equal(nodes.dropped[1], 0);
-    core_keep_dropped(keep, nodes.ticket, fake->now_us);
+    core_cache_dropped(keep, nodes.ticket, fake->now_us);
     pass(fake, 10);
     assert_int_equal(nodes.dropped[1], 1);
-    core_keep_close(keep);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -168,9 +168,9 @@ static void it_keeps_nothing_beyond_a_break(void **state)
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
-    assert_true(core_keep_came(keep, &kept, turn, false));
+    struct core_cache *keep = open_keep(fake, &kept);
+    uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
+    assert_true(core_cache_came(keep, &kept, turn, false));
     nodes.reign[0] = 11;
     pass(fake, 100);
     assert_true(left_us(fake, keep, &kept) > 0);
@@ -178,7 +178,7 @@ static void it_keeps_nothing_beyond_a_break(void **state)
     pass(fake, 100);
     assert_int_equal(left_us(fake, keep, &kept), 0);
     assert_int_equal(nodes.holds[1], 2);
-    core_keep_close(keep);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -186,16 +186,16 @@ static void what_hangs_on_nothing_below_outlasts_writes_there(void **state)
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
-    assert_true(core_keep_came(keep, &kept, turn, false));
-    nodes.name[0] = promise_name(name) | PROMISE_BELOW;
+    struct core_cache *keep = open_keep(fake, &kept);
+    uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
+    assert_true(core_cache_came(keep, &kept, turn, false));
+    nodes.name[0] = promise_name(name) | CACHE_LEASE_BELOW;
     pass(fake, 100);
     assert_true(left_us(fake, keep, &kept) > 0);
     assert_int_equal(nodes.muted, promise_name(name)); /* nobody need ask again */
-    turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
-    assert_false(core_keep_came(keep, &kept, turn, true)); /* for this isn't kept any more */
-    core_keep_close(keep);
+    turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
+    assert_false(core_cache_came(keep, &kept, turn, true)); /* for this isn't kept any more */
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -203,13 +203,13 @@ static void what_hangs_on_nothing_below_is_kept_before_writes_there_are_settled(
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    nodes.name[0] = nodes.name[1] = nodes.name[2] = promise_name(name) | PROMISE_BELOW;
+    struct core_cache *keep = open_keep(fake, &kept);
+    nodes.name[0] = nodes.name[1] = nodes.name[2] = promise_name(name) | CACHE_LEASE_BELOW;
     pass(fake, 100);
-    uint64_t turn = core_keep_begin(keep, &kept, folder, name, fake->now_us);
-    assert_true(core_keep_came(keep, &kept, turn, false));
+    uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
+    assert_true(core_cache_came(keep, &kept, turn, false));
     assert_true(left_us(fake, keep, &kept) > 0);
-    core_keep_close(keep);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -218,17 +218,17 @@ static void a_folder_is_not_left_for_changes_elsewhere(void **state)
     static const struct span other = { (const uint8_t *)"a/c", 3 };
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    core_keep_stand(keep, 2);
+    struct core_cache *keep = open_keep(fake, &kept);
+    core_cache_stand(keep, 2);
     for (uint64_t i = 1; i <= 4; i++) {
         nodes.name[0] = nodes.name[1] = nodes.name[2] = i < 4 ? 2 * i : promise_name(name);
         pass(fake, 100);
     }
     for (int i = 0; i < 4; i++) {
-        assert_int_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
+        assert_int_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
     }
-    assert_int_not_equal(core_keep_begin(keep, &kept, folder, other, fake->now_us), 0);
-    core_keep_close(keep);
+    assert_int_not_equal(core_cache_begin(keep, &kept, folder, other, fake->now_us), 0);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -236,14 +236,14 @@ static void a_folder_that_is_left_is_held_again_later(void **state)
 {
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
-    core_keep_leave(keep, folder, fake->now_us);
-    assert_int_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
+    struct core_cache *keep = open_keep(fake, &kept);
+    core_cache_leave(keep, folder, fake->now_us);
+    assert_int_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
     pass(fake, 12000);
-    assert_int_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
+    assert_int_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
     pass(fake, 500);
-    assert_int_not_equal(core_keep_begin(keep, &kept, folder, name, fake->now_us), 0);
-    core_keep_close(keep);
+    assert_int_not_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
+    core_cache_close(keep);
     fake_free(fake);
 }
 
@@ -254,27 +254,27 @@ static void what_a_listing_shows_is_kept_but_for_what_changes_meanwhile(void **s
     static const struct span third = { (const uint8_t *)"a/d", 3 };
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 }, kept_other = { 0 }, kept_third = { 0 };
-    struct core_keep *keep = open_keep(fake, &kept);
+    struct core_cache *keep = open_keep(fake, &kept);
     nodes.name[0] = nodes.name[1] = promise_name(third); /* is in doubt on two nodes, and stays so */
     pass(fake, 100);
-    struct cairn_listing *listing = core_keep_list(keep, folder, fake->now_us);
+    struct cairn_listing *listing = core_cache_list(keep, folder, fake->now_us);
     assert_non_null(listing);
     nodes.name[2] = promise_name(name); /* one node says what others haven't heard of yet */
     pass(fake, 100);
-    assert_false(core_keep_listed(listing, &kept, name, true, fake->now_us));
-    assert_false(core_keep_listed(listing, &kept_third, third, true, fake->now_us));
-    assert_true(core_keep_listed(listing, &kept_other, other, true, fake->now_us));
+    assert_false(core_cache_listed(listing, &kept, name, true, fake->now_us));
+    assert_false(core_cache_listed(listing, &kept_third, third, true, fake->now_us));
+    assert_true(core_cache_listed(listing, &kept_other, other, true, fake->now_us));
     assert_int_equal(left_us(fake, keep, &kept), 0);
     assert_true(left_us(fake, keep, &kept_other) > 0);
     int drops = nodes.drops;
     nodes.name[0] = promise_name(other);
     pass(fake, 100);
     assert_int_equal(nodes.drops, drops + 1);
-    core_keep_leave(keep, folder, fake->now_us);
-    assert_false(core_keep_listed(listing, &kept_other, other, true, fake->now_us));
-    core_keep_list_end(listing);
-    assert_null(core_keep_list(keep, folder, fake->now_us));
-    core_keep_close(keep);
+    core_cache_leave(keep, folder, fake->now_us);
+    assert_false(core_cache_listed(listing, &kept_other, other, true, fake->now_us));
+    core_cache_list_end(listing);
+    assert_null(core_cache_list(keep, folder, fake->now_us));
+    core_cache_close(keep);
     fake_free(fake);
 }
 

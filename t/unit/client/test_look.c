@@ -31,9 +31,9 @@ static struct fake *begin(void)
 static struct looked look(struct fake *fake, const char *key)
 {
     struct looked looked = { 0 };
-    struct core_look *under_way;
+    struct core_lookup *under_way;
     int status =
-        core_look(fake->core, span_of_string(key), on_looked, &looked, fake->now_us, &under_way);
+        core_lookup(fake->core, span_of_string(key), on_looked, &looked, fake->now_us, &under_way);
     if (status != 0) {
         return (struct looked){ .status = status };
     }
@@ -124,17 +124,17 @@ static void what_is_forgotten_does_not_call_back(void **state)
     (void)state;
     struct fake *fake = begin();
     struct looked looked = { 0 };
-    struct core_look *under_way;
-    assert_int_equal(core_look(fake->core, span_of_string("file"), on_looked, &looked, fake->now_us,
-                               &under_way),
+    struct core_lookup *under_way;
+    assert_int_equal(core_lookup(fake->core, span_of_string("file"), on_looked, &looked,
+                                 fake->now_us, &under_way),
                      0);
-    core_look_forget(under_way);
+    core_lookup_forget(under_way);
     bool never = false;
     fake_run(fake, &never, 100);
     assert_false(looked.is_done);
-    assert_int_equal(core_look(fake->core, span_of_string(""), on_looked, &looked, fake->now_us,
-                               &under_way),
-                     CAIRN_KEY_EMPTY);
+    assert_int_equal(
+        core_lookup(fake->core, span_of_string(""), on_looked, &looked, fake->now_us, &under_way),
+        CAIRN_KEY_EMPTY);
     fake->topology->feature_level = LEVEL_LOOK - 1;
     fake->topology->epoch++;
     assert_int_equal(fake_put(fake, "a", "1"), 0);

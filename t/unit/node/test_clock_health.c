@@ -42,7 +42,7 @@ static void pass(struct play *play, uint64_t us)
                     wall_us + play->now_us + (uint64_t)play->off_us[i] - play->way_us[i]);
             }
         }
-        play->news[clock_health_look(&play->clocks, play->now_us, play->count)]++;
+        play->news[clock_health_update(&play->clocks, play->now_us, play->count)]++;
     }
 }
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "node/monitor/watch.h"
+#include "node/monitor/alarms.h"
 
 enum { ON_US = 300, OFF_US = 1000, STEP_US = 100 };
 
@@ -15,7 +15,7 @@ static unsigned look(struct alarm *alarm, bool is_bad, uint64_t from, uint64_t t
 {
     unsigned told = 0;
     for (uint64_t now = from; now < to; now += STEP_US) {
-        told += alarm_look(alarm, is_bad, now, ON_US, OFF_US);
+        told += alarm_update(alarm, is_bad, now, ON_US, OFF_US);
     }
     return told;
 }

@@ -37,7 +37,7 @@ struct world {
     struct store *store;
     char directory[32];
     struct replica *replica;
-    struct promises promises; /* nobody holds anything */
+    struct cache_leases cache_leases; /* nobody holds anything */
     struct replica_host host; /* with what the test adds to it */
     struct replica_scratch scratch;
     struct log_budget budget;
@@ -205,7 +205,7 @@ static inline void world_init(struct world *world, int entries, const struct top
                                          .store = world->store,
                                          .budget = &world->budget,
                                          .move_pace = &world->move_pace,
-                                         .promises = &world->promises,
+                                         .cache_leases = &world->cache_leases,
                                          .election_timeout_ms = ELECTION_MS,
                                          .heartbeat_ms = HEARTBEAT_MS,
                                          .scratch = &world->scratch,

@@ -9,7 +9,7 @@
 
 #include "base/level.h"
 #include "store/expiry_table.h"
-#include "store/store_moment.h"
+#include "store/store_snapshot.h"
 
 #include "store_fixture.h"
 
@@ -247,22 +247,23 @@ static void a_moment_lacks_what_had_ended(void **state)
     write_key(fixture, COMMAND_PUT, "a", 1000, 0);
     write_key(fixture, COMMAND_PUT, "b", 2000, 0);
     fixture->env.now_us += SECOND;
-    struct store_moment *moment = store_moment_open(&fixture->replica, 1);
-    assert_true(store_moment_begin(moment, NULL, 0));
+    struct store_snapshot *moment = store_snapshot_open(&fixture->replica, 1);
+    assert_true(store_snapshot_begin(moment, NULL, 0));
     fixture->env.now_us += SECOND;
     expire(fixture);
-    assert_int_equal(store_moment_get(moment, fixture->replica, span_of_string("a"), &record, &err),
-                     ERR_NOT_FOUND);
-    assert_int_equal(store_moment_get(moment, fixture->replica, span_of_string("b"), &record, &err),
-                     0);
     assert_int_equal(
-        store_moment_cursor(moment, fixture->replica, none, none, false, &cursor, &err), 0);
+        store_snapshot_get(moment, fixture->replica, span_of_string("a"), &record, &err),
+        ERR_NOT_FOUND);
+    assert_int_equal(
+        store_snapshot_get(moment, fixture->replica, span_of_string("b"), &record, &err), 0);
+    assert_int_equal(
+        store_snapshot_cursor(moment, fixture->replica, none, none, false, &cursor, &err), 0);
     assert_int_equal(store_cursor_next(cursor, &key, &record, &err), 1);
     assert_true(span_equal(key, span_of_string("b")));
     assert_int_equal(store_cursor_next(cursor, &key, &record, &err), 0);
     store_cursor_close(cursor);
     store_turn_end(fixture->store);
-    store_moment_close(moment);
+    store_snapshot_close(moment);
 }
 
 /* --- The table against a plain array */

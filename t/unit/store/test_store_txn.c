@@ -10,7 +10,7 @@
 #include "base/batch.h"
 #include "base/level.h"
 #include "store/command_txn.h"
-#include "store/store_moment.h"
+#include "store/store_snapshot.h"
 #include "store/txn_table.h"
 
 #include "store_fixture.h"
@@ -360,31 +360,32 @@ static void a_moment_has_whole_transactions(void **state)
     fixture_put(fixture, "b", "1");
     assert_int_equal(apply(fixture, 1, TXN_PREPARE, WORDS("+a=2")).status, 0);
     assert_int_equal(apply(fixture, 2, TXN_PREPARE, WORDS("+b=2")).status, 0);
-    struct store_moment *old = store_moment_open(&fixture->replica, 1);
-    assert_true(store_moment_begin(old, NULL, 0));
-    struct store_moment *moment = store_moment_open(&fixture->replica, 1);
-    assert_true(store_moment_begin(moment, &(struct txn_id){ { 1, 2 }, 1 }, 1));
-    assert_true(store_moment_is_locked(moment, fixture->replica, a, b));
-    assert_false(store_moment_is_locked(moment, fixture->replica, b, span_of(NULL, 0)));
-    assert_false(store_moment_is_locked(old, fixture->replica, span_of(NULL, 0), span_of(NULL, 0)));
-    struct store_moment *late = store_moment_open(&fixture->replica, 1);
+    struct store_snapshot *old = store_snapshot_open(&fixture->replica, 1);
+    assert_true(store_snapshot_begin(old, NULL, 0));
+    struct store_snapshot *moment = store_snapshot_open(&fixture->replica, 1);
+    assert_true(store_snapshot_begin(moment, &(struct txn_id){ { 1, 2 }, 1 }, 1));
+    assert_true(store_snapshot_is_locked(moment, fixture->replica, a, b));
+    assert_false(store_snapshot_is_locked(moment, fixture->replica, b, span_of(NULL, 0)));
+    assert_false(
+        store_snapshot_is_locked(old, fixture->replica, span_of(NULL, 0), span_of(NULL, 0)));
+    struct store_snapshot *late = store_snapshot_open(&fixture->replica, 1);
     settle(fixture, 1, TXN_COMMITTED);
     settle(fixture, 2, TXN_COMMITTED);
-    assert_false(store_moment_begin(late, NULL, 0)); /* and what it doesn't know hides nothing */
-    store_moment_close(late);
-    assert_false(store_moment_is_locked(moment, fixture->replica, a, b));
+    assert_false(store_snapshot_begin(late, NULL, 0)); /* and what it doesn't know hides nothing */
+    store_snapshot_close(late);
+    assert_false(store_snapshot_is_locked(moment, fixture->replica, a, b));
     fixture_put(fixture, "a", "3");
     fixture_put(fixture, "b", "3");
-    assert_int_equal(store_moment_get(moment, fixture->replica, a, &record, NULL), 0);
+    assert_int_equal(store_snapshot_get(moment, fixture->replica, a, &record, NULL), 0);
     assert_true(span_equal(record.value, span_of_string("2")));
-    assert_int_equal(store_moment_get(moment, fixture->replica, b, &record, NULL), 0);
+    assert_int_equal(store_snapshot_get(moment, fixture->replica, b, &record, NULL), 0);
     assert_true(span_equal(record.value, span_of_string("1")));
-    store_moment_close(moment);
+    store_snapshot_close(moment);
     fake_env_settle(&fixture->env);
-    assert_int_equal(store_moment_get(old, fixture->replica, a, &record, NULL), 0);
+    assert_int_equal(store_snapshot_get(old, fixture->replica, a, &record, NULL), 0);
     assert_true(span_equal(record.value, span_of_string("1")));
     store_turn_end(fixture->store);
-    store_moment_close(old);
+    store_snapshot_close(old);
 }
 
 int main(void)

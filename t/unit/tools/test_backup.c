@@ -15,7 +15,7 @@
 
 #include "base/mem.h"
 #include "base/name.h"
-#include "tools/backup/backup_keep.h"
+#include "tools/backup/backup_retention.h"
 #include "tools/backup/backup_links.h"
 #include "tools/backup/backup_verify.h"
 
@@ -220,7 +220,7 @@ static void histories_are_read_back(void **state)
     assert_int_equal(verify(fixture, &err), 0);
     for (size_t keep = MOMENTS; keep >= 3; keep /= 2) {
         read_set(fixture, &set);
-        assert_int_equal(backup_keep(&set, keep, &err), 0);
+        assert_int_equal(backup_retain(&set, keep, &err), 0);
         backup_set_fini(&set);
         assert_int_equal(verify(fixture, &err), 0);
         read_set(fixture, &set);

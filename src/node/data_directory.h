@@ -1,11 +1,11 @@
 /* What a data folder holds, for whoever is about to start a node on it. Reads only. */
-#ifndef NODE_DATA_FOLDER_H
-#define NODE_DATA_FOLDER_H
+#ifndef NODE_DATA_DIRECTORY_H
+#define NODE_DATA_DIRECTORY_H
 
 #include "base/err.h"
 #include "env/env.h"
 
-struct data_folder {
+struct data_directory {
     char *name, *cluster; /* the node's and its cluster's */
     char *nodes;          /* "n1=HOST:PORT,…": the cluster's, as the node knew them last */
     size_t node_count;
@@ -14,7 +14,7 @@ struct data_folder {
 };
 
 /* ERR_NOT_FOUND where no cluster was formed yet; else what reading the file gave. *out needs a fini only after 0. */
-int data_folder_read(struct env *env, const char *data, struct data_folder *out, struct err *err);
-void data_folder_fini(struct data_folder *folder);
+int data_directory_read(struct env *env, const char *data, struct data_directory *out, struct err *err);
+void data_directory_fini(struct data_directory *folder);
 
 #endif

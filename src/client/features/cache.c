@@ -1,4 +1,4 @@
-/* Keeping what was read (cairn.h; docs/PROMISES.md says why it is never out of date; the nodes' side is replica/promises.c).
+/* Keeping what was read (cairn.h; docs/PROMISES.md says why it is never out of date; the nodes' side is replica/cache_leases.c).
  *
  * A *folder* is held with every node, as far as they answer. A *kept* answer remembers which nodes had promised to ask before its read began; it is good as long as
  * all but the *spare* ones of them keep that promise: whatever majority commits a change, one of them has a part in it, and has asked here first.
@@ -12,10 +12,10 @@
  *   K3  A node is told that something was dropped when the caller has said so, and not before.
  *   K4  Times are counted from when a question was made, so before any node has heard it.
  *   K5  A folder is left only when whatever was made of its names has ended by itself. */
-#include "client/features/keep.h"
+#include "client/features/cache.h"
 
 #include "base/hashtab.h"
-#include "base/promise.h"
+#include "base/cache_lease.h"
 #include "client/core_private.h"
 
 enum {
@@ -36,15 +36,15 @@ enum {
 };
 
 struct keep_folder {
-    struct core_keep *keep;
+    struct core_cache *keep;
     struct list link; /* in keep->folders */
     struct cairn_kept *kepts;
     uint64_t hash;
     uint64_t nodes, asked; /* by slot: hold it with us; are being asked to */
     uint64_t used_us;
-    uint64_t left_us; /* nothing new is kept since; 0: it is in use */
+    uint64_t left_us;                        /* nothing new is kept since; 0: it is in use */
     uint64_t barred_until_us, barred_for_us; /* not to be held; the last time for so long */
-    uint32_t drops; /* since it was looked at last */
+    uint32_t drops;                          /* since it was looked at last */
     uint64_t doubted_at; /* keep->asked when a name in it was last read while in doubt */
     size_t size;
     uint8_t bytes[];
@@ -55,7 +55,7 @@ struct doubt {
 };
 
 struct keep_node {
-    struct core_keep *keep;
+    struct core_cache *keep;
     uint64_t id; /* 0: the slot is free */
     struct question question, hold;
     struct timer timer;
@@ -64,7 +64,7 @@ struct keep_node {
     uint64_t heard, dropped;
     uint64_t retry_us; /* not to be asked before */
     uint32_t spare;
-    struct hashtab doubted; /* K2: name → how often; PROMISE_ALL is one */
+    struct hashtab doubted; /* K2: name → how often; CACHE_LEASE_ALL is one */
     struct doubt *doubts;   /* the same by number, from first_doubt on */
     size_t first_doubt, doubt_count, doubt_capacity;
     struct buf muted; /* names that it is to be told of, u64 each */
@@ -72,14 +72,15 @@ struct keep_node {
 
 /* A read of many names that is under way. Which they are isn't known before they come, so it remembers what it would be wrong to keep. */
 struct cairn_listing {
-    struct core_keep *keep;
+    struct core_cache *keep;
     struct list link;           /* in keep->listings */
     struct keep_folder *folder; /* NULL: nothing that it shows may be kept any more */
     uint64_t nodes;             /* K1 */
-    struct hashtab doubted;     /* K2: name → nodes that don't count for it. All: it has changed since */
+    struct hashtab
+        doubted; /* K2: name → nodes that don't count for it. All: it has changed since */
 };
 
-struct core_keep {
+struct core_cache {
     struct core *core;
     struct cairn_keep_events events;
     void *arg;
@@ -102,7 +103,7 @@ static void node_hold(struct keep_node *node);
 
 /* --- What is kept */
 
-static void unlink_kept(struct core_keep *keep, struct cairn_kept *kept)
+static void unlink_kept(struct core_cache *keep, struct cairn_kept *kept)
 {
     if (!kept->folder) {
         return;
@@ -123,7 +124,7 @@ struct name_head {
     struct cairn_kept *first;
 };
 
-static void forget_name(struct core_keep *keep, uint64_t name)
+static void forget_name(struct core_cache *keep, uint64_t name)
 {
     struct name_head *head = hashtab_find(&keep->by_name, name);
     if (head && !head->first) {
@@ -131,7 +132,7 @@ static void forget_name(struct core_keep *keep, uint64_t name)
     }
 }
 
-static bool link_kept(struct core_keep *keep, struct cairn_kept *kept, struct keep_folder *folder,
+static bool link_kept(struct core_cache *keep, struct cairn_kept *kept, struct keep_folder *folder,
                       uint64_t name)
 {
     struct mem_gate *gate = keep->core->gate;
@@ -160,7 +161,7 @@ static bool link_kept(struct core_keep *keep, struct cairn_kept *kept, struct ke
     return true;
 }
 
-void core_keep_forget(struct core_keep *keep, struct cairn_kept *kept)
+void core_cache_forget(struct core_cache *keep, struct cairn_kept *kept)
 {
     uint64_t name = kept->name;
     if (kept->folder) {
@@ -206,14 +207,14 @@ static void count_drop(struct keep_folder *folder)
     }
 }
 
-static void drop_kept(struct core_keep *keep, struct cairn_kept *kept)
+static void drop_kept(struct core_cache *keep, struct cairn_kept *kept)
 {
     count_drop(kept->folder);
-    core_keep_forget(keep, kept);
+    core_cache_forget(keep, kept);
     keep->events.drop(keep->arg, kept);
 }
 
-static void drop_name(struct core_keep *keep, uint64_t name)
+static void drop_name(struct core_cache *keep, uint64_t name)
 {
     struct name_head *head;
     while ((head = hashtab_find(&keep->by_name, name)) && head->first) {
@@ -222,7 +223,7 @@ static void drop_name(struct core_keep *keep, uint64_t name)
 }
 
 /* What doesn't hang on what lies below the name stays. */
-static void drop_below(struct core_keep *keep, uint64_t name)
+static void drop_below(struct core_cache *keep, uint64_t name)
 {
     const struct name_head *head = hashtab_find(&keep->by_name, name);
     struct cairn_kept *kept = head ? head->first : NULL;
@@ -235,7 +236,7 @@ static void drop_below(struct core_keep *keep, uint64_t name)
     }
 }
 
-static void drop_all(struct core_keep *keep)
+static void drop_all(struct core_cache *keep)
 {
     LIST_FOR(at, &keep->folders)
     {
@@ -261,12 +262,12 @@ static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t 
 }
 
 /* The name changes, or all do. */
-static void doubt_listings(struct core_keep *keep, uint64_t name)
+static void doubt_listings(struct core_cache *keep, uint64_t name)
 {
     LIST_FOR(at, &keep->listings)
     {
         struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
-        if (name == PROMISE_ALL) {
+        if (name == CACHE_LEASE_ALL) {
             void_listing(listing);
         } else if (listing->folder) {
             doubt_listed(listing, name, UINT64_MAX);
@@ -312,12 +313,12 @@ static void settle_doubts(struct keep_node *node, uint64_t number)
 }
 
 /* Of these nodes those to which the name isn't in doubt. */
-static uint64_t without_doubts(const struct core_keep *keep, uint64_t nodes, uint64_t name)
+static uint64_t without_doubts(const struct core_cache *keep, uint64_t nodes, uint64_t name)
 {
     for (size_t i = 0; nodes >> i && i < LIMIT_NODES; i++) {
         const struct hashtab *doubted = &keep->nodes[i].doubted;
         bool is_doubtful = doubted->count > 0 &&
-                           (hashtab_find(doubted, name) || hashtab_find(doubted, PROMISE_ALL));
+                           (hashtab_find(doubted, name) || hashtab_find(doubted, CACHE_LEASE_ALL));
         nodes &= ~((uint64_t)is_doubtful << i);
     }
     return nodes;
@@ -385,7 +386,7 @@ static void node_end(struct keep_node *node)
     node->id = 0;
 }
 
-static struct keep_node *find_node(struct core_keep *keep, uint64_t id)
+static struct keep_node *find_node(struct core_cache *keep, uint64_t id)
 {
     for (size_t i = 0; i < LIMIT_NODES; i++) {
         if (keep->nodes[i].id == id) {
@@ -396,7 +397,7 @@ static struct keep_node *find_node(struct core_keep *keep, uint64_t id)
 }
 
 /* The cluster has other nodes. */
-static void follow_topology(struct core_keep *keep)
+static void follow_topology(struct core_cache *keep)
 {
     const struct topology *topology = keep->core->topology;
     if (!topology || keep->epoch == topology->epoch) {
@@ -458,7 +459,7 @@ static void node_ask(struct keep_node *node)
         node_retry(node, link ? node->retry_us - core->now_us : AGAIN_US);
         return;
     }
-    timer_set(core, &node->timer, core->now_us + PROMISE_WAIT_US + SLACK_US);
+    timer_set(core, &node->timer, core->now_us + CACHE_LEASE_WAIT_US + SLACK_US);
     question_ask(core, &node->question, link);
 }
 
@@ -471,7 +472,7 @@ static void node_timer_fired(struct core *core, struct timer *timer)
 /* Nobody is asked any more when this name is touched below: nothing is kept that hangs on it. */
 static void mute(struct keep_node *node, uint64_t name)
 {
-    struct core_keep *keep = node->keep;
+    struct core_cache *keep = node->keep;
     struct mem_gate *gate = keep->core->gate;
     if (keep->muted.count >= MUTED_MAX || !buf_try_reserve(&node->muted, gate, 8) ||
         !hashtab_try_reserve(&keep->muted, gate)) {
@@ -484,12 +485,12 @@ static void mute(struct keep_node *node, uint64_t name)
 /* False: there is no memory to remember it. */
 static bool take_name(struct keep_node *node, uint64_t number, uint64_t name)
 {
-    struct core_keep *keep = node->keep;
-    doubt_listings(keep, name & ~PROMISE_BELOW);
-    if (name == PROMISE_ALL) {
+    struct core_cache *keep = node->keep;
+    doubt_listings(keep, name & ~CACHE_LEASE_BELOW);
+    if (name == CACHE_LEASE_ALL) {
         drop_all(keep);
-    } else if (name & PROMISE_BELOW) {
-        name &= ~PROMISE_BELOW;
+    } else if (name & CACHE_LEASE_BELOW) {
+        name &= ~CACHE_LEASE_BELOW;
         drop_below(keep, name);
         mute(node, name);
         if (hashtab_find(&keep->muted, name)) {
@@ -503,13 +504,13 @@ static bool take_name(struct keep_node *node, uint64_t number, uint64_t name)
 
 static void take_promise(struct keep_node *node, const Cairn__V1__PromiseResponse *response)
 {
-    struct core_keep *keep = node->keep;
+    struct core_cache *keep = node->keep;
     if (response->reign != node->reign) {
         node_unhold(node);
         node_forget(node);
         node->reign = response->reign;
     }
-    node->until_us = node->sent_us + PROMISE_TRUSTED_US;
+    node->until_us = node->sent_us + CACHE_LEASE_TRUSTED_US;
     node->spare = response->spare;
     bool is_noted = true;
     for (size_t at = 0; at + 8 <= response->names.len; at += 8) {
@@ -564,7 +565,7 @@ static int promise_answered(struct core *core, struct question *question, const 
     return 0;
 }
 
-void core_keep_dropped(struct core_keep *keep, uint64_t ticket, uint64_t now_us)
+void core_cache_dropped(struct core_cache *keep, uint64_t ticket, uint64_t now_us)
 {
     struct keep_node *node = &keep->nodes[ticket % LIMIT_NODES];
     uint64_t number = ticket >> 6;
@@ -595,7 +596,7 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
     {
         struct keep_folder *folder = container_of(at, struct keep_folder, link);
         struct buf *out = &names[folder->left_us != 0];
-        if (count == PROMISE_FOLDERS_MAX) {
+        if (count == CACHE_LEASE_DIRECTORIES_MAX) {
             break;
         }
         if (is_missing(folder, bit_of(node)) &&
@@ -627,7 +628,7 @@ static void free_folder(struct keep_folder *folder)
 static int hold_answered(struct core *core, struct question *question, const struct frame *frame)
 {
     struct keep_node *node = container_of(question, struct keep_node, hold);
-    struct core_keep *keep = node->keep;
+    struct core_cache *keep = node->keep;
     uint64_t bit = bit_of(node);
     bool is_well = frame && frame->status == 0;
     LIST_FOR_SAFE(at, &keep->folders)
@@ -649,7 +650,7 @@ static int hold_answered(struct core *core, struct question *question, const str
 /* Folders that it doesn't hold, or is to hold no more. */
 static void node_hold(struct keep_node *node)
 {
-    const struct core_keep *keep = node->keep;
+    const struct core_cache *keep = node->keep;
     struct link *link = link_of(node);
     if (node->reign == 0 || node->hold.link || !link) {
         return;
@@ -663,7 +664,7 @@ static void node_hold(struct keep_node *node)
     }
 }
 
-static struct keep_folder *get_folder(struct core_keep *keep, struct span name)
+static struct keep_folder *get_folder(struct core_cache *keep, struct span name)
 {
     uint64_t hash = promise_folder(name);
     struct mem_gate *gate = keep->core->gate;
@@ -696,17 +697,17 @@ static struct keep_folder *get_folder(struct core_keep *keep, struct span name)
 /* K5: until then whoever writes asks, and what is kept of it is dropped as usual. */
 static void look_at_folder(struct keep_folder *folder)
 {
-    struct core_keep *keep = folder->keep;
+    struct core_cache *keep = folder->keep;
     uint64_t now_us = keep->core->now_us;
     folder->drops = 0;
     if (folder->left_us == 0 && now_us - folder->used_us > UNUSED_US) {
         leave(folder);
     }
-    if (folder->left_us == 0 || now_us - folder->left_us <= PROMISE_US) {
+    if (folder->left_us == 0 || now_us - folder->left_us <= CACHE_LEASE_US) {
         return;
     }
     while (folder->kepts) {
-        core_keep_forget(keep, folder->kepts);
+        core_cache_forget(keep, folder->kepts);
     }
     if (folder->nodes == 0 && folder->asked == 0 && now_us >= folder->barred_until_us) {
         free_folder(folder);
@@ -715,7 +716,7 @@ static void look_at_folder(struct keep_folder *folder)
 
 static void keep_timer_fired(struct core *core, struct timer *timer)
 {
-    struct core_keep *keep = container_of(timer, struct core_keep, timer);
+    struct core_cache *keep = container_of(timer, struct core_cache, timer);
     follow_topology(keep);
     LIST_FOR_SAFE(at, &keep->folders)
     {
@@ -731,12 +732,12 @@ static void keep_timer_fired(struct core *core, struct timer *timer)
     }
 }
 
-void core_keep_stand(struct core_keep *keep, uint32_t drops_max)
+void core_cache_stand(struct core_cache *keep, uint32_t drops_max)
 {
     keep->drops_max = drops_max;
 }
 
-void core_keep_leave(struct core_keep *keep, struct span name, uint64_t now_us)
+void core_cache_leave(struct core_cache *keep, struct span name, uint64_t now_us)
 {
     struct keep_folder *folder = hashtab_find(&keep->by_folder, promise_folder(name));
     keep->core->now_us = now_us > keep->core->now_us ? now_us : keep->core->now_us;
@@ -749,7 +750,7 @@ void core_keep_leave(struct core_keep *keep, struct span name, uint64_t now_us)
 /* --- Reads */
 
 /* So many nodes must stand by a kept answer. */
-static size_t count_needed(const struct core_keep *keep)
+static size_t count_needed(const struct core_cache *keep)
 {
     size_t count = keep->core->topology ? keep->core->topology->node_count : 0;
     size_t spare = count;
@@ -763,7 +764,7 @@ static size_t count_needed(const struct core_keep *keep)
 }
 
 /* When fewer of these nodes than that are left. */
-static uint64_t find_end(const struct core_keep *keep, uint64_t nodes)
+static uint64_t find_end(const struct core_cache *keep, uint64_t nodes)
 {
     uint64_t ends[LIMIT_NODES];
     size_t count = 0, needed = count_needed(keep);
@@ -782,7 +783,7 @@ static uint64_t find_end(const struct core_keep *keep, uint64_t nodes)
 }
 
 /* The folder that something is to be kept of, held where that is possible; NULL: it is left. */
-static struct keep_folder *use_folder(struct core_keep *keep, struct span name, uint64_t now_us)
+static struct keep_folder *use_folder(struct core_cache *keep, struct span name, uint64_t now_us)
 {
     struct core *core = keep->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
@@ -793,7 +794,7 @@ static struct keep_folder *use_folder(struct core_keep *keep, struct span name, 
     }
     folder->used_us = core->now_us;
     if (folder->left_us != 0 && folder->nodes == 0 && core->now_us >= folder->barred_until_us &&
-        core->now_us - folder->left_us > PROMISE_US) {
+        core->now_us - folder->left_us > CACHE_LEASE_US) {
         folder->left_us = 0; /* held anew */
     }
     if (folder->left_us != 0) {
@@ -808,18 +809,18 @@ static struct keep_folder *use_folder(struct core_keep *keep, struct span name, 
 }
 
 /* False: there is no memory. */
-static bool relink_kept(struct core_keep *keep, struct cairn_kept *kept, struct keep_folder *folder,
-                        uint64_t name)
+static bool relink_kept(struct core_cache *keep, struct cairn_kept *kept,
+                        struct keep_folder *folder, uint64_t name)
 {
     if (kept->folder == folder && kept->name == name) {
         return true;
     }
-    core_keep_forget(keep, kept);
+    core_cache_forget(keep, kept);
     return link_kept(keep, kept, folder, name);
 }
 
-uint64_t core_keep_begin(struct core_keep *keep, struct cairn_kept *kept, struct span folder_name,
-                         struct span name, uint64_t now_us)
+uint64_t core_cache_begin(struct core_cache *keep, struct cairn_kept *kept, struct span folder_name,
+                          struct span name, uint64_t now_us)
 {
     struct core *core = keep->core;
     struct keep_folder *folder = use_folder(keep, folder_name, now_us);
@@ -841,14 +842,14 @@ uint64_t core_keep_begin(struct core_keep *keep, struct cairn_kept *kept, struct
     return kept->turn = ++keep->turns;
 }
 
-bool core_keep_came(struct core_keep *keep, struct cairn_kept *kept, uint64_t turn,
-                    bool depends_below)
+bool core_cache_came(struct core_cache *keep, struct cairn_kept *kept, uint64_t turn,
+                     bool depends_below)
 {
     if (!kept->folder || kept->turn != turn) {
         return false; /* dropped meanwhile, or read anew */
     }
     if (depends_below && hashtab_find(&keep->muted, kept->name)) {
-        core_keep_forget(keep, kept);
+        core_cache_forget(keep, kept);
         return false;
     }
     kept->has_come = true;
@@ -856,7 +857,7 @@ bool core_keep_came(struct core_keep *keep, struct cairn_kept *kept, uint64_t tu
     return true;
 }
 
-struct cairn_listing *core_keep_list(struct core_keep *keep, struct span name, uint64_t now_us)
+struct cairn_listing *core_cache_list(struct core_cache *keep, struct span name, uint64_t now_us)
 {
     struct keep_folder *folder = use_folder(keep, name, now_us);
     struct cairn_listing *listing = folder && find_end(keep, folder->nodes) > keep->core->now_us
@@ -873,7 +874,7 @@ struct cairn_listing *core_keep_list(struct core_keep *keep, struct span name, u
         uint64_t doubted;
         for (size_t at = 0;
              listing->folder && hashtab_next(&keep->nodes[i].doubted, &at, &doubted);) {
-            if (doubted == PROMISE_ALL) {
+            if (doubted == CACHE_LEASE_ALL) {
                 listing->nodes &= ~(1ull << i);
             } else {
                 doubt_listed(listing, doubted, 1ull << i);
@@ -883,10 +884,10 @@ struct cairn_listing *core_keep_list(struct core_keep *keep, struct span name, u
     return listing;
 }
 
-bool core_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, struct span name,
-                      bool depends_below, uint64_t now_us)
+bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *kept, struct span name,
+                       bool depends_below, uint64_t now_us)
 {
-    struct core_keep *keep = listing->keep;
+    struct core_cache *keep = listing->keep;
     uint64_t hash = promise_name(name);
     if (!listing->folder || (depends_below && hashtab_find(&keep->muted, hash))) {
         return false;
@@ -902,7 +903,7 @@ bool core_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, st
     return true;
 }
 
-void core_keep_list_end(struct cairn_listing *listing)
+void core_cache_list_end(struct cairn_listing *listing)
 {
     if (listing) {
         list_remove(&listing->link);
@@ -911,8 +912,8 @@ void core_keep_list_end(struct cairn_listing *listing)
     }
 }
 
-uint64_t core_keep_left_us(const struct core_keep *keep, const struct cairn_kept *kept,
-                           uint64_t now_us)
+uint64_t core_cache_left_us(const struct core_cache *keep, const struct cairn_kept *kept,
+                            uint64_t now_us)
 {
     if (!kept->folder || !kept->has_come || kept->folder->left_us != 0) {
         return 0;
@@ -924,10 +925,10 @@ uint64_t core_keep_left_us(const struct core_keep *keep, const struct cairn_kept
 
 /* --- Beginning and end */
 
-int core_keep_open(struct core *core, const struct cairn_keep_events *events, void *arg,
-                   uint64_t now_us, struct core_keep **out)
+int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg,
+                    uint64_t now_us, struct core_cache **out)
 {
-    struct core_keep *keep = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_keep);
+    struct core_cache *keep = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_cache);
     if (!keep || !timers_reserve(core, LIMIT_NODES + 1)) {
         mem_free(keep);
         return core->keep ? ERR_USAGE : ERR_NO_MEMORY;
@@ -955,7 +956,7 @@ int core_keep_open(struct core *core, const struct cairn_keep_events *events, vo
     return 0;
 }
 
-void core_keep_end(struct core_keep *keep)
+void core_cache_end(struct core_cache *keep)
 {
     keep->is_ending = true;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
@@ -965,7 +966,7 @@ void core_keep_end(struct core_keep *keep)
     }
 }
 
-void core_keep_close(struct core_keep *keep)
+void core_cache_close(struct core_cache *keep)
 {
     if (!keep) {
         return;
@@ -973,12 +974,12 @@ void core_keep_close(struct core_keep *keep)
     struct core *core = keep->core;
     core->keep = NULL;
     while (!list_is_empty(&keep->listings)) {
-        core_keep_list_end(container_of(keep->listings.next, struct cairn_listing, link));
+        core_cache_list_end(container_of(keep->listings.next, struct cairn_listing, link));
     }
     while (!list_is_empty(&keep->folders)) {
         struct keep_folder *folder = container_of(keep->folders.next, struct keep_folder, link);
         while (folder->kepts) {
-            core_keep_forget(keep, folder->kepts);
+            core_cache_forget(keep, folder->kepts);
         }
         free_folder(folder);
     }

@@ -28,7 +28,7 @@ static struct topology_node *find_named(struct order *order, const char *name)
 /* --- What partitions would suffer */
 
 /* A group can let a member go only where most of the others answer: else nothing of it could be read or written, nor its members changed again. */
-int orders_judge_leave(const struct node *node, uint64_t id, struct err *err)
+int admin_check_leave(const struct node *node, uint64_t id, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
     for (size_t i = 0; i < topology->partition_count; i++) {
@@ -90,8 +90,7 @@ static int judge_emptied(struct order *order)
             continue;
         }
         takes_copies |= node_is_connected(order->node, now->nodes[i].id);
-        if (orders_judge_leave(order->node, now->nodes[i].id, order->err) != 0 &&
-            warn(order) != 0) {
+        if (admin_check_leave(order->node, now->nodes[i].id, order->err) != 0 && warn(order) != 0) {
             return order->err->code;
         }
     }
@@ -238,8 +237,8 @@ static int plan(struct order *order, bool is_by_hand)
     uint64_t *sizes = balance_sizes(order->node);
     int status = is_by_hand ? take_move(order) : take_weights(order, sizes);
     if (status == 0) {
-        orders_tell_plan(order->node, &order->changed, sizes, order->asked->wants_json,
-                         order->text);
+        admin_report_plan(order->node, &order->changed, sizes, order->asked->wants_json,
+                          order->text);
     }
     mem_free(sizes);
     return status;
@@ -276,7 +275,7 @@ static int change(struct order *order)
     }
 }
 
-int orders_take(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *text, struct err *err)
+int admin_handle(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *text, struct err *err)
 {
     struct node *node = ctx;
     const struct topology *topology = node->groups.topology;

@@ -1,4 +1,4 @@
-/* See lookup.h.
+/* See resolver.h.
  *
  * getaddrinfo waits for name servers, by default 5 s for each and twice, and nothing can end it. cairn.h promises its users that no
  * call outlasts its timeout and that event-driven calls never wait; and no threads, for hosts that can't bear them: because of signals
@@ -13,7 +13,7 @@
  * An address is kept as long as it works. After LOOKUP_FRESH_US, and when a connection failed, the name is looked up again, while the
  * old addresses are still used: a node that moved is found one attempt later, and a dead name server harms nobody who knows
  * the way. */
-#include "client/transport/lookup.h"
+#include "client/transport/resolver.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -42,7 +42,7 @@ struct question {
 struct answer {
     int code; /* EAI_… */
     size_t count;
-    struct address addresses[LOOKUP_ADDRESSES_MAX];
+    struct address addresses[RESOLVER_ADDRESSES_MAX];
 };
 
 /* --- Asking the system */
@@ -73,7 +73,7 @@ static void ask_system(const char *name, int flags, struct answer *out)
     if (out->code) {
         return;
     }
-    for (const struct addrinfo *at = found; at && out->count < LOOKUP_ADDRESSES_MAX;
+    for (const struct addrinfo *at = found; at && out->count < RESOLVER_ADDRESSES_MAX;
          at = at->ai_next) {
         answer_add(out, at->ai_addr);
     }
@@ -116,7 +116,7 @@ static void host_ask(struct host *host, uint64_t now_us)
         mem_free(question);
         return;
     }
-    strcpy(question->name, host->name); /* lookup_find judged its size */
+    strcpy(question->name, host->name); /* resolver_find judged its size */
     question->fd = pair[1];
     if (!question_start(question)) {
         host->trouble = "no thread to look up the name";
@@ -150,7 +150,7 @@ static void host_learn(struct host *host, const struct answer *answer)
     }
 }
 
-void lookup_take(struct host *host)
+void resolver_take(struct host *host)
 {
     struct answer answer = { .code = EAI_SYSTEM };
     if (recv(host->fd, &answer, sizeof answer, MSG_DONTWAIT) != sizeof answer) {
@@ -161,23 +161,23 @@ void lookup_take(struct host *host)
     host_learn(host, &answer);
 }
 
-void lookup_doubt(struct host *host)
+void resolver_doubt(struct host *host)
 {
     host->was_refused = true;
 }
 
 /* --- The table */
 
-void lookup_init(struct lookup *lookup)
+void resolver_init(struct resolver *resolver)
 {
-    list_init(&lookup->hosts);
-    lookup->count = 0;
+    list_init(&resolver->hosts);
+    resolver->count = 0;
 }
 
-static void host_free(struct lookup *lookup, struct host *host)
+static void host_free(struct resolver *resolver, struct host *host)
 {
     list_remove(&host->node);
-    lookup->count--;
+    resolver->count--;
     if (host->fd >= 0) {
         close(host->fd);
     }
@@ -185,27 +185,27 @@ static void host_free(struct lookup *lookup, struct host *host)
     mem_free(host);
 }
 
-void lookup_fini(struct lookup *lookup)
+void resolver_fini(struct resolver *resolver)
 {
-    while (!list_is_empty(&lookup->hosts)) {
-        host_free(lookup, container_of(lookup->hosts.next, struct host, node));
+    while (!list_is_empty(&resolver->hosts)) {
+        host_free(resolver, container_of(resolver->hosts.next, struct host, node));
     }
 }
 
 /* Nodes may come and go under new names for years. */
-static void lookup_make_room(struct lookup *lookup)
+static void lookup_make_room(struct resolver *resolver)
 {
-    LIST_FOR(node, &lookup->hosts)
+    LIST_FOR(node, &resolver->hosts)
     {
         struct host *host = container_of(node, struct host, node);
-        if (lookup->count >= LOOKUP_HOSTS_MAX && host->users == 0 && host->fd < 0) {
-            host_free(lookup, host);
+        if (resolver->count >= LOOKUP_HOSTS_MAX && host->users == 0 && host->fd < 0) {
+            host_free(resolver, host);
             return;
         }
     }
 }
 
-static struct host *host_new(struct lookup *lookup, const char *name)
+static struct host *host_new(struct resolver *resolver, const char *name)
 {
     size_t size = strlen(name) + 1;
     struct host *host = MEM_TRY_NEW(NULL, struct host);
@@ -224,23 +224,24 @@ static struct host *host_new(struct lookup *lookup, const char *name)
         host_learn(host, &answer);
         host->is_numeric = true;
     }
-    list_append(&lookup->hosts, &host->node);
-    lookup->count++;
+    list_append(&resolver->hosts, &host->node);
+    resolver->count++;
     return host;
 }
 
-struct host *lookup_find(struct lookup *lookup, const char *name, uint64_t now_us, bool *is_asked)
+struct host *resolver_find(struct resolver *resolver, const char *name, uint64_t now_us,
+                           bool *is_asked)
 {
     struct host *host = NULL;
-    LIST_FOR(node, &lookup->hosts)
+    LIST_FOR(node, &resolver->hosts)
     {
         struct host *one = container_of(node, struct host, node);
         host = strcmp(one->name, name) == 0 ? one : host;
     }
     *is_asked = false;
     if (!host) {
-        lookup_make_room(lookup);
-        host = host_new(lookup, name);
+        lookup_make_room(resolver);
+        host = host_new(resolver, name);
     }
     if (!host || host->is_numeric || host->fd >= 0) {
         return host;
@@ -254,9 +255,9 @@ struct host *lookup_find(struct lookup *lookup, const char *name, uint64_t now_u
     return host;
 }
 
-struct host *lookup_find_fd(const struct lookup *lookup, int fd)
+struct host *resolver_find_fd(const struct resolver *resolver, int fd)
 {
-    LIST_FOR(node, &lookup->hosts)
+    LIST_FOR(node, &resolver->hosts)
     {
         struct host *host = container_of(node, struct host, node);
         if (host->fd == fd) {

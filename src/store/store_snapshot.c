@@ -1,4 +1,4 @@
-/* Moments (store_moment.h).
+/* Moments (store_snapshot.h).
  *
  * Each has an overlay for each of its replicas, with keys as they were: `kept`. A change leaves the old record in the newest open moment only. Who reads
  * an older one looks into its own overlay, then into those of the newer ones, then where everybody reads.
@@ -11,7 +11,7 @@
  * Invariants
  *   M1  A key that has changed since a moment stands in its overlay or in that of a newer one: the first that has it, from there on, says what it was.
  *       Where that can't be kept, the moment is lost, and all older ones with it.
- *   M2  What a transaction writes that belongs to a moment (store_moment_begin) is no change since: its keys were locked from before the moment until it
+ *   M2  What a transaction writes that belongs to a moment (store_snapshot_begin) is no change since: its keys were locked from before the moment until it
  *       was settled. Older moments to which it doesn't belong keep what was there.
  *   M3  The oldest moment is open.
  *   M4  A moment that has not begun keeps nothing: nobody knows yet which transactions belong to it, and older ones look into it.
@@ -31,14 +31,14 @@ enum {
 
 struct moment_part {
     struct list link; /* in the replica's moments, oldest first */
-    struct store_moment *moment;
+    struct store_snapshot *moment;
     struct store_replica *replica; /* NULL: M6 */
     struct overlay *kept;          /* NULL: nothing */
     struct expiry_table ended;     /* M5 */
     uint64_t applied;              /* what the replica held then: all up to this entry */
 };
 
-struct store_moment {
+struct store_snapshot {
     struct list link; /* in the store's moments, oldest first, or in its old ones */
     struct store *store;
     struct generation *generation; /* of what was kept; NULL: nothing was */
@@ -61,7 +61,7 @@ static struct moment_part *part_of(struct list *link)
 
 /* --- Ending */
 
-static void free_moment(struct store_moment *moment)
+static void free_moment(struct store_snapshot *moment)
 {
     for (size_t i = 0; i < moment->part_count; i++) {
         expiry_table_fini(&moment->parts[i].ended);
@@ -76,7 +76,7 @@ static void tidy_soon(struct store *store)
 }
 
 /* Nobody looks into it any more. */
-static void let_go(struct store_moment *moment)
+static void let_go(struct store_snapshot *moment)
 {
     struct store *store = moment->store;
     for (size_t i = 0; i < moment->part_count; i++) {
@@ -97,7 +97,8 @@ static void let_go(struct store_moment *moment)
 static void drop_closed(struct store *store)
 {
     while (!list_is_empty(&store->moments)) {
-        struct store_moment *oldest = container_of(store->moments.next, struct store_moment, link);
+        struct store_snapshot *oldest =
+            container_of(store->moments.next, struct store_snapshot, link);
         if (!oldest->is_closed) {
             break;
         }
@@ -106,12 +107,13 @@ static void drop_closed(struct store *store)
 }
 
 /* With all that are older: they look into it. */
-static void lose(struct store_moment *moment)
+static void lose(struct store_snapshot *moment)
 {
     struct store *store = moment->store;
     bool is_last = false;
     while (!is_last) {
-        struct store_moment *oldest = container_of(store->moments.next, struct store_moment, link);
+        struct store_snapshot *oldest =
+            container_of(store->moments.next, struct store_snapshot, link);
         is_last = oldest == moment;
         store->stats.moments_lost += !oldest->is_closed;
         oldest->is_lost = true;
@@ -124,11 +126,11 @@ static void keep_within_bounds(struct store *store)
 {
     while (store->moment_bytes > store->config.moment_bytes_max ||
            store->moment_count > MOMENTS_MAX) {
-        lose(container_of(store->moments.next, struct store_moment, link));
+        lose(container_of(store->moments.next, struct store_snapshot, link));
     }
 }
 
-void store_moments_forget(struct store_replica *replica)
+void store_snapshots_forget(struct store_replica *replica)
 {
     struct list *link;
     while ((link = list_take_first(&replica->moments))) {
@@ -144,7 +146,7 @@ void store_moments_forget(struct store_replica *replica)
 static bool make_room(struct moment_part *part, struct span key, size_t value_size,
                       struct overlay_place *place)
 {
-    struct store_moment *moment = part->moment;
+    struct store_snapshot *moment = part->moment;
     if (!moment->generation) {
         moment->generation = generation_new(env_gate(moment->store->config.env, MEM_STORE));
         if (!moment->generation) {
@@ -219,7 +221,7 @@ static bool put_flushed(struct moment_part *part, struct span key)
     return put(part, key, &entry, &record.attributes);
 }
 
-static bool has_txn(const struct store_moment *moment, const struct txn_id *id)
+static bool has_txn(const struct store_snapshot *moment, const struct txn_id *id)
 {
     for (size_t i = 0; id && i < moment->txn_count; i++) {
         if (txn_id_equal(&moment->txns[i], id)) {
@@ -237,7 +239,7 @@ static struct moment_part *find_keeper(const struct store_replica *replica, stru
         if (overlay_find(part->kept, key)) {
             return NULL;
         }
-        struct store_moment *moment = part->moment;
+        struct store_snapshot *moment = part->moment;
         moment->is_too_late = !moment->has_begun; /* M4 */
         if (moment->has_begun && !moment->is_closed && !has_txn(moment, replica->settling)) {
             return part; /* M2 */
@@ -246,8 +248,8 @@ static struct moment_part *find_keeper(const struct store_replica *replica, stru
     return NULL;
 }
 
-void store_moment_keep(struct store_replica *replica, const struct overlay_node *active,
-                       struct span key)
+void store_snapshot_keep(struct store_replica *replica, const struct overlay_node *active,
+                         struct span key)
 {
     struct moment_part *keeper = find_keeper(replica, key);
     if (!keeper) {
@@ -263,7 +265,7 @@ void store_moment_keep(struct store_replica *replica, const struct overlay_node 
 /* --- Tidying */
 
 /* Copies into the moments before what they lack. True: that was all, or (*is_starved) there is no memory now. */
-static bool merge_some(struct store_moment *moment, size_t *budget, bool *is_starved)
+static bool merge_some(struct store_snapshot *moment, size_t *budget, bool *is_starved)
 {
     for (; moment->part < moment->part_count; moment->part++) {
         struct moment_part *part = &moment->parts[moment->part];
@@ -289,11 +291,11 @@ static bool merge_some(struct store_moment *moment, size_t *budget, bool *is_sta
 }
 
 /* The oldest one that is closed; all before it are open. */
-static struct store_moment *first_closed(struct store *store)
+static struct store_snapshot *first_closed(struct store *store)
 {
     LIST_FOR(link, &store->moments)
     {
-        struct store_moment *moment = container_of(link, struct store_moment, link);
+        struct store_snapshot *moment = container_of(link, struct store_snapshot, link);
         if (moment->is_closed) {
             return moment;
         }
@@ -307,7 +309,8 @@ static bool free_some(struct store *store)
     if (list_is_empty(&store->old_moments)) {
         return true;
     }
-    struct store_moment *moment = container_of(store->old_moments.next, struct store_moment, link);
+    struct store_snapshot *moment =
+        container_of(store->old_moments.next, struct store_snapshot, link);
     if (generation_release(moment->generation, TIDY_KEYS)) {
         moment->generation = NULL;
         list_remove(&moment->link);
@@ -319,12 +322,12 @@ static bool free_some(struct store *store)
     return list_is_empty(&store->old_moments);
 }
 
-void store_moments_tidy(struct env_timer *timer)
+void store_snapshots_tidy(struct env_timer *timer)
 {
     struct store *store = container_of(timer, struct store, moment_timer);
     size_t budget = TIDY_KEYS;
     bool is_starved = false;
-    struct store_moment *closed = first_closed(store);
+    struct store_snapshot *closed = first_closed(store);
     while (closed && !is_starved && merge_some(closed, &budget, &is_starved)) {
         if (!is_starved) {
             let_go(closed);
@@ -337,13 +340,13 @@ void store_moments_tidy(struct env_timer *timer)
     }
 }
 
-void store_moments_fini(struct store *store)
+void store_snapshots_fini(struct store *store)
 {
     env_timer_stop(store->config.env, &store->moment_timer);
     CHECK(list_is_empty(&store->moments));
     struct list *node;
     while ((node = list_take_first(&store->old_moments))) {
-        struct store_moment *moment = container_of(node, struct store_moment, link);
+        struct store_snapshot *moment = container_of(node, struct store_snapshot, link);
         generation_free(moment->generation);
         free_moment(moment);
     }
@@ -365,11 +368,11 @@ static bool note_ended(void *ctx, const struct expiry *expiry)
     return expiry->is_gone;
 }
 
-struct store_moment *store_moment_open(struct store_replica *const *replicas, size_t count)
+struct store_snapshot *store_snapshot_open(struct store_replica *const *replicas, size_t count)
 {
     struct store *store = replicas[0]->store;
-    struct store_moment *moment = mem_try_zalloc(env_gate(store->config.env, MEM_STORE),
-                                                 sizeof *moment + count * sizeof *moment->parts);
+    struct store_snapshot *moment = mem_try_zalloc(env_gate(store->config.env, MEM_STORE),
+                                                   sizeof *moment + count * sizeof *moment->parts);
     if (!moment) {
         return NULL;
     }
@@ -395,7 +398,7 @@ struct store_moment *store_moment_open(struct store_replica *const *replicas, si
     return moment;
 }
 
-bool store_moment_begin(struct store_moment *moment, const struct txn_id *ids, size_t count)
+bool store_snapshot_begin(struct store_snapshot *moment, const struct txn_id *ids, size_t count)
 {
     CHECK(!moment->has_begun);
     moment->txns = count == 0 ? NULL
@@ -412,7 +415,7 @@ bool store_moment_begin(struct store_moment *moment, const struct txn_id *ids, s
     return true;
 }
 
-void store_moment_close(struct store_moment *moment)
+void store_snapshot_close(struct store_snapshot *moment)
 {
     if (!moment) {
         return;
@@ -430,8 +433,8 @@ void store_moment_close(struct store_moment *moment)
 }
 
 /* Transactions write what belongs to the moment later, and hidden keys are none of the replica's state: then it has no name. */
-struct store_view store_moment_view(const struct store_moment *moment,
-                                    const struct store_replica *replica)
+struct store_view store_snapshot_view(const struct store_snapshot *moment,
+                                      const struct store_replica *replica)
 {
     struct store_view view = store_replica_view(replica, 0);
     const struct moment_part *part = NULL;
@@ -443,7 +446,7 @@ struct store_view store_moment_view(const struct store_moment *moment,
     return view;
 }
 
-static struct moment_part *find_part(struct store_moment *moment,
+static struct moment_part *find_part(struct store_snapshot *moment,
                                      const struct store_replica *replica, struct err *err)
 {
     for (size_t i = 0; !moment->is_lost && i < moment->part_count; i++) {
@@ -455,8 +458,8 @@ static struct moment_part *find_part(struct store_moment *moment,
     return NULL;
 }
 
-int store_moment_get(struct store_moment *moment, struct store_replica *replica, struct span key,
-                     struct record *out, struct err *err)
+int store_snapshot_get(struct store_snapshot *moment, struct store_replica *replica,
+                       struct span key, struct record *out, struct err *err)
 {
     struct moment_part *part = find_part(moment, replica, err);
     if (!part) {
@@ -479,8 +482,8 @@ int store_moment_get(struct store_moment *moment, struct store_replica *replica,
     return store_get(replica, key, out, err);
 }
 
-bool store_moment_is_locked(const struct store_moment *moment, const struct store_replica *replica,
-                            struct span from, struct span to)
+bool store_snapshot_is_locked(const struct store_snapshot *moment,
+                              const struct store_replica *replica, struct span from, struct span to)
 {
     for (size_t i = 0; replica->has_locks && i < moment->txn_count; i++) {
         const struct txn_prepared *prepared = txn_table_find(replica->txns, &moment->txns[i]);
@@ -491,19 +494,20 @@ bool store_moment_is_locked(const struct store_moment *moment, const struct stor
     return false;
 }
 
-bool store_moment_is_settled(const struct store_moment *moment, const struct store_replica *replica)
+bool store_snapshot_is_settled(const struct store_snapshot *moment,
+                               const struct store_replica *replica)
 {
     struct span all = { 0 };
     for (size_t i = 0; !moment->is_lost && i < moment->part_count; i++) {
         if (moment->parts[i].replica == replica) {
-            return moment->has_begun && !store_moment_is_locked(moment, replica, all, all);
+            return moment->has_begun && !store_snapshot_is_locked(moment, replica, all, all);
         }
     }
     return false;
 }
 
-bool store_moment_is_key_locked(const struct store_moment *moment,
-                                const struct store_replica *replica, struct span key)
+bool store_snapshot_is_key_locked(const struct store_snapshot *moment,
+                                  const struct store_replica *replica, struct span key)
 {
     uint8_t next[LIMIT_KEY_BYTES + 1]; /* the least key above it */
     if (!replica->has_locks || moment->txn_count == 0) {
@@ -511,12 +515,12 @@ bool store_moment_is_key_locked(const struct store_moment *moment,
     }
     memcpy(next, key.data, key.size);
     next[key.size] = 0;
-    return store_moment_is_locked(moment, replica, key, span_of(next, key.size + 1));
+    return store_snapshot_is_locked(moment, replica, key, span_of(next, key.size + 1));
 }
 
-int store_moment_cursor(struct store_moment *moment, struct store_replica *replica,
-                        struct span from, struct span to, bool reverse, struct store_cursor **out,
-                        struct err *err)
+int store_snapshot_cursor(struct store_snapshot *moment, struct store_replica *replica,
+                          struct span from, struct span to, bool reverse, struct store_cursor **out,
+                          struct err *err)
 {
     const struct overlay *layers[MOMENTS_MAX];
     unsigned count = 0;

@@ -2,7 +2,7 @@
  * certificate of the connection; else nobody in particular, whom nodes know as the user anonymous.
  *
  * The door judges nothing. It speaks to the cluster with handles that show the same token, or, as the node that it belongs to, for the user whom the
- * certificate names; nodes judge each frame (request/access.h). Only pages that don't ask the cluster are asked for: party_check.
+ * certificate names; nodes judge each frame (request/access.h). Only pages that don't ask the cluster are asked for: principal_check.
  *
  * Without users all requests share the handles of nobody, whatever their headers say. */
 #include <stdio.h>
@@ -16,7 +16,7 @@
 
 enum {
     S = 1000 * 1000,
-    PARTIES_MAX = 256,
+    PRINCIPALS_MAX = 256,
     IDLE_US = 30 * S,
     CHECKED_US = 2 * S, /* so long who was a user counts as one */
     TOKEN_BYTES = 513,
@@ -95,14 +95,15 @@ static bool take_shown(const struct exchange *exchange, struct shown *out)
 
 /* --- Parties */
 
-int party_open_handle(const struct door_party *party, struct cairn **out, char *error_text)
+int principal_open_handle(const struct door_principal *principal, struct cairn **out,
+                          char *error_text)
 {
-    struct door *door = party->door;
+    struct door *door = principal->door;
     struct cairn_options options = { .endpoints = door->config.endpoints,
                                      .program = "http",
                                      .timeout_ms = DOOR_REQUEST_MS,
                                      .beside = door->cairn };
-    struct cairn_identity identity = { .token = party->token, .user = party->user };
+    struct cairn_identity identity = { .token = principal->token, .user = principal->user };
     int status = cairn_open(&options, out, error_text);
 
     if (status) {
@@ -118,45 +119,45 @@ int party_open_handle(const struct door_party *party, struct cairn **out, char *
     return status;
 }
 
-static void party_free(struct door_party *party)
+static void principal_free(struct door_principal *principal)
 {
-    list_remove(&party->link);
-    mem_free(party->token);
-    mem_free(party->user);
-    mem_free(party);
+    list_remove(&principal->link);
+    mem_free(principal->token);
+    mem_free(principal->user);
+    mem_free(principal);
 }
 
-static void party_close(struct door_party *party)
+static void principal_close(struct door_principal *principal)
 {
-    writers_close(party);
-    cairn_close(party->cairn);
-    party_free(party);
+    writers_close(principal);
+    cairn_close(principal->cairn);
+    principal_free(principal);
 }
 
 /* NULL: err_text says why. */
-static struct door_party *party_new(struct door *door, const struct shown *shown, char *error_text,
-                                    int *status)
+static struct door_principal *principal_new(struct door *door, const struct shown *shown,
+                                                 char *error_text, int *status)
 {
-    struct door_party *party = MEM_NEW(struct door_party);
+    struct door_principal *principal = MEM_NEW(struct door_principal);
 
-    party->door = door;
-    party->token = shown->token[0] ? mem_strdup(shown->token) : NULL;
-    party->user = shown->user[0] ? mem_strdup(shown->user) : NULL;
-    list_init(&party->waiting);
-    *status = party_open_handle(party, &party->cairn, error_text);
+    principal->door = door;
+    principal->token = shown->token[0] ? mem_strdup(shown->token) : NULL;
+    principal->user = shown->user[0] ? mem_strdup(shown->user) : NULL;
+    list_init(&principal->waiting);
+    *status = principal_open_handle(principal, &principal->cairn, error_text);
     if (*status) {
-        party_free(party);
+        principal_free(principal);
         return NULL;
     }
-    return party;
+    return principal;
 }
 
-struct door_party *party_new_nobody(struct door *door, struct err *err)
+struct door_principal *principal_new_nobody(struct door *door, struct err *err)
 {
     struct shown shown = { 0 };
 
     strcpy(shown.user, anonymous);
-    return party_new(door, &shown, err->text, &err->code);
+    return principal_new(door, &shown, err->text, &err->code);
 }
 
 static bool is_same(const char *text, const char *shown)
@@ -164,48 +165,48 @@ static bool is_same(const char *text, const char *shown)
     return strcmp(text ? text : "", shown) == 0;
 }
 
-static bool is_idle(const struct door_party *party)
+static bool is_idle(const struct door_principal *principal)
 {
-    return !party->exchanges && !party->is_checking;
+    return !principal->exchanges && !principal->is_checking;
 }
 
 /* Closes who asked longest ago, if nothing is under way for him. */
 static bool make_room(struct door *door)
 {
-    struct door_party *oldest = NULL;
-    LIST_FOR(at, &door->parties)
+    struct door_principal *oldest = NULL;
+    LIST_FOR(at, &door->principals)
     {
-        struct door_party *party = container_of(at, struct door_party, link);
-        if (is_idle(party) && (!oldest || party->used_us < oldest->used_us)) {
-            oldest = party;
+        struct door_principal *principal = container_of(at, struct door_principal, link);
+        if (is_idle(principal) && (!oldest || principal->used_us < oldest->used_us)) {
+            oldest = principal;
         }
     }
     if (oldest) {
-        party_close(oldest);
-        door->party_count--;
+        principal_close(oldest);
+        door->principal_count--;
     }
     return oldest != NULL;
 }
 
-static struct door_party *find(struct door *door, const struct shown *shown)
+static struct door_principal *find(struct door *door, const struct shown *shown)
 {
     if (!shown->token[0] && strcmp(shown->user, anonymous) == 0) {
         return door->nobody;
     }
-    LIST_FOR(at, &door->parties)
+    LIST_FOR(at, &door->principals)
     {
-        struct door_party *party = container_of(at, struct door_party, link);
-        if (is_same(party->token, shown->token) && is_same(party->user, shown->user)) {
-            return party;
+        struct door_principal *principal = container_of(at, struct door_principal, link);
+        if (is_same(principal->token, shown->token) && is_same(principal->user, shown->user)) {
+            return principal;
         }
     }
     return NULL;
 }
 
-bool party_enter(struct exchange *exchange)
+bool principal_enter(struct exchange *exchange)
 {
     struct door *door = exchange->door;
-    struct door_party *party = door->nobody;
+    struct door_principal *principal = door->nobody;
     char text[256] = "";
     int status = 0;
     /* Who shows a token or a certificate counts as such in any case: a node that has just started doesn't know yet that there are users. */
@@ -219,59 +220,60 @@ bool party_enter(struct exchange *exchange)
                           "Authorization is Bearer TOKEN, or Basic with the token as password");
             return false;
         }
-        party = find(door, &shown);
-        if (!party && door->party_count >= PARTIES_MAX && !make_room(door)) {
-            exchange_refuse(exchange, 503, "%d users ask at once", PARTIES_MAX);
+        principal = find(door, &shown);
+        if (!principal && door->principal_count >= PRINCIPALS_MAX && !make_room(door)) {
+            exchange_refuse(exchange, 503, "%d users ask at once", PRINCIPALS_MAX);
             return false;
         }
-        if (!party && (party = party_new(door, &shown, text, &status))) {
-            list_append(&door->parties, &party->link);
-            door->party_count++;
+        if (!principal && (principal = principal_new(door, &shown, text, &status))) {
+            list_append(&door->principals, &principal->link);
+            door->principal_count++;
         }
     }
-    party = party || has_users ? party : door->nobody; /* without users any token will do */
-    if (!party) {
+    principal =
+        principal || has_users ? principal : door->nobody; /* without users any token will do */
+    if (!principal) {
         exchange_fail(exchange, status == ERR_USAGE ? ERR_UNAUTHENTICATED : status, text);
         return false;
     }
-    party->exchanges++;
-    party->used_us = door->now_us;
-    exchange->party = party;
+    principal->exchanges++;
+    principal->used_us = door->now_us;
+    exchange->principal = principal;
     return true;
 }
 
-void party_leave(struct exchange *exchange)
+void principal_leave(struct exchange *exchange)
 {
-    if (exchange->party) {
-        exchange->party->exchanges--;
-        exchange->party = NULL;
+    if (exchange->principal) {
+        exchange->principal->exchanges--;
+        exchange->principal = NULL;
     }
 }
 
-void parties_tick(struct door *door)
+void principals_tick(struct door *door)
 {
-    LIST_FOR_SAFE(at, &door->parties)
+    LIST_FOR_SAFE(at, &door->principals)
     {
-        struct door_party *party = container_of(at, struct door_party, link);
-        if (is_idle(party) && door->now_us - party->used_us > IDLE_US) {
-            party_close(party);
-            door->party_count--;
+        struct door_principal *principal = container_of(at, struct door_principal, link);
+        if (is_idle(principal) && door->now_us - principal->used_us > IDLE_US) {
+            principal_close(principal);
+            door->principal_count--;
         }
     }
 }
 
-void parties_close(struct door *door)
+void principals_close(struct door *door)
 {
-    LIST_FOR_SAFE(at, &door->parties)
+    LIST_FOR_SAFE(at, &door->principals)
     {
-        party_close(container_of(at, struct door_party, link));
+        principal_close(container_of(at, struct door_principal, link));
     }
     if (door->nobody) {
-        party_close(door->nobody);
+        principal_close(door->nobody);
     }
     door->nobody = NULL;
     door->cairn = NULL;
-    door->party_count = 0;
+    door->principal_count = 0;
 }
 
 /* --- Pages of the node itself */
@@ -283,16 +285,16 @@ static bool is_refusal(int status)
 
 static void checked(void *arg, int status)
 {
-    struct door_party *party = arg;
+    struct door_principal *principal = arg;
     struct list *link;
 
-    party->is_checking = false;
-    if (status && !is_refusal(status) && party->checked_us) {
-        status = party->status; /* nobody can be asked: the page may say why */
+    principal->is_checking = false;
+    if (status && !is_refusal(status) && principal->checked_us) {
+        status = principal->status; /* nobody can be asked: the page may say why */
     }
-    party->status = status;
-    party->checked_us = status && !is_refusal(status) ? 0 : env_now_us(party->door->env);
-    while ((link = list_take_first(&party->waiting))) {
+    principal->status = status;
+    principal->checked_us = status && !is_refusal(status) ? 0 : env_now_us(principal->door->env);
+    while ((link = list_take_first(&principal->waiting))) {
         struct exchange *exchange = container_of(link, struct exchange, waiting);
         if (status) {
             exchange_fail(exchange, status, NULL);
@@ -302,23 +304,23 @@ static void checked(void *arg, int status)
     }
 }
 
-void party_check(struct exchange *exchange)
+void principal_check(struct exchange *exchange)
 {
     struct door *door = exchange->door;
-    struct door_party *party = exchange->party;
-    bool is_fresh = party->checked_us && !party->status &&
-                    env_now_us(door->env) - party->checked_us < CHECKED_US;
+    struct door_principal *principal = exchange->principal;
+    bool is_fresh = principal->checked_us && !principal->status &&
+                    env_now_us(door->env) - principal->checked_us < CHECKED_US;
 
     if (is_fresh || !node_report_has_users(door->config.report)) {
         exchange->handler->run(exchange);
         return;
     }
-    int status = party->is_checking ? 0 : cairn_check(party->cairn, checked, party);
+    int status = principal->is_checking ? 0 : cairn_check(principal->cairn, checked, principal);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;
     }
-    party->is_checking = true;
-    list_append(&party->waiting, &exchange->waiting);
+    principal->is_checking = true;
+    list_append(&principal->waiting, &exchange->waiting);
     door_wake(door);
 }

@@ -1,6 +1,6 @@
-/* See backup_keep.h. A death at any point leaves all moments that stay: the whole layer takes the place of the one that was an addition in one step, and
+/* See backup_retention.h. A death at any point leaves all moments that stay: the whole layer takes the place of the one that was an addition in one step, and
  * what came before is removed from the newest on, so that what is left of it makes sense, too. */
-#include "tools/backup/backup_keep.h"
+#include "tools/backup/backup_retention.h"
 
 #include <errno.h>
 #include <unistd.h>
@@ -78,7 +78,7 @@ static int remove_layer(const struct backup_set *set, const struct backup_layer 
     return code;
 }
 
-int backup_keep(const struct backup_set *set, size_t keep, struct err *err)
+int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
 {
     size_t moments = 0, at = set->count;
     for (size_t i = set->count; i-- > 0;) {

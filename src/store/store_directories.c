@@ -19,29 +19,29 @@ enum {
 
 static void begin(struct store *store, size_t bytes)
 {
-    struct store_folders *folders = &store->folders;
-    folder_index_fini(&folders->index);
+    struct store_directories *folders = &store->folders;
+    directory_index_fini(&folders->index);
     folders->walked = NULL;
     folders->vain = 0;
     folders->bytes = bytes;
-    folders->has_unknown = folder_index_init(
+    folders->has_unknown = directory_index_init(
         &folders->index, env_gate(store->config.env, MEM_STORE), folders->groups, bytes);
 }
 
-void store_folders_want(struct store_replica *replica, uint32_t groups)
+void store_directories_want(struct store_replica *replica, uint32_t groups)
 {
     struct store *store = replica->store;
-    struct store_folders *folders = &store->folders;
+    struct store_directories *folders = &store->folders;
     if (groups > folders->groups || !folders->index.rows) {
         folders->groups = groups;
         begin(store, folders->bytes ? folders->bytes : FOLDER_BYTES_FIRST);
     }
 }
 
-void store_folders_forget(struct store_replica *replica)
+void store_directories_forget(struct store_replica *replica)
 {
-    struct store_folders *folders = &replica->store->folders;
-    folder_index_set_known(&folders->index, replica->group, false);
+    struct store_directories *folders = &replica->store->folders;
+    directory_index_set_known(&folders->index, replica->group, false);
     folders->has_unknown = folders->index.rows != NULL;
     folders->walked = folders->walked == replica ? NULL : folders->walked;
 }
@@ -52,7 +52,7 @@ static struct store_replica *find_unknown(const struct store *store)
     {
         struct store_replica *replica = container_of(link, struct store_replica, link);
         if (replica->group != 0 && !replica->is_stopped &&
-            !folder_index_is_known(&store->folders.index, replica->group)) {
+            !directory_index_is_known(&store->folders.index, replica->group)) {
             return replica;
         }
     }
@@ -62,7 +62,7 @@ static struct store_replica *find_unknown(const struct store *store)
 /* Goes on with one replica. False: it can't be read now. */
 static bool walk(struct store *store, struct store_replica *replica, size_t *left)
 {
-    struct store_folders *folders = &store->folders;
+    struct store_directories *folders = &store->folders;
     struct store_cursor *cursor;
     struct err err;
     struct span key, from = span_of(folders->from, folders->from_size);
@@ -78,19 +78,19 @@ static bool walk(struct store *store, struct store_replica *replica, size_t *lef
             break;
         }
         --*left;
-        folder_index_note(&folders->index, replica->group, key);
+        directory_index_note(&folders->index, replica->group, key);
     }
     store_cursor_close(cursor);
     if (status == 0) {
-        folder_index_set_known(&folders->index, replica->group, true);
+        directory_index_set_known(&folders->index, replica->group, true);
         folders->walked = NULL;
     }
     return status >= 0;
 }
 
-bool store_folders_step(struct store *store)
+bool store_directories_step(struct store *store)
 {
-    struct store_folders *folders = &store->folders;
+    struct store_directories *folders = &store->folders;
     size_t left = STEP_KEYS;
     if (!folders->index.rows) {
         return false;
@@ -120,10 +120,10 @@ bool store_folders_step(struct store *store)
     return true;
 }
 
-void store_find_folder(const struct store_replica *replica, struct span folder, uint64_t *groups,
-                       size_t words)
+void store_find_directory(const struct store_replica *replica, struct span folder, uint64_t *groups,
+                          size_t words)
 {
-    folder_index_find(&replica->store->folders.index, folder, groups, words);
+    directory_index_find(&replica->store->folders.index, folder, groups, words);
 }
 
 void store_had_none_below(struct store_replica *replica)

@@ -1,5 +1,5 @@
-/* See folder_index.h. */
-#include "store/folder_index.h"
+/* See directory_index.h. */
+#include "store/directory_index.h"
 
 #include <string.h>
 
@@ -7,33 +7,33 @@
 
 enum { WORD_BITS = 64, ROWS_MIN = 64 };
 
-bool folder_index_init(struct folder_index *index, struct mem_gate *gate, uint32_t groups,
-                       size_t bytes)
+bool directory_index_init(struct directory_index *index, struct mem_gate *gate, uint32_t groups,
+                          size_t bytes)
 {
     size_t words = (groups + WORD_BITS - 1) / WORD_BITS, rows = ROWS_MIN;
     while (rows * 2 * words * sizeof(uint64_t) <= bytes) {
         rows *= 2;
     }
     uint64_t *memory = mem_try_zalloc(gate, (rows + 1) * words * sizeof *memory);
-    *index = (struct folder_index){ .rows = memory,
-                                    .known = memory ? memory + rows * words : NULL,
-                                    .row_count = rows,
-                                    .words = words };
+    *index = (struct directory_index){ .rows = memory,
+                                       .known = memory ? memory + rows * words : NULL,
+                                       .row_count = rows,
+                                       .words = words };
     return memory != NULL;
 }
 
-void folder_index_fini(struct folder_index *index)
+void directory_index_fini(struct directory_index *index)
 {
     mem_free(index->rows);
-    *index = (struct folder_index){ 0 };
+    *index = (struct directory_index){ 0 };
 }
 
-static bool is_within(const struct folder_index *index, uint32_t group)
+static bool is_within(const struct directory_index *index, uint32_t group)
 {
     return group / WORD_BITS < index->words;
 }
 
-static uint64_t *find_row(const struct folder_index *index, struct span folder)
+static uint64_t *find_row(const struct directory_index *index, struct span folder)
 {
     return index->rows +
            (hash_bytes(folder.data, folder.size) & (index->row_count - 1)) * index->words;
@@ -48,7 +48,7 @@ static bool is_empty(const uint64_t *row, size_t words)
     return at == words;
 }
 
-void folder_index_note(struct folder_index *index, uint32_t group, struct span key)
+void directory_index_note(struct directory_index *index, uint32_t group, struct span key)
 {
     if (!is_within(index, group)) {
         return;
@@ -66,7 +66,7 @@ void folder_index_note(struct folder_index *index, uint32_t group, struct span k
     }
 }
 
-void folder_index_set_known(struct folder_index *index, uint32_t group, bool is_known)
+void directory_index_set_known(struct directory_index *index, uint32_t group, bool is_known)
 {
     if (index->rows && is_within(index, group)) {
         uint64_t bit = (uint64_t)1 << group % WORD_BITS;
@@ -75,14 +75,14 @@ void folder_index_set_known(struct folder_index *index, uint32_t group, bool is_
     }
 }
 
-bool folder_index_is_known(const struct folder_index *index, uint32_t group)
+bool directory_index_is_known(const struct directory_index *index, uint32_t group)
 {
     return index->rows && is_within(index, group) &&
            (index->known[group / WORD_BITS] >> group % WORD_BITS & 1);
 }
 
-void folder_index_find(const struct folder_index *index, struct span folder, uint64_t *groups,
-                       size_t words)
+void directory_index_find(const struct directory_index *index, struct span folder, uint64_t *groups,
+                          size_t words)
 {
     const uint64_t *row = index->rows ? find_row(index, folder) : NULL;
     for (size_t i = 0; row && i < words && i < index->words; i++) {

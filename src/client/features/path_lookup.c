@@ -14,7 +14,7 @@ enum {
     GROUP_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1,
 };
 
-struct core_look {
+struct core_lookup {
     struct list node; /* core->looks, core->looks_done once done */
     struct core *core;
     cairn_looked done; /* NULL: nobody waits any more */
@@ -28,11 +28,11 @@ struct core_look {
     size_t part_count, waiting;
     struct look_part {
         struct question question;
-        struct core_look *look;
+        struct core_lookup *look;
     } parts[];
 };
 
-static void finish(struct core_look *look, int status)
+static void finish(struct core_lookup *look, int status)
 {
     struct core *core = look->core;
     look->status = status;
@@ -55,17 +55,17 @@ static void finish(struct core_look *look, int status)
 static void look_timer_fired(struct core *core, struct timer *timer)
 {
     (void)core;
-    finish(container_of(timer, struct core_look, timer), ERR_UNAVAILABLE);
+    finish(container_of(timer, struct core_lookup, timer), ERR_UNAVAILABLE);
 }
 
-static bool speaks_for(const struct core_look *look, size_t partition)
+static bool speaks_for(const struct core_lookup *look, size_t partition)
 {
     uint32_t group = look->core->topology->partitions[partition].group;
     return group / 64 < GROUP_WORDS && (look->groups[group / 64] >> group % 64 & 1);
 }
 
 /* What is known of the records must come from who leads them; what is below, from all. */
-static bool is_certain(const struct core_look *look)
+static bool is_certain(const struct core_lookup *look)
 {
     const struct topology *topology = look->core->topology;
     uint8_t marker[LIMIT_KEY_BYTES + 1];
@@ -82,14 +82,14 @@ static bool is_certain(const struct core_look *look)
     return look->result.has_more || at == topology->partition_count;
 }
 
-static void settle(struct core_look *look)
+static void settle(struct core_lookup *look)
 {
     if (--look->waiting == 0) {
         finish(look, is_certain(look) ? 0 : ERR_UNAVAILABLE);
     }
 }
 
-static void take(struct core_look *look, const Cairn__V1__LookResponse *response)
+static void take(struct core_lookup *look, const Cairn__V1__LookResponse *response)
 {
     struct cairn_look *result = &look->result;
     for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_WORDS; i++) {
@@ -113,7 +113,7 @@ static void take(struct core_look *look, const Cairn__V1__LookResponse *response
 
 static int part_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct core_look *look = container_of(question, struct look_part, question)->look;
+    struct core_lookup *look = container_of(question, struct look_part, question)->look;
     if (frame && frame->status == 0) {
         Cairn__V1__LookResponse *response =
             message_unpack(&cairn__v1__look_response__descriptor, &core->allocator, frame->message);
@@ -128,7 +128,7 @@ static int part_answered(struct core *core, struct question *question, const str
 
 static void part_send(struct core *core, struct question *question, uint64_t request_id)
 {
-    const struct core_look *look = container_of(question, struct look_part, question)->look;
+    const struct core_lookup *look = container_of(question, struct look_part, question)->look;
     Cairn__V1__LookRequest request = CAIRN__V1__LOOK_REQUEST__INIT;
     request.key = (ProtobufCBinaryData){ look->key_size, (uint8_t *)(uintptr_t)look->key };
     struct frame frame = { .type = FRAME_REQUEST,
@@ -145,8 +145,8 @@ static bool may_ask(const struct core *core, const struct link *link)
     return link_is_usable(link) && !link_is_doubtful(core, link);
 }
 
-int core_look(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us,
-              struct core_look **out)
+int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us,
+                struct core_lookup **out)
 {
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     if (key.size == 0 || key.size >= LIMIT_KEY_BYTES) {
@@ -164,7 +164,8 @@ int core_look(struct core *core, struct span key, cairn_looked done, void *arg, 
     if (count == 0) {
         return ERR_UNAVAILABLE;
     }
-    struct core_look *look = mem_try_zalloc(core->gate, sizeof *look + count * sizeof *look->parts);
+    struct core_lookup *look =
+        mem_try_zalloc(core->gate, sizeof *look + count * sizeof *look->parts);
     if (!look || !timers_reserve(core, 1)) {
         mem_free(look);
         return ERR_NO_MEMORY;
@@ -194,7 +195,7 @@ int core_look(struct core *core, struct span key, cairn_looked done, void *arg, 
     return 0;
 }
 
-void core_look_forget(struct core_look *look)
+void core_lookup_forget(struct core_lookup *look)
 {
     look->done = NULL;
     if (look->waiting > 0 && look->status == 0) {
@@ -207,7 +208,7 @@ int look_callbacks(struct core *core)
     int calls = 0;
     struct list *node;
     while ((node = list_take_first(&core->looks_done))) {
-        struct core_look *look = container_of(node, struct core_look, node);
+        struct core_lookup *look = container_of(node, struct core_lookup, node);
         if (look->done) {
             look->done(look->arg, look->status, &look->result);
             calls++;
@@ -221,7 +222,7 @@ int look_callbacks(struct core *core)
 void look_fini(struct core *core)
 {
     while (!list_is_empty(&core->looks)) {
-        finish(container_of(core->looks.next, struct core_look, node), ERR_CANCELLED);
+        finish(container_of(core->looks.next, struct core_lookup, node), ERR_CANCELLED);
     }
     look_callbacks(core);
 }

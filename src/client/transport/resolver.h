@@ -1,7 +1,7 @@
 /* Host names to addresses, off the caller's path. One table for each set of sockets (sockets.c): what was found is kept, so that a
  * name server is waited for once, and by nobody but the connections that need its answer. */
-#ifndef CLIENT_LOOKUP_H
-#define CLIENT_LOOKUP_H
+#ifndef CLIENT_RESOLVER_H
+#define CLIENT_RESOLVER_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 
 #include "base/list.h"
 
-enum { LOOKUP_ADDRESSES_MAX = 8 };
+enum { RESOLVER_ADDRESSES_MAX = 8 };
 
 struct address {
     sa_family_t family; /* AF_INET, AF_INET6 */
@@ -21,7 +21,7 @@ struct address {
 struct host {
     struct list node; /* in the table */
     char *name;
-    struct address addresses[LOOKUP_ADDRESSES_MAX]; /* in getaddrinfo's order */
+    struct address addresses[RESOLVER_ADDRESSES_MAX]; /* in getaddrinfo's order */
     size_t count;
     size_t best;         /* the one that was connected last */
     const char *trouble; /* why there are none, static; NULL: not known yet */
@@ -31,23 +31,23 @@ struct host {
     uint32_t users; /* who hold on to it: the caller's to count */
 };
 
-struct lookup {
+struct resolver {
     struct list hosts;
     size_t count;
 };
 
-void lookup_init(struct lookup *lookup);
+void resolver_init(struct resolver *resolver);
 /* Answers that are under way are not waited for. */
-void lookup_fini(struct lookup *lookup);
+void resolver_fini(struct resolver *resolver);
 /* The host of this name or number, the table's. While `count` is 0 and `fd` is not -1, its addresses are still to come. *is_asked:
  * fd is new, and to be watched. NULL: there is no memory. */
-struct host *lookup_find(struct lookup *lookup, const char *name, uint64_t now_us, bool *is_asked);
+struct host *resolver_find(struct resolver *resolver, const char *name, uint64_t now_us, bool *is_asked);
 /* The host whose fd this is; NULL: none. */
-struct host *lookup_find_fd(const struct lookup *lookup, int fd);
+struct host *resolver_find_fd(const struct resolver *resolver, int fd);
 /* fd was readable: takes the answer and closes it. What an earlier one said stays when this one has nothing. */
-void lookup_take(struct host *host);
+void resolver_take(struct host *host);
 /* None of its addresses could be connected: they may have changed. */
-void lookup_doubt(struct host *host);
+void resolver_doubt(struct host *host);
 
 bool address_is_loopback(const struct address *address);
 /* Fills a socket address; returns its size. */

@@ -111,8 +111,8 @@ static void tell_nodes(const struct telling *telling)
     }
 }
 
-void orders_tell_plan(const struct node *node, const struct topology *changed,
-                      const uint64_t *sizes, bool as_json, struct buf *text)
+void admin_report_plan(const struct node *node, const struct topology *changed,
+                       const uint64_t *sizes, bool as_json, struct buf *text)
 {
     struct telling telling = { node->groups.topology, changed, sizes, as_json, .text = text };
     char size[UNITS_TEXT_BYTES];

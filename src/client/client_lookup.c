@@ -5,12 +5,12 @@ int cairn_look(struct cairn *cairn, const void *key, size_t key_size, cairn_look
                struct cairn_looking **out)
 {
     sockets_touch(cairn->sockets);
-    return core_look(cairn->core, span_of(key, key_size), done, arg, sockets_now_us(),
-                     (struct core_look **)out);
+    return core_lookup(cairn->core, span_of(key, key_size), done, arg, sockets_now_us(),
+                       (struct core_lookup **)out);
 }
 
 void cairn_look_cancel(struct cairn *cairn, struct cairn_looking *looking)
 {
     sockets_touch(cairn->sockets);
-    core_look_forget((struct core_look *)looking);
+    core_lookup_forget((struct core_lookup *)looking);
 }

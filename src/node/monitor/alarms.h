@@ -1,7 +1,7 @@
 /* What the log says, once each, when something goes wrong and when it is well again: a majority out of reach, primaries that come and go,
  * no room. And whom a node waits for that has no cluster yet. Looked at some times a second; nothing depends on it. */
-#ifndef NODE_WATCH_H
-#define NODE_WATCH_H
+#ifndef NODE_ALARMS_H
+#define NODE_ALARMS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -17,9 +17,9 @@ struct alarm {
 };
 
 /* Whether is_on has changed: what is_bad says has held for on_us, or off_us. */
-bool alarm_look(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us);
+bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us);
 
-struct watch {
+struct alarms {
     uint64_t looked_us;
     struct alarm majority, store, disk;
     size_t primaries;           /* as told last */
@@ -29,12 +29,12 @@ struct watch {
     uint64_t told_us;
 };
 
-void watch_tick(struct node *node);
+void alarms_tick(struct node *node);
 /* Partitions with a replica here and no majority now; 0 unless there have been any for a while. */
-size_t watch_without_majority(const struct node *node);
+size_t alarms_without_majority(const struct node *node);
 /* This node leads a partition from now on, or no longer. */
-void watch_primary(struct node *node);
+void alarms_primary(struct node *node);
 /* The node stops: what is still to be said. */
-void watch_end(struct node *node);
+void alarms_end(struct node *node);
 
 #endif

@@ -1,4 +1,4 @@
-/* Whom a replica has to ask before an entry counts, and until when: promises.c over entries that the test makes, with a clock that it sets. */
+/* Whom a replica has to ask before an entry counts, and until when: cache_leases.c over entries that the test makes, with a clock that it sets. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "replica/promises.h"
+#include "replica/cache_leases.h"
 #include "store/command_txn.h"
 
 struct fixture {
@@ -15,8 +15,8 @@ struct fixture {
     uint64_t now_us, random;
     struct mem_gates gates;
     struct raft raft;
-    struct promise_gate gate;
-    struct promises promises;
+    struct lease_gate gate;
+    struct cache_leases cache_leases;
     int opened;
 };
 
@@ -30,7 +30,7 @@ static void draw(struct env *env, void *out, size_t size)
     memset(out, (int)++((struct fixture *)env)->random, size);
 }
 
-static void opened(void *ctx, struct promise_gate *gate)
+static void opened(void *ctx, struct lease_gate *gate)
 {
     struct fixture *fixture = ctx;
     assert_ptr_equal(gate, &fixture->gate);
@@ -42,29 +42,30 @@ static void begin(struct fixture *fixture)
     static const struct env_ops ops = { .now_us = now_us, .random = draw };
     *fixture = (struct fixture){ .env = { .ops = &ops }, .now_us = 1000000 };
     fixture->env.gates = &fixture->gates;
-    promises_init(&fixture->promises, &fixture->env, opened, fixture);
-    promise_gate_init(&fixture->gate, &fixture->raft);
+    cache_leases_init(&fixture->cache_leases, &fixture->env, opened, fixture);
+    lease_gate_init(&fixture->gate, &fixture->raft);
 }
 
 static void end(struct fixture *fixture)
 {
-    promise_gate_fini(&fixture->gate, &fixture->promises);
-    promises_fini(&fixture->promises);
+    lease_gate_fini(&fixture->gate, &fixture->cache_leases);
+    cache_leases_fini(&fixture->cache_leases);
 }
 
 static struct holder *hold(struct fixture *fixture, uint64_t id, const char *folder)
 {
-    struct holder *holder = promises_find(&fixture->promises, id);
-    int status = promises_hear(&fixture->promises, id, holder ? holder->reign : 0, 0, &holder);
+    struct holder *holder = cache_leases_find(&fixture->cache_leases, id);
+    int status =
+        cache_leases_hear(&fixture->cache_leases, id, holder ? holder->reign : 0, 0, &holder);
     assert_int_equal(status, 0);
-    assert_int_equal(holder_hold(&fixture->promises, holder, span_of_string(folder)), 0);
+    assert_int_equal(holder_hold(&fixture->cache_leases, holder, span_of_string(folder)), 0);
     return holder;
 }
 
 static void append(struct fixture *fixture, uint64_t index, const struct command *command)
 {
     struct blob *payload = command_pack(command);
-    promise_gate_ask(&fixture->gate, &fixture->promises, index, blob_span(payload));
+    lease_gate_ask(&fixture->gate, &fixture->cache_leases, index, blob_span(payload));
     blob_unref(payload);
 }
 
@@ -84,7 +85,7 @@ static uint64_t told(struct holder *holder)
 
 static uint64_t first(struct fixture *fixture)
 {
-    return promise_gate_first(&fixture->gate);
+    return lease_gate_first(&fixture->gate);
 }
 
 static void an_entry_waits_for_those_who_hold_its_folder(void **state)
@@ -103,11 +104,11 @@ static void an_entry_waits_for_those_who_hold_its_folder(void **state)
     assert_int_equal(told(one), promise_name(span_of_string("a/b")));
     assert_int_equal(told(one), promise_name(span_of_string("a/c")));
     assert_int_equal(told(one), 1);
-    holder_dropped(&fixture.promises, one, 2);
+    holder_dropped(&fixture.cache_leases, one, 2);
     assert_int_equal(first(&fixture), 3); /* the second one keeps it still */
-    holder_dropped(&fixture.promises, two, 1);
+    holder_dropped(&fixture.cache_leases, two, 1);
     assert_int_equal(first(&fixture), 4);
-    holder_dropped(&fixture.promises, two, 2);
+    holder_dropped(&fixture.cache_leases, two, 2);
     assert_int_equal(first(&fixture), UINT64_MAX);
     assert_true(fixture.opened > 0);
     end(&fixture);
@@ -119,19 +120,21 @@ static void nobody_is_waited_for_when_his_time_is_over(void **state)
     begin(&fixture);
     struct holder *holder = hold(&fixture, 1, "");
     put(&fixture, 5, "k");
-    fixture.now_us += PROMISE_US - 1;
-    promises_tick(&fixture.promises);
+    fixture.now_us += CACHE_LEASE_US - 1;
+    cache_leases_tick(&fixture.cache_leases);
     assert_int_equal(first(&fixture), 5);
-    assert_int_equal(promises_hear(&fixture.promises, 1, holder->reign, 0, &holder), ERR_BUSY);
+    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, holder->reign, 0, &holder),
+                     ERR_BUSY);
     fixture.now_us += 1;
-    promises_tick(&fixture.promises);
+    cache_leases_tick(&fixture.cache_leases);
     assert_int_equal(first(&fixture), UINT64_MAX);
-    assert_int_equal(fixture.promises.lapsed, 1);
+    assert_int_equal(fixture.cache_leases.lapsed, 1);
     put(&fixture, 6, "k"); /* not for the next write either, */
     assert_int_equal(first(&fixture), UINT64_MAX);
-    assert_int_equal(promises_hear(&fixture.promises, 1, 0, 0, &holder), ERR_BUSY); /* nor soon */
-    fixture.now_us += PROMISE_PAUSE_US;
-    assert_int_equal(promises_hear(&fixture.promises, 1, 0, 0, &holder), 0);
+    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder),
+                     ERR_BUSY); /* nor soon */
+    fixture.now_us += CACHE_LEASE_PAUSE_US;
+    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder), 0);
     assert_int_equal(holder->folders.count, 0);
     end(&fixture);
 }
@@ -144,13 +147,13 @@ static void what_was_dropped_is_settled_when_it_is_committed_or_replaced(void **
     put(&fixture, 7, "k");
     put(&fixture, 8, "l");
     put(&fixture, 9, "m");
-    holder_dropped(&fixture.promises, holder, 3);
-    assert_int_equal(holder_settled(&fixture.promises, holder), 0);
+    holder_dropped(&fixture.cache_leases, holder, 3);
+    assert_int_equal(holder_settled(&fixture.cache_leases, holder), 0);
     fixture.raft.commit = 7;
-    assert_int_equal(holder_settled(&fixture.promises, holder), 1);
-    promise_gate_cut(&fixture.gate, 8);
-    assert_int_equal(holder_settled(&fixture.promises, holder), 3);
-    assert_int_equal(fixture.promises.ask_count, 0);
+    assert_int_equal(holder_settled(&fixture.cache_leases, holder), 1);
+    lease_gate_cut(&fixture.gate, 8);
+    assert_int_equal(holder_settled(&fixture.cache_leases, holder), 3);
+    assert_int_equal(fixture.cache_leases.ask_count, 0);
     end(&fixture);
 }
 
@@ -161,15 +164,15 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     struct holder *holder = hold(&fixture, 1, "a/");
     uint64_t name = promise_name(span_of_string("a/b"));
     put(&fixture, 1, "a/b/c/d");
-    assert_int_equal(told(holder), name | PROMISE_BELOW);
+    assert_int_equal(told(holder), name | CACHE_LEASE_BELOW);
     put(&fixture, 2, "a/b/"); /* the folder's own record */
     assert_int_equal(told(holder), name);
-    holder_mute(&fixture.promises, holder, name);
+    holder_mute(&fixture.cache_leases, holder, name);
     put(&fixture, 3, "a/b/e");
     assert_int_equal(told(holder), 1);
     put(&fixture, 4, "a/b");
     assert_int_equal(told(holder), name);
-    holder_leave(&fixture.promises, holder, span_of_string("a/"));
+    holder_leave(&fixture.cache_leases, holder, span_of_string("a/"));
     put(&fixture, 5, "a/b");
     assert_int_equal(told(holder), 1);
     end(&fixture);
@@ -208,7 +211,7 @@ static void a_transaction_asks_for_all_that_it_writes(void **state)
     put_u32(end_of + 12, 1);
     command.value = span_of(staged, (size_t)(end_of + 16 - staged));
     append(&fixture, 2, &command);
-    assert_int_equal(told(holder), PROMISE_ALL);
+    assert_int_equal(told(holder), CACHE_LEASE_ALL);
     end(&fixture);
 }
 
@@ -221,10 +224,10 @@ static void without_memory_an_entry_waits_until_all_is_over(void **state)
     fixture.gates.of[MEM_LOG].refuse_more = 10;
     put(&fixture, 3, "k");
     assert_int_equal(first(&fixture), 3);
-    holder_dropped(&fixture.promises, holder, UINT64_MAX); /* he wasn't asked */
+    holder_dropped(&fixture.cache_leases, holder, UINT64_MAX); /* he wasn't asked */
     assert_int_equal(first(&fixture), 3);
-    fixture.now_us += PROMISE_US;
-    promises_tick(&fixture.promises);
+    fixture.now_us += CACHE_LEASE_US;
+    cache_leases_tick(&fixture.cache_leases);
     assert_int_equal(first(&fixture), UINT64_MAX);
     end(&fixture);
 }
@@ -235,12 +238,12 @@ static void who_has_other_rights_begins_anew(void **state)
     begin(&fixture);
     struct holder *holder = hold(&fixture, 1, "a/");
     uint64_t reign = holder->reign;
-    assert_int_equal(promises_hear(&fixture.promises, 1, reign, 0, &holder), 0);
+    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, reign, 0, &holder), 0);
     assert_int_equal(holder->reign, reign);
-    assert_int_equal(promises_hear(&fixture.promises, 1, reign, 5, &holder), 0);
+    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, reign, 5, &holder), 0);
     assert_int_not_equal(holder->reign, reign);
     assert_int_equal(holder->folders.count, 0);
-    assert_int_equal(fixture.promises.folders.count, 0);
+    assert_int_equal(fixture.cache_leases.folders.count, 0);
     end(&fixture);
 }
 

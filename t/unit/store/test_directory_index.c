@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
-#include "store/folder_index.h"
+#include "store/directory_index.h"
 
 enum { GROUPS = 130, WORDS = 3, KEYS = 3000 };
 
@@ -18,11 +18,11 @@ static void set_all(uint64_t *groups)
     memset(groups, 0xff, WORDS * sizeof *groups);
 }
 
-static bool may_have(const struct folder_index *index, uint32_t group, const char *folder)
+static bool may_have(const struct directory_index *index, uint32_t group, const char *folder)
 {
     uint64_t groups[WORDS];
     set_all(groups);
-    folder_index_find(index, span_of_string(folder), groups, WORDS);
+    directory_index_find(index, span_of_string(folder), groups, WORDS);
     return groups[group / 64] >> group % 64 & 1;
 }
 
@@ -37,15 +37,15 @@ static void test_it_never_denies_what_is_there(void **state)
 {
     static const size_t sizes[] = { 1, 20000, 4 << 20 };
     for (size_t size = 0; size < 3; size++) {
-        struct folder_index index;
+        struct directory_index index;
         char key[64];
-        assert_true(folder_index_init(&index, NULL, GROUPS, sizes[size]));
+        assert_true(directory_index_init(&index, NULL, GROUPS, sizes[size]));
         for (uint32_t group = 0; group < GROUPS; group++) {
-            folder_index_set_known(&index, group, true);
+            directory_index_set_known(&index, group, true);
         }
         for (uint32_t n = 0; n < KEYS; n++) {
             uint32_t group = name_key(n, key);
-            folder_index_note(&index, group, span_of_string(key));
+            directory_index_note(&index, group, span_of_string(key));
         }
         for (uint32_t n = 0; n < KEYS; n++) {
             uint32_t group = name_key(n, key);
@@ -54,20 +54,20 @@ static void test_it_never_denies_what_is_there(void **state)
             *(strchr(key, '/') + 1) = 0;
             assert_true(may_have(&index, group, key));
         }
-        folder_index_fini(&index);
+        directory_index_fini(&index);
     }
 }
 
 static void test_it_denies_what_is_not_there(void **state)
 {
-    struct folder_index index;
+    struct directory_index index;
     char key[64];
     unsigned wrong = 0;
-    assert_true(folder_index_init(&index, NULL, GROUPS, 4 << 20));
+    assert_true(directory_index_init(&index, NULL, GROUPS, 4 << 20));
     for (uint32_t n = 0; n < KEYS; n++) {
         uint32_t group = name_key(n, key);
-        folder_index_note(&index, group, span_of_string(key));
-        folder_index_set_known(&index, group, true);
+        directory_index_note(&index, group, span_of_string(key));
+        directory_index_set_known(&index, group, true);
     }
     for (uint32_t n = 0; n < KEYS; n++) {
         uint32_t group = name_key(n, key);
@@ -75,26 +75,26 @@ static void test_it_denies_what_is_not_there(void **state)
         wrong += may_have(&index, group, key);
     }
     assert_in_range(wrong, 0, KEYS / 50);
-    folder_index_fini(&index);
+    directory_index_fini(&index);
 }
 
 static void test_groups_that_are_not_known(void **state)
 {
-    struct folder_index index = { 0 };
+    struct directory_index index = { 0 };
     assert_true(may_have(&index, 5, "a/")); /* there is none */
-    folder_index_set_known(&index, 5, true);
-    assert_false(folder_index_is_known(&index, 5));
-    assert_true(folder_index_init(&index, NULL, 64, 1 << 16));
+    directory_index_set_known(&index, 5, true);
+    assert_false(directory_index_is_known(&index, 5));
+    assert_true(directory_index_init(&index, NULL, 64, 1 << 16));
     assert_true(may_have(&index, 5, "a/"));
-    folder_index_set_known(&index, 5, true);
+    directory_index_set_known(&index, 5, true);
     assert_false(may_have(&index, 5, "a/"));
     assert_true(may_have(&index, 6, "a/"));
-    folder_index_set_known(&index, 100, true); /* it has no room for that one */
-    folder_index_note(&index, 100, span_of_string("a/b"));
+    directory_index_set_known(&index, 100, true); /* it has no room for that one */
+    directory_index_note(&index, 100, span_of_string("a/b"));
     assert_true(may_have(&index, 100, "a/"));
-    folder_index_set_known(&index, 5, false);
+    directory_index_set_known(&index, 5, false);
     assert_true(may_have(&index, 5, "a/"));
-    folder_index_fini(&index);
+    directory_index_fini(&index);
 }
 
 int main(void)

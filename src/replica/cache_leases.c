@@ -1,5 +1,5 @@
-/* Promises to holders: see promises.h. */
-#include "replica/promises.h"
+/* Promises to holders: see cache_leases.h. */
+#include "replica/cache_leases.h"
 
 #include "base/check.h"
 #include "base/err.h"
@@ -10,7 +10,7 @@
 /* What one holder is asked to drop because of one entry. */
 struct ask {
     struct list in_holder, in_gate; /* the latter until it is settled */
-    struct promise_gate *gate;      /* while it is in one */
+    struct lease_gate *gate;        /* while it is in one */
     uint64_t number, index, asked_us;
     bool is_dropped;
     uint32_t name_count;
@@ -19,23 +19,23 @@ struct ask {
 
 /* The names that an entry concerns one holder in. */
 struct names {
-    uint64_t items[PROMISE_NAMES_MAX];
+    uint64_t items[CACHE_LEASE_NAMES_MAX];
     size_t count;
     bool are_all;
 };
 
-static struct mem_gate *gate_of(const struct promises *promises)
+static struct mem_gate *gate_of(const struct cache_leases *cache_leases)
 {
-    return env_gate(promises->env, MEM_LOG);
+    return env_gate(cache_leases->env, MEM_LOG);
 }
 
 /* --- Asks */
 
-static void free_ask(struct promises *promises, struct ask *ask)
+static void free_ask(struct cache_leases *cache_leases, struct ask *ask)
 {
     list_remove(&ask->in_gate);
     list_remove(&ask->in_holder);
-    promises->ask_count--;
+    cache_leases->ask_count--;
     mem_free(ask);
 }
 
@@ -45,19 +45,19 @@ static bool is_settled(const struct ask *ask)
     return ask->index <= ask->gate->raft->commit;
 }
 
-void promise_gate_init(struct promise_gate *gate, const struct raft *raft)
+void lease_gate_init(struct lease_gate *gate, const struct raft *raft)
 {
-    *gate = (struct promise_gate){ .raft = raft };
+    *gate = (struct lease_gate){ .raft = raft };
     list_init(&gate->asks);
 }
 
-void promise_gate_fini(struct promise_gate *gate, struct promises *promises)
+void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
 {
-    promise_gate_cut(gate, 0);
+    lease_gate_cut(gate, 0);
     list_remove(&gate->link);
 }
 
-void promise_gate_cut(struct promise_gate *gate, uint64_t first)
+void lease_gate_cut(struct lease_gate *gate, uint64_t first)
 {
     while (!list_is_empty(&gate->asks)) {
         struct ask *last = container_of(gate->asks.prev, struct ask, in_gate);
@@ -72,7 +72,7 @@ void promise_gate_cut(struct promise_gate *gate, uint64_t first)
     }
 }
 
-uint64_t promise_gate_first(struct promise_gate *gate)
+uint64_t lease_gate_first(struct lease_gate *gate)
 {
     uint64_t first = gate->barred_from ? gate->barred_from : UINT64_MAX;
     LIST_FOR_SAFE(at, &gate->asks)
@@ -89,45 +89,45 @@ uint64_t promise_gate_first(struct promise_gate *gate)
 }
 
 /* H4 */
-static void bar(struct promises *promises, struct promise_gate *gate, struct holder *holder,
+static void bar(struct cache_leases *cache_leases, struct lease_gate *gate, struct holder *holder,
                 uint64_t index)
 {
-    holder->refused_until_us = env_now_us(promises->env) + PROMISE_PAUSE_US;
+    holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
     if (gate->barred_from == 0) {
         gate->barred_from = index;
         gate->barred_until_us = 0;
-        list_append(&promises->barred, &gate->link);
+        list_append(&cache_leases->barred, &gate->link);
     }
     if (gate->barred_until_us < holder->until_us) {
         gate->barred_until_us = holder->until_us;
     }
 }
 
-static void ask_holder(struct promises *promises, struct promise_gate *gate, struct holder *holder,
-                       uint64_t index, const struct names *names)
+static void ask_holder(struct cache_leases *cache_leases, struct lease_gate *gate,
+                       struct holder *holder, uint64_t index, const struct names *names)
 {
     size_t count = names->are_all ? 1 : names->count;
     struct ask *ask =
-        promises->ask_count < PROMISES_ASKS_MAX
-            ? mem_try_alloc(gate_of(promises), sizeof *ask + count * sizeof *ask->names)
+        cache_leases->ask_count < CACHE_LEASES_ASKS_MAX
+            ? mem_try_alloc(gate_of(cache_leases), sizeof *ask + count * sizeof *ask->names)
             : NULL;
     if (!ask) {
-        bar(promises, gate, holder, index);
+        bar(cache_leases, gate, holder, index);
         return;
     }
     *ask = (struct ask){ .gate = gate,
                          .number = ++holder->last,
                          .index = index,
-                         .asked_us = env_now_us(promises->env),
+                         .asked_us = env_now_us(cache_leases->env),
                          .name_count = (uint32_t)count };
     memcpy(ask->names, names->items, count * sizeof *ask->names);
     if (names->are_all) {
-        ask->names[0] = PROMISE_ALL;
+        ask->names[0] = CACHE_LEASE_ALL;
     }
     list_append(&holder->asks, &ask->in_holder);
     list_append(&gate->asks, &ask->in_gate);
-    promises->ask_count++;
-    promises->asked++;
+    cache_leases->ask_count++;
+    cache_leases->asked++;
 }
 
 /* --- What an entry writes */
@@ -196,7 +196,7 @@ static bool visit_written(struct span payload, visit_key visit, void *ctx)
 }
 
 struct looking {
-    struct promises *promises;
+    struct cache_leases *cache_leases;
     struct holder *holder; /* NULL: whether anybody holds one of the folders */
     struct names *names;
     bool is_held;
@@ -207,7 +207,7 @@ static void look_at_key(void *ctx, struct span key)
     struct looking *looking = ctx;
     const struct holder *holder = looking->holder;
     struct names *names = looking->names;
-    const struct hashtab *folders = holder ? &holder->folders : &looking->promises->folders;
+    const struct hashtab *folders = holder ? &holder->folders : &looking->cache_leases->folders;
     struct span folder, name;
     bool is_below;
     for (size_t at = 0; promise_next(key, &at, &folder, &name, &is_below);) {
@@ -217,34 +217,34 @@ static void look_at_key(void *ctx, struct span key)
         uint64_t hash = promise_name(name);
         looking->is_held = true;
         if (holder && !(is_below && hashtab_find(&holder->muted, hash))) {
-            names->are_all = names->are_all || names->count == PROMISE_NAMES_MAX;
+            names->are_all = names->are_all || names->count == CACHE_LEASE_NAMES_MAX;
             if (!names->are_all) {
-                names->items[names->count++] = is_below ? hash | PROMISE_BELOW : hash;
+                names->items[names->count++] = is_below ? hash | CACHE_LEASE_BELOW : hash;
             }
         }
     }
 }
 
-void promise_gate_ask(struct promise_gate *gate, struct promises *promises, uint64_t index,
-                      struct span payload)
+void lease_gate_ask(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
+                    struct span payload)
 {
-    struct looking looking = { .promises = promises };
-    if (promises->folders.count == 0) {
+    struct looking looking = { .cache_leases = cache_leases };
+    if (cache_leases->folders.count == 0) {
         return;
     }
     bool is_known = visit_written(payload, look_at_key, &looking);
     if (is_known && !looking.is_held) {
         return;
     }
-    struct names *names = mem_try_alloc(gate_of(promises), sizeof *names);
-    LIST_FOR(at, &promises->holders)
+    struct names *names = mem_try_alloc(gate_of(cache_leases), sizeof *names);
+    LIST_FOR(at, &cache_leases->holders)
     {
         struct holder *holder = container_of(at, struct holder, link);
         if (holder->folders.count == 0) {
             continue;
         }
         if (!names) { /* H4 */
-            bar(promises, gate, holder, index);
+            bar(cache_leases, gate, holder, index);
             continue;
         }
         looking.holder = holder;
@@ -253,7 +253,7 @@ void promise_gate_ask(struct promise_gate *gate, struct promises *promises, uint
         names->are_all = !is_known;
         visit_written(payload, look_at_key, &looking);
         if (names->count > 0 || names->are_all) {
-            ask_holder(promises, gate, holder, index, names);
+            ask_holder(cache_leases, gate, holder, index, names);
         }
     }
     mem_free(names);
@@ -261,29 +261,29 @@ void promise_gate_ask(struct promise_gate *gate, struct promises *promises, uint
 
 /* --- Holders */
 
-void promises_init(struct promises *promises, struct env *env,
-                   void (*opened)(void *ctx, struct promise_gate *gate), void *ctx)
+void cache_leases_init(struct cache_leases *cache_leases, struct env *env,
+                       void (*opened)(void *ctx, struct lease_gate *gate), void *ctx)
 {
-    *promises = (struct promises){ .env = env, .opened = opened, .ctx = ctx };
-    list_init(&promises->holders);
-    list_init(&promises->barred);
+    *cache_leases = (struct cache_leases){ .env = env, .opened = opened, .ctx = ctx };
+    list_init(&cache_leases->holders);
+    list_init(&cache_leases->barred);
 }
 
-static bool is_over(const struct promises *promises, const struct holder *holder)
+static bool is_over(const struct cache_leases *cache_leases, const struct holder *holder)
 {
-    return env_now_us(promises->env) >= holder->until_us;
+    return env_now_us(cache_leases->env) >= holder->until_us;
 }
 
-static void count_folder(struct promises *promises, uint64_t folder, intptr_t by)
+static void count_folder(struct cache_leases *cache_leases, uint64_t folder, intptr_t by)
 {
-    uintptr_t count = (uintptr_t)hashtab_take(&promises->folders, folder) + (uintptr_t)by;
+    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->folders, folder) + (uintptr_t)by;
     if (count > 0) { /* what was just taken left room, or holder_hold has made some */
-        hashtab_put(&promises->folders, folder, (void *)count);
+        hashtab_put(&cache_leases->folders, folder, (void *)count);
     }
 }
 
 /* Nobody waits for him any more because of what he was asked up to this number. */
-static void release(struct promises *promises, struct holder *holder, uint64_t number)
+static void release(struct cache_leases *cache_leases, struct holder *holder, uint64_t number)
 {
     LIST_FOR(at, &holder->asks)
     {
@@ -294,20 +294,20 @@ static void release(struct promises *promises, struct holder *holder, uint64_t n
         bool is_news = !ask->is_dropped && list_is_linked(&ask->in_gate);
         ask->is_dropped = true;
         if (is_news) {
-            promises->opened(promises->ctx, ask->gate);
+            cache_leases->opened(cache_leases->ctx, ask->gate);
         }
     }
 }
 
-static void forget_asks(struct promises *promises, struct holder *holder)
+static void forget_asks(struct cache_leases *cache_leases, struct holder *holder)
 {
-    release(promises, holder, UINT64_MAX);
+    release(cache_leases, holder, UINT64_MAX);
     while (!list_is_empty(&holder->asks)) {
-        free_ask(promises, container_of(holder->asks.next, struct ask, in_holder));
+        free_ask(cache_leases, container_of(holder->asks.next, struct ask, in_holder));
     }
 }
 
-void holder_end(struct promises *promises, struct holder *holder)
+void holder_end(struct cache_leases *cache_leases, struct holder *holder)
 {
     uint64_t folder;
     if (holder->question) {
@@ -315,28 +315,28 @@ void holder_end(struct promises *promises, struct holder *holder)
         holder->question = NULL;
     }
     for (size_t at = 0; hashtab_next(&holder->folders, &at, &folder);) {
-        count_folder(promises, folder, -1);
+        count_folder(cache_leases, folder, -1);
     }
     hashtab_fini(&holder->folders);
     hashtab_fini(&holder->muted);
     holder->folders = holder->muted = (struct hashtab){ 0 };
     holder->until_us = 0;
-    forget_asks(promises, holder);
-    if (env_now_us(promises->env) >= holder->refused_until_us) {
+    forget_asks(cache_leases, holder);
+    if (env_now_us(cache_leases->env) >= holder->refused_until_us) {
         list_remove(&holder->link);
-        promises->holder_count--;
+        cache_leases->holder_count--;
         mem_free(holder);
     } /* else it is remembered that he is refused */
 }
 
-void promises_fini(struct promises *promises)
+void cache_leases_fini(struct cache_leases *cache_leases)
 {
-    while (!list_is_empty(&promises->holders)) {
-        struct holder *holder = container_of(promises->holders.next, struct holder, link);
+    while (!list_is_empty(&cache_leases->holders)) {
+        struct holder *holder = container_of(cache_leases->holders.next, struct holder, link);
         holder->refused_until_us = 0;
-        holder_end(promises, holder);
+        holder_end(cache_leases, holder);
     }
-    hashtab_fini(&promises->folders);
+    hashtab_fini(&cache_leases->folders);
 }
 
 static bool has_undropped(const struct holder *holder)
@@ -345,10 +345,10 @@ static bool has_undropped(const struct holder *holder)
            !container_of(holder->asks.prev, struct ask, in_holder)->is_dropped;
 }
 
-void promises_tick(struct promises *promises)
+void cache_leases_tick(struct cache_leases *cache_leases)
 {
-    uint64_t now_us = env_now_us(promises->env);
-    LIST_FOR_SAFE(at, &promises->holders)
+    uint64_t now_us = env_now_us(cache_leases->env);
+    LIST_FOR_SAFE(at, &cache_leases->holders)
     {
         struct holder *holder = container_of(at, struct holder, link);
         bool is_live = now_us < holder->until_us;
@@ -356,25 +356,25 @@ void promises_tick(struct promises *promises)
             continue;
         }
         if (has_undropped(holder)) {
-            promises->lapsed++;
-            holder->refused_until_us = now_us + PROMISE_PAUSE_US;
+            cache_leases->lapsed++;
+            holder->refused_until_us = now_us + CACHE_LEASE_PAUSE_US;
         }
-        holder_end(promises, holder);
+        holder_end(cache_leases, holder);
     }
-    LIST_FOR_SAFE(at, &promises->barred)
+    LIST_FOR_SAFE(at, &cache_leases->barred)
     {
-        struct promise_gate *gate = container_of(at, struct promise_gate, link);
+        struct lease_gate *gate = container_of(at, struct lease_gate, link);
         if (now_us >= gate->barred_until_us) {
             gate->barred_from = 0;
             list_remove(&gate->link);
-            promises->opened(promises->ctx, gate);
+            cache_leases->opened(cache_leases->ctx, gate);
         }
     }
 }
 
-static struct holder *find(const struct promises *promises, uint64_t id)
+static struct holder *find(const struct cache_leases *cache_leases, uint64_t id)
 {
-    LIST_FOR(at, &promises->holders)
+    LIST_FOR(at, &cache_leases->holders)
     {
         struct holder *holder = container_of(at, struct holder, link);
         if (holder->id == id) {
@@ -384,50 +384,52 @@ static struct holder *find(const struct promises *promises, uint64_t id)
     return NULL;
 }
 
-struct holder *promises_find(struct promises *promises, uint64_t id)
+struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
 {
-    struct holder *holder = find(promises, id);
-    return holder && !is_over(promises, holder) ? holder : NULL;
+    struct holder *holder = find(cache_leases, id);
+    return holder && !is_over(cache_leases, holder) ? holder : NULL;
 }
 
 /* He was asked for something long ago that he hasn't dropped. */
-static bool is_slow(const struct promises *promises, const struct holder *holder)
+static bool is_slow(const struct cache_leases *cache_leases, const struct holder *holder)
 {
     LIST_FOR(at, &holder->asks)
     {
         const struct ask *ask = container_of(at, struct ask, in_holder);
         if (!ask->is_dropped) {
-            return env_now_us(promises->env) - ask->asked_us > PROMISE_SLOW_US;
+            return env_now_us(cache_leases->env) - ask->asked_us > CACHE_LEASE_SLOW_US;
         }
     }
     return false;
 }
 
-static int begin(struct promises *promises, uint64_t id, uint64_t rights, struct holder **out)
+static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights,
+                 struct holder **out)
 {
-    struct holder *holder = promises->holder_count < PROMISES_HOLDERS_MAX
-                                ? MEM_TRY_NEW(env_gate(promises->env, MEM_REQUEST), struct holder)
-                                : NULL;
+    struct holder *holder =
+        cache_leases->holder_count < CACHE_LEASES_HOLDERS_MAX
+            ? MEM_TRY_NEW(env_gate(cache_leases->env, MEM_REQUEST), struct holder)
+            : NULL;
     if (!holder) {
-        return promises->holder_count < PROMISES_HOLDERS_MAX ? ERR_NO_MEMORY : ERR_BUSY;
+        return cache_leases->holder_count < CACHE_LEASES_HOLDERS_MAX ? ERR_NO_MEMORY : ERR_BUSY;
     }
     holder->id = id;
-    holder->reign = env_random_u64(promises->env) | 1;
+    holder->reign = env_random_u64(cache_leases->env) | 1;
     holder->rights = rights;
     list_init(&holder->asks);
-    list_append(&promises->holders, &holder->link);
-    promises->holder_count++;
+    list_append(&cache_leases->holders, &holder->link);
+    cache_leases->holder_count++;
     *out = holder;
     return 0;
 }
 
-int promises_hear(struct promises *promises, uint64_t id, uint64_t reign, uint64_t rights,
-                  struct holder **out)
+int cache_leases_hear(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
+                      uint64_t rights, struct holder **out)
 {
-    uint64_t now_us = env_now_us(promises->env);
-    struct holder *holder = find(promises, id);
-    if (holder && is_slow(promises, holder)) {
-        holder->refused_until_us = now_us + PROMISE_PAUSE_US;
+    uint64_t now_us = env_now_us(cache_leases->env);
+    struct holder *holder = find(cache_leases, id);
+    if (holder && is_slow(cache_leases, holder)) {
+        holder->refused_until_us = now_us + CACHE_LEASE_PAUSE_US;
     }
     if (holder && now_us < holder->refused_until_us) {
         return ERR_BUSY; /* what he has he keeps until its time is over */
@@ -435,57 +437,57 @@ int promises_hear(struct promises *promises, uint64_t id, uint64_t reign, uint64
     if (holder &&
         (now_us >= holder->until_us || holder->reign != reign || holder->rights != rights)) {
         holder->refused_until_us = 0;
-        holder_end(promises, holder);
+        holder_end(cache_leases, holder);
         holder = NULL;
     }
-    int status = holder ? 0 : begin(promises, id, rights, &holder);
+    int status = holder ? 0 : begin(cache_leases, id, rights, &holder);
     if (status == 0) {
-        holder->until_us = now_us + PROMISE_US;
+        holder->until_us = now_us + CACHE_LEASE_US;
         *out = holder;
     }
     return status;
 }
 
-void holder_dropped(struct promises *promises, struct holder *holder, uint64_t number)
+void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, uint64_t number)
 {
-    if (is_slow(promises, holder)) {
-        holder->refused_until_us = env_now_us(promises->env) + PROMISE_PAUSE_US;
+    if (is_slow(cache_leases, holder)) {
+        holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
     }
-    release(promises, holder, number);
+    release(cache_leases, holder, number);
 }
 
-void holder_mute(struct promises *promises, struct holder *holder, uint64_t name)
+void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint64_t name)
 {
-    if (holder->muted.count < PROMISES_FOLDERS_MAX &&
-        hashtab_try_reserve(&holder->muted, env_gate(promises->env, MEM_REQUEST))) {
-        hashtab_put(&holder->muted, name & ~PROMISE_BELOW, holder);
+    if (holder->muted.count < CACHE_LEASES_DIRECTORIES_MAX &&
+        hashtab_try_reserve(&holder->muted, env_gate(cache_leases->env, MEM_REQUEST))) {
+        hashtab_put(&holder->muted, name & ~CACHE_LEASE_BELOW, holder);
     } /* else he is asked for nothing */
 }
 
-int holder_hold(struct promises *promises, struct holder *holder, struct span folder)
+int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span folder)
 {
-    struct mem_gate *gate = env_gate(promises->env, MEM_REQUEST);
+    struct mem_gate *gate = env_gate(cache_leases->env, MEM_REQUEST);
     uint64_t hash = promise_folder(folder);
     if (hashtab_find(&holder->folders, hash)) {
         return 0;
     }
-    if (holder->folders.count >= PROMISES_FOLDERS_MAX) {
+    if (holder->folders.count >= CACHE_LEASES_DIRECTORIES_MAX) {
         return ERR_LIMIT;
     }
     if (!hashtab_try_reserve(&holder->folders, gate) ||
-        !hashtab_try_reserve(&promises->folders, gate)) {
+        !hashtab_try_reserve(&cache_leases->folders, gate)) {
         return ERR_NO_MEMORY;
     }
     hashtab_put(&holder->folders, hash, holder);
-    count_folder(promises, hash, 1);
+    count_folder(cache_leases, hash, 1);
     return 0;
 }
 
-void holder_leave(struct promises *promises, struct holder *holder, struct span folder)
+void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span folder)
 {
     uint64_t hash = promise_folder(folder);
     if (hashtab_take(&holder->folders, hash)) {
-        count_folder(promises, hash, -1);
+        count_folder(cache_leases, hash, -1);
     }
 }
 
@@ -509,7 +511,7 @@ size_t holder_tell(struct holder *holder, uint8_t *names, size_t max)
     return count;
 }
 
-uint64_t holder_settled(struct promises *promises, struct holder *holder)
+uint64_t holder_settled(struct cache_leases *cache_leases, struct holder *holder)
 {
     while (!list_is_empty(&holder->asks)) {
         struct ask *ask = container_of(holder->asks.next, struct ask, in_holder);
@@ -517,7 +519,7 @@ uint64_t holder_settled(struct promises *promises, struct holder *holder)
             break;
         }
         holder->settled = ask->number;
-        free_ask(promises, ask);
+        free_ask(cache_leases, ask);
     }
     return holder->settled;
 }

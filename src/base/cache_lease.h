@@ -2,36 +2,36 @@
  *
  * A *name* is what a folder shows: of key "a/b/c" these are "a" in "", "a/b" in "a/", "a/b/c" in "a/b/". A write of the key changes the last of them, and may
  * make the others come or go (they are then said to be touched *below*). A folder's marker, "a/b/", is a write of the name "a/b". */
-#ifndef BASE_PROMISE_H
-#define BASE_PROMISE_H
+#ifndef BASE_CACHE_LEASE_H
+#define BASE_CACHE_LEASE_H
 
 #include "base/bytes.h"
 #include "base/hash.h"
 
 enum {
     /* So long a node keeps its word to a client that it hears nothing of, by its own clock from when it heard it last. */
-    PROMISE_US = 1000 * 1000,
+    CACHE_LEASE_US = 1000 * 1000,
     /* So long the client counts on it, by its own clock from when it sent that: the rates of the two may differ by a fifth. */
-    PROMISE_TRUSTED_US = PROMISE_US * 8 / 10,
+    CACHE_LEASE_TRUSTED_US = CACHE_LEASE_US * 8 / 10,
     /* A question waits at a node for so long: then the client's word is renewed in time. */
-    PROMISE_WAIT_US = 200 * 1000,
+    CACHE_LEASE_WAIT_US = 200 * 1000,
     /* Who took longer to drop something asks each time instead, for a while. */
-    PROMISE_SLOW_US = 100 * 1000,
-    PROMISE_PAUSE_US = 10 * 1000 * 1000,
+    CACHE_LEASE_SLOW_US = 100 * 1000,
+    CACHE_LEASE_PAUSE_US = 10 * 1000 * 1000,
     /* Of one answer; folders of one question. */
-    PROMISE_NAMES_MAX = 4096,
-    PROMISE_FOLDERS_MAX = 256,
+    CACHE_LEASE_NAMES_MAX = 4096,
+    CACHE_LEASE_DIRECTORIES_MAX = 256,
 };
 
-/* As names travel: a hash whose last bit says that the name was touched below. Two names that look the same cost a needless drop. PROMISE_ALL stands for all names:
+/* As names travel: a hash whose last bit says that the name was touched below. Two names that look the same cost a needless drop. CACHE_LEASE_ALL stands for all names:
  * which ones were written isn't known. */
-#define PROMISE_BELOW ((uint64_t)1)
-#define PROMISE_ALL ((uint64_t)0)
+#define CACHE_LEASE_BELOW ((uint64_t)1)
+#define CACHE_LEASE_ALL ((uint64_t)0)
 
 static inline uint64_t promise_name(struct span name)
 {
-    uint64_t hash = hash_bytes(name.data, name.size) & ~PROMISE_BELOW;
-    return hash != PROMISE_ALL ? hash : 2;
+    uint64_t hash = hash_bytes(name.data, name.size) & ~CACHE_LEASE_BELOW;
+    return hash != CACHE_LEASE_ALL ? hash : 2;
 }
 
 /* A folder: "" or what ends in a slash. */

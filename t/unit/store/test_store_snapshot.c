@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "store/store_moment.h"
+#include "store/store_snapshot.h"
 
 #include "store_fixture.h"
 
@@ -19,7 +19,7 @@ struct known {
 };
 
 struct opened {
-    struct store_moment *moment; /* NULL: none */
+    struct store_snapshot *moment; /* NULL: none */
     struct known known[KEYS];
 };
 
@@ -30,10 +30,10 @@ static char *name_of(int key)
     return name;
 }
 
-static struct store_moment *open_now(struct fixture *fixture)
+static struct store_snapshot *open_now(struct fixture *fixture)
 {
-    struct store_moment *moment = store_moment_open(&fixture->replica, 1);
-    assert_true(store_moment_begin(moment, NULL, 0));
+    struct store_snapshot *moment = store_snapshot_open(&fixture->replica, 1);
+    assert_true(store_snapshot_begin(moment, NULL, 0));
     return moment;
 }
 
@@ -54,7 +54,8 @@ static void expect_walk(struct fixture *fixture, const struct opened *opened, bo
     struct record record;
     struct span key, from = span_of("k10", 3), to = span_of("k50", 3);
     assert_int_equal(
-        store_moment_cursor(opened->moment, fixture->replica, from, to, reverse, &cursor, NULL), 0);
+        store_snapshot_cursor(opened->moment, fixture->replica, from, to, reverse, &cursor, NULL),
+        0);
     for (int i = 10; i < 50; i++) {
         int at = reverse ? 59 - i : i;
         if (opened->known[at].version) {
@@ -72,8 +73,8 @@ static void expect_all(struct fixture *fixture, const struct opened *opened)
 {
     struct record record;
     for (int i = 0; i < KEYS; i++) {
-        int rc = store_moment_get(opened->moment, fixture->replica, span_of_string(name_of(i)),
-                                  &record, NULL);
+        int rc = store_snapshot_get(opened->moment, fixture->replica, span_of_string(name_of(i)),
+                                    &record, NULL);
         expect(&opened->known[i], rc, &record);
     }
     expect_walk(fixture, opened, false);
@@ -118,7 +119,7 @@ static void keep_what_was(void **state)
             fake_env_settle(&fixture.env); /* tidies */
         } else if (any->moment) {
             expect_all(&fixture, any);
-            store_moment_close(any->moment);
+            store_snapshot_close(any->moment);
             any->moment = NULL;
         } else {
             any->moment = open_now(&fixture);
@@ -130,7 +131,7 @@ static void keep_what_was(void **state)
         if (opened[i].moment) {
             expect_all(&fixture, &opened[i]);
         }
-        store_moment_close(opened[i].moment);
+        store_snapshot_close(opened[i].moment);
     }
     assert_int_equal(store_stats(fixture.store)->moments_lost, 0);
     fixture_fini(&fixture);
@@ -145,15 +146,15 @@ static void begin_before_a_change(void **state)
     fixture_init(&fixture);
     fixture_open(&fixture);
     fixture_put(&fixture, "a", "1");
-    struct store_moment *old = open_now(&fixture);
+    struct store_snapshot *old = open_now(&fixture);
     fixture_put(&fixture, "a", "2");
-    struct store_moment *late = store_moment_open(&fixture.replica, 1);
+    struct store_snapshot *late = store_snapshot_open(&fixture.replica, 1);
     fixture_put(&fixture, "b", "2");
-    assert_false(store_moment_begin(late, NULL, 0));
-    assert_int_equal(store_moment_get(old, fixture.replica, span_of_string("b"), &record, NULL),
+    assert_false(store_snapshot_begin(late, NULL, 0));
+    assert_int_equal(store_snapshot_get(old, fixture.replica, span_of_string("b"), &record, NULL),
                      ERR_NOT_FOUND);
-    store_moment_close(late);
-    store_moment_close(old);
+    store_snapshot_close(late);
+    store_snapshot_close(old);
     fixture_fini(&fixture);
 }
 
@@ -166,9 +167,9 @@ static void are_lost_without_room(void **state)
     fixture_init(&fixture);
     fixture.config.moment_bytes_max = 64 << 10;
     fixture_open(&fixture);
-    struct store_moment *first = open_now(&fixture);
+    struct store_snapshot *first = open_now(&fixture);
     fixture_put(&fixture, "a", "1");
-    struct store_moment *second = open_now(&fixture);
+    struct store_snapshot *second = open_now(&fixture);
     fixture_put(&fixture, "a", "2");
     for (int i = 0; i < 1000; i++) {
         fixture_put(&fixture, name_of(i % KEYS), "x");
@@ -179,18 +180,19 @@ static void are_lost_without_room(void **state)
         }
     }
     struct span a = span_of_string("a");
-    assert_int_equal(store_moment_get(second, fixture.replica, a, &record, NULL), 0);
+    assert_int_equal(store_snapshot_get(second, fixture.replica, a, &record, NULL), 0);
     assert_true(span_equal(record.value, span_of_string("1")));
     for (int i = 0; i < 1000; i++) {
         char key[16];
         snprintf(key, sizeof key, "more%d", i);
         fixture_put(&fixture, key, "x");
     }
-    assert_int_equal(store_moment_get(first, fixture.replica, a, &record, NULL), ERR_SNAPSHOT_LOST);
+    assert_int_equal(store_snapshot_get(first, fixture.replica, a, &record, NULL),
+                     ERR_SNAPSHOT_LOST);
     store_turn_end(fixture.store);
-    store_moment_close(first);
+    store_snapshot_close(first);
     fake_env_settle(&fixture.env);
-    store_moment_close(second);
+    store_snapshot_close(second);
     fixture_fini(&fixture);
 }
 
@@ -212,14 +214,14 @@ static void put_many(struct fixture *fixture, const char *value)
     store_turn_end(fixture->store);
 }
 
-static void expect_many(struct fixture *fixture, struct store_moment *moment, const char *value)
+static void expect_many(struct fixture *fixture, struct store_snapshot *moment, const char *value)
 {
     struct store_cursor *cursor;
     struct record record;
     struct span key, all = { 0 };
     int count = 0;
-    assert_int_equal(store_moment_cursor(moment, fixture->replica, all, all, false, &cursor, NULL),
-                     0);
+    assert_int_equal(
+        store_snapshot_cursor(moment, fixture->replica, all, all, false, &cursor, NULL), 0);
     while (store_cursor_next(cursor, &key, &record, NULL) == 1) {
         assert_true(span_equal(record.value, span_of_string(value)));
         count++;
@@ -242,25 +244,26 @@ static void a_replica_that_ends_takes_only_its_part(void **state)
     other.replica = both[0];
     put_many(&fixture, "old");
     put_many(&other, "other");
-    struct store_moment *older = store_moment_open(both, 2), *newer = store_moment_open(both, 2);
-    assert_false(store_moment_is_settled(older, both[0]));
-    assert_true(store_moment_begin(older, NULL, 0));
-    assert_true(store_moment_begin(newer, NULL, 0));
-    assert_true(store_moment_is_settled(older, both[0]));
+    struct store_snapshot *older = store_snapshot_open(both, 2),
+                          *newer = store_snapshot_open(both, 2);
+    assert_false(store_snapshot_is_settled(older, both[0]));
+    assert_true(store_snapshot_begin(older, NULL, 0));
+    assert_true(store_snapshot_begin(newer, NULL, 0));
+    assert_true(store_snapshot_is_settled(older, both[0]));
     put_many(&other, "changed");
     put_many(&fixture, "new");
-    store_moment_close(newer);
+    store_snapshot_close(newer);
     fake_env_pass(&fixture.env, 2000); /* copies a part of the first one's keys */
     assert_true(store_replica_drop(both[0]));
     both[0] = open_other(&fixture, 6);
-    assert_false(store_moment_is_settled(older, both[0]));
-    assert_int_equal(store_moment_get(older, both[0], span_of_string("many0001"), &record, NULL),
+    assert_false(store_snapshot_is_settled(older, both[0]));
+    assert_int_equal(store_snapshot_get(older, both[0], span_of_string("many0001"), &record, NULL),
                      ERR_SNAPSHOT_LOST);
     for (int i = 0; i < 5; i++) {
         fake_env_pass(&fixture.env, 2000);
     }
     expect_many(&fixture, older, "old");
-    store_moment_close(older);
+    store_snapshot_close(older);
     fixture_fini(&fixture);
 }
 

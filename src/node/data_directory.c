@@ -1,5 +1,5 @@
 /* The identity says who the node is and how its cluster was formed; the topology, where there is one already, who is in it now. */
-#include "node/data_folder.h"
+#include "node/data_directory.h"
 
 #include "node/node_private.h"
 
@@ -7,7 +7,7 @@ enum {
     ID_BYTES = 8,
 };
 
-static void take_nodes(struct data_folder *out, Cairn__Control__Node *const *nodes, size_t count)
+static void take_nodes(struct data_directory *out, Cairn__Control__Node *const *nodes, size_t count)
 {
     struct buf text = { 0 };
 
@@ -21,7 +21,8 @@ static void take_nodes(struct data_folder *out, Cairn__Control__Node *const *nod
 }
 
 /* It has the node's name, too: that may be another one since the cluster was formed. */
-static void read_topology(struct env *env, const char *data, uint64_t id, struct data_folder *out)
+static void read_topology(struct env *env, const char *data, uint64_t id,
+                          struct data_directory *out)
 {
     struct buf content = { 0 };
 
@@ -42,7 +43,8 @@ static void read_topology(struct env *env, const char *data, uint64_t id, struct
     buf_fini(&content);
 }
 
-static int read_genesis(uint64_t id, struct span packed, struct data_folder *out, struct err *err)
+static int read_genesis(uint64_t id, struct span packed, struct data_directory *out,
+                        struct err *err)
 {
     Cairn__Control__Genesis *genesis =
         cairn__control__genesis__unpack(NULL, packed.size, packed.data);
@@ -50,9 +52,9 @@ static int read_genesis(uint64_t id, struct span packed, struct data_folder *out
     if (!genesis) {
         return err_set(err, ERR_CORRUPT, "malformed genesis");
     }
-    *out = (struct data_folder){ .cluster = mem_strdup(genesis->cluster_name),
-                                 .partitions = genesis->partitions,
-                                 .replicas = genesis->replicas };
+    *out = (struct data_directory){ .cluster = mem_strdup(genesis->cluster_name),
+                                    .partitions = genesis->partitions,
+                                    .replicas = genesis->replicas };
     take_nodes(out, genesis->nodes, genesis->n_nodes);
     for (size_t i = 0; i < genesis->n_nodes && !out->name; i++) {
         out->name = genesis->nodes[i]->id == id ? mem_strdup(genesis->nodes[i]->name) : NULL;
@@ -62,7 +64,8 @@ static int read_genesis(uint64_t id, struct span packed, struct data_folder *out
     return 0;
 }
 
-int data_folder_read(struct env *env, const char *data, struct data_folder *out, struct err *err)
+int data_directory_read(struct env *env, const char *data, struct data_directory *out,
+                        struct err *err)
 {
     struct buf content = { 0 };
     int status = files_load(env, data, "identity", MAGIC_IDENTITY, &content, err);
@@ -79,16 +82,16 @@ int data_folder_read(struct env *env, const char *data, struct data_folder *out,
     }
     buf_fini(&content);
     if (status == 0 && !out->name) {
-        data_folder_fini(out);
+        data_directory_fini(out);
         status = err_set(err, ERR_CORRUPT, "%s: its cluster doesn't know this node", data);
     }
     return status;
 }
 
-void data_folder_fini(struct data_folder *folder)
+void data_directory_fini(struct data_directory *folder)
 {
     mem_free(folder->name);
     mem_free(folder->cluster);
     mem_free(folder->nodes);
-    *folder = (struct data_folder){ 0 };
+    *folder = (struct data_directory){ 0 };
 }

@@ -1,5 +1,5 @@
-/* What the log says when something goes wrong: see watch.h. */
-#include "node/monitor/watch.h"
+/* What the log says when something goes wrong: see alarms.h. */
+#include "node/monitor/alarms.h"
 
 #include <stdio.h>
 
@@ -18,7 +18,8 @@ enum {
     WAITING_AGAIN_US = 60 * 1000 * 1000,
 };
 
-bool alarm_look(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us)
+bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us,
+                  uint64_t off_us)
 {
     if (is_bad == alarm->is_on) {
         alarm->since_us = 0;
@@ -55,14 +56,14 @@ static void list_missing(const struct node *node, uint64_t now_us, char *out, si
 
 static void look_at_majority(struct node *node, uint64_t now_us)
 {
-    struct watch *watch = &node->watch;
-    struct alarm *alarm = &watch->majority;
+    struct alarms *alarms = &node->alarms;
+    struct alarm *alarm = &alarms->majority;
     size_t count = reach_count_without_majority(node);
     reach_tick(node);
     /* An election takes up to twice its timeout, and those after a start begin late. */
     uint64_t patience_us = 3000 * (uint64_t)node->config.election_timeout_ms;
     uint64_t lost_us = alarm->changed_us;
-    if (alarm_look(alarm, count > 0, now_us, patience_us, 0)) {
+    if (alarm_update(alarm, count > 0, now_us, patience_us, 0)) {
         char missing[160];
         list_missing(node, now_us, missing, sizeof missing);
         if (alarm->is_on) {
@@ -77,46 +78,46 @@ static void look_at_majority(struct node *node, uint64_t now_us)
     }
 }
 
-size_t watch_without_majority(const struct node *node)
+size_t alarms_without_majority(const struct node *node)
 {
-    return node->watch.majority.is_on ? reach_count_without_majority(node) : 0;
+    return node->alarms.majority.is_on ? reach_count_without_majority(node) : 0;
 }
 
 /* --- Primaries */
 
-void watch_primary(struct node *node)
+void alarms_primary(struct node *node)
 {
-    struct watch *watch = &node->watch;
-    watch->last_us = env_now_us(node->env);
-    watch->first_us = watch->first_us ? watch->first_us : watch->last_us;
+    struct alarms *alarms = &node->alarms;
+    alarms->last_us = env_now_us(node->env);
+    alarms->first_us = alarms->first_us ? alarms->first_us : alarms->last_us;
 }
 
 static void tell_primaries(struct node *node)
 {
-    struct watch *watch = &node->watch;
+    struct alarms *alarms = &node->alarms;
     size_t count = 0;
     for (size_t i = 1; i < node->groups.count; i++) {
         count += node->leads[i];
     }
-    if (count != watch->primaries) {
-        LOG_INFO(node->logger, "event=primaries now=%zu before=%zu", count, watch->primaries);
+    if (count != alarms->primaries) {
+        LOG_INFO(node->logger, "event=primaries now=%zu before=%zu", count, alarms->primaries);
     }
-    watch->primaries = count;
-    watch->first_us = 0;
+    alarms->primaries = count;
+    alarms->first_us = 0;
 }
 
 static void look_at_primaries(struct node *node, uint64_t now_us)
 {
-    const struct watch *watch = &node->watch;
-    if (watch->first_us != 0 &&
-        (now_us - watch->last_us >= BURST_END_US || now_us - watch->first_us >= BURST_MAX_US)) {
+    const struct alarms *alarms = &node->alarms;
+    if (alarms->first_us != 0 &&
+        (now_us - alarms->last_us >= BURST_END_US || now_us - alarms->first_us >= BURST_MAX_US)) {
         tell_primaries(node);
     }
 }
 
-void watch_end(struct node *node)
+void alarms_end(struct node *node)
 {
-    if (node->watch.first_us != 0) {
+    if (node->alarms.first_us != 0) {
         tell_primaries(node);
     }
 }
@@ -125,13 +126,13 @@ void watch_end(struct node *node)
 
 static void look_at_room(struct node *node, uint64_t now_us)
 {
-    struct watch *watch = &node->watch;
+    struct alarms *alarms = &node->alarms;
     struct counters counters;
     node_count_refusals(node, &counters);
-    if (alarm_look(&watch->store, counters.store_full, now_us, FULL_US, ROOM_US)) {
+    if (alarm_update(&alarms->store, counters.store_full, now_us, FULL_US, ROOM_US)) {
         const struct store_stats *stats = store_stats(node->store);
         uint64_t used = stats->used_bytes + store_unflushed_bytes(node->store);
-        if (watch->store.is_on) {
+        if (alarms->store.is_on) {
             LOG_WARN(node->logger,
                      "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
                      "something "
@@ -142,9 +143,9 @@ static void look_at_room(struct node *node, uint64_t now_us)
                      stats->quota_bytes);
         }
     }
-    if (alarm_look(&watch->disk, counters.disk_full, now_us, FULL_US, ROOM_US)) {
+    if (alarm_update(&alarms->disk, counters.disk_full, now_us, FULL_US, ROOM_US)) {
         uint64_t room = disk_reserve_room(node->reserve);
-        if (watch->disk.is_on) {
+        if (alarms->disk.is_on) {
             LOG_WARN(node->logger,
                      "event=disk_full free_bytes=%lu: this node stores no new data until its disk "
                      "has room",
@@ -178,8 +179,8 @@ static void list_awaited(const struct node *node, char *out, size_t size)
 
 static void look_for_cluster(struct node *node, uint64_t now_us)
 {
-    struct watch *watch = &node->watch;
-    char awaited[sizeof watch->missing - 72], text[sizeof watch->missing];
+    struct alarms *alarms = &node->alarms;
+    char awaited[sizeof alarms->missing - 72], text[sizeof alarms->missing];
     if (now_us - node->started_us < WAITING_FIRST_US) {
         return;
     }
@@ -189,21 +190,21 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
                  ? "not taken in yet, which needs most of the cluster: waiting for"
                  : "the cluster is not formed yet: waiting for",
              awaited);
-    if (strcmp(text, watch->missing) != 0 || now_us - watch->told_us >= WAITING_AGAIN_US) {
-        memcpy(watch->missing, text, sizeof text);
-        watch->told_us = now_us;
+    if (strcmp(text, alarms->missing) != 0 || now_us - alarms->told_us >= WAITING_AGAIN_US) {
+        memcpy(alarms->missing, text, sizeof text);
+        alarms->told_us = now_us;
         LOG_INFO(node->logger, "%s", text);
-        requests_admit(&node->requests, ERR_UNAVAILABLE, watch->missing);
+        requests_admit(&node->requests, ERR_UNAVAILABLE, alarms->missing);
     }
 }
 
-void watch_tick(struct node *node)
+void alarms_tick(struct node *node)
 {
     uint64_t now_us = env_now_us(node->env);
-    if (node->is_stopped || node->is_stopping || now_us - node->watch.looked_us < LOOK_US) {
+    if (node->is_stopped || node->is_stopping || now_us - node->alarms.looked_us < LOOK_US) {
         return;
     }
-    node->watch.looked_us = now_us;
+    node->alarms.looked_us = now_us;
     if (node->log) {
         look_at_majority(node, now_us);
         look_at_primaries(node, now_us);

@@ -1,0 +1,72 @@
+/* See lease_grace.h. */
+#include "node/lease_grace.h"
+
+#include "node/node_private.h"
+
+enum { KEPT_US = 30 * 1000 * 1000 }; /* the file costs a sync each time that it comes */
+
+static const char name[] = "vows";
+
+static bool is_there(struct node *node)
+{
+    struct buf content = { 0 };
+    struct err err;
+    int status = files_load(node->env, node->config.data, name, MAGIC_LEASE_GRACE, &content, &err);
+    buf_fini(&content);
+    return status != ERR_NOT_FOUND; /* a damaged one has been written */
+}
+
+void lease_grace_begin(struct node *node, bool has_joined)
+{
+    struct lease_grace *lease_grace = &node->lease_grace;
+    uint64_t now_us = env_now_us(node->env);
+    lease_grace->is_written = is_there(node);
+    lease_grace->held_us = now_us;
+    if (lease_grace->is_written || has_joined) {
+        lease_grace->rests_until_us = now_us + CACHE_LEASE_US;
+        requests_admit(&node->requests, ERR_UNAVAILABLE, "the node has just started");
+    }
+}
+
+int lease_grace_write(void *ctx)
+{
+    struct node *node = ctx;
+    struct err err;
+    int status = 0;
+    if (!node->lease_grace.is_written) {
+        status = files_save(node->env, node->config.data, name, MAGIC_LEASE_GRACE, span_of(NULL, 0),
+                            &err);
+        node->lease_grace.is_written = status == 0;
+    }
+    return status;
+}
+
+static void remove_file(struct node *node)
+{
+    struct err err;
+    char *path = mem_printf("%s/%s", node->config.data, name);
+    if (env_file_remove(node->env, path, &err) ==
+        0) { /* should it come back, a start takes longer */
+        node->lease_grace.is_written = false;
+    }
+    mem_free(path);
+}
+
+void lease_grace_tick(struct node *node)
+{
+    struct lease_grace *lease_grace = &node->lease_grace;
+    uint64_t now_us = env_now_us(node->env);
+    cache_leases_tick(&node->cache_leases);
+    if (lease_grace_rest(lease_grace) && now_us >= lease_grace->rests_until_us) {
+        lease_grace->rests_until_us = 0;
+        if (!node->is_stopping && !node->is_stopped) {
+            requests_admit(&node->requests, 0, NULL);
+        }
+    }
+    if (cache_leases_has_holders(&node->cache_leases)) {
+        lease_grace->held_us = now_us;
+    } else if (lease_grace->is_written && now_us - lease_grace->held_us >= KEPT_US) {
+        lease_grace->held_us = now_us;
+        remove_file(node);
+    }
+}
