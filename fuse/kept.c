@@ -1,4 +1,4 @@
-/* Names that were looked up, for as long as the cluster promises to say when they change (cairn_keep_… in client/cairn.h; docs/PROMISES.md).
+/* Names that were looked up, for as long as the cluster promises to say when they change (cairn_keep_… in client/cairn.h; docs/concepts/caching.md).
  *
  * A name is known by its key. What is kept of it is what a resolve finds out, so that looking up and asking for attributes go on as if the cluster had
  * answered. Some of it the kernel is told for a while (entry and attributes), and asks nobody then.

@@ -1,5 +1,5 @@
 # The layers: what each folder may include besides itself. The build links by this table, `make lint` holds every #include against it, and
-# docs/ARCHITECTURE.md draws it. tbl/ (tables) and proto/ (messages) are data.
+# docs/internals/architecture.md draws it. tbl/ (tables) and proto/ (messages) are data.
 #
 # The tools see of fuse/ how keys are mapped to files (mapping.h) and where extended attributes stand (xattr_list.h), which are linked into them as objects.
 # The door sees of the client library what others do: client/cairn.h. The Raft core sees nothing but base/: it stays a pure function. The log stands above it because it speaks the core's terms (runs, starts).

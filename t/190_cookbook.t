@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# The pages of docs/cookbook tell the truth: their commands run as they stand, in the order of the page, in one shell beside a cluster as `cairn dev up` makes
+# The pages of docs/interfaces/cookbook tell the truth: their commands run as they stand, in the order of the page, in one shell beside a cluster as `cairn dev up` makes
 # it, and print what the page says. Where a page shows something that follows by itself (a file that is mirrored), it is looked at until it is so.
 use strict;
 use warnings;
@@ -11,8 +11,8 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(run_command bin);
 
-my @pages = grep { basename($_) ne 'README.md' } glob 'docs/cookbook/*.md';
-my $index = do { local (@ARGV, $/) = 'docs/cookbook/README.md'; <> };
+my @pages = grep { basename($_) ne 'README.md' } glob 'docs/interfaces/cookbook/*.md';
+my $index = do { local (@ARGV, $/) = 'docs/interfaces/cookbook/README.md'; <> };
 my $dir = tempdir('cairn-cookbook-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my ($home, $owner) = (getcwd(), $$);
 my $cairn = bin('cairn');

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that a cluster's nodes come and go while it serves, by the very commands that docs/OPERATIONS.md prints: three nodes become four and
+# Shows that a cluster's nodes come and go while it serves, by the very commands that docs/operations/membership.md prints: three nodes become four and
 # five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies, one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.
 use strict;
@@ -10,7 +10,7 @@ use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::History;
 
-my ($section) = do { local (@ARGV, $/) = 'docs/OPERATIONS.md'; <> } =~ /^## Nodes come and go\n(.*?)^## /ms;
+my ($section) = do { local (@ARGV, $/) = 'docs/operations/membership.md'; <> } =~ /^## Nodes come and go\n(.*?)^## /ms;
 my @promised = $section =~ /^    (cairn.*)$/mg;
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 

@@ -1,4 +1,4 @@
-/* What nodes and the clients that keep what they read agree on; docs/PROMISES.md has the whole.
+/* What nodes and the clients that keep what they read agree on; docs/concepts/caching.md has the whole.
  *
  * A *name* is what a folder shows: of key "a/b/c" these are "a" in "", "a/b" in "a/", "a/b/c" in "a/b/". A write of the key changes the last of them, and may
  * make the others come or go (they are then said to be touched *below*). A folder's marker, "a/b/", is a write of the name "a/b". */

@@ -1,4 +1,4 @@
-/* Names: records that stand for another key's value, so that a file can have several names (hard links). docs/ARCHITECTURE.md, "A file with several
+/* Names: records that stand for another key's value, so that a file can have several names (hard links). docs/internals/architecture.md, "A file with several
  * names", says how it all fits; client/features/names.c keeps it so.
  *
  *   a name     mode: NAME_MODE, below it the file type of what it names (S_IFMT >> NAME_TYPE_SHIFT). uid and gid: the content's number, high and low

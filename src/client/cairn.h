@@ -173,7 +173,7 @@ const char *cairn_type(const struct cairn_meta *meta);
 enum cairn_verb { CAIRN_GET, CAIRN_GET_META, CAIRN_PUT, CAIRN_DELETE, CAIRN_SETATTR };
 /* CAIRN_IF_VALUE: in transactions only. */
 enum cairn_condition { CAIRN_ALWAYS, CAIRN_IF_ABSENT, CAIRN_IF_VERSION, CAIRN_IF_PRESENT, CAIRN_IF_VALUE };
-/* What a read may miss (docs/CONSISTENCY.md):
+/* What a read may miss (docs/concepts/consistency.md):
  *   LINEARIZABLE  nothing that was answered before it began; rests on no clock. Costs the primary a round to a majority
  *   LEASE         the same, as long as the nodes' monotonic clocks run within 20 % of each other's rate and none of them stands
  *                 still; the primary answers alone while its lease lasts, else as LINEARIZABLE
@@ -551,7 +551,7 @@ int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int sta
  *
  * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
  * With `initial` it can stay "" for a moment longer if many keys changed during the initial scan
- * (docs/WATCHES.md). It is also "" if memory runs out. Never save "" over an earlier token. */
+ * (docs/concepts/watches.md). It is also "" if memory runs out. Never save "" over an earlier token. */
 const char *cairn_watch_token(struct cairn_watch *watch);
 /* 1: all was told that lies before a token of another watch on the same keys; 0: not yet; CAIRN_USAGE: it is no token. So who opens a watch without
  * `since` first, and takes its token, knows when another has told all that there was by then. */
@@ -563,7 +563,7 @@ void cairn_watch_close(struct cairn_watch *watch);
 
 /* --- Locks between hosts: exclusive, or shared among many
  *
- * A lock is a key that its holders keep alive and that ends by itself when they don't (docs/EXPIRY.md). Times are measured by monotonic clocks alone. A
+ * A lock is a key that its holders keep alive and that ends by itself when they don't (docs/concepts/expiry.md). Times are measured by monotonic clocks alone. A
  * holder that stood still for too long has lost the lock and hears so as soon as it goes on; what it writes before that is stopped by the fence: give
  * cairn_lock_fence to the writes that the lock protects (cairn_request.fence).
  *
@@ -600,7 +600,7 @@ uint32_t cairn_lock_left_ms(const struct cairn_lock *lock);
 /* --- Keeping what was read
  *
  * Whoever reads the same again and again may keep what he has read of a folder ("" or what ends in a slash), and it is never out of date: before anybody can
- * read what has changed, he was told to drop the old, or his time is over (docs/PROMISES.md). A *name* is a key up to a slash or to its end, without the slash; of a
+ * read what has changed, he was told to drop the old, or his time is over (docs/concepts/caching.md). A *name* is a key up to a slash or to its end, without the slash; of a
  * key "a/b" that is read it is "a/b" in the folder "a/".
  *
  *   cairn_keep_begin → the read (CAIRN_LINEARIZABLE) → its answer → cairn_keep_came → cairn_keep_left_us … → drop or cairn_keep_forget

@@ -1,4 +1,4 @@
-/* Keys and values by plain HTTP. docs/HTTP.md has the paths. */
+/* Keys and values by plain HTTP. docs/interfaces/http.md has the paths. */
 #ifndef DOOR_REST_H
 #define DOOR_REST_H
 

@@ -15,7 +15,7 @@ enum {
     /* Who is to be called waits so long, and so long between its own calls. */
     UNCALLED_US = 1500 * 1000,
     /* From dialling to the other side's greeting: twice as long with each attempt in vain. A machine that lost its power answers nothing,
-     * and when it is back it waits for an election timeout at most for what others remember of it (docs/CONSISTENCY.md). */
+     * and when it is back it waits for an election timeout at most for what others remember of it (docs/concepts/consistency.md). */
     GREET_MIN_US = 200 * 1000,
     GREET_MAX_US = 2 * 1000 * 1000,
     NOTICE_US = 600 * 1000 * 1000, /* the same is logged again after */

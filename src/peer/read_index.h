@@ -1,5 +1,5 @@
 /* Read rounds: one question to a peer confirms the reads of all groups that wait (ReadIndex, Raft dissertation §6.4, batched over groups;
- * docs/ARCHITECTURE.md, the way of a get).
+ * docs/internals/architecture.md, the way of a get).
  *
  * What a question may stand for, of each group whose reads wait:
  *   led here     the peer's replica confirms: by a message of its own, or it is only piggybacked on the question, if it has confirmed

@@ -1,5 +1,5 @@
 /* What this node has promised to clients that keep what they read (*holders*): its replicas here give no vote for an entry that changes a name in a
- * folder which the holder holds before he has dropped what he kept of that name, or was not heard of for CACHE_LEASE_US. docs/PROMISES.md says why that is enough.
+ * folder which the holder holds before he has dropped what he kept of that name, or was not heard of for CACHE_LEASE_US. docs/concepts/caching.md says why that is enough.
  *
  *   H1  An entry is asked about when it comes into the log here, before its replica can count it as durable (replica_durable). A vote that was given stays.
  *   H2  Who begins to hold a folder hears when every entry that was in the logs before is committed, or replaced (request/verb_promise.c): only

@@ -1,4 +1,4 @@
-/* The verbs promise and hold: clients that keep what they read of folders (replica/cache_leases.h has the rules, docs/PROMISES.md the whole).
+/* The verbs promise and hold: clients that keep what they read of folders (replica/cache_leases.h has the rules, docs/concepts/caching.md the whole).
  *
  * One question of verb promise waits here for each of them, as a watcher's does. It renews the promise, says what was dropped, and takes along what is to be
  * dropped next. Verb hold adds folders. Its answer waits until all that was in the logs here is committed or replaced, for nobody was asked about that. */

@@ -1,4 +1,4 @@
-/* Keeping what was read (cairn.h; docs/PROMISES.md says why it is never out of date; the nodes' side is replica/cache_leases.c).
+/* Keeping what was read (cairn.h; docs/concepts/caching.md says why it is never out of date; the nodes' side is replica/cache_leases.c).
  *
  * A *folder* is held with every node, as far as they answer. A *kept* answer remembers which nodes had promised to ask before its read began; it is good as long as
  * all but the *spare* ones of them keep that promise: whatever majority commits a change, one of them has a part in it, and has asked here first.

@@ -1,4 +1,4 @@
-/* lock: runs a command while a lock is held. docs/EXPIRY.md says what becomes of the command when the lock is lost.
+/* lock: runs a command while a lock is held. docs/concepts/expiry.md says what becomes of the command when the lock is lost.
  *
  *   waits ──held──▶ command runs ──ends──▶ lock is given back ──▶ exit with the command's status
  *     │                 │ lost: SIGTERM, and SIGKILL when others may have the lock ──▶ exit 125
