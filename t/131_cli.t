@@ -13,6 +13,40 @@ my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--value-bytes', '16
 # Exit code and stdout of a command in one text, and stderr apart.
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", $err) }
 
+# --- Help
+{
+    my @commands = @{ decode_json(($cluster->cairn('help', '-o', 'json'))[1])->{commands} };
+    my ($overview) = cairn('help');
+    my (@listed, $title);
+    for (split /\n/, $overview =~ s/.*?^(?=Keys:)|^Global options:.*//gmsr) {
+        $title = $1 if /^(\S.*):$/;
+        push @listed, "$title: $1" if /^  (\S+(?: \S+)?)  /;
+    }
+    cmp_ok(scalar @commands, '>=', 50, 'help describes the commands as JSON');
+    is_deeply(\@listed, [map { "$_->{group}: $_->{name}" } @commands], 'the overview lists the same ones, each in its group');
+    my %titles;
+    is_deeply([grep { $titles{$_}++ } $overview =~ /^(\S.*):$/mg], [], 'no group appears twice');
+    is_deeply([grep { length(s/[\x80-\xbf]//gr) > 80 } split /\n/, $overview], [], 'it fits 80 columns');
+    for my $command (@commands) {
+        my ($name, @examples) = ($command->{name}, @{ $command->{examples} });
+        my ($help) = cairn('help', split ' ', $name);
+        like($help, qr/^0 usage: cairn \[GLOBAL OPTIONS\] $name\b/, "$name exists");
+        ok(@examples && !grep({ !/\bcairn (--\S+ \S+ )?$name\b/ || index($help, "\n  $_\n") < 0 } @examples), "$name has examples");
+    }
+
+    my $directory = tempdir(CLEANUP => 1);
+    local $ENV{PATH} = (bin('cairn') =~ s{/[^/]*$}{}r) . ":$ENV{PATH}";
+    local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
+    for my $example (map { @{ $_->{examples} } } grep { $_->{group} =~ /^(Keys|Many keys|Backup)/ } @commands) {
+        my ($exit, undef, $err) = run_command(['sh', '-c', "cd '$directory' && $example"]);
+        is($exit, 0, "example: $example") or diag $err;
+    }
+    cairn('del', '--prefix', '', '--yes');
+
+    like(join('', cairn(split ' ', $_)), qr/^1 cairn: there is no command .*; use `cairn .*ERR_UNSUPPORTED/, "$_ names an alternative")
+        for 'debug', 'debug x', 'topology undo';
+}
+
 # --- What is no plain file
 my @special = ([qw(fifo fifo)], ['null', 'character device', '1:3'], [qw(link symlink there)]);
 cairn('import', '--prefix', 'types/', '-', { input => join '',

@@ -303,7 +303,7 @@ static int parse_option(struct parse *parse, struct ctl *ctl)
 static int parse_command(struct parse *parse, struct ctl *ctl)
 {
     const char *word = *parse->in;
-    char pair[64];
+    char pair[64] = "";
     const struct ctl_command *found = ctl_find_command(word);
     int words = 1;
     if (!found && parse->left > 1) {
@@ -312,7 +312,8 @@ static int parse_command(struct parse *parse, struct ctl *ctl)
         words = 2;
     }
     if (!found) {
-        return ctl_unknown_command(word);
+        int exit_code = ctl_refuse_planned(pair);
+        return exit_code ? exit_code : ctl_unknown_command(word);
     }
     ctl->command = found;
     if (found->is_raw) {
@@ -368,11 +369,6 @@ static int apply_output(struct ctl *ctl, const char *text)
         }
     }
     return text ? ctl_usage("--output: \"%s\" is none of table, json, jsonl, raw", text) : 0;
-}
-
-static int refuse_later(const char *what)
-{
-    return ctl_fail(CAIRN_UNSUPPORTED, "%s is not available yet", what);
 }
 
 static int apply_consistency(struct ctl *ctl, const char *text, const char *bound)
@@ -502,9 +498,6 @@ static int run(struct ctl *ctl, const struct parse *parse)
     int exit_code = apply_globals(ctl, parse);
     if (exit_code) {
         return exit_code;
-    }
-    if (!ctl->command->run) {
-        return refuse_later(ctl->command->name);
     }
     exit_code = check_count(ctl);
     if (exit_code) {

@@ -14,7 +14,7 @@
 
 enum ctl_output { CTL_DEFAULT, CTL_TABLE, CTL_JSON, CTL_JSONL, CTL_RAW };
 
-enum { CTL_OPTIONS_MAX = 24, CTL_USAGE_EXIT = 2 };
+enum { CTL_OPTIONS_MAX = 24, CTL_EXAMPLES_MAX = 3, CTL_USAGE_EXIT = 2 };
 
 struct ctl_option {
     const char *name;     /* without dashes */
@@ -28,13 +28,15 @@ struct ctl;
 struct ctl_command {
     const char *name;      /* "put", or "node list" */
     const char *arguments; /* as shown: "KEY [VALUE|-]" */
-    const char *summary;
+    const char *group;     /* title under which help lists it */
+    const char *summary;   /* begins with a lower-case verb */
     int arguments_min, arguments_max; /* -1: any number */
-    /* Does it and returns the exit code. NULL: not available yet. */
+    /* Runs the command and returns its exit code. */
     int (*run)(struct ctl *ctl);
     bool is_raw; /* takes all that follows unread: argv[0] is the command's word */
     struct ctl_option options[CTL_OPTIONS_MAX];
     const char *details; /* for help; NULL: none */
+    const char *examples[CTL_EXAMPLES_MAX]; /* shell command lines; at least one */
 };
 
 struct ctl {
@@ -117,6 +119,9 @@ int ctl_usage(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* The exit code, after an error that says what was meant. */
 int ctl_unknown_command(const char *word);
+/* If earlier releases listed `name` as planned, prints what to use instead and returns the exit
+ * code of ERR_UNSUPPORTED. Otherwise returns 0. */
+int ctl_refuse_planned(const char *name);
 /* On stderr, of misspelt ones that would have named the endpoints. */
 void ctl_warn_of_variables(void);
 

@@ -24,6 +24,19 @@ static json_t *describe_options(const struct ctl_option *options, size_t count)
     return list;
 }
 
+/* "available" is always true. It remains for programs written for earlier releases. */
+static json_t *describe_command(const struct ctl_command *row)
+{
+    json_t *examples = json_array();
+    for (size_t i = 0; i < CTL_EXAMPLES_MAX && row->examples[i]; i++) {
+        json_array_append_new(examples, json_string(row->examples[i]));
+    }
+    return json_pack("{s:s, s:s, s:s, s:s, s:s?, s:b, s:o, s:o}", "name", row->name, "group",
+                     row->group, "arguments", row->arguments, "summary", row->summary, "details",
+                     row->details, "available", true, "options",
+                     describe_options(row->options, CTL_OPTIONS_MAX), "examples", examples);
+}
+
 int ctl_describe_json(const char *name)
 {
     json_t *commands = json_array();
@@ -34,11 +47,7 @@ int ctl_describe_json(const char *name)
         if (!is_asked) {
             continue;
         }
-        json_array_append_new(commands, json_pack("{s:s, s:s, s:s, s:s?, s:b, s:o}", "name",
-                                                  row->name, "arguments", row->arguments, "summary",
-                                                  row->summary, "details", row->details,
-                                                  "available", row->run != NULL, "options",
-                                                  describe_options(row->options, CTL_OPTIONS_MAX)));
+        json_array_append_new(commands, describe_command(row));
     }
     if (json_array_size(commands) == 0) {
         json_decref(commands);
@@ -57,9 +66,6 @@ static void print_names(const struct ctl_option *options, size_t count)
 {
     for (size_t i = 0; i < count && options[i].name; i++) {
         const char *end = options[i].argument ? "=" : "";
-        if (strcmp(options[i].help, "not available yet") == 0) {
-            continue;
-        }
         printf(" --%s%s", options[i].name, end);
         if (options[i].letter) {
             printf(" -%c%s", options[i].letter, end);
@@ -77,11 +83,9 @@ int ctl_completion(struct ctl *ctl)
            "# A line for each command: its name, arguments and options.\n"
            "_cairn_table='");
     for (const struct ctl_command *row = ctl_commands; row->name; row++) {
-        if (row->run) {
-            printf("%s;%s;", row->name, row->arguments);
-            print_names(row->options, CTL_OPTIONS_MAX);
-            printf("\n");
-        }
+        printf("%s;%s;", row->name, row->arguments);
+        print_names(row->options, CTL_OPTIONS_MAX);
+        printf("\n");
     }
     printf("'\n_cairn_globals='");
     print_names(ctl_globals, SIZE_MAX);

@@ -42,15 +42,31 @@ static const char *synonym(const char *word)
     return NULL;
 }
 
+int ctl_refuse_planned(const char *name)
+{
+    if (strcmp(name, "debug") == 0) {
+        return ctl_fail(CAIRN_UNSUPPORTED,
+                        "there is no command \"debug\"; use `cairn status NODE` for a node's "
+                        "state, or `cairn inspect` for its log files");
+    }
+    if (strcmp(name, "topology undo") == 0) {
+        return ctl_fail(CAIRN_UNSUPPORTED,
+                        "there is no command \"topology undo\"; use `cairn topology apply` with "
+                        "the old weights, or --undo with `node drain` or `topology pause`");
+    }
+    return 0;
+}
+
 int ctl_unknown_command(const char *word)
 {
+    int exit_code = ctl_refuse_planned(word);
+    if (exit_code) {
+        return exit_code;
+    }
     struct nearest nearest = nearest_to(word);
     char family[256] = "";
     size_t size = strlen(word);
     for (const struct ctl_command *row = ctl_commands; row->name; row++) {
-        if (!row->run) {
-            continue;
-        }
         nearest_weigh(&nearest, row->name);
         if (strncmp(row->name, word, size) == 0 && row->name[size] == ' ') {
             size_t at = strlen(family);

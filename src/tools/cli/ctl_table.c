@@ -1,6 +1,9 @@
-/* The commands of `cairn`, as rows; help is made from them. A row without a function is a command
- * whose issue is still to come: it is refused by name, never silently ignored. */
-#include <stdio.h>
+/* The table of `cairn`'s commands. Parsing, help (ctl_help.c), bash completion, the manual page and
+ * the command reference are all generated from it.
+ *
+ * Rows are in the order in which help lists them, so the rows of a group must be adjacent. In
+ * `details`, a line that begins with a space is printed as it is, and other lines are wrapped.
+ * t/131_cli.t runs the examples of the first two groups in order. */
 #include <string.h>
 
 #include "tools/cli/ctl.h"
@@ -21,676 +24,1074 @@ static int ctl_inspect(struct ctl *ctl)
     return inspect_main(ctl->argc, ctl->argv);
 }
 
+/* clang-format off */
 const struct ctl_option ctl_globals[] = {
-    { "endpoints", 0, "H:P[,H:P…]",
-      "nodes to begin with; else CAIRN_ENDPOINTS, else .cairn/env of this or a parent "
-      "folder, else 127.0.0.1:7400" },
-    { "timeout", 0, "DURATION", "longest wait without progress (5s); ms, s, m or h" },
-    { "consistency", 0, "LEVEL", "of reads: linearizable (default), lease or stale" },
+    { "endpoints", 0, "HOST:PORT,…",
+      "nodes to contact first (default: $CAIRN_ENDPOINTS, then the file .cairn/env in this or a "
+      "parent directory, then 127.0.0.1:7400)" },
+    { "timeout", 0, "DURATION", "give up after this long without progress (default: 5s)" },
+    { "consistency", 0, "LEVEL",
+      "for reads: linearizable (the default), lease (faster, but relies on the nodes' clock "
+      "rates) or stale (any replica answers, and may miss recent writes)" },
     { "max-staleness", 0, "DURATION",
-      "with --consistency stale: may miss no more than what was acknowledged so lately" },
-    { "ack", 0, "HOW", "of writes: majority (default), or all replicas within reach" },
-    { "output", 'o', "FORMAT", "table, json, jsonl or raw" },
+      "with --consistency stale, never miss a write that is older than this (default: no limit)" },
+    { "ack", 0, "HOW",
+      "a write returns once it is stored by: majority (the default) or all (every reachable "
+      "replica)" },
+    { "output", 'o', "FORMAT", "table, json, jsonl or raw (default: plain text)" },
     { "token-file", 0, "FILE",
-      "who asks, in a cluster with users: a token that only its owner can read; else "
-      "CAIRN_TOKEN_FILE or CAIRN_TOKEN, else whom --tls-cert names" },
+      "authenticate with the token in FILE, which must be readable only by its owner (default: "
+      "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE, then the name in --tls-cert)" },
     { "user", 0, "NAME",
-      "refuse another user's token; administrators ask with this user's rights; else CAIRN_USER" },
+      "act as this user; needs that user's or an administrator's credentials (default: "
+      "$CAIRN_USER)" },
     { "tls-ca", 0, "FILE",
-      "authorities (PEM) whose nodes are believed: speaks TLS; else CAIRN_TLS_CA, which .cairn/env "
-      "may name, too" },
-    { "tls-cert", 0, "FILE", "certificate to show them; else CAIRN_TLS_CERT" },
-    { "tls-key", 0, "FILE", "its key; else CAIRN_TLS_KEY" },
-    { "help", 'h', NULL, "help on the command" },
+      "use TLS, and trust the CA certificates in this PEM file (default: $CAIRN_TLS_CA, which "
+      ".cairn/env may also set)" },
+    { "tls-cert", 0, "FILE", "client certificate (default: $CAIRN_TLS_CERT)" },
+    { "tls-key", 0, "FILE", "private key of the client certificate (default: $CAIRN_TLS_KEY)" },
+    { "help", 'h', NULL, "show help for the command" },
     { 0 },
 };
 
+/* Options that several commands share. */
 #define RIGHTS                                                                                     \
-    { "read", 0, "PREFIX", "keys that begin so may be read; may be repeated; '' is all" },         \
-        { "write", 0, "PREFIX", "the same for writing" },                                          \
-    {                                                                                              \
-        "admin", 0, NULL, "everything, users included"                                             \
-    }
-
-#define CONDITIONS                                                                                 \
-    { "if-absent", 0, NULL, "only if there is no such key (else exit 4)" },                        \
-    {                                                                                              \
-        "if-version", 0, "N", "only if this is the key's version (else exit 4)"                    \
-    }
-
+    { "read", 0, "PREFIX",                                                                         \
+      "permission to read keys that begin with PREFIX ('' for all keys); may be repeated" },       \
+    { "write", 0, "PREFIX",                                                                        \
+      "permission to write keys that begin with PREFIX ('' for all keys); may be repeated" },      \
+    { "admin", 0, NULL,                                                                            \
+      "permission to do everything, including managing users and the cluster" }
 #define SNAPSHOT                                                                                   \
-    {                                                                                              \
-        "snapshot", 0, NULL, "all of one moment, and no transaction in part"                       \
-    }
+    { "snapshot", 0, NULL, "read all keys from one consistent snapshot" }
+#define ENCODING                                                                                   \
+    { "encoding", 0, "NAME",                                                                       \
+      "encoding of the input, such as windows-1252 (default: UTF-8); a byte order mark "           \
+      "overrides it" }
+#define FORCE                                                                                      \
+    { "force", 0, NULL, "proceed even if partitions lose replicas or their majority" }
+#define WAIT                                                                                       \
+    { "wait", 0, NULL, "wait until all moves have finished" }
+#define NO_WAIT                                                                                    \
+    { "no-wait", 0, NULL, "return at once; the moves continue in the background" }
+#define CA_DIR                                                                                     \
+    { "dir", 0, "DIR",                                                                             \
+      "directory with the CA, and for the new files (default: the current directory)" }
+#define SAVE                                                                                       \
+    { "save", 0, "FILE",                                                                           \
+      "write the token to FILE, readable only by its owner, instead of printing it" }
+
+static const char group_keys[] = "Keys";
+static const char group_many[] = "Many keys and transactions";
+static const char group_watches[] = "Watches and locks";
+static const char group_files[] = "Files and SQL";
+static const char group_backup[] = "Backup and transfer";
+static const char group_status[] = "Cluster status";
+static const char group_cluster[] = "Cluster changes";
+static const char group_security[] = "Security";
+static const char group_development[] = "Development";
+static const char group_help[] = "Help";
 
 const struct ctl_command ctl_commands[] = {
-    { "put",
-      "KEY [VALUE|-]",
-      "stores a value and prints its version",
-      1,
-      2,
-      ctl_put,
-      false,
-      { CONDITIONS,
-        { "file", 0, "FILE", "the value is what this file holds" },
-        { "ttl", 0, "DURATION", "the key is removed after that time (30s, 12h)" },
-        { "fence", 0, "N",
-          "the number of the lock under which this is written (CAIRN_FENCE of `cairn lock`); exit "
-          "4 "
-          "if the key has seen a greater one" } },
-      "Without VALUE, or with -, the value is read from stdin, whatever its size. A value that "
-      "begins with a dash "
-      "goes behind --; `put KEY -- -` stores a single dash." },
-    { "get",
-      "KEY",
-      "writes the value's bytes, nothing added",
-      1,
-      1,
-      ctl_get,
-      false,
-      { { "range", 0, "A-B", "only bytes A to B, counted from 0; A-: from A on; -N: the last N" },
-        { "version", 0, NULL, "print the version instead" },
-        { "meta", 0, NULL, "print everything about the record but its value" } },
-      "With -o json: one object with key, value, version and the rest. Bytes that are no UTF-8 "
-      "stand in key_b64 and value_b64." },
-    { "append",
-      "KEY [VALUE|-]",
-      "adds bytes to the end of a value, and prints its new version",
-      1,
-      2,
-      ctl_append,
-      false,
-      { { "file", 0, "FILE", "what this file holds" } },
-      "Makes the key where it is absent. Without VALUE, or with -, the bytes are read from stdin. "
-      "Several that append at the same time lose nothing; each comes in one piece." },
-    { "del",
-      "KEY…",
-      "deletes keys and prints how many there were",
-      0,
-      -1,
-      ctl_del,
-      false,
-      { { "if-version", 0, "N", "only if this is the key's version (else exit 4)" },
-        { "fence", 0, "N", "as with put" },
-        { "prefix", 0, "PREFIX", "all keys that begin so" },
-        { "yes", 0, NULL, "with an empty prefix: yes, everything" } },
-      NULL },
-    { "mget",
-      "KEY…",
-      "reads many keys at once",
-      1,
-      -1,
-      ctl_mget,
-      false,
-      { SNAPSHOT },
-      "Prints a line KEY<TAB>VALUE for each key that exists, escaped as by scan; with -o jsonl an "
-      "object for every key. Exit 3 when "
-      "any is absent. Without --snapshot each key is read by itself." },
-    { "mput",
-      "",
-      "stores many keys, read from stdin",
-      0,
-      0,
-      ctl_mput,
-      false,
-      { { "format", 0, "FORMAT",
-          "tsv (default): lines KEY<TAB>VALUE, escaped as scan prints them; jsonl, json: what scan "
-          "prints with -o jsonl or -o json" },
-        { "atomic", 0, NULL, "all keys or none, in one transaction; no key twice" },
-        { "encoding", 0, "NAME",
-          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
-          "says" } },
-      "Prints how many were stored. Without --atomic each key is stored or not by itself." },
-    { "txn",
-      "[FILE|-]",
-      "checks and writes many keys, all or nothing",
-      0,
-      1,
-      ctl_txn,
-      false,
-      { { "outcome", 0, "ID", "says what became of a transaction whose answer was lost" },
-        { "fence", 0, "N",
-          "the number of the lock under which all of it is written; exit 4 if a key has seen a "
-          "greater one" },
-        { "encoding", 0, "NAME",
-          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
-          "says" } },
-      "Reads lines, with fields between tabs, or between spaces in a line without tabs; keys and "
-      "values are "
-      "escaped as by scan:\n"
-      "  if KEY absent | present | version N | value VALUE\n"
-      "  put KEY VALUE\n"
-      "  delete KEY\n"
-      "  ttl KEY DURATION      behind its put, or of a key that is there\n"
-      "  else KEY      printed as KEY<TAB>VALUE if a condition fails\n"
-      "or a JSON object: {\"if\": [{\"key\": K, \"version\": N | \"value\": V | \"absent\": "
-      "true}], \"then\": "
-      "[{\"key\": K, \"value\": V | \"delete\": true, \"ttl\": \"30s\"}], \"else\": [K]}. Exit 4 "
-      "when a condition "
-      "fails." },
-    { "cas",
-      "KEY EXPECTED NEW",
-      "stores a value if the key holds the expected one",
-      3,
-      3,
-      ctl_cas,
-      false,
-      { { 0 } },
-      "Prints the new version. Exit 4 when the key holds another value, 3 when it doesn't exist." },
-    { "incr",
-      "KEY [BY]",
-      "adds to the whole number that a key holds",
-      1,
-      2,
-      ctl_incr,
-      false,
-      { { 0 } },
-      "Prints the new number. An absent key counts as 0; BY may be negative (behind --)." },
-    { "ls",
-      "[PREFIX]",
-      "lists keys in byte order",
-      0,
-      1,
-      ctl_ls,
-      false,
-      { { "long", 'l', NULL, "with version, size and time" },
-        { "recursive", 'R', NULL,
-          "all keys; otherwise what lies behind the next / is folded to one line" },
-        { "null", '0', NULL, "end each key with a NUL byte rather than a line feed" },
-        { "reverse", 0, NULL, "from the end" },
-        { "limit", 0, "N", "at most N lines" },
-        SNAPSHOT },
-      NULL },
-    { "scan",
-      "[PREFIX]",
-      "lists keys and values in byte order",
-      0,
-      1,
-      ctl_scan,
-      false,
-      { { "from", 0, "KEY", "begin at this key (included)" },
-        { "to", 0, "KEY", "end at this key (not included)" },
-        { "reverse", 0, NULL, "from the end" },
-        { "limit", 0, "N", "at most N keys" },
-        { "keys-only", 0, NULL, "no values" },
-        SNAPSHOT },
-      "Lines KEY<TAB>VALUE; tab, line feed, backslash and bytes that are no printable UTF-8 are "
-      "written as \\t, \\n, \\\\ and \\xHH "
-      "(not with -o raw)." },
-    { "status",
-      "[NODE]",
-      "the cluster, or one node by name or H:P",
-      0,
-      1,
-      ctl_status,
-      false,
-      { { 0 } },
-      NULL },
-    { "health",
-      "",
-      "says whether the cluster serves, and what to do if not",
-      0,
-      0,
-      ctl_health,
-      false,
-      { { 0 } },
-      "Exit 0: all is well. 1: every key is served, but something wants attention: a node is away, "
-      "a disk nearly "
-      "full. 5: some keys can't be read or written, or no node answers. A line for each trouble." },
-    { "top",
-      "",
-      "shows what the nodes do, once a second",
-      0,
-      0,
-      ctl_top,
-      false,
-      { { "once", 0, NULL, "measure for a second, print that and end: for scripts" } },
-      "Gets, puts and other requests a second; how long a request takes on average, and a batch of "
-      "the "
-      "log; primaries; "
-      "what is wrong. q quits." },
-    { "locate",
-      "KEY",
-      "prints the node that is believed to be the key's primary",
-      1,
-      1,
-      ctl_locate,
-      false,
-      { { 0 } },
-      NULL },
-    { "node list", "", "lists the nodes", 0, 0, ctl_node_list, false, { { 0 } }, NULL },
-    { "node drain",
-      "NODE",
-      "moves all that a node holds to others; it stays in the cluster",
-      1,
-      1,
-      ctl_node_drain,
-      false,
-      { { "undo", 0, NULL, "it is to hold its share again" },
-        { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
-        { "no-wait", 0, NULL, "don't wait until that is done" } },
-      NULL },
-    { "node remove",
-      "NODE",
-      "takes a node out of the cluster, running or dead, once others hold what it held",
-      1,
-      1,
-      ctl_node_remove,
-      false,
-      { { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
-        { "no-wait", 0, NULL, "don't wait until that is done" } },
-      NULL },
-    { "partition list",
-      "",
-      "lists the partitions, their replicas and primaries",
-      0,
-      0,
-      ctl_partition_list,
-      false,
-      { { 0 } },
-      NULL },
-    { "partition move",
-      "PARTITION FROM TO",
-      "moves a partition's copy from one node to another",
-      3,
-      3,
-      ctl_partition_move,
-      false,
-      { { "wait", 0, NULL, "wait until all partitions are where they are to be" } },
-      "Where nodes then hold too unlike shares, others move instead: `cairn topology pause` "
-      "prevents "
-      "that." },
-    { "topology show", "", "prints the topology", 0, 0, ctl_topology_show, false, { { 0 } }, NULL },
-    { "topology plan",
-      "[NODE=WEIGHT…]",
-      "shows what would move so that each node holds its share, and changes nothing",
-      0,
-      -1,
-      ctl_topology_plan,
-      false,
-      { { 0 } },
-      "Shares are of partitions where these are small, else of bytes. With weights: what if the "
-      "nodes had these." },
-    { "topology apply",
-      "[NODE=WEIGHT…]",
-      "lets that move, also where `topology pause` holds",
-      0,
-      -1,
-      ctl_topology_apply,
-      false,
-      { { "force", 0, NULL, "also where partitions lose copies or their majority by it" },
-        { "wait", 0, NULL, "wait until all partitions are where they are to be" } },
-      NULL },
-    { "topology pause",
-      "",
-      "lets partitions stay where they are, whatever nodes come or go; moves wait",
-      0,
-      0,
-      ctl_topology_pause,
-      false,
-      { { "undo", 0, NULL, "they move again" } },
-      NULL },
-    { "topology undo", "", "", 0, -1, NULL, true, { { 0 } }, NULL },
-    { "mount",
-      "[-f] [-o OPTIONS] [SOURCE] MOUNTPOINT",
-      "mounts the keys as files (cairn-fuse)",
-      0,
-      -1,
-      ctl_mount,
-      true,
-      { { 0 } },
-      "SOURCE is H:P[,H:P…][/PREFIX]; without it, the endpoints of this command." },
-    { "umount",
-      "MOUNTPOINT",
-      "unmounts (fusermount3 -u)",
-      1,
-      1,
-      ctl_umount,
-      false,
-      { { 0 } },
-      NULL },
-    { "sql setup",
-      "POSTGRES-URL",
-      "makes the extension, the server and the table kv in a database",
-      1,
-      1,
-      ctl_sql_setup,
-      false,
-      { { 0 } },
-      "URL as of libpq: postgresql://user@host/db or \"dbname=… host=…\"; an empty one takes "
-      "PGHOST, PGDATABASE and so on. May be "
-      "repeated: the server's endpoints are brought up to date." },
-    { "dev",
-      "up|down|status|destroy|kill|start|pause|resume …",
-      "runs a local cluster for development; see cairn dev --help",
-      0,
-      -1,
-      ctl_dev,
-      true,
-      { { 0 } },
-      NULL },
-    { "cert ca",
-      "[NAME]",
-      "makes an authority: ca.crt, which everybody gets, and ca.key, which signs",
-      0,
-      1,
-      ctl_cert_ca,
-      false,
-      { { "dir", 0, "DIR", "folder of the files (.)" },
-        { "days", 0, "N", "how long it is valid (3650)" } },
-      "Nothing is ever replaced but with --renew of the other commands. Keys are files that only "
-      "their owner reads." },
-    { "cert node",
-      "NAME HOST[,HOST…]",
-      "makes a node's certificate, NAME.crt and NAME.key, signed by the authority in the folder",
-      2,
-      2,
-      ctl_cert_node,
-      false,
-      { { "dir", 0, "DIR", "folder of the files (.)" },
-        { "days", 0, "N", "how long it is valid (825)" },
-        { "renew", 0, NULL, "replace the files: running nodes take them within seconds" } },
-      "HOST: every name and number by which clients and other nodes call it, as in --advertise." },
-    { "cert client",
-      "NAME",
-      "makes a client's certificate, NAME.crt and NAME.key",
-      1,
-      1,
-      ctl_cert_client,
-      false,
-      { { "dir", 0, "DIR", "folder of the files (.)" },
-        { "days", 0, "N", "how long it is valid (825)" },
-        { "renew", 0, NULL, "replace the files" } },
-      NULL },
-    { "cert revoke",
-      "FILE|FINGERPRINT",
-      "makes all nodes refuse a certificate, and closes its connections",
-      1,
-      1,
-      ctl_cert_revoke,
-      false,
-      { { "undo", 0, NULL, "accept the certificate again" },
-        { "force", 0, NULL, "revoke it even if a member uses it and is cut off" } },
-      "FILE is the certificate in PEM; every certificate with the same key is revoked with it. "
-      "FINGERPRINT is the SHA-256 of a public key, as `cairn cert list` prints it, or of a "
-      "certificate." },
-    { "cert list",
-      "",
-      "lists the members' certificates and the revoked ones",
-      0,
-      0,
-      ctl_cert_list,
-      false,
-      { { 0 } },
-      "The state is member (in use by that node), revoked, or removed (revoked when that node was "
-      "removed)." },
-    { "user add",
-      "NAME",
-      "makes a user and prints the token",
-      1,
-      1,
-      ctl_user_add,
-      false,
-      { RIGHTS,
-        { "save", 0, "FILE", "put the token there, for its owner alone, and print nothing" },
-        { "no-token", 0, NULL, "known by a certificate of this name only" } },
-      "The token is told this once: the cluster keeps a hash. The first user must be an "
-      "administrator. All others "
-      "then are the user anonymous, who may still read and write everything, until `cairn user "
-      "remove anonymous`." },
-    { "user list",
-      "",
-      "lists the users and their rights",
-      0,
-      0,
-      ctl_user_list,
-      false,
-      { { 0 } },
-      NULL },
-    { "user show",
-      "[NAME]",
-      "prints a user's rights; without NAME, who asks",
-      0,
-      1,
-      ctl_user_show,
-      false,
-      { { 0 } },
-      NULL },
-    { "user grant",
-      "NAME",
-      "gives a user more rights",
-      1,
-      1,
-      ctl_user_grant,
-      false,
-      { RIGHTS },
-      "Within a second they hold on all nodes, also for who is connected." },
-    { "user revoke",
-      "NAME",
-      "takes rights away, named as they were given",
-      1,
-      1,
-      ctl_user_revoke,
-      false,
-      { RIGHTS },
-      NULL },
-    { "user token",
-      "NAME",
-      "gives a user another token; the old one ends",
-      1,
-      1,
-      ctl_user_token,
-      false,
-      { { "save", 0, "FILE", "put it there, for its owner alone, and print nothing" },
-        { "no-token", 0, NULL, "only end the old one" } },
-      NULL },
-    { "user remove",
-      "NAME…",
-      "removes users",
-      1,
-      -1,
-      ctl_user_remove,
-      false,
-      { { "yes", 0, NULL, "also the last ones: then everybody may do everything" } },
-      NULL },
-    { "inspect",
-      "FILE…",
-      "prints a log's segments and votes; FILE: one of them, or the log's folder",
-      0,
-      -1,
-      ctl_inspect,
-      true,
-      { { 0 } },
-      NULL },
-    { "bench",
-      "",
-      "puts load on the cluster and prints one line of JSON",
-      0,
-      0,
-      ctl_bench,
-      false,
-      { { "clients", 0, "N", "logical clients (64)" },
-        { "handles", 0, "N", "sessions that the clients share (as many as clients)" },
-        { "threads", 0, "N", "threads that drive them (1)" },
-        { "pipeline", 0, "N", "requests in flight of one client (1)" },
-        { "rate", 0, "N",
-          "open loop: so many requests a second; latency counts from the intended start" },
-        { "duration", 0, "DURATION", "measured time (10s)" },
-        { "warmup", 0, "DURATION", "time before that (1s)" },
-        { "keys", 0, "N", "size of the key space (100000)" },
-        { "distribution", 0, "NAME", "uniform (default), zipfian, sequential, latest" },
-        { "value-size", 0, "SIZE", "(256)" },
-        { "read-share", 0, "SHARE", "part of reads, 0 to 1 (0)" },
-        { "txn-keys", 0, "N", "each write is a transaction over so many keys; else a put" },
-        { "prefix", 0, "PREFIX", "of the keys (bench/)" },
-        { "preload", 0, NULL, "store every key first" },
-        { "clean", 0, NULL, "delete the keys of the load afterwards" },
-        { "seed", 0, "N", "of the random choices (1)" } },
-      NULL },
-    { "ttl",
-      "KEY",
-      "prints how long a key will last, or changes that",
-      1,
-      1,
-      ctl_ttl,
-      false,
-      { { "set", 's', "DURATION", "it is removed after that time, from now on" },
-        { "clear", 'c', NULL, "it stays" } },
-      "Prints seconds (28.412s), or never. A put without --ttl also makes a key that stays." },
-    { "watch",
-      "PREFIX | --key KEY",
-      "tells what changes, until it is ended",
-      0,
-      1,
-      ctl_watch,
-      false,
-      { { "key", 'k', "KEY", "only this key" },
-        { "since", 's', "TOKEN", "goes on from there; tokens come with -o jsonl" },
-        { "initial", 'i', NULL, "first what is there now" },
-        { "limit", 'n', "N", "ends after N changes" },
-        { "exec", 'x', "CMD",
-          "runs it for each change: CAIRN_KIND, CAIRN_KEY and CAIRN_VERSION "
-          "say which, the value is its input. A key with a NUL byte is skipped with a warning" } },
-      "A line for each change: put, delete or meta (mode, owner, times), with --initial also "
-      "present; the key; the value, separated by tabs. With -o jsonl programs get all that is "
-      "known, \"ready\" once nothing will be missed, and a token (\"since\") in each line. Each "
-      "key's changes come in order, none is missing and none comes twice, whatever happens to "
-      "nodes. Exit 7: nobody remembers all changes since that token; begin anew." },
-    { "sync",
-      "PREFIX DIR",
-      "keeps a folder equal to the keys below a prefix",
-      2,
-      2,
-      ctl_sync,
-      false,
-      { { "exec", 'x', "CMD",
-          "runs it when files have changed: CAIRN_DIR and CAIRN_CHANGES (how "
-          "many) say so" },
-        { "once", '1', NULL, "ends when all is there" },
-        { "take-over", 0, NULL, "replaces files of others that are in the way" } },
-      "Files appear whole, under the names that a mount shows; programs that watch them by inotify "
-      "see each change. While the cluster is out of reach the last state stays. What others put "
-      "into the folder stays, too. An empty prefix is all keys." },
-    { "lock",
-      "NAME -- CMD…",
-      "runs a command that no other host runs under the same lock",
-      1,
-      -1,
-      ctl_lock,
-      false,
-      { { "wait", 'w', "DURATION", "longest wait for the lock (no limit); 0s: don't wait" },
-        { "shared", 's', NULL, "others may hold it at the same time, if they share it, too" },
-        { "ttl", 0, "DURATION", "so long others wait when this host is gone (10s)" } },
-      "Exits with the command's status, and with 125 if the lock can't be had or is lost. Then the "
-      "command is ended, first by SIGTERM. The lock is the key NAME, which says who holds it. The "
-      "command finds CAIRN_LOCK and CAIRN_FENCE; a write with `cairn put --fence $CAIRN_FENCE` is "
-      "refused once a later holder has written that key, however long this one stood still." },
-    { "backup",
-      "DIR",
-      "adds one moment of the whole cluster to a folder",
-      1,
-      1,
-      ctl_backup,
-      false,
-      { { "full", 0, NULL, "stores everything anew, and needs nothing of what is there" },
-        { "keep", 0, "N", "the last N stay; older ones are removed when they are as many again" } },
-      "The cluster keeps serving. Stores what has changed since the last backup in DIR: values, "
-      "modes, owners, times and expiry, and all fences and users. It reports the size of the "
-      "values "
-      "and the bytes written to disk. A run that ends early leaves the earlier backups intact. If "
-      "the cluster has users, run it as an administrator. Exit 5: the cluster is unavailable; "
-      "exit 1: a local error, such as a full disk." },
-    { "verify",
-      "DIR",
-      "compares backups with their checksums",
-      1,
-      1,
-      ctl_verify,
-      false,
-      { { 0 } },
-      "Needs no cluster. Exit 1 if anything is damaged or missing; it says what, which backups are "
-      "good, and which files can be deleted." },
-    { "restore",
-      "DIR [PREFIX]",
-      "fills a cluster from a backup",
-      1,
-      2,
-      ctl_restore,
-      false,
-      { { "list", 0, NULL, "shows the folder's backups instead; needs no cluster" },
-        { "at", 0, "WHEN",
-          "a number of --list, or the last one before a time (2026-01-31T12:34:56Z; without Z: "
-          "local time); else the newest" },
-        { "merge", 0, NULL,
-          "into a cluster that holds keys: those of the backup are replaced, others stay" },
-        { "users", 0, NULL,
-          "also in a cluster that has users: adds those of the backup that it lacks, even if they "
-          "were removed on purpose" },
-        { "skip-damaged", 0, NULL,
-          "restores what is whole of a damaged backup, and names the rest; exit 1 if there is "
-          "any" } },
-      "The cluster may have any number of nodes and partitions. With PREFIX only the keys that "
-      "begin with it are restored. Users are restored if the cluster has none and no PREFIX is "
-      "given, or with --users. Fences are restored, and never lowered. Keys get new versions, so a "
-      "condition on a version from before the restore fails." },
-    { "export",
-      "FILE [PREFIX]",
-      "writes keys into a text file",
-      1,
-      2,
-      ctl_export,
-      false,
-      { { "format", 0, "FORMAT", "jsonl (one JSON object a line) or csv; else by the file's name" },
-        { "resume", 0, NULL, "goes on with what the same command left when it ended early" },
-        { "escape-formulas", 0, NULL,
-          "CSV: puts an apostrophe before cells that a spreadsheet would run as a formula; import "
-          "removes it" } },
-      "All of one moment, with versions, modes, owners and times. Bytes that are no UTF-8 stand in "
-      "key_b64 and value_b64. FILE may be -." },
-    { "import",
-      "FILE",
-      "stores the keys of a text file",
-      1,
-      1,
-      ctl_import,
-      false,
-      { { "format", 0, "FORMAT", "jsonl or csv; else by the file's name, or as it looks" },
-        { "check", 0, NULL, "stores nothing, only says whether the file is right" },
-        { "prefix", 0, "PREFIX", "put before each key" },
-        { "from-line", 0, "N", "begins there: goes on after a run that ended early" },
-        { "key", 0, "COLUMN", "of a CSV file: what the column of keys is called" },
-        { "value", 0, "COLUMN", "the same of values" },
-        { "encoding", 0, "NAME",
-          "the input's encoding, such as windows-1252; default: UTF-8, or what its byte order mark "
-          "says" } },
-      "Takes what export and `scan -o jsonl` write, and CSV as spreadsheets save it, with the "
-      "columns' names in the first row. Keys that are "
-      "there are replaced. They get new versions; "
-      "modes, owners and times are those of the file, where it has them. Times may be written as "
-      "export, PostgreSQL or `date` write them (2026-01-31 12:34:56+01). FILE may be -." },
-    { "debug", "", "", 0, -1, NULL, true, { { 0 } }, NULL },
-    { "completion",
-      "bash",
-      "prints what makes bash complete commands, options and keys",
-      1,
-      1,
-      ctl_completion,
-      false,
-      { { 0 } },
-      "For this shell: source <(cairn completion bash). For all: write it to "
-      "/etc/bash_completion.d/cairn." },
-    { "help",
-      "[COMMAND]",
-      "explains a command",
-      0,
-      2,
-      ctl_help,
-      false,
-      { { 0 } },
-      "With -o json: the commands and their options, for programs." },
-    { "version", "", "prints the version", 0, 0, ctl_version, false, { { 0 } }, NULL },
+    {
+        .name = "put",
+        .group = group_keys,
+        .summary = "store a value and print its version",
+        .arguments = "KEY [VALUE|-]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_put,
+        .options = {
+            { "if-absent", 0, NULL, "store only if the key does not exist; otherwise exit 4" },
+            { "if-version", 0, "N", "store only if the key's version is N; otherwise exit 4" },
+            { "file", 0, "FILE", "read the value from FILE" },
+            { "ttl", 0, "DURATION",
+              "delete the key after this time, such as 30s or 12h (default: never)" },
+            { "fence", 0, "N",
+              "fencing token of the lock that protects this write ($CAIRN_FENCE under `cairn "
+              "lock`); exit 4 if the key was already written with a higher token" },
+        },
+        .details =
+            "A key has 1 to 511 bytes. Without VALUE, or with -, the value is read from standard "
+            "input; it is streamed, so it may be larger than memory. Put -- before a value that "
+            "begins with a dash: `cairn put KEY -- -` stores a single dash.",
+        .examples = {
+            "cairn put config/db postgres://db1/app",
+            "cairn put --if-absent --ttl 30s sessions/42 alice",
+            "date | cairn put status/checked",
+        },
+    },
+    {
+        .name = "get",
+        .group = group_keys,
+        .summary = "print a value",
+        .arguments = "KEY",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_get,
+        .options = {
+            { "range", 0, "A-B",
+              "print only bytes A to B, inclusive and counted from 0; A- prints from A to the "
+              "end, and -N the last N bytes" },
+            { "version", 0, NULL, "print the key's version instead of its value" },
+            { "meta", 0, NULL,
+              "print the key's metadata (version, size, times, mode, owner) instead of its value" },
+        },
+        .details =
+            "Writes the value's bytes unchanged. A final newline is added only on a terminal. "
+            "Exits with 3 if the key does not exist.\n\n"
+            "With -o json, prints one object with the key, the value and the metadata. A key or "
+            "value that is not UTF-8 appears in Base64, as key_b64 or value_b64.",
+        .examples = {
+            "cairn get config/db",
+            "cairn get --range 0-7 config/db",
+            "cairn get -o json config/db",
+        },
+    },
+    {
+        .name = "append",
+        .group = group_keys,
+        .summary = "append to a value and print its new version",
+        .arguments = "KEY [VALUE|-]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_append,
+        .options = {
+            { "file", 0, "FILE", "read the bytes to append from FILE" },
+        },
+        .details =
+            "Creates the key if it does not exist. Without VALUE, or with -, the bytes are read "
+            "from standard input. Each append is atomic: concurrent appends are neither lost nor "
+            "interleaved.",
+        .examples = { "echo 'deployed 1.4' | cairn append logs/deploy" },
+    },
+    {
+        .name = "del",
+        .group = group_keys,
+        .summary = "delete keys and print how many existed",
+        .arguments = "KEY…",
+        .arguments_max = -1,
+        .run = ctl_del,
+        .options = {
+            { "if-version", 0, "N", "delete only if the key's version is N; otherwise exit 4" },
+            { "fence", 0, "N", "fencing token, as for `cairn put`" },
+            { "prefix", 0, "PREFIX", "delete all keys that begin with PREFIX, instead of KEY…" },
+            { "yes", 0, NULL, "confirm an empty --prefix, which deletes every key" },
+        },
+        .details =
+            "Deleting a key that does not exist is not an error. Several keys are deleted one by "
+            "one, not atomically; use `cairn txn` for that.",
+        .examples = { "cairn del sessions/42", "cairn del --prefix sessions/" },
+    },
+    {
+        .name = "ls",
+        .group = group_keys,
+        .summary = "list keys",
+        .arguments = "[PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_ls,
+        .options = {
+            { "long", 'l', NULL,
+              "also print the version, the size in bytes and the modification time" },
+            { "recursive", 'R', NULL, "list every key instead of grouping keys by directory" },
+            { "null", '0', NULL, "end each key with a NUL byte instead of a newline" },
+            { "reverse", 0, NULL, "list in descending order" },
+            { "limit", 0, "N", "print at most N lines (default: no limit)" },
+            SNAPSHOT,
+        },
+        .details =
+            "Lists the keys that begin with PREFIX (default: all keys) in byte order. Keys with "
+            "another / after PREFIX are shown as one line per directory. PREFIX is a plain "
+            "prefix, not a path: end it with / to list a directory.",
+        .examples = { "cairn ls", "cairn ls -lR config/" },
+    },
+    {
+        .name = "ttl",
+        .group = group_keys,
+        .summary = "show or change a key's time to live (TTL)",
+        .arguments = "KEY",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_ttl,
+        .options = {
+            { "set", 's', "DURATION",
+              "delete the key after this time, counted from now, such as 30s or 12h" },
+            { "clear", 'c', NULL, "remove the TTL, so that the key never expires" },
+        },
+        .details =
+            "Prints the remaining time in seconds (28.412s), or \"never\". With --set or --clear, "
+            "prints the key's version instead. A `cairn put` without --ttl also removes the TTL.",
+        .examples = { "cairn ttl config/db", "cairn ttl --set 12h status/checked" },
+    },
+    {
+        .name = "scan",
+        .group = group_many,
+        .summary = "list keys with their values",
+        .arguments = "[PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_scan,
+        .options = {
+            { "from", 0, "KEY", "start at this key, inclusive (default: the first key)" },
+            { "to", 0, "KEY", "stop before this key (default: after the last key)" },
+            { "reverse", 0, NULL, "list in descending order" },
+            { "limit", 0, "N", "print at most N keys (default: no limit)" },
+            { "keys-only", 0, NULL, "omit the values" },
+            SNAPSHOT,
+        },
+        .details =
+            "Prints a line KEY<TAB>VALUE for each key that begins with PREFIX (default: all "
+            "keys), in byte order. Tab, newline, carriage return, backslash and bytes that are "
+            "not printable UTF-8 are escaped as \\t, \\n, \\r, \\\\ and \\xHH. Use -o raw to turn "
+            "escaping off.",
+        .examples = { "cairn scan config/", "cairn scan --snapshot --limit 100 -o jsonl config/" },
+    },
+    {
+        .name = "mget",
+        .group = group_many,
+        .summary = "read several keys",
+        .arguments = "KEY…",
+        .arguments_min = 1,
+        .arguments_max = -1,
+        .run = ctl_mget,
+        .options = {
+            SNAPSHOT,
+        },
+        .details =
+            "Prints a line KEY<TAB>VALUE for each key that exists, escaped as by `cairn scan`. "
+            "With -o jsonl, prints an object for every key, including missing ones. Exits with 3 "
+            "if any key is missing. Without --snapshot, the keys may be read at different times.",
+        .examples = { "cairn mget --snapshot config/db status/checked" },
+    },
+    {
+        .name = "mput",
+        .group = group_many,
+        .summary = "store many keys from standard input",
+        .arguments = "",
+        .run = ctl_mput,
+        .options = {
+            { "format", 0, "FORMAT",
+              "tsv: lines of KEY<TAB>VALUE, escaped as by `cairn scan`; jsonl or json: the "
+              "output of `cairn scan -o jsonl` or `-o json` (default: tsv)" },
+            { "atomic", 0, NULL,
+              "store all keys or none, in one transaction; each key may appear only once" },
+            ENCODING,
+        },
+        .details =
+            "Prints the number of keys stored. Without --atomic, a failure can leave some keys "
+            "stored and others not. A value may have up to 8 MiB; `cairn put` and `cairn import` "
+            "accept larger ones.",
+        .examples = { "printf 'stock/apples\\t10\\nstock/pears\\t4\\n' | cairn mput --atomic" },
+    },
+    {
+        .name = "txn",
+        .group = group_many,
+        .summary = "check conditions and write several keys atomically",
+        .arguments = "[FILE|-]",
+        .arguments_max = 1,
+        .run = ctl_txn,
+        .options = {
+            { "outcome", 0, "ID",
+              "print whether an earlier transaction was committed or aborted; its ID is printed "
+              "when it exits with 6 (outcome unknown)" },
+            { "fence", 0, "N",
+              "fencing token for all writes, as for `cairn put`; exit 4 if a key was already "
+              "written with a higher token" },
+            ENCODING,
+        },
+        .details =
+            "Reads a transaction from FILE or standard input. If all conditions hold, all writes "
+            "are applied. Otherwise nothing is written and the exit code is 4.\n\n"
+            "The input has one statement per line. Fields are separated by tabs, or by spaces if "
+            "the line has no tab. Keys and values are escaped as by `cairn scan`.\n\n"
+            "  if KEY absent | present | version N | value VALUE\n"
+            "  put KEY VALUE\n"
+            "  delete KEY\n"
+            "  ttl KEY DURATION    set the TTL of an earlier put or of an existing key\n"
+            "  else KEY            print KEY<TAB>VALUE if a condition fails\n\n"
+            "The input may also be one JSON object:\n\n"
+            "  {\"if\":   [{\"key\": K, \"version\": N | \"value\": V | \"absent\": true\n"
+            "                       | \"present\": true}],\n"
+            "   \"then\": [{\"key\": K, \"value\": V, \"ttl\": \"30s\"},\n"
+            "            {\"key\": K, \"delete\": true}],\n"
+            "   \"else\": [K]}",
+        .examples = {
+            "printf 'if orders/7 absent\\nput orders/7 apple\\nput stock/apples 9\\n' | cairn txn",
+        },
+    },
+    {
+        .name = "cas",
+        .group = group_many,
+        .summary = "replace a value if it equals EXPECTED (compare-and-swap)",
+        .arguments = "KEY EXPECTED NEW",
+        .arguments_min = 3,
+        .arguments_max = 3,
+        .run = ctl_cas,
+        .details =
+            "Prints the new version. Exits with 4 if the key has a different value, and with 3 if "
+            "it does not exist.",
+        .examples = { "cairn cas stock/pears 4 3" },
+    },
+    {
+        .name = "incr",
+        .group = group_many,
+        .summary = "add to an integer value atomically",
+        .arguments = "KEY [BY]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_incr,
+        .details =
+            "Adds BY (default: 1) to the key's value, a signed 64-bit decimal integer, and prints "
+            "the result. A missing key counts as 0. Put -- before a negative BY.",
+        .examples = { "cairn incr visits", "cairn incr stock/apples -- -2" },
+    },
+    {
+        .name = "watch",
+        .group = group_watches,
+        .summary = "print changes to keys as they happen",
+        .arguments = "PREFIX | --key KEY",
+        .arguments_max = 1,
+        .run = ctl_watch,
+        .options = {
+            { "key", 'k', "KEY", "watch this one key instead of a prefix" },
+            { "since", 's', "TOKEN",
+              "resume after this token, the \"since\" member in the output of -o jsonl "
+              "(default: start now)" },
+            { "initial", 'i', NULL, "first print the keys that already exist" },
+            { "limit", 'n', "N", "exit after N changes (default: run until interrupted)" },
+            { "exec", 'x', "CMD",
+              "run this shell command for each change, with the value on its standard input and "
+              "CAIRN_KIND, CAIRN_KEY and CAIRN_VERSION in its environment; a key that contains "
+              "a NUL byte is skipped with a warning" },
+        },
+        .details =
+            "Prints a line KIND<TAB>KEY<TAB>VALUE for each change. KIND is put, delete, meta "
+            "(mode, owner or times changed) or, with --initial, present. The changes to each key "
+            "arrive in order and exactly once, even if nodes fail. An empty PREFIX watches all "
+            "keys.\n\n"
+            "With -o jsonl, each line also has the metadata and a resume token (\"since\"). A "
+            "line of kind \"ready\" marks the point from which no change is missed.\n\n"
+            "Exits with 7 if the cluster no longer has all changes since the token. Start again "
+            "with --initial in that case.",
+        .examples = {
+            "cairn watch --initial config/",
+            "cairn watch --key config/db --exec 'echo \"$CAIRN_KEY changed\"'",
+        },
+    },
+    {
+        .name = "lock",
+        .group = group_watches,
+        .summary = "run a command while holding a cluster-wide lock",
+        .arguments = "NAME -- CMD…",
+        .arguments_min = 1,
+        .arguments_max = -1,
+        .run = ctl_lock,
+        .options = {
+            { "wait", 'w', "DURATION",
+              "give up after waiting this long for the lock; 0s does not wait (default: no "
+              "limit)" },
+            { "shared", 's', NULL,
+              "take a shared lock, which other --shared holders may hold at the same time "
+              "(default: exclusive)" },
+            { "ttl", 0, "DURATION",
+              "how long the lock outlives a holder that has crashed or is cut off; at least 1s "
+              "(default: 10s)" },
+        },
+        .details =
+            "Exits with the command's status, or with 125 if the lock cannot be acquired or is "
+            "lost. If the lock is lost, the command gets SIGTERM and then SIGKILL. The lock is "
+            "stored in the key NAME, whose value names the holder.\n\n"
+            "The command's environment has CAIRN_LOCK (the name) and CAIRN_FENCE (a fencing token "
+            "that increases with each holder). A write with `cairn put --fence $CAIRN_FENCE` is "
+            "refused once a later holder has written that key with its own token. This protects "
+            "the key from a holder that was paused and has lost the lock.",
+        .examples = {
+            "cairn lock --wait 1m locks/deploy -- sleep 5",
+            "cairn lock locks/job -- sh -c 'cairn put --fence $CAIRN_FENCE job/state done'",
+        },
+    },
+    {
+        .name = "mount",
+        .group = group_files,
+        .summary = "mount the keys as a file system",
+        .arguments = "[-f] [-o OPTIONS] [SOURCE] MOUNTPOINT",
+        .arguments_max = -1,
+        .run = ctl_mount,
+        .is_raw = true,
+        .details =
+            "Runs cairn-fuse. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX]; the default is all keys "
+            "at this command's endpoints. Global options must come before the word \"mount\".\n\n"
+            "  -f          stay in the foreground (default: run in the background)\n"
+            "  -o OPTIONS  mount options, separated by commas, such as ro or allow_other\n\n"
+            "`cairn-fuse --help` lists all mount options and their defaults.",
+        .examples = {
+            "mkdir -p mnt && cairn mount mnt",
+            "cairn mount -o ro 127.0.0.1:7401/config /mnt/config",
+        },
+    },
+    {
+        .name = "umount",
+        .group = group_files,
+        .summary = "unmount a file system",
+        .arguments = "MOUNTPOINT",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_umount,
+        .details = "Runs `fusermount3 -u MOUNTPOINT`.",
+        .examples = { "cairn umount mnt" },
+    },
+    {
+        .name = "sync",
+        .group = group_files,
+        .summary = "mirror the keys under a prefix into a local directory",
+        .arguments = "PREFIX DIR",
+        .arguments_min = 2,
+        .arguments_max = 2,
+        .run = ctl_sync,
+        .options = {
+            { "exec", 'x', "CMD",
+              "run this shell command after files have changed, with CAIRN_DIR and "
+              "CAIRN_CHANGES (the number of changes) in its environment" },
+            { "once", '1', NULL, "exit when DIR is up to date (default: run until interrupted)" },
+            { "take-over", 0, NULL,
+              "overwrite files that sync did not create if a key has the same name" },
+        },
+        .details =
+            "Copies in one direction, from the cluster to DIR. Files have the same names as in a "
+            "mount and are replaced atomically, and inotify reports each change. While the "
+            "cluster is unreachable, DIR keeps its last state. Files that other programs put into "
+            "DIR are left alone. An empty PREFIX selects all keys.",
+        .examples = {
+            "cairn sync --once config/ ./config",
+            "cairn sync --exec 'nginx -s reload' nginx/ /etc/nginx/conf.d",
+        },
+    },
+    {
+        .name = "sql setup",
+        .group = group_files,
+        .summary = "make the keys available as a table in PostgreSQL",
+        .arguments = "POSTGRES-URL",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_sql_setup,
+        .details =
+            "Creates the extension cairn_fdw, the foreign server cairn and the foreign table kv "
+            "in a database. The extension's files must be installed on the PostgreSQL server. It "
+            "is safe to run the command again: it then updates the server's endpoints and TLS "
+            "files.\n\n"
+            "POSTGRES-URL is a libpq connection string, such as postgresql://user@host/db or "
+            "\"dbname=app host=db1\". An empty string uses PGHOST, PGDATABASE and the other libpq "
+            "variables.",
+        .examples = { "cairn sql setup postgresql://postgres@localhost/app" },
+    },
+    {
+        .name = "backup",
+        .group = group_backup,
+        .summary = "back up the cluster into a directory",
+        .arguments = "DIR",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_backup,
+        .options = {
+            { "full", 0, NULL,
+              "store everything again, so that this backup depends on no earlier one (default: "
+              "incremental)" },
+            { "keep", 0, "N",
+              "keep the last N backups; older ones are removed once there are 2N (default: keep "
+              "all)" },
+        },
+        .details =
+            "Takes a consistent snapshot while the cluster keeps serving, and stores what has "
+            "changed since the last backup in DIR. A backup covers values, modes, owners, times, "
+            "expiry, fencing tokens and users. The command reports the size of the values and the "
+            "bytes written to disk. An interrupted run leaves the earlier backups intact.\n\n"
+            "If the cluster has users, run it as an administrator. Exits with 5 if the cluster is "
+            "unavailable, and with 1 on a local error such as a full disk.",
+        .examples = { "cairn backup --keep 7 ./backups" },
+    },
+    {
+        .name = "verify",
+        .group = group_backup,
+        .summary = "check the backups in a directory against their checksums",
+        .arguments = "DIR",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_verify,
+        .details =
+            "Needs no cluster. If anything is damaged or missing, exits with 1 and reports the "
+            "damage, the backups that are still good, and the files that can be deleted.",
+        .examples = { "cairn verify ./backups" },
+    },
+    {
+        .name = "restore",
+        .group = group_backup,
+        .summary = "restore keys from a backup",
+        .arguments = "DIR [PREFIX]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_restore,
+        .options = {
+            { "list", 0, NULL, "list the backups in DIR instead of restoring; needs no cluster" },
+            { "at", 0, "WHEN",
+              "the backup to restore: a number from --list, or a time such as "
+              "2026-01-31T12:34:56Z (local time without Z) for the last backup before it "
+              "(default: the newest)" },
+            { "merge", 0, NULL,
+              "allow a cluster that already has keys: keys in the backup are overwritten, and "
+              "other keys are kept" },
+            { "users", 0, NULL,
+              "also restore users into a cluster that has users: adds the missing ones, even "
+              "those that were removed on purpose" },
+            { "skip-damaged", 0, NULL,
+              "restore the intact part of a damaged backup and list the rest; exit 1 if "
+              "anything was skipped" },
+        },
+        .details =
+            "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
+            "that begin with it are restored. Users are restored if the cluster has none and no "
+            "PREFIX is given, or with --users. Fencing tokens are restored, but never lowered. "
+            "Keys get new versions, so a version obtained before the restore never matches "
+            "afterwards.",
+        .examples = { "cairn restore --list ./backups", "cairn restore --merge ./backups config/" },
+    },
+    {
+        .name = "export",
+        .group = group_backup,
+        .summary = "write keys to a JSON Lines or CSV file",
+        .arguments = "FILE [PREFIX]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_export,
+        .options = {
+            { "format", 0, "FORMAT",
+              "jsonl (one JSON object per line) or csv (default: from the file name, or else "
+              "jsonl)" },
+            { "resume", 0, NULL, "continue an interrupted export that had the same arguments" },
+            { "escape-formulas", 0, NULL,
+              "in CSV, put an apostrophe before cells that a spreadsheet would run as a "
+              "formula; `cairn import` removes it" },
+        },
+        .details =
+            "Writes a consistent snapshot of the keys that begin with PREFIX (default: all keys), "
+            "with their versions, modes, owners and times. A key or value that is not UTF-8 "
+            "appears in Base64, as key_b64 or value_b64. Use - as FILE for standard output.",
+        .examples = { "cairn export config.csv config/" },
+    },
+    {
+        .name = "import",
+        .group = group_backup,
+        .summary = "store keys from a JSON Lines or CSV file",
+        .arguments = "FILE",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_import,
+        .options = {
+            { "format", 0, "FORMAT",
+              "jsonl or csv (default: from the file name, or else from the content)" },
+            { "check", 0, NULL, "only check the file; store nothing" },
+            { "prefix", 0, "PREFIX", "put PREFIX before each key" },
+            { "from-line", 0, "N",
+              "start at line N, to continue an interrupted import (default: 1)" },
+            { "key", 0, "COLUMN", "name of the CSV column that has the keys (default: key)" },
+            { "value", 0, "COLUMN",
+              "name of the CSV column that has the values (default: value)" },
+            ENCODING,
+        },
+        .details =
+            "Reads the output of `cairn export` and `cairn scan -o jsonl`, and CSV from a "
+            "spreadsheet with the column names in the first row. Use - as FILE for standard "
+            "input.\n\n"
+            "Existing keys are overwritten and get new versions. Modes, owners and times are "
+            "taken from the file if it has them. Times may be in the format of `cairn export`, "
+            "PostgreSQL or `date`, such as 2026-01-31 12:34:56+01.",
+        .examples = {
+            "cairn import --check config.csv",
+            "cairn import --prefix staging/ config.csv",
+        },
+    },
+    {
+        .name = "health",
+        .group = group_status,
+        .summary = "check the cluster and say how to fix each problem",
+        .arguments = "",
+        .run = ctl_health,
+        .details =
+            "Prints the overall state, then one line for each problem. The exit code is:\n\n"
+            "  0  ok\n"
+            "  1  degraded: all keys are served, but something needs attention,\n"
+            "     such as an unreachable node or a nearly full disk\n"
+            "  5  down: some keys cannot be read or written, or no node answers",
+        .examples = { "cairn health" },
+    },
+    {
+        .name = "status",
+        .group = group_status,
+        .summary = "show the state of the cluster or of one node",
+        .arguments = "[NODE]",
+        .arguments_max = 1,
+        .run = ctl_status,
+        .details =
+            "Without NODE, prints a summary of every node. With NODE (a name or HOST:PORT), "
+            "prints that node's counters and the Raft state of its replicas.",
+        .examples = { "cairn status", "cairn status n1" },
+    },
+    {
+        .name = "top",
+        .group = group_status,
+        .summary = "show the load on each node, updated every second",
+        .arguments = "",
+        .run = ctl_top,
+        .options = {
+            { "once", 0, NULL,
+              "measure for one second, print the result and exit (the default if the output is "
+              "not a terminal)" },
+        },
+        .details =
+            "Shows for each node: gets, puts and other requests per second; the mean time of a "
+            "request (MEAN) and the time of a log write (DISK) in milliseconds; the number of "
+            "partitions that it is primary for (PRIM); and its first problem, if any. Press q to "
+            "quit.",
+        .examples = { "cairn top" },
+    },
+    {
+        .name = "locate",
+        .group = group_status,
+        .summary = "print the node that is the primary for a key",
+        .arguments = "KEY",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_locate,
+        .details =
+            "The answer is the client's current view, which may be out of date during a failover.",
+        .examples = { "cairn locate config/db" },
+    },
+    {
+        .name = "node list",
+        .group = group_status,
+        .summary = "list the nodes",
+        .arguments = "",
+        .run = ctl_node_list,
+        .examples = { "cairn node list" },
+    },
+    {
+        .name = "partition list",
+        .group = group_status,
+        .summary = "list the partitions with their primaries and replicas",
+        .arguments = "",
+        .run = ctl_partition_list,
+        .details =
+            "A replica is marked (coming) while it is being added, (going) while it is being "
+            "removed, and (behind) if it lags far behind the primary.",
+        .examples = { "cairn partition list" },
+    },
+    {
+        .name = "topology show",
+        .group = group_status,
+        .summary = "show the nodes' zones and weights, and the placement",
+        .arguments = "",
+        .run = ctl_topology_show,
+        .details =
+            "The topology is the list of nodes and the assignment of replicas to them. The output "
+            "also has the cluster's feature level.",
+        .examples = { "cairn topology show" },
+    },
+    {
+        .name = "node drain",
+        .group = group_cluster,
+        .summary = "move all replicas off a node, but keep it in the cluster",
+        .arguments = "NODE",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_node_drain,
+        .options = {
+            { "undo", 0, NULL, "let the node hold replicas again" },
+            FORCE,
+            NO_WAIT,
+        },
+        .details = "Waits until the node holds no replicas.",
+        .examples = { "cairn node drain n4", "cairn node drain --undo n4" },
+    },
+    {
+        .name = "node remove",
+        .group = group_cluster,
+        .summary = "remove a running or dead node from the cluster",
+        .arguments = "NODE",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_node_remove,
+        .options = {
+            FORCE,
+            NO_WAIT,
+        },
+        .details =
+            "The node's replicas are first recreated on other nodes. The command waits until the "
+            "node has left the cluster.",
+        .examples = { "cairn node remove n4" },
+    },
+    {
+        .name = "partition move",
+        .group = group_cluster,
+        .summary = "move one replica to another node",
+        .arguments = "PARTITION FROM TO",
+        .arguments_min = 3,
+        .arguments_max = 3,
+        .run = ctl_partition_move,
+        .options = {
+            WAIT,
+        },
+        .details =
+            "PARTITION is a number from the GROUP column of `cairn partition list`. FROM and TO "
+            "are node names. If the move leaves the nodes unbalanced, the cluster moves other "
+            "replicas to compensate; `cairn topology pause` prevents that.",
+        .examples = { "cairn partition move --wait 12 n1 n4" },
+    },
+    {
+        .name = "topology plan",
+        .group = group_cluster,
+        .summary = "show which replicas a rebalance would move",
+        .arguments = "[NODE=WEIGHT…]",
+        .arguments_max = -1,
+        .run = ctl_topology_plan,
+        .details =
+            "Changes nothing. Each node's share is proportional to its weight. Shares are "
+            "measured in partitions while the partitions are small, and otherwise in bytes. With "
+            "NODE=WEIGHT, shows the plan for those weights.",
+        .examples = { "cairn topology plan", "cairn topology plan n4=2" },
+    },
+    {
+        .name = "topology apply",
+        .group = group_cluster,
+        .summary = "set node weights and rebalance",
+        .arguments = "[NODE=WEIGHT…]",
+        .arguments_max = -1,
+        .run = ctl_topology_apply,
+        .options = {
+            FORCE,
+            WAIT,
+        },
+        .details =
+            "A weight is a number from 0 to 100; a node's default weight is 1.\n\n"
+            "Starts the moves that `cairn topology plan` shows for the same arguments, even after "
+            "`cairn topology pause`.",
+        .examples = { "cairn topology apply --wait n4=2" },
+    },
+    {
+        .name = "topology pause",
+        .group = group_cluster,
+        .summary = "pause automatic rebalancing",
+        .arguments = "",
+        .run = ctl_topology_pause,
+        .options = {
+            { "undo", 0, NULL, "resume automatic rebalancing" },
+        },
+        .details =
+            "Replicas stay where they are when nodes join or leave. Pending moves wait, including "
+            "those of `cairn node drain` and `cairn node remove`.",
+        .examples = { "cairn topology pause", "cairn topology pause --undo" },
+    },
+    {
+        .name = "cert ca",
+        .group = group_security,
+        .summary = "create a certificate authority (CA)",
+        .arguments = "[NAME]",
+        .arguments_max = 1,
+        .run = ctl_cert_ca,
+        .options = {
+            { "dir", 0, "DIR", "directory for the files (default: the current directory)" },
+            { "days", 0, "N", "validity in days (default: 3650)" },
+        },
+        .details =
+            "Writes ca.crt, which every node and client needs, and ca.key, which signs "
+            "certificates and must be kept secret. NAME is the name in the certificate (default: "
+            "Cairn). An existing CA is never overwritten. Key files are readable only by their "
+            "owner.",
+        .examples = { "cairn cert ca --dir tls" },
+    },
+    {
+        .name = "cert node",
+        .group = group_security,
+        .summary = "create a certificate for a node",
+        .arguments = "NAME HOST[,HOST…]",
+        .arguments_min = 2,
+        .arguments_max = 2,
+        .run = ctl_cert_node,
+        .options = {
+            CA_DIR,
+            { "days", 0, "N", "validity in days (default: 825)" },
+            { "renew", 0, NULL,
+              "overwrite existing files; a running node loads the new ones within seconds" },
+        },
+        .details =
+            "Writes NAME.crt and NAME.key, signed by the CA in the directory. List as HOST every "
+            "host name and IP address that clients and other nodes use to reach the node, "
+            "including the one in its --advertise option.",
+        .examples = { "cairn cert node --dir tls n1 db1.example.com,10.0.0.1" },
+    },
+    {
+        .name = "cert client",
+        .group = group_security,
+        .summary = "create a certificate for a client",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_cert_client,
+        .options = {
+            CA_DIR,
+            { "days", 0, "N", "validity in days (default: 825)" },
+            { "renew", 0, NULL, "overwrite existing files" },
+        },
+        .details =
+            "Writes NAME.crt and NAME.key, signed by the CA in the directory. In a cluster with "
+            "users, the certificate authenticates the user NAME.",
+        .examples = { "cairn cert client --dir tls alice" },
+    },
+    {
+        .name = "cert revoke",
+        .group = group_security,
+        .summary = "revoke a certificate and close its connections",
+        .arguments = "FILE|FINGERPRINT",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_cert_revoke,
+        .options = {
+            { "undo", 0, NULL, "accept the certificate again" },
+            { "force", 0, NULL,
+              "revoke it even if a node of the cluster uses it and will be cut off" },
+        },
+        .details =
+            "All nodes refuse the certificate afterwards. FILE is the certificate in PEM format; "
+            "every certificate with the same key is revoked with it. FINGERPRINT is the SHA-256 "
+            "of a public key, as `cairn cert list` prints it, or of a certificate.",
+        .examples = { "cairn cert revoke tls/alice.crt" },
+    },
+    {
+        .name = "cert list",
+        .group = group_security,
+        .summary = "list the nodes' certificates and the revoked ones",
+        .arguments = "",
+        .run = ctl_cert_list,
+        .details =
+            "The state is member (in use by that node), revoked, or removed (revoked when that "
+            "node was removed).",
+        .examples = { "cairn cert list" },
+    },
+    {
+        .name = "user add",
+        .group = group_security,
+        .summary = "create a user and print the user's token",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_user_add,
+        .options = {
+            RIGHTS,
+            SAVE,
+            { "no-token", 0, NULL,
+              "create no token; the user authenticates with a client certificate for NAME" },
+        },
+        .details =
+            "The token is shown only once, because the cluster stores only its hash. A new user "
+            "has only the permissions that the options grant.\n\n"
+            "The first user must be an administrator. Adding it also creates the user "
+            "\"anonymous\" for clients without credentials. That user can read and write every "
+            "key until you run `cairn user remove anonymous`.",
+        .examples = {
+            "cairn user add root --admin --save root.token",
+            "cairn --token-file root.token user add alice --read config/ --write alice/",
+        },
+    },
+    {
+        .name = "user list",
+        .group = group_security,
+        .summary = "list the users and their permissions",
+        .arguments = "",
+        .run = ctl_user_list,
+        .examples = { "cairn user list" },
+    },
+    {
+        .name = "user show",
+        .group = group_security,
+        .summary = "show a user's permissions",
+        .arguments = "[NAME]",
+        .arguments_max = 1,
+        .run = ctl_user_show,
+        .details = "Without NAME, shows the user that this command authenticates as.",
+        .examples = { "cairn user show alice" },
+    },
+    {
+        .name = "user grant",
+        .group = group_security,
+        .summary = "grant permissions to a user",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_user_grant,
+        .options = {
+            RIGHTS,
+        },
+        .details =
+            "The change takes effect on all nodes within a second, including on open connections.",
+        .examples = { "cairn user grant alice --read logs/ --write logs/" },
+    },
+    {
+        .name = "user revoke",
+        .group = group_security,
+        .summary = "revoke permissions from a user",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_user_revoke,
+        .options = {
+            RIGHTS,
+        },
+        .details =
+            "Each PREFIX must be exactly as it was granted; `cairn user show NAME` lists them.",
+        .examples = { "cairn user revoke alice --write logs/" },
+    },
+    {
+        .name = "user token",
+        .group = group_security,
+        .summary = "replace a user's token",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_user_token,
+        .options = {
+            SAVE,
+            { "no-token", 0, NULL, "revoke the old token without creating a new one" },
+        },
+        .details = "Prints the new token. The old token stops working.",
+        .examples = { "cairn user token alice --save alice.token" },
+    },
+    {
+        .name = "user remove",
+        .group = group_security,
+        .summary = "remove users",
+        .arguments = "NAME…",
+        .arguments_min = 1,
+        .arguments_max = -1,
+        .run = ctl_user_remove,
+        .options = {
+            { "yes", 0, NULL, "confirm removing the last user, which turns off access control" },
+        },
+        .examples = { "cairn user remove anonymous" },
+    },
+    {
+        .name = "dev",
+        .group = group_development,
+        .summary = "run a local cluster for development",
+        .arguments = "up|down|status|destroy|kill|start|pause|resume …",
+        .arguments_max = -1,
+        .run = ctl_dev,
+        .is_raw = true,
+        .details =
+            "The cluster's files are in the directory given by --dir DIR (default: .cairn). With "
+            "the default, other commands find the cluster when run in this directory or below "
+            "it.\n\n"
+            "  up           start everything that is not running\n"
+            "  down         stop everything and keep the data\n"
+            "  status       show what is running\n"
+            "  destroy      stop everything and delete the data\n"
+            "  kill NODE    kill a node with SIGKILL, as in a crash\n"
+            "  start NODE   start a node again and wait until it is ready\n"
+            "  pause NODE   suspend a node with SIGSTOP\n"
+            "  resume NODE  continue a suspended node\n\n"
+            "Options of up:\n\n"
+            "  --nodes N      number of nodes (default: 3)\n"
+            "  --port-base N  port of the first node (default: 7401)\n"
+            "  --mount        mount the cluster on DIR/mnt\n"
+            "  --pg           start a private PostgreSQL server with Cairn's tables\n"
+            "  --tls          create a CA in DIR/tls and use TLS, except for HTTP\n"
+            "  --in-process   run all nodes in one process",
+        .examples = { "cairn dev up", "cairn dev kill n2", "cairn dev destroy" },
+    },
+    {
+        .name = "bench",
+        .group = group_development,
+        .summary = "measure throughput and latency",
+        .arguments = "",
+        .run = ctl_bench,
+        .options = {
+            { "clients", 0, "N", "number of simulated clients (default: 64)" },
+            { "handles", 0, "N",
+              "number of sessions that the clients share (default: one per client, at most "
+              "10000)" },
+            { "threads", 0, "N", "number of threads that run the clients (default: 1)" },
+            { "pipeline", 0, "N", "requests in flight per client (default: 1)" },
+            { "rate", 0, "N",
+              "send N requests per second and measure latency from each request's scheduled "
+              "start (default: send as fast as the cluster answers)" },
+            { "duration", 0, "DURATION", "how long to measure (default: 10s)" },
+            { "warmup", 0, "DURATION", "how long to run before measuring (default: 1s)" },
+            { "keys", 0, "N", "number of distinct keys (default: 100000)" },
+            { "distribution", 0, "NAME",
+              "how keys are chosen: uniform, zipfian, sequential or latest (default: uniform)" },
+            { "value-size", 0, "SIZE", "bytes per value, such as 4096 or 64KiB (default: 256)" },
+            { "read-share", 0, "SHARE",
+              "fraction of requests that are reads, from 0 to 1 (default: 0)" },
+            { "txn-keys", 0, "N",
+              "make each write a transaction on N keys, at most 64 (default: a single put)" },
+            { "prefix", 0, "PREFIX", "prefix of the keys (default: bench/)" },
+            { "preload", 0, NULL, "store every key before the run" },
+            { "clean", 0, NULL, "delete the benchmark's keys after the run" },
+            { "seed", 0, "N", "seed for the random choices (default: 1)" },
+        },
+        .details =
+            "Puts load on the cluster and prints the result as one line of JSON. The keys that it "
+            "writes remain unless you pass --clean.",
+        .examples = {
+            "cairn bench --duration 5s --clean",
+            "cairn bench --keys 1000 --preload --read-share 0.9 --clean",
+        },
+    },
+    {
+        .name = "inspect",
+        .group = group_development,
+        .summary = "print the contents of a node's log files",
+        .arguments = "FILE…",
+        .arguments_max = -1,
+        .run = ctl_inspect,
+        .is_raw = true,
+        .details =
+            "FILE is a log segment, a votes file, or the directory that contains them. Needs no "
+            "running node. Exits with 1 if a file is damaged or cannot be read.",
+        .examples = { "cairn inspect /var/lib/cairn/cairnd/log" },
+    },
+    {
+        .name = "help",
+        .group = group_help,
+        .summary = "list the commands, or explain one",
+        .arguments = "[COMMAND]",
+        .arguments_max = 2,
+        .run = ctl_help,
+        .details =
+            "With -o json, prints the commands with their groups, options and examples, for use "
+            "by programs.",
+        .examples = { "cairn help put", "cairn help user" },
+    },
+    {
+        .name = "completion",
+        .group = group_help,
+        .summary = "print a bash completion script",
+        .arguments = "bash",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_completion,
+        .details =
+            "The script completes commands, options and keys. To install it for all users, write "
+            "it to /etc/bash_completion.d/cairn.",
+        .examples = { "source <(cairn completion bash)" },
+    },
+    {
+        .name = "version",
+        .group = group_help,
+        .summary = "print the version",
+        .arguments = "",
+        .run = ctl_version,
+        .examples = { "cairn version" },
+    },
     { 0 },
 };
+/* clang-format on */
 
 const struct ctl_command *ctl_find_command(const char *name)
 {
@@ -700,72 +1101,4 @@ const struct ctl_command *ctl_find_command(const char *name)
         }
     }
     return NULL;
-}
-
-/* The bytes that a text fills so many columns with: a character may have several bytes. */
-static int padded(const char *text, int columns)
-{
-    for (; *text; text++) {
-        columns += (*text & 0xc0) == 0x80;
-    }
-    return columns;
-}
-
-static void print_options(const struct ctl_option *options, size_t count)
-{
-    for (size_t i = 0; i < count && options[i].name; i++) {
-        char head[64];
-        char letter[8] = "";
-        if (options[i].letter) {
-            snprintf(letter, sizeof letter, "-%c, ", options[i].letter);
-        }
-        snprintf(head, sizeof head, "%s--%s%s%s", letter, options[i].name,
-                 options[i].argument ? " " : "", options[i].argument ? options[i].argument : "");
-        printf("  %-*s %s\n", padded(head, 26), head, options[i].help);
-    }
-}
-
-void ctl_print_help(const struct ctl_command *command)
-{
-    bool has_options = command->options[0].name;
-    printf("usage: cairn [GLOBAL OPTIONS] %s%s%s%s\n", command->name,
-           has_options ? " [OPTIONS]" : "", command->arguments[0] ? " " : "", command->arguments);
-    if (!command->run) {
-        printf("\nNot available yet.\n");
-        return;
-    }
-    printf("\n%s.\n", command->summary);
-    if (command->details) {
-        printf("\n%s\n", command->details);
-    }
-    if (has_options) {
-        printf("\noptions:\n");
-        print_options(command->options, CTL_OPTIONS_MAX);
-    }
-    printf("\nglobal options:\n");
-    print_options(ctl_globals, SIZE_MAX);
-}
-
-void ctl_print_overview(void)
-{
-    printf("usage: cairn [GLOBAL OPTIONS] COMMAND [OPTIONS] [ARGUMENTS]\n\n"
-           "The command line of Cairn, a replicated key-value store.\n\ncommands:\n");
-    for (const struct ctl_command *row = ctl_commands; row->name; row++) {
-        if (row->run) {
-            printf("  %-16s %s\n", row->name, row->summary);
-        }
-    }
-    printf("\nnot available yet:");
-    const char *comma = "";
-    for (const struct ctl_command *row = ctl_commands; row->name; row++) {
-        if (!row->run) {
-            printf("%s %s", comma, row->name);
-            comma = ",";
-        }
-    }
-    printf("\n\nglobal options:\n");
-    print_options(ctl_globals, SIZE_MAX);
-    printf("\nexit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 condition failed, 5 "
-           "unavailable (nothing was applied),\n"
-           "6 outcome unknown, 7 a watch came back too late. `cairn help COMMAND` says more.\n");
 }

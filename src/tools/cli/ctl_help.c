@@ -1,0 +1,120 @@
+/* Prints `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped to fit a
+ * terminal of 80 columns. */
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/cli/ctl.h"
+
+enum { LINE_COLUMNS = 80, OPTION_COLUMNS = 28 };
+
+/* Counts the characters in `size` bytes of UTF-8. */
+static int count_columns(const char *text, size_t size)
+{
+    int columns = 0;
+    for (size_t i = 0; i < size; i++) {
+        columns += (text[i] & 0xc0) != 0x80;
+    }
+    return columns;
+}
+
+/* Prints the first line of `text`, wrapped at spaces. The cursor must be at column `indent`, where
+ * continuation lines also start. */
+static void print_wrapped(const char *text, int indent)
+{
+    int column = indent;
+    while (*text && *text != '\n') {
+        size_t size = strcspn(text, " \n");
+        int width = count_columns(text, size);
+        if (column > indent && column + 1 + width > LINE_COLUMNS) {
+            printf("\n%*s", indent, "");
+            column = indent;
+        } else if (column > indent) {
+            putchar(' ');
+            column++;
+        }
+        printf("%.*s", (int)size, text);
+        column += width;
+        text += size + strspn(text + size, " ");
+    }
+    putchar('\n');
+}
+
+/* Wraps each line of `text`, except for lines that begin with a space. */
+static void print_paragraphs(const char *text)
+{
+    while (*text) {
+        size_t size = strcspn(text, "\n");
+        if (*text == ' ') {
+            printf("%.*s\n", (int)size, text);
+        } else {
+            print_wrapped(text, 0);
+        }
+        text += size + (text[size] == '\n');
+    }
+}
+
+static void print_options(const struct ctl_option *options, size_t count)
+{
+    for (size_t i = 0; i < count && options[i].name; i++) {
+        char head[64];
+        char letter[8] = "";
+        if (options[i].letter) {
+            snprintf(letter, sizeof letter, "-%c, ", options[i].letter);
+        }
+        snprintf(head, sizeof head, "  %s--%s %s", letter, options[i].name,
+                 options[i].argument ? options[i].argument : "");
+        printf("%s%*s", head, OPTION_COLUMNS - count_columns(head, strlen(head)), "");
+        print_wrapped(options[i].help, OPTION_COLUMNS);
+    }
+}
+
+void ctl_print_help(const struct ctl_command *command)
+{
+    bool has_options = command->options[0].name;
+    printf("usage: cairn [GLOBAL OPTIONS] %s%s%s%s\n", command->name,
+           has_options ? " [OPTIONS]" : "", command->arguments[0] ? " " : "", command->arguments);
+    printf("\n%c%s.\n", command->summary[0] - 'a' + 'A', command->summary + 1);
+    if (command->details) {
+        putchar('\n');
+        print_paragraphs(command->details);
+    }
+    if (has_options) {
+        printf("\nOptions:\n");
+        print_options(command->options, CTL_OPTIONS_MAX);
+    }
+    printf("\nExamples:\n");
+    for (size_t i = 0; i < CTL_EXAMPLES_MAX && command->examples[i]; i++) {
+        printf("  %s\n", command->examples[i]);
+    }
+    printf("\n`cairn help` lists the global options and the exit codes.\n");
+}
+
+void ctl_print_overview(void)
+{
+    printf("usage: cairn [GLOBAL OPTIONS] COMMAND [OPTIONS] [ARGUMENTS]\n\n"
+           "The command-line client of Cairn, a replicated key-value store.\n\n"
+           "Examples:\n"
+           "  cairn dev up                        start a local cluster of three nodes\n"
+           "  cairn put config/color blue         store a value\n"
+           "  cairn get config/color              read it\n"
+           "  cairn watch config/                 follow changes under a prefix\n"
+           "  cairn --endpoints db1:7400 health   check another cluster\n");
+    const char *group = NULL;
+    for (const struct ctl_command *row = ctl_commands; row->name; row++) {
+        if (row->group != group) {
+            group = row->group;
+            printf("\n%s:\n", group);
+        }
+        printf("  %-16s %s\n", row->name, row->summary);
+    }
+    printf("\nGlobal options:\n");
+    print_options(ctl_globals, SIZE_MAX);
+    printf("\nA DURATION is a number with a unit: 500ms, 5s, 2m, 12h or 7d. A plain number\n"
+           "means seconds. Put -- before arguments that begin with a dash.\n\n"
+           "Exit codes:\n"
+           "  0  success           4  condition failed\n"
+           "  1  other failure     5  cluster unavailable; nothing was applied\n"
+           "  2  invalid usage     6  outcome unknown; the write may have been applied\n"
+           "  3  not found         7  watch cannot resume; its token is too old\n\n"
+           "Run `cairn help COMMAND` for a command's options and examples.\n");
+}
