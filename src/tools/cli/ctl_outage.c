@@ -2,8 +2,10 @@
 #include "tools/cli/ctl_outage.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/bytes.h"
+#include "client/trouble.h"
 #include "health/cluster_view.h"
 
 /* The request has had all of --timeout already, and nodes that hang would take it once more. */
@@ -34,7 +36,23 @@ static json_t *ask(struct ctl *ctl)
     return answer.cluster;
 }
 
-static void describe(const json_t *cluster, size_t lost, char text[OUTAGE_TEXT_BYTES])
+/* Counts the nodes that answered, and those that rejected the client's credentials. */
+static size_t count_answers(const json_t *cluster, size_t *rejections)
+{
+    size_t i, answers = 0;
+    json_t *node;
+    *rejections = 0;
+    json_array_foreach(json_object_get(cluster, "nodes"), i, node)
+    {
+        const char *error = cluster_text(node, "error");
+        answers += !json_object_get(node, "error");
+        *rejections += strcmp(error, cairn_error(CAIRN_UNAUTHENTICATED)->name) == 0 ||
+                       strcmp(error, cairn_error(CAIRN_DENIED)->name) == 0;
+    }
+    return answers;
+}
+
+static void describe_lost_majority(const json_t *cluster, size_t lost, char text[OUTAGE_TEXT_BYTES])
 {
     struct buf names = { 0 };
     size_t i;
@@ -51,6 +69,25 @@ static void describe(const json_t *cluster, size_t lost, char text[OUTAGE_TEXT_B
     buf_fini(&names);
 }
 
+/* A node that refuses this client may well be running, so its silence proves nothing about the
+ * majority. A refused TLS handshake looks like a dead node, except in the connection's error. */
+static void describe(struct ctl *ctl, const json_t *cluster, size_t lost,
+                     char text[OUTAGE_TEXT_BYTES])
+{
+    size_t rejections, answers = count_answers(cluster, &rejections);
+    const char *cause = client_trouble(ctl_open(ctl));
+    if (rejections > 0) {
+        snprintf(text, OUTAGE_TEXT_BYTES,
+                 "%zu node%s rejected this client's credentials; check its token or certificate",
+                 rejections, rejections == 1 ? "" : "s");
+    } else if (answers == 0) {
+        snprintf(text, OUTAGE_TEXT_BYTES, "all nodes are unreachable or refuse this client%s%s",
+                 cause[0] ? "; last error: " : "", cause);
+    } else {
+        describe_lost_majority(cluster, lost, text);
+    }
+}
+
 bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES])
 {
     size_t lost = 0;
@@ -60,7 +97,7 @@ bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES])
         cluster_count_orphans(cluster, &lost);
     }
     if (lost > 0) {
-        describe(cluster, lost, text);
+        describe(ctl, cluster, lost, text);
     }
     json_decref(cluster);
     return lost > 0;
