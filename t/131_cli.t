@@ -221,6 +221,10 @@ cairn('user', 'add', 'root', '--admin', '--save', "$folder/token");
 my ($token) = (run_command(['cat', "$folder/token"]))[1] =~ /(\S+)/;
 like((cairn('--token-file', "$folder/token", 'user', 'add', 'many', map { ('--read', $_ . 'x' x 500) } 1 .. 1100))[1],
     qr/list of users .* at most 512 KiB/, 'the limit of the list of users is named');
+cairn('--token-file', "$folder/token", qw(user add reader --read public/ --save), "$folder/reader");
+for my $command (['ls', '.'], ['scan', '.'], ['del', '--prefix', '.']) {
+    like((cairn('--token-file', "$folder/reader", @$command))[1], qr/: \. \(ERR_DENIED\)$/, "a denied `@$command` names that prefix");
+}
 sub show_user {
     open my $file, '>:raw', "$folder/token" or die;
     print $file @_;

@@ -5,6 +5,7 @@
 #include "tools/cli/ctl.h"
 
 #include "base/err.h"
+#include "base/internal_key.h"
 #include "base/units.h"
 #include "base/version.h"
 
@@ -60,6 +61,18 @@ int ctl_fail_key(struct ctl *ctl, int code, const void *key, size_t key_size)
     char text[100];
     return ctl_fail(code, "%s: %s", cairn_error(code)->text,
                     ctl_escape(key, key_size, text, sizeof text));
+}
+
+int ctl_fail_scan(struct ctl *ctl, int code, const char *prefix)
+{
+    /* The library skips the linked inodes by splitting a scan in two. If both parts are denied,
+     * the error names the key at which the second part starts, which the user never typed. */
+    static const char second_part[] = INTERNAL_PREFIX "links0";
+    if (code != CAIRN_DENIED || !strstr(cairn_last_error(ctl->cairn), second_part)) {
+        return ctl_fail_last(ctl, code);
+    }
+    const char *subject = prefix[0] ? prefix : "all keys";
+    return ctl_fail_key(ctl, code, subject, strlen(subject));
 }
 
 int ctl_usage(const char *format, ...)

@@ -113,6 +113,8 @@ int ctl_fail(int code, const char *format, ...) __attribute__((format(printf, 2,
 int ctl_fail_last(struct ctl *ctl, int code);
 /* An error that concerns one key. */
 int ctl_fail_key(struct ctl *ctl, int code, const void *key, size_t key_size);
+/* An error of a scan over the keys that begin with `prefix`. */
+int ctl_fail_scan(struct ctl *ctl, int code, const char *prefix);
 int ctl_usage(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- What was meant: ctl_suggest.c */

@@ -230,7 +230,8 @@ int batch_delete_prefix(struct ctl *ctl, const char *prefix, size_t digits, uint
         }
     }
     if (exit_code == 0) {
-        exit_code = status < 0 ? ctl_fail_last(ctl, status) : send_deletes(ctl, &batch, ids, count);
+        exit_code = status < 0 ? ctl_fail_scan(ctl, status, prefix)
+                               : send_deletes(ctl, &batch, ids, count);
     }
     batch_fini(&batch);
     cairn_scan_close(scan);

@@ -94,7 +94,8 @@ static int finish(struct listing *listing, int status)
     if (listing->list) {
         ctl_print_json(listing->list, true);
     }
-    return status < 0 ? ctl_fail_last(listing->ctl, status) : 0;
+    struct ctl *ctl = listing->ctl;
+    return status < 0 ? ctl_fail_scan(ctl, status, ctl->argc ? ctl->argv[0] : "") : 0;
 }
 
 static bool read_limit(const struct ctl *ctl, uint64_t *limit)
