@@ -451,7 +451,8 @@ static bool option_distribution(struct ctl *ctl, enum distribution *out)
         }
     }
     if (text) {
-        ctl_usage("--distribution: \"%s\" is none of uniform, zipfian, sequential, latest", text);
+        ctl_usage("--distribution: \"%s\" is not valid; use uniform, zipfian, sequential or "
+                  "latest", text);
     }
     return !text;
 }
@@ -513,7 +514,7 @@ static bool read_options(struct ctl *ctl, struct bench_options *options)
     }
     options->handles = options->handles < options->clients ? options->handles : options->clients;
     if (options->threads > options->handles) {
-        ctl_usage("--threads must not exceed --clients and --handles");
+        ctl_usage("--threads must not exceed --clients or --handles");
         return false;
     }
     if (options->txn_keys > options->keys) {
@@ -664,7 +665,7 @@ static int run_workers(const struct bench_options *options, struct worker *worke
     }
     return started == options->threads
                ? 0
-               : ctl_fail(-1, "threads could not be started: %s", strerror(errno));
+               : ctl_fail(-1, "cannot start the threads: %s", strerror(errno));
 }
 
 /* The keys that the load wrote stay unless --clean says otherwise: another run may want to read them. */
@@ -673,7 +674,8 @@ static int leave_keys(struct ctl *ctl, const struct bench_options *options)
     uint64_t count = 0;
     if (!ctl_flag(ctl, "clean")) {
         if (options->must_preload || options->read_share < 1) {
-            fprintf(stderr, "cairn: the keys %s… stay; --clean deletes them after a run\n",
+            fprintf(stderr, "cairn: the keys %s… remain in the cluster; pass --clean to delete "
+                            "them after a run\n",
                     options->prefix);
         }
         return 0;

@@ -23,9 +23,9 @@ static int read_file(const char *dir, const char *name, struct buf *out, struct 
     int status = 0;
 
     if (got < 0) {
-        status =
-            err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%.150s: %s%s", path,
-                    strerror(errno), errno == ENOENT ? "; `cairn cert ca` makes an authority" : "");
+        status = err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "cannot read %.150s: %s%s",
+                         path, strerror(errno),
+                         errno == ENOENT ? "; create a CA first with `cairn cert ca`" : "");
     } else {
         buf_commit(out, (size_t)got);
     }
@@ -47,8 +47,8 @@ static int write_file(const char *path, const struct buf *text, mode_t mode, boo
         fd >= 0 && write(fd, text->data, text->size) == (ssize_t)text->size && fsync(fd) == 0;
     /* A link is made only where nothing is. */
     if (!is_written || (may_replace ? rename(temporary, path) : link(temporary, path)) < 0) {
-        status = err_set(err, errno == EEXIST ? ERR_EXISTS : ERR_IO, "%.150s: %s%s", path,
-                         strerror(errno), errno == EEXIST ? "; it is left as it is" : "");
+        status = err_set(err, errno == EEXIST ? ERR_EXISTS : ERR_IO, "cannot write %.150s: %s%s",
+                         path, strerror(errno), errno == EEXIST ? "; it was not overwritten" : "");
     }
     if (fd >= 0) {
         close(fd);
@@ -76,8 +76,8 @@ static int write_pair(const struct certificate *certificate, const struct buf *c
     int status = 0;
 
     if (!certificate->is_renewal && access(cert_path, F_OK) == 0) {
-        status = err_set(err, ERR_EXISTS, "%.150s is there, and left as it is%s", cert_path,
-                         is_authority ? "" : "; --renew replaces it");
+        status = err_set(err, ERR_EXISTS, "%.150s already exists and was not overwritten%s",
+                         cert_path, is_authority ? "" : "; use --renew to replace it");
     }
     if (!status) {
         status = write_file(key_path, key, 0600, certificate->is_renewal, err);
@@ -107,11 +107,13 @@ int certificate_make(const struct certificate *certificate, struct err *err)
     if (!is_authority &&
         (!is_file_name(certificate->name) || strcmp(certificate->name, "ca") == 0)) {
         return err_set(err, ERR_USAGE,
-                       "\"%.80s\" must be letters, digits, '-', '_', '.' and '@', and not ca",
+                       "invalid certificate name \"%.80s\": use letters, digits and - _ . @; it "
+                       "must not begin with . or -, or be \"ca\"",
                        certificate->name);
     }
     if (is_authority && mkdir(certificate->dir, 0755) < 0 && errno != EEXIST) {
-        return err_set(err, ERR_IO, "make %.150s: %s", certificate->dir, strerror(errno));
+        return err_set(err, ERR_IO, "cannot create directory %.150s: %s", certificate->dir,
+                       strerror(errno));
     }
     if (!is_authority) {
         status = read_file(certificate->dir, "ca.crt", &signer_cert, err);

@@ -119,7 +119,7 @@ static bool parse_duration_ms(const char *what, const char *text, uint64_t most_
     uint64_t ms;
     bool is_good = units_parse_ms(text, 1000, &ms), is_long = !is_good && is_too_long(text);
     if (is_long || (is_good && ms > most_days * 24 * 60 * 60 * 1000)) {
-        ctl_usage("%s: \"%s\" is too long: it is at most %llud", what, text,
+        ctl_usage("%s: \"%s\" is too long: the maximum is %llud", what, text,
                   (unsigned long long)most_days);
         return false;
     }
@@ -191,7 +191,7 @@ int ctl_open_snapshot(struct ctl *ctl)
         return 0;
     }
     if (ctl->consistency != CAIRN_LINEARIZABLE) {
-        return ctl_usage("--snapshot goes with no other --consistency");
+        return ctl_usage("--snapshot cannot be combined with --consistency lease or stale");
     }
     int status = cairn_snapshot_open(ctl_open(ctl), 0, &ctl->snapshot);
     return status ? ctl_fail_last(ctl, status) : 0;
@@ -278,8 +278,8 @@ static int parse_option(struct parse *parse, struct ctl *ctl)
         return 0;
     }
     if (!option) {
-        return ctl_usage("unknown option %s; `cairn help%s%s` lists them, and -- stands before an "
-                         "argument with a dash",
+        return ctl_usage("unknown option %s; `cairn help%s%s` lists the options; put -- before "
+                         "an argument that begins with a dash",
                          word, ctl->command ? " " : "", ctl->command ? ctl->command->name : "");
     }
     if (!option->argument) {
@@ -381,7 +381,7 @@ static int apply_output(struct ctl *ctl, const char *text)
             return 0;
         }
     }
-    return text ? ctl_usage("--output: \"%s\" is none of table, json, jsonl, raw", text) : 0;
+    return text ? ctl_usage("--output: \"%s\" is not valid; use table, json, jsonl or raw", text) : 0;
 }
 
 static int apply_consistency(struct ctl *ctl, const char *text, const char *bound)
@@ -394,18 +394,20 @@ static int apply_consistency(struct ctl *ctl, const char *text, const char *boun
         found = strcmp(text, names[i]) == 0 ? i : found;
     }
     if (found < 0) {
-        return ctl_usage("--consistency: \"%s\" is none of linearizable, lease, stale", text);
+        return ctl_usage("--consistency: \"%s\" is not valid; use linearizable, lease or stale",
+                         text);
     }
     ctl->consistency = (enum cairn_consistency)found;
     if (bound && found != CAIRN_STALE) {
-        return ctl_usage("--max-staleness goes with --consistency stale");
+        return ctl_usage("--max-staleness requires --consistency stale");
     }
     if (bound && !ctl_parse_duration_ms("--max-staleness", bound, &ctl->max_staleness_ms)) {
         return CTL_USAGE_EXIT;
     }
     if (bound && ctl->max_staleness_ms == 0) {
         return ctl_usage(
-            "--max-staleness must be at least 1ms; --consistency lease misses nothing");
+            "--max-staleness must be at least 1ms; for reads that are never stale, use "
+            "--consistency lease");
     }
     return 0;
 }
@@ -414,7 +416,7 @@ static int apply_ack(struct ctl *ctl, const char *text)
 {
     bool is_all = text && strcmp(text, "all") == 0;
     if (text && !is_all && strcmp(text, "majority") != 0) {
-        return ctl_usage("--ack: \"%s\" is none of majority, all", text);
+        return ctl_usage("--ack: \"%s\" is not valid; use majority or all", text);
     }
     ctl->ack = is_all ? CAIRN_ACK_ALL : CAIRN_ACK_MAJORITY;
     return 0;
@@ -428,7 +430,7 @@ static int apply_globals(struct ctl *ctl, const struct parse *parse)
         return CTL_USAGE_EXIT;
     }
     if (timeout_ms == 0) {
-        return ctl_usage("--timeout must be longer than nothing");
+        return ctl_usage("--timeout must be at least 1ms");
     }
     ctl->timeout_ms = (uint32_t)timeout_ms;
     int exit_code =
@@ -444,12 +446,12 @@ static int check_count(const struct ctl *ctl)
 {
     const struct ctl_command *command = ctl->command;
     if (ctl->argc < command->arguments_min) {
-        return ctl_usage("%s needs more arguments: cairn %s %s", command->name, command->name,
+        return ctl_usage("%s needs more arguments; usage: cairn %s %s", command->name, command->name,
                          command->arguments);
     }
     if (command->arguments_max >= 0 && ctl->argc > command->arguments_max) {
-        return ctl_usage("%s takes fewer arguments: cairn %s %s", command->name, command->name,
-                         command->arguments);
+        return ctl_usage("too many arguments for %s; usage: cairn %s %s", command->name,
+                         command->name, command->arguments);
     }
     return 0;
 }

@@ -119,10 +119,12 @@ static void print_node_counters(const json_t *node)
     {
         const char *trouble =
             json_is_true(json_object_get(group, "suspect"))
-                ? "  suspect: its disk lost what it promised, it waits for a leader elected "
+                ? "  suspect: its disk lost acknowledged writes; waiting for a leader elected "
                   "without it"
-            : json_is_true(json_object_get(group, "damaged")) ? "  damaged: waits for an image"
-            : cluster_number(group, "hole") ? "  an entry of its log is damaged: waits for a peer"
+            : json_is_true(json_object_get(group, "damaged")) ? "  damaged: waiting for a "
+                                                                "replica snapshot"
+            : cluster_number(group, "hole") ? "  a log entry is damaged: waiting for a copy from "
+                                              "a peer"
                                             : "";
         printf("  %6lld %-14s %8lld %10lld %10lld %10lld %10lld %8lld%s\n",
                cluster_number(group, "group"), cluster_text(group, "role"),
@@ -152,7 +154,7 @@ static int load_node(struct ctl *ctl, const char *node, json_t **out)
     }
     *out = json_loads(text, 0, NULL);
     free(text);
-    return *out ? 0 : ctl_fail(-2, "the status is no JSON");
+    return *out ? 0 : ctl_fail(-2, "cannot parse the node's status: it is not valid JSON");
 }
 
 /* What concerns the cluster as a whole, a line each. */
@@ -169,7 +171,7 @@ static void print_remarks(const json_t *status)
         json_decref(thin);
     }
     if (moving) {
-        printf("%zu partitions still have to move: `cairn partition list` says where\n", moving);
+        printf("%zu partitions still have to move: `cairn partition list` shows them\n", moving);
     }
     if (cluster_is_paused(status)) {
         printf("%s\n", cluster_paused_text);
@@ -336,7 +338,7 @@ static int run_program(char **arguments)
 {
     fflush(stdout);
     execvp(arguments[0], arguments);
-    return ctl_fail(-1, "%s: %s", arguments[0], strerror(errno));
+    return ctl_fail(-1, "cannot run %s: %s", arguments[0], strerror(errno));
 }
 
 /* cairn-fuse beside this program, else the one on the PATH. */

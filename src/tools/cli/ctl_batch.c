@@ -243,17 +243,18 @@ int ctl_del(struct ctl *ctl)
     const char *prefix = ctl_option(ctl, "prefix");
     if (prefix) {
         if (ctl->argc || ctl_option(ctl, "if-version") || ctl_option(ctl, "fence")) {
-            return ctl_usage("--prefix goes with neither keys nor --if-version nor --fence");
+            return ctl_usage("--prefix cannot be combined with keys, --if-version or --fence");
         }
         if (!prefix[0] && !ctl_flag(ctl, "yes")) {
-            return ctl_usage("an empty prefix means every key of the cluster: say --yes");
+            return ctl_usage("an empty prefix deletes every key in the cluster; pass --yes to "
+                             "confirm");
         }
         uint64_t deleted = 0;
         int exit_code = batch_delete_prefix(ctl, prefix, 0, &deleted);
         return ctl_print_count(ctl, "deleted", deleted, exit_code);
     }
     if (ctl->argc == 0) {
-        return ctl_usage("del needs keys, or --prefix");
+        return ctl_usage("del needs at least one key, or --prefix");
     }
     struct batch batch;
     uint32_t ids[BATCH_OPERATIONS] = { 0 };

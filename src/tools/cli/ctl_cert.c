@@ -22,7 +22,7 @@ static int make(const struct ctl *ctl, struct certificate *certificate, uint64_t
         return CTL_USAGE_EXIT;
     }
     if (days < 1 || days > DAYS_MAX) {
-        return ctl_usage("--days must be 1 to %d", DAYS_MAX);
+        return ctl_usage("--days must be between 1 and %d", DAYS_MAX);
     }
     certificate->dir = dir ? dir : ".";
     certificate->days = (uint32_t)days;
@@ -94,10 +94,10 @@ static int read_subject(const char *path, struct subject *out)
     buf_fini(&text);
     int exit_code = 0;
     if (!certificate) {
-        exit_code = ctl_usage("%s holds no certificate in PEM format", path);
+        exit_code = ctl_usage("%s contains no certificate in PEM format", path);
     } else if (leaves > 1) {
-        exit_code = ctl_usage("%s holds %zu certificates besides those of CAs: revoke them one "
-                              "file at a time",
+        exit_code = ctl_usage("%s contains %zu certificates besides those of CAs: revoke them "
+                              "one file at a time",
                               path, leaves);
     } else if (tls_certificate_is_authority(certificate)) {
         exit_code = ctl_usage("%s is a CA's certificate: to stop trusting a CA, remove it from the "

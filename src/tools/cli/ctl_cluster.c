@@ -7,8 +7,8 @@
 enum { LOADS_MAX = 10, AGAIN_US = 50 * 1000 };
 
 const char cluster_paused_text[] =
-    "partitions stay where they are, on nodes that are to leave, too: "
-    "`cairn topology pause --undo` lets them move";
+    "rebalancing is paused, even for nodes that are being drained or removed; resume it with "
+    "`cairn topology pause --undo`";
 
 static int load_once(struct ctl *ctl, json_t **out)
 {
@@ -20,7 +20,7 @@ static int load_once(struct ctl *ctl, json_t **out)
     *out = json_loads(text, 0, NULL);
     free(text);
     if (!*out) {
-        return ctl_fail(-2, "the status is no JSON");
+        return ctl_fail(-2, "cannot parse the cluster's status: it is not valid JSON");
     }
     cluster_settle(*out);
     return 0;

@@ -17,7 +17,7 @@ FILE *ctl_open_input(const struct ctl *ctl, int *exit_code)
 {
     const char *path = ctl_option(ctl, "file");
     FILE *file = !path || strcmp(path, "-") == 0 ? stdin : fopen(path, "rb");
-    *exit_code = file ? 0 : ctl_fail(-4, "%s: %s", path, strerror(errno));
+    *exit_code = file ? 0 : ctl_fail(-4, "cannot open %s: %s", path, strerror(errno));
     return file;
 }
 
@@ -43,7 +43,7 @@ static FILE *make_seekable(FILE *file)
         }
     }
     if (!copy || ferror(copy) || ferror(file) || fflush(copy) || fseek(copy, 0, SEEK_SET)) {
-        ctl_fail(-4, "keeping the input: %s", strerror(errno));
+        ctl_fail(-4, "cannot copy the input to a temporary file: %s", strerror(errno));
         ctl_close_input(copy);
         return NULL;
     }
@@ -65,7 +65,7 @@ static int write_file(struct ctl *ctl, struct cairn_content *content, uint64_t *
     if (status) {
         return ctl_fail_key(ctl, status, key, strlen(key));
     }
-    return ferror(file) ? ctl_fail(-4, "reading the value: %s", strerror(errno)) : 0;
+    return ferror(file) ? ctl_fail(-4, "cannot read the value: %s", strerror(errno)) : 0;
 }
 
 static void close_content(struct ctl *ctl, struct cairn_content *content)
@@ -131,7 +131,9 @@ static int check_type(const struct cairn_request *put, const char *type, uint64_
         return 0;
     }
     ctl_escape(put->key, put->key_size, key, sizeof key);
-    return is_link ? ctl_fail(CAIRN_FAILED, "%s is a symlink, whose target has at most %d bytes",
+    return is_link ? ctl_fail(CAIRN_FAILED,
+                              "cannot append to %s: it is a symlink, and its "
+                              "target may have at most %d bytes",
                               key, PATH_MAX - 1)
                    : ctl_fail(CAIRN_FAILED, "%s is a %s: nothing can be appended to it", key, type);
 }
@@ -171,14 +173,16 @@ int ctl_append(struct ctl *ctl)
     int exit_code;
     bool has_value = ctl->argc == 2 && (ctl->literal_from == 1 || strcmp(ctl->argv[1], "-") != 0);
     if (has_value && ctl_option(ctl, "file")) {
-        return ctl_usage("the value is given twice: as an argument and as a file");
+        return ctl_usage("pass the value as an argument or with --file, not both");
     }
     FILE *given = has_value ? tmpfile() : ctl_open_input(ctl, &exit_code);
     if (!given) {
-        return has_value ? ctl_fail(-4, "keeping the value: %s", strerror(errno)) : exit_code;
+        return has_value
+                   ? ctl_fail(-4, "cannot write the value to a temporary file: %s", strerror(errno))
+                   : exit_code;
     }
     if (has_value && (fputs(ctl->argv[1], given) < 0 || fseek(given, 0, SEEK_SET) != 0)) {
-        return ctl_fail(-4, "keeping the value: %s", strerror(errno));
+        return ctl_fail(-4, "cannot write the value to a temporary file: %s", strerror(errno));
     }
     FILE *file = make_seekable(given);
     if (!file) {
@@ -195,7 +199,7 @@ int ctl_append(struct ctl *ctl)
     for (int i = 0; i < APPEND_TRIES && is_late && exit_code == 0; i++) {
         is_late = false;
         if (fseek(file, begin, SEEK_SET) != 0) {
-            exit_code = ctl_fail(-4, "reading the value again: %s", strerror(errno));
+            exit_code = ctl_fail(-4, "cannot read the value again: %s", strerror(errno));
             break;
         }
         exit_code = append_once(ctl, &put, file, &is_late, &result);
@@ -225,7 +229,7 @@ static int parse_range(const char *text, uint64_t size, uint64_t *from, uint64_t
         return ctl_usage("--range: '%.40s' is not A-B, A- or -N", text);
     }
     if (strchr(text, ',')) {
-        return ctl_usage("--range: '%.40s': one range at a time", text);
+        return ctl_usage("--range: '%.40s' has several ranges; only one is supported", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     if ((first[0] && !ctl_parse_u64("--range", first, from)) ||

@@ -83,7 +83,7 @@ int follow_run(const char *command, const struct follow_variable *variables, con
 {
     int fd = make_input(input, input_size);
     if (fd < 0) {
-        fprintf(stderr, "cairn: no input for the command: %s\n", strerror(errno));
+        fprintf(stderr, "cairn: cannot create the command's standard input: %s\n", strerror(errno));
         return 127;
     }
     fflush(stdout);

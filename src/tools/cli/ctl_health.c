@@ -56,7 +56,7 @@ int ctl_health(struct ctl *ctl)
         health = troubles_of_cluster(cluster, time(NULL), troubles);
     } else { /* the cause is already on standard error */
         troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
-                     "start the nodes, or name others with --endpoints");
+                     "start the nodes, or pass other addresses with --endpoints");
     }
     if (ctl_is_json(ctl)) {
         ctl_print_json(json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles),

@@ -16,7 +16,7 @@ int ctl_apply_condition(const struct ctl *ctl, bool has_absent, struct cairn_req
     if (has_absent && ctl_flag(ctl, "if-absent")) {
         request->condition = CAIRN_IF_ABSENT;
         if (version) {
-            return ctl_usage("--if-absent and --if-version exclude each other");
+            return ctl_usage("--if-absent and --if-version cannot be combined");
         }
     }
     if (version) {
@@ -76,7 +76,7 @@ int ctl_put(struct ctl *ctl)
     bool is_literal = ctl->argc == 2 && ctl->literal_from == 1;
     bool is_argument = ctl->argc == 2 && (is_literal || strcmp(ctl->argv[1], "-") != 0);
     if (is_argument && ctl_option(ctl, "file")) {
-        return ctl_usage("the value is given twice: as an argument and as a file");
+        return ctl_usage("pass the value as an argument or with --file, not both");
     }
     struct cairn_result result = { 0 };
     ctl_apply_consistency(ctl, &request);
@@ -151,7 +151,7 @@ int ctl_get(struct ctl *ctl)
                                      .key_size = strlen(ctl->argv[0]) };
     bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
     if (ctl_option(ctl, "range") && (is_json || request.verb != CAIRN_GET)) {
-        return ctl_usage("--range goes with the value's bytes alone");
+        return ctl_usage("--range cannot be combined with --version, --meta or JSON output");
     }
     ctl_apply_consistency(ctl, &request);
     if (!is_json && request.verb == CAIRN_GET) {
@@ -222,7 +222,7 @@ int ctl_ttl(struct ctl *ctl)
                                      .key = ctl->argv[0],
                                      .key_size = strlen(ctl->argv[0]) };
     if (set && clears) {
-        return ctl_usage("--set and --clear exclude each other");
+        return ctl_usage("--set and --clear cannot be combined");
     }
     int exit_code = set ? ctl_apply_ttl("--set", set, &request) : 0;
     if (exit_code) {

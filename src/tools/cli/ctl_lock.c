@@ -40,14 +40,14 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     setenv("CAIRN_FENCE", fence, 1);
     ctl_export_credentials(ctl);
     if (!job_start(ctl->argv + 1)) {
-        ctl_fail(CAIRN_FAILED, "no process for the command: %s", strerror(errno));
+        ctl_fail(CAIRN_FAILED, "cannot start the command: %s", strerror(errno));
         return OWN_FAILURE;
     }
     do {
         if (!locking->is_over) {
             job_keep(cairn_lock_left_ms(locking->lock) + reserve_ms);
         } else if (!is_ended) {
-            fprintf(stderr, "cairn: the lock %s is lost: the command is ended\n", ctl->argv[0]);
+            fprintf(stderr, "cairn: lost the lock %s; terminating the command\n", ctl->argv[0]);
             job_end(reserve_ms);
             is_ended = true;
         }
@@ -56,7 +56,7 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     /* It may have been killed because this process stood still. */
     bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
     if (is_lost && !is_ended) {
-        fprintf(stderr, "cairn: the lock %s was lost before the command had ended\n", ctl->argv[0]);
+        fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
     }
     return is_lost ? OWN_FAILURE : job_status();
 }
@@ -66,11 +66,15 @@ static int refuse(struct locking *locking)
 {
     const char *name = locking->ctl->argv[0];
     if (locking->status == CAIRN_EXISTS) {
-        ctl_fail(locking->status, "others hold the lock %s", name);
+        ctl_fail(locking->status, "the lock %s is held by another client", name);
     } else if (locking->status == CAIRN_TIMEOUT) {
-        ctl_fail(locking->status, "others held the lock %s all the time", name);
+        ctl_fail(locking->status, "timed out waiting for the lock %s, which another client holds",
+                 name);
     } else if (locking->status == CAIRN_USAGE) {
-        ctl_fail(locking->status, "the key %s holds something else than a lock", name);
+        ctl_fail(locking->status,
+                 "cannot lock %s: the key exists and is not a lock; choose "
+                 "another name",
+                 name);
     } else {
         ctl_fail_last(locking->ctl, locking->status);
     }
@@ -82,14 +86,14 @@ static int take_options(struct ctl *ctl, struct cairn_lock_options *options)
     const char *ttl = ctl_option(ctl, "ttl"), *wait = ctl_option(ctl, "wait");
     uint64_t ttl_ms = 10000, wait_ms = 0;
     if (ctl->literal_from != 1 || ctl->argc < 2) {
-        return ctl_usage("lock: the command goes behind --: cairn lock NAME -- CMD…");
+        return ctl_usage("lock: put the command after --: cairn lock NAME -- CMD…");
     }
     if ((ttl && !ctl_parse_life_ms("--ttl", ttl, &ttl_ms)) ||
         (wait && !ctl_parse_life_ms("--wait", wait, &wait_ms))) {
         return CTL_USAGE_EXIT;
     }
     if (ttl_ms < 1000 || ttl_ms > UINT32_MAX || wait_ms > UINT32_MAX) {
-        return ctl_usage("lock: --ttl is at least 1s, and both are at most 49 days");
+        return ctl_usage("lock: --ttl must be at least 1s, and --ttl and --wait at most 49 days");
     }
     options->key = ctl->argv[0];
     options->key_size = strlen(ctl->argv[0]);

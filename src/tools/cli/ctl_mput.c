@@ -85,7 +85,7 @@ static int mput_added(struct mput *mput, const char *what, uint64_t number)
     if (code) {
         return ctl_fail(
             code, "%s %llu: %s%s", what, (unsigned long long)number, cairn_error(code)->text,
-            code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB in mput; put and import take larger ones"
+            code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB in mput; use put or import for larger values"
                                           : "");
     }
     int exit_code = 0;
@@ -134,7 +134,7 @@ static const char *find_doubt(struct span line, bool is_first, bool follows_blan
         return "is quoted like CSV, but the quotes are stored too; `cairn import` removes them";
     }
     if (memchr(tab + 1, '\t', value_size)) {
-        return "has more than two columns; all after the first tab is stored as the value";
+        return "has more than two columns; everything after the first tab is stored as the value";
     }
     if (key_size > 0 && (text[0] == ' ' || text[key_size - 1] == ' ')) {
         return "has a space at the start or end of its key, which is stored as part of the key";
@@ -200,7 +200,7 @@ int ctl_mput(struct ctl *ctl)
     bool is_lines = format && strcmp(format, "jsonl") == 0;
     bool is_json = is_lines || (format && strcmp(format, "json") == 0);
     if (format && !is_json && strcmp(format, "tsv") != 0) {
-        return ctl_usage("--format: \"%s\" is none of tsv, jsonl, json", format);
+        return ctl_usage("--format: \"%s\" is not valid; use tsv, jsonl or json", format);
     }
     struct mput mput = { .ctl = ctl };
     struct input input = { .file = stdin,
@@ -216,7 +216,7 @@ int ctl_mput(struct ctl *ctl)
                         : mput_lines(&mput, &input, is_json);
     }
     if (exit_code == 0 && ferror(stdin)) {
-        exit_code = ctl_fail(-4, "reading stdin: %s", strerror(errno));
+        exit_code = ctl_fail(-4, "cannot read standard input: %s", strerror(errno));
     }
     if (exit_code == 0) {
         exit_code = mput.batch.is_whole ? batch_send_whole(ctl, &mput.batch, &mput.stored)

@@ -44,7 +44,7 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
         if (strcmp(name, but) != 0 && !cluster_node(status, name) &&
             !json_is_true(json_object_get(member, "leaving"))) {
             buf_printf(&text,
-                       "this may wait for %s, which doesn't answer: start it, or say "
+                       "the moves may be waiting for %s, which does not answer: start it, or run "
                        "`cairn node remove %s`\n",
                        name, name);
         }
@@ -90,7 +90,10 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         bool is_off = is_called_off(status, name, leaves);
         json_decref(status);
         if (is_off) {
-            exit_code = ctl_fail(CAIRN_FAILED, "somebody has undone that: %s stays", name);
+            exit_code = ctl_fail(CAIRN_FAILED,
+                                 "another command cancelled the request: %s stays "
+                                 "in service",
+                                 name);
         }
         if (is_done || is_off) {
             break;
@@ -126,8 +129,9 @@ int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char
     }
     if (may_have_happened && may_try_again(status, what)) {
         return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
-                        "most nodes of the control group are away, so this may hold or not: say "
-                        "it again when they are back");
+                        "the change may or may not have been applied, because a majority of the "
+                        "control group is unreachable; run the command again when the nodes are "
+                        "back");
     }
     return status ? outage_fail(ctl, status) : 0;
 }

@@ -213,7 +213,8 @@ long ctl_unescape(char *text, size_t size)
 
 int ctl_refuse_escape(uint64_t line)
 {
-    return ctl_usage("line %llu: a backslash may only stand before t, n, r, xHH or another one",
+    return ctl_usage("line %llu: invalid escape; a backslash must be followed by t, n, r, xHH or "
+                     "another backslash",
                      (unsigned long long)line);
 }
 
@@ -260,8 +261,8 @@ int ctl_finish_output(int exit_code)
         output_error = errno;
     }
     if ((output_error != 0 || ferror(stdout)) && exit_code == 0) {
-        return ctl_fail(-4, "writing to stdout: %s",
-                        output_error ? strerror(output_error) : "not all of it was taken");
+        return ctl_fail(-4, "cannot write to standard output: %s",
+                        output_error ? strerror(output_error) : "the output is incomplete");
     }
     return exit_code;
 }

@@ -74,14 +74,15 @@ int ctl_unknown_command(const char *word)
         }
     }
     if (family[0]) {
-        return ctl_usage("\"%s\" needs another word: %s", word, family);
+        return ctl_usage("\"%s\" needs a subcommand: %s", word, family);
     }
     const char *meant = synonym(word) ? synonym(word) : nearest.name;
     if (meant) {
-        return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists them", word,
-                         meant);
+        return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists the "
+                         "commands",
+                         word, meant);
     }
-    return ctl_usage("unknown command \"%s\"; `cairn help` lists them", word);
+    return ctl_usage("unknown command \"%s\"; `cairn help` lists the commands", word);
 }
 
 void ctl_warn_of_variables(void)
@@ -97,7 +98,8 @@ void ctl_warn_of_variables(void)
         struct nearest nearest = { .typed = name, .distance = 3 };
         nearest_weigh(&nearest, known);
         if (nearest.name && nearest.distance > 0) {
-            fprintf(stderr, "cairn: %s is no variable of Cairn; did you mean %s?\n", name, known);
+            fprintf(stderr, "cairn: unknown environment variable %s; did you mean %s?\n", name,
+                    known);
         }
     }
 }

@@ -269,9 +269,9 @@ static int gather_lines(struct gathered *gathered, struct input *input)
             return CTL_USAGE_EXIT;
         }
         if (wrong) {
-            return ctl_usage("line %" PRIu64
-                             " is none of: if KEY absent|present|version N|value VALUE; put "
-                             "KEY VALUE; delete KEY; ttl KEY DURATION; else KEY",
+            return ctl_usage("line %" PRIu64 " is not a valid statement; expected one of: if KEY "
+                             "absent|present|version N|value VALUE; put KEY VALUE; delete KEY; "
+                             "ttl KEY DURATION; else KEY",
                              input->line);
         }
     }
@@ -355,11 +355,13 @@ static int gather_array(struct gathered *gathered, const json_t *document, const
 {
     const json_t *array = json_object_get(document, name);
     if (array && !json_is_array(array)) {
-        return ctl_usage("\"%s\" is no array", name);
+        return ctl_usage("\"%s\" must be a JSON array", name);
     }
     for (size_t i = 0; i < json_array_size(array); i++) {
         if (!add(gathered, json_array_get(array, i))) {
-            return ctl_usage("element %zu of \"%s\" is not as `cairn help txn` says", i + 1, name);
+            return ctl_usage("element %zu of \"%s\" is not valid; `cairn help txn` shows the "
+                             "format",
+                             i + 1, name);
         }
     }
     return 0;
@@ -372,13 +374,14 @@ static int gather_json(struct gathered *gathered, struct input *input)
     if (!document) {
         return ctl_usage("%s", err.text);
     }
-    int exit_code = json_is_object(document) ? 0 : ctl_usage("the input is no JSON object");
+    int exit_code = json_is_object(document) ? 0 : ctl_usage("the input is not a JSON object");
     const char *name;
     json_t *member;
     json_object_foreach(document, name, member)
     {
         if (strcmp(name, "if") != 0 && strcmp(name, "then") != 0 && strcmp(name, "else") != 0) {
-            exit_code = ctl_usage("\"%s\" is none of \"if\", \"then\", \"else\"", name);
+            exit_code =
+                ctl_usage("unknown member \"%s\"; expected \"if\", \"then\" or \"else\"", name);
         }
     }
     exit_code = exit_code ? exit_code : gather_array(gathered, document, "if", add_if);
@@ -451,7 +454,7 @@ static int fail_condition(struct ctl *ctl, const struct cairn_transaction *trans
     const struct cairn_check *check = is_check ? &transaction->checks[at] : NULL;
     char text[100];
     if (check && check->condition == CAIRN_IF_VALUE && outcome->status == CAIRN_CONDITION_FAILED) {
-        return ctl_fail(outcome->status, "the key has another value: %s",
+        return ctl_fail(outcome->status, "the key has a different value: %s",
                         ctl_escape(check->key, check->key_size, text, sizeof text));
     }
     const struct cairn_request *write =
@@ -489,7 +492,10 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
     } else if (status) {
         exit_code = ctl_fail_last(ctl, status);
         if (status == CAIRN_UNKNOWN_OUTCOME && outcome.id[0]) {
-            fprintf(stderr, "cairn: `cairn txn --outcome %s` asks what became of it\n", outcome.id);
+            fprintf(stderr,
+                    "cairn: to learn whether it was committed, run `cairn txn --outcome "
+                    "%s`\n",
+                    outcome.id);
         }
     }
     cairn_outcome_free(&outcome);
@@ -520,7 +526,7 @@ int ctl_txn(struct ctl *ctl)
     if (ctl->argc == 1 && strcmp(ctl->argv[0], "-") != 0) {
         input.file = fopen(ctl->argv[0], "r");
         if (!input.file) {
-            return ctl_fail(-4, "%s: %s", ctl->argv[0], strerror(errno));
+            return ctl_fail(-4, "cannot open %s: %s", ctl->argv[0], strerror(errno));
         }
     }
     int exit_code = input_open(&input, &err) ? ctl_usage("%s", err.text) : 0;
@@ -529,7 +535,7 @@ int ctl_txn(struct ctl *ctl)
                                                    : gather_lines(&gathered, &input);
     }
     if (exit_code == 0 && ferror(input.file)) {
-        exit_code = ctl_fail(-4, "reading the transaction: %s", strerror(errno));
+        exit_code = ctl_fail(-4, "cannot read the transaction: %s", strerror(errno));
     }
     if (exit_code == 0 && gathered.check_count + gathered.write_count == 0) {
         exit_code = ctl_usage("the transaction has neither conditions nor writes");
@@ -579,7 +585,7 @@ int ctl_cas(struct ctl *ctl)
     if (status == 0) {
         print_version(ctl, key, outcome.version);
     } else if (status == CAIRN_CONDITION_FAILED) {
-        exit_code = ctl_fail(status, "%s: the key holds another value", key);
+        exit_code = ctl_fail(status, "%s: the key has a different value", key);
     } else {
         exit_code = ctl_fail_key(ctl, status, key, strlen(key));
     }
@@ -622,7 +628,11 @@ static int read_counter(struct ctl *ctl, const char *key, struct counter *out)
         out->end = ctl_end_of(&result.meta);
         bool is_number = size > 0 && end > text && errno == 0 && strchr("-0123456789", text[0]) &&
                          (size_t)(end - text) + out->has_feed == size;
-        exit_code = is_number ? 0 : ctl_fail(CAIRN_USAGE, "%s: holds no whole number", key);
+        exit_code = is_number ? 0
+                              : ctl_fail(CAIRN_USAGE,
+                                         "cannot increment %s: its value is not "
+                                         "a 64-bit integer",
+                                         key);
     } else if (status != CAIRN_NOT_FOUND) {
         exit_code = ctl_fail_key(ctl, status, key, strlen(key));
     }
@@ -637,7 +647,7 @@ int ctl_incr(struct ctl *ctl)
     errno = 0;
     int64_t by = ctl->argc == 2 ? strtoll(ctl->argv[1], &end, 10) : 1;
     if (end && (errno || *end || end == ctl->argv[1])) {
-        return ctl_usage("\"%s\" is no whole number", ctl->argv[1]);
+        return ctl_usage("\"%s\" is not a 64-bit integer", ctl->argv[1]);
     }
     for (;;) {
         struct counter counter;
@@ -648,7 +658,8 @@ int ctl_incr(struct ctl *ctl)
             return exit_code;
         }
         if (__builtin_add_overflow(counter.number, by, &counter.number)) {
-            return ctl_fail(CAIRN_LIMIT, "%s: the number would not fit into 64 bits", key);
+            return ctl_fail(CAIRN_LIMIT, "cannot increment %s: the result would overflow 64 bits",
+                            key);
         }
         int size = snprintf(text, sizeof text, "%" PRId64 "%s", counter.number,
                             counter.has_feed ? "\n" : "");

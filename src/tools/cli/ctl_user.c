@@ -125,8 +125,10 @@ static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *o
             items[(*count)++] = prefix_of(text);
         } else if (!is_grant && found == *count) {
             char shown[100];
-            return ctl_fail(CAIRN_NOT_FOUND, "the user has no right to %s \"%s\"", option,
-                            ctl_escape(text, strlen(text), shown, sizeof shown));
+            return ctl_fail(CAIRN_NOT_FOUND,
+                            "the user has no %s grant for \"%s\"; `cairn user "
+                            "show NAME` lists the grants",
+                            option, ctl_escape(text, strlen(text), shown, sizeof shown));
         } else if (!is_grant) {
             items[found] = items[--*count];
         }
@@ -165,7 +167,8 @@ static void warn_of_internal_grants(const struct ctl *ctl)
 
 static int fail_absent(const char *name)
 {
-    return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` shows them", name);
+    return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` lists the users",
+                    name);
 }
 
 /* --- Changing it */
@@ -194,7 +197,7 @@ static void wait_until_heard(struct ctl *ctl, uint64_t version)
             bool has = has_heard(cluster, member, version);
             is_heard = is_heard && has;
             if (!has && sockets_now_us() >= until_us) {
-                fprintf(stderr, "cairn: %s has not heard of it yet\n",
+                fprintf(stderr, "cairn: warning: node %s has not applied the change yet\n",
                         cluster_text(member, "name"));
             }
         }
@@ -260,7 +263,8 @@ static int change_list(struct ctl *ctl,
     } while (true);
     if (!exit_code && status) {
         exit_code = status == 1
-                        ? ctl_fail(CAIRN_BUSY, "others change the users all the time; try again")
+                        ? ctl_fail(CAIRN_BUSY, "timed out because other clients kept changing "
+                                               "the user list; try again")
                         : ctl_fail_last(ctl, status);
     } else if (!exit_code) {
         wait_until_heard(ctl, list.version);
@@ -293,7 +297,8 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
             if (token->fd >= 0) {
                 close(token->fd);
             }
-            return ctl_fail(CAIRN_FAILED, "%s: %s", token->path, strerror(error));
+            return ctl_fail(CAIRN_FAILED, "cannot save the token to %s: %s", token->path,
+                            strerror(error));
         }
     }
     return 0;
@@ -314,7 +319,9 @@ static int token_tell(struct ctl *ctl, struct token *token, const char *name)
         int error = errno;
         close(token->fd);
         if (!is_written) {
-            return ctl_fail(CAIRN_FAILED, "%s: %s; `cairn user token %s` gives another token",
+            return ctl_fail(CAIRN_FAILED,
+                            "cannot save the token to %s: %s; create a new one "
+                            "with `cairn user token %s`",
                             token->path, strerror(error), name);
         }
     }
@@ -352,11 +359,12 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     addition->is_first = list->users->n_users == 0;
     if (list_find(list, name)) {
         return ctl_fail(CAIRN_EXISTS,
-                        "user %s exists; `cairn user grant`, `revoke` and `token` change it", name);
+                        "user %s already exists; change it with `cairn user grant`, `revoke` or "
+                        "`token`",
+                        name);
     }
     if (addition->is_first && !ctl_flag(ctl, "admin")) {
-        return ctl_usage("there are no users yet, so everybody may do everything; the first one "
-                         "must be an administrator: cairn user add NAME --admin");
+        return ctl_usage("the first user must be an administrator: cairn user add NAME --admin");
     }
     User *user = list_add(list, name);
     if (addition->token) {
@@ -377,7 +385,8 @@ static int judge_name(const char *name)
 {
     return rights_is_name(name)
                ? 0
-               : ctl_usage("\"%s\" is no user's name: 1 to 63 letters, digits and . _ @ + -", name);
+               : ctl_usage("invalid user name \"%s\": use 1 to 63 letters, digits and . _ @ + -",
+                           name);
 }
 
 int ctl_user_add(struct ctl *ctl)
@@ -398,8 +407,8 @@ int ctl_user_add(struct ctl *ctl)
     warn_of_internal_grants(ctl);
     if (addition.is_first) {
         fprintf(stderr,
-                "cairn: everybody else may still read and write everything, as user anonymous; "
-                "`cairn user remove anonymous` ends that\n");
+                "cairn: clients without credentials can still read and write everything, as user "
+                "anonymous; to prevent that, run `cairn user remove anonymous`\n");
     }
     return has_token ? token_tell(ctl, &token, name) : 0;
 }
@@ -424,7 +433,7 @@ static int check_given(const struct ctl *ctl)
 {
     return ctl->given_count || ctl_flag(ctl, "admin")
                ? 0
-               : ctl_usage("%s what? --read PREFIX, --write PREFIX or --admin", ctl->command->name);
+               : ctl_usage("%s needs --read PREFIX, --write PREFIX or --admin", ctl->command->name);
 }
 
 int ctl_user_grant(struct ctl *ctl)
@@ -479,7 +488,8 @@ static int drop(struct ctl *ctl, struct list *list, void *ctx)
     }
     return list->users->n_users || ctl_flag(ctl, "yes")
                ? 0
-               : ctl_usage("that leaves no users, and then everybody may do everything: --yes");
+               : ctl_usage("removing the last user turns off access control; pass --yes to "
+                           "confirm");
 }
 
 int ctl_user_remove(struct ctl *ctl)
@@ -563,7 +573,8 @@ static int show(struct ctl *ctl, const char *name, bool is_self)
         }
     }
     if (!list.users->n_users) {
-        fprintf(stderr, "cairn: there are no users: everybody may do everything\n");
+        fprintf(stderr, "cairn: there are no users: access control is off, and every client has "
+                        "full access\n");
     }
     size_t i;
     json_t *user;

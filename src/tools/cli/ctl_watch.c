@@ -105,7 +105,7 @@ static void run_command(struct watching *watching, const struct cairn_change *ch
     };
     int status = follow_run(watching->command, variables, change->value, change->value_size);
     if (status != 0 && !follow_is_over()) {
-        fprintf(stderr, "cairn: the command ended with status %d\n", status);
+        fprintf(stderr, "cairn: the command exited with status %d\n", status);
     }
 }
 
@@ -134,7 +134,7 @@ static void tell_of_silence(struct watching *watching)
     if (silence_ms > SILENCE_MS && !watching->is_silent) {
         const char *cause = client_trouble(ctl_open(watching->ctl));
         fprintf(stderr,
-                "cairn: the cluster is out of reach; the watch goes on when it is back%s%s\n",
+                "cairn: the cluster is unreachable; the watch will resume when it is back%s%s\n",
                 cause[0] ? "; last error: " : "", cause);
         watching->is_silent = true;
     } else if (silence_ms < SILENCE_MS / 2 && watching->is_silent) {
@@ -173,13 +173,13 @@ int ctl_watch(struct ctl *ctl)
     struct cairn_watch_options options = { .since = ctl_option(ctl, "since"),
                                            .initial = ctl_flag(ctl, "initial") };
     if ((key != NULL) == (ctl->argc == 1)) {
-        return ctl_usage("watch takes a PREFIX or --key KEY; an empty prefix is all keys");
+        return ctl_usage("watch takes a PREFIX or --key KEY; an empty prefix watches all keys");
     }
     if (key && !key[0]) {
         return ctl_fail(-20, "%s", cairn_error(-20)->text);
     }
     if (options.since && options.initial) {
-        return ctl_usage("--since and --initial exclude each other");
+        return ctl_usage("--since and --initial cannot be combined");
     }
     if (limit && !ctl_parse_u64("--limit", limit, &watching.limit)) {
         return CTL_USAGE_EXIT;
@@ -195,13 +195,14 @@ int ctl_watch(struct ctl *ctl)
     int status = cairn_watch_open(ctl_open(ctl), &options, &watching.watch);
     if (status) {
         return options.since && status == CAIRN_USAGE
-                   ? ctl_usage("--since: this is no token of a watch")
+                   ? ctl_usage("--since: invalid token; use the \"since\" member from `cairn "
+                               "watch -o jsonl`")
                    : ctl_fail(status, "%s", cairn_error(status)->text);
     }
     int exit_code = watch_on(&watching);
     const char *token = cairn_watch_token(watching.watch);
     if (exit_code == 0 && ctl->output == CTL_DEFAULT && isatty(STDERR_FILENO) && token[0]) {
-        fprintf(stderr, "\nto go on from here: --since %s\n", token);
+        fprintf(stderr, "\nto resume from here: --since %s\n", token);
     }
     cairn_watch_close(watching.watch);
     return exit_code;

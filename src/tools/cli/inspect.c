@@ -66,12 +66,12 @@ static void print_found(const struct log_record_scan *scan, enum log_record_foun
                (unsigned long long)head->durable_sector * LOG_RECORD_SECTOR,
                (unsigned long long)head->first_segment);
     } else {
-        printf("  batch sequence=%llu, its head is damaged; record headers from the next one's "
-               "copy: %u\n",
+        printf("  batch sequence=%llu, its header is damaged; record headers recovered from the "
+               "next batch: %u\n",
                (unsigned long long)scan->sequence, scan->count);
     }
     if (found == LOG_RECORD_LOST) {
-        printf("  lost: record headers that no copy restores\n");
+        printf("  lost: some record headers could not be recovered\n");
     }
     for (uint32_t i = 0; i < scan->count; i++) {
         print_record(&scan->records[i]);
@@ -144,7 +144,8 @@ static int inspect_file(const char *path, size_t size)
     FILE *file = fopen(path, "rb");
     uint8_t *bytes = mem_zalloc(size + LOG_RECORD_SECTOR);
     if (!file || fread(bytes, 1, size, file) < size) {
-        fprintf(stderr, "cairn: %s: %s (ERR_IO)\n", path, file ? "it ends early" : strerror(errno));
+        fprintf(stderr, "cairn: %s: %s (ERR_IO)\n", path,
+                file ? "unexpected end of file" : strerror(errno));
     } else if (size >= LOG_RECORD_SECTOR && memcmp(bytes, "CAIRNVOT", 8) == 0) {
         status = print_votes(path, span_of(bytes, size));
     } else if (size >= LOG_RECORD_SECTOR && memcmp(bytes, "CAIRNLOG", 8) == 0) {
@@ -177,7 +178,7 @@ static int inspect_folder(const char *path)
     struct dirent **entries;
     int status = 0, count = scandir(path, &entries, is_log_file, compare_names);
     if (count <= 0) {
-        fprintf(stderr, "cairn: %s: no log segments there (ERR_NOT_FOUND)\n", path);
+        fprintf(stderr, "cairn: %s: the directory contains no log segments (ERR_NOT_FOUND)\n", path);
         return 1;
     }
     for (int i = 0; i < count; i++) {

@@ -217,7 +217,7 @@ static _Noreturn void run(char *const argv[], int go, const sigset_t *mask)
         _exit(NOT_RUNNABLE); /* there is no guard */
     }
     execvp(argv[0], argv);
-    fprintf(stderr, "cairn: %s: %s\n", argv[0], strerror(errno));
+    fprintf(stderr, "cairn: cannot run %s: %s\n", argv[0], strerror(errno));
     _exit(errno == ENOENT ? NOT_FOUND : NOT_RUNNABLE);
 }
 

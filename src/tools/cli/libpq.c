@@ -9,14 +9,15 @@ int libpq_load(struct libpq *pq, struct err *err)
 
     if (!handle) {
         return err_set(err, ERR_UNSUPPORTED,
-                       "this needs PostgreSQL's client library, libpq (Debian: apt install "
-                       "libpq5): %.200s",
+                       "this command needs PostgreSQL's client library, libpq (Debian: apt "
+                       "install libpq5): %.200s",
                        dlerror());
     }
 #define LIBPQ_FIND(name)                                                                           \
     pq->name = (__typeof__(pq->name))dlsym(handle, #name);                                         \
     if (!pq->name) {                                                                               \
-        return err_set(err, ERR_UNSUPPORTED, "%s has no %s", library, #name);                      \
+        return err_set(err, ERR_UNSUPPORTED, "cannot use %s: it lacks the function %s", library,   \
+                       #name);                                                                     \
     }
     LIBPQ_FUNCTIONS(LIBPQ_FIND)
 #undef LIBPQ_FIND

@@ -47,7 +47,7 @@ static int setup_extension(struct session *session)
         return 1;
     }
     if (rows) {
-        printf("extension cairn_fdw: is there\n");
+        printf("extension cairn_fdw: already exists\n");
         return 0;
     }
     int exit_code = run_sql(session, "CREATE EXTENSION IF NOT EXISTS cairn_fdw");
@@ -132,7 +132,7 @@ static int setup_table(struct session *session)
         return 1;
     }
     if (rows) {
-        printf("table kv: is there, left as it is\n");
+        printf("table kv: already exists, not changed\n");
         return 0;
     }
     int exit_code = run_sql(
@@ -153,7 +153,7 @@ static int tell_preload(struct session *session)
                           "SELECT 1 WHERE concat(current_setting('session_preload_libraries'), "
                           "current_setting('shared_preload_libraries')) LIKE '%cairn_fdw%'");
     if (rows == 0) {
-        printf("for INSERT … ON CONFLICT in every session: ALTER DATABASE … SET "
+        printf("to use INSERT … ON CONFLICT in every session, run: ALTER DATABASE … SET "
                "session_preload_libraries = 'cairn_fdw'\n");
     }
     return rows < 0;
@@ -169,7 +169,7 @@ int ctl_sql_setup(struct ctl *ctl)
     }
     session.connection = session.pq.PQconnectdb(ctl->argv[0]);
     if (session.pq.PQstatus(session.connection) != CONNECTION_OK) {
-        int exit_code = fail_sql(&session, "connecting to PostgreSQL");
+        int exit_code = fail_sql(&session, "cannot connect to PostgreSQL");
         session.pq.PQfinish(session.connection);
         return exit_code;
     }
