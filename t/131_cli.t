@@ -87,7 +87,7 @@ my %refused = (
     'JSON as a table'              => ['tsv', qq({"key":"a","value":"b"}\n), qr/--format jsonl/],
     'a document that is cut'       => ['json', '[{"key":"a"', qr/not JSON: line 1/],
     'an element without a value'   => ['json', '[{"key":"a","value":"b"},{"key":"c"}]', qr/element 2 is not an object/],
-    'a Windows path'               => ['tsv', "path\tC:\\data\n", qr/line 1: a backslash may only stand before/],
+    'a Windows path'               => ['tsv', "path\tC:\\data\n", qr/line 1: invalid escape; a backslash must be followed by/],
     'a line without an end'        => ['tsv', 'x' x (65 << 20), qr/line 1 is longer than the limit of 64 MiB/],
 );
 for my $what (sort keys %refused) {
@@ -183,7 +183,7 @@ is(decode_json(($cluster->cairn('-o', 'json', 'locate', 'a'))[1])->{primary}, 'n
     close $env;
     ($exit, $out, $err) = run_command(['sh', '-c', "cd '$folder' && '@{[bin('cairn')]}' get dash"]);
     is("$exit $out", '0 from stdin', 'endpoints of .cairn/env');
-    is($err, "cairn: CAIRN_ENDPOINT is no variable of Cairn; did you mean CAIRN_ENDPOINTS?\n", 'a misspelt variable is told');
+    is($err, "cairn: unknown environment variable CAIRN_ENDPOINT; did you mean CAIRN_ENDPOINTS?\n", 'a misspelt variable is told');
 }
 
 # --- On a terminal
@@ -206,7 +206,7 @@ is(decode_json(($cluster->cairn('top', '-o', 'json'))[1])->[0]{name}, 'n1', 'or 
 # --- bench
 ($exit, $out, $err) = $cluster->cairn('bench', '--duration', '200 ms', '--warmup', '0.1s', '--clients', 2, '--value-size', '1K', '--prefix', 'b/');
 is(decode_json($out)->{value_size}, 1024, 'bench takes sizes');
-like($err, qr{keys b/… stay}, 'says that its keys stay');
+like($err, qr{keys b/… remain}, 'says that its keys stay');
 ($exit, $out, $err) = $cluster->cairn(qw(bench --duration 200ms --warmup 100ms --clients 1 --keys 10 --prefix b/ --txn-keys 3 --clean));
 my $load = decode_json($out);
 is_deeply([$load->{txn_keys}, $load->{errors}, $load->{ops} > 0], [3, {}, 1], 'or transactions') or diag $out;

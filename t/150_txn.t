@@ -23,7 +23,7 @@ my ($exit, $out, $err) = txn("if a absent\nput a 2\nput e 5\nelse a\nelse b\nels
 is_deeply([ $exit, $out ], [ 4, "a\t1\nb\ttwo words\n" ], 'a condition fails, and others are read');
 like($err, qr/exists already: a /, 'it says which');
 is_deeply([ value('a'), value('e') ], [ 1, undef ], 'nothing is written');
-like((txn("if a value 2\nput e 5\n"))[2], qr/another value: a /, 'the error names what differs');
+like((txn("if a value 2\nput e 5\n"))[2], qr/different value: a /, 'the error names what differs');
 is((txn("if a value 1\nif e absent\ndelete a\nput e 5\n"))[0], 0, 'values are compared');
 is_deeply([ value('a'), value('e') ], [ undef, 5 ], 'one is deleted, one made');
 ($exit, undef, $err) = txn("put f 1\nput g 1\ndelete f\n");
@@ -31,7 +31,7 @@ is($exit, 1, 'a key is written once');
 like($err, qr/^cairn: f: .*only once/, 'else it is named');
 is((txn(''))[0], 2, 'an empty transaction is a mistake');
 is((txn("move a b\n"))[0], 2, 'so is an unknown word');
-like((txn("put a C:\\data\n"))[2], qr/line 1: a backslash may only stand before/, 'and a backslash that is no escape, by name');
+like((txn("put a C:\\data\n"))[2], qr/line 1: invalid escape; a backslash must be followed by/, 'and a backslash that is no escape, by name');
 
 my (undef, $version) = cairn('get', '--version', 'e');
 my $document = encode_json({ if => [ { key => 'e', version => 0 + $version } ], then => [ { key => 'e', value => "6\n" }, { key => 'b', delete => JSON::PP::true } ], else => ['e'] });

@@ -38,7 +38,7 @@ sub add {
 
 subtest 'the first user' => sub {
     is(exit_of(undef, 'put', $_, "value of $_"), 0, "$_ is there") for qw(users/alice/1 users/bob/1 public/1 top);
-    like((as(undef, 'user', 'show'))[2], qr/no users: everybody may do everything/, 'there are none, and all goes as ever');
+    like((as(undef, 'user', 'show'))[2], qr/no users: access control is off/, 'there are none, and all goes as ever');
     my ($exit, undef, $err) = as(undef, 'user', 'add', 'alice', '--read', 'users/alice/');
     is($exit, 2, 'one without all rights');
     like($err, qr/must be an administrator: cairn user add NAME --admin/, 'is refused, and says how to go on');

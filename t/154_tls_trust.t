@@ -169,7 +169,7 @@ subtest 'a revocation' => sub {
         'nor a majority, even by force');
     like((root(qw(cert revoke), "$pki/root.crt"))[2], qr/that this command connects with/, 'nor the caller');
     spew("$pki/both.crt", slurp("$pki/alice.crt") . slurp("$pki/bob.crt"));
-    like((root(qw(cert revoke), "$pki/both.crt"))[2], qr/holds 2 certificates/, 'skips no part of a file');
+    like((root(qw(cert revoke), "$pki/both.crt"))[2], qr/contains 2 certificates/, 'skips no part of a file');
     like((root(qw(cert revoke), "$pki/ca.crt"))[2], qr/remove it from the --tls-ca file/, 'is not for a CA');
     like((root(qw(cert revoke 12ab)))[2], qr/64 hexadecimal digits/, 'needs a file or a fingerprint');
     $cluster->stop(3);
@@ -190,7 +190,7 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke --undo), "$pki/bob.crt"))[0], 0, 'is undone');
     ok(wait_until('bob to read', sub { (at(3, 'bob', qw(get open/key)))[0] eq '0' }), 'and bob reads again');
     like((root(qw(cert revoke --undo), "$pki/bob.crt"))[2], qr/is not revoked/, 'but not twice');
-    ok(wait_until('the watch to report', sub { slurp("$pki/watch.out") =~ /out of reach.*certificate: revoked/ }),
+    ok(wait_until('the watch to report', sub { slurp("$pki/watch.out") =~ /cluster is unreachable.*certificate: revoked/ }),
         'the watch names the cause');
     unlike(slurp("$pki/watch.out"), qr/late/, 'and has not seen a change made after the revocation');
     is((root(qw(cert revoke --undo), "$pki/alice.crt"))[0], 0, 'until that is undone');

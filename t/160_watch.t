@@ -140,7 +140,7 @@ my $survivor = watch('c/', '-o', 'jsonl');
 ready($survivor);
 cairn('put', 'c/1', 1);
 $cluster->kill9($_) for $cluster->nodes;
-wait_until('it says that the cluster is gone', sub { slurp("$survivor->{file}.err") =~ /out of reach/ });
+wait_until('it says that the cluster is gone', sub { slurp("$survivor->{file}.err") =~ /cluster is unreachable/ });
 $cluster->start($_, '--watch-bytes', '64KiB') for $cluster->nodes;
 $cluster->wait_ready;
 cairn('put', 'c/1', 2);

@@ -53,9 +53,9 @@ open my $in, '<:raw', $first or die $!;
 seek $in, 1_048_570, 0;
 read $in, my $expected, 16;
 is($out, $expected, 'a range over the end of a chunk');
-like(($cluster->cairn('get', 'big', '--range', '1-2,5-6'))[2], qr/one range at a time/, 'several are refused');
+like(($cluster->cairn('get', 'big', '--range', '1-2,5-6'))[2], qr/several ranges; only one/, 'several are refused');
 like((run_command(['sh', '-c', 'ulimit -f 1; trap "" XFSZ; exec "$0" --endpoints "$1" get big > "$2"', bin('cairn'), $cluster->endpoints, "$folder/short"]))[2],
-    qr/writing to stdout: File too large/, 'what stdout refuses is told by its own name');
+    qr/cannot write to standard output: File too large/, 'what stdout refuses is told by its own name');
 ($exit) = $cluster->cairn('put', 'big', '--if-absent', '--file', $first);
 is($exit, 4, 'conditions hold for large values, too');
 
