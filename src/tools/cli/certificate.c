@@ -1,5 +1,8 @@
-/* See certificate.h. Each file is written beside its place and moved there whole, so nobody reads half of one, and a key is never readable by
- * others, not for a moment. A renewal replaces the key first: nodes see for a moment that the two don't fit, and look again. */
+/* Creates certificate and key files; see certificate.h.
+ *
+ * Each file is written under a temporary name and then moved into place, so a reader never sees a
+ * partial file. A key file has mode 0600 from the start. A renewal replaces the key first. A node
+ * that reloads in between sees a key and a certificate that do not match, and tries again later. */
 #include "tools/cli/certificate.h"
 
 #include <errno.h>
@@ -45,7 +48,7 @@ static int write_file(const char *path, const struct buf *text, mode_t mode, boo
 
     bool is_written =
         fd >= 0 && write(fd, text->data, text->size) == (ssize_t)text->size && fsync(fd) == 0;
-    /* A link is made only where nothing is. */
+    /* Unlike rename, link fails if the target exists. */
     if (!is_written || (may_replace ? rename(temporary, path) : link(temporary, path)) < 0) {
         status = err_set(err, errno == EEXIST ? ERR_EXISTS : ERR_IO, "cannot write %.150s: %s%s",
                          path, strerror(errno), errno == EEXIST ? "; it was not overwritten" : "");
@@ -58,7 +61,7 @@ static int write_file(const char *path, const struct buf *text, mode_t mode, boo
     return status;
 }
 
-/* The name becomes a file's. */
+/* Whether the name is safe to use as a file name. */
 static bool is_file_name(const char *name)
 {
     static const char letters[] =
@@ -98,7 +101,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,
-        .from_us = now_us - 3600 * second_us, /* clocks differ */
+        .from_us = now_us - 3600 * second_us, /* allows for clock skew */
         .to_us = now_us + certificate->days * 86400 * second_us,
     };
     struct buf signer_cert = { 0 }, signer_key = { 0 }, cert = { 0 }, key = { 0 };

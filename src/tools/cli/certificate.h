@@ -1,5 +1,6 @@
-/* Certificates in a folder: ca.crt and ca.key of its authority, NAME.crt and NAME.key of those that it signed. For `cairn cert` and
- * `cairn dev up --tls`. */
+/* Creates TLS certificates in a directory, for `cairn cert` and `cairn dev up --tls`. The directory
+ * holds the CA as ca.crt and ca.key, and each certificate that the CA signed as NAME.crt and
+ * NAME.key. */
 #ifndef TOOLS_CERTIFICATE_H
 #define TOOLS_CERTIFICATE_H
 
@@ -9,13 +10,14 @@
 struct certificate {
     enum tls_purpose purpose;
     const char *dir;
-    const char *name;  /* told to people; the files' too, but for an authority's */
-    const char *hosts; /* of a node */
+    const char *name;  /* the subject; also the file name, except for a CA */
+    const char *hosts; /* a node's host names and addresses, separated by commas */
     uint32_t days;
-    bool is_renewal; /* may replace the files */
+    bool is_renewal; /* existing files may be overwritten */
 };
 
-/* Makes the files; an authority's folder, too. ERR_EXISTS: they are there, and stay. */
+/* Creates the certificate and key files, and for a CA also the directory. Returns 0 or an error.
+ * ERR_EXISTS means that the files exist and were not changed. */
 int certificate_make(const struct certificate *certificate, struct err *err);
 
 #endif

@@ -1,8 +1,9 @@
-# Reads _cairn_table and _cairn_globals, which `cairn completion bash` prints before this. Works with and without the package bash-completion.
+# Bash completion for cairn. It reads _cairn_table and _cairn_globals, which `cairn completion bash`
+# prints before this text. It works with or without the bash-completion package.
 
 # shellcheck disable=SC2154
 
-# Sets arguments and options of a command; fails when there is none of this name.
+# Sets $arguments and $options for the command named $1. Fails if there is no such command.
 _cairn_find() {
     local name rest
     while IFS=';' read -r name rest; do
@@ -15,7 +16,7 @@ _cairn_find() {
     return 1
 }
 
-# The names' next words behind $1, which is empty or a family's name and a blank.
+# Prints the next word of each command name that begins with $1, which is "" or such as "node ".
 _cairn_names() {
     local name rest
     while IFS=';' read -r name rest; do
@@ -30,7 +31,8 @@ _cairn_takes_value() {
     [[ " $options " == *" ${1%%=*}= "* ]]
 }
 
-# Keys and folders of keys that begin so, by the cluster that the command would ask. Names that the shell would have to quote are left out.
+# Offers the keys and directories that begin with $word, from the cluster that the command would
+# use. Names that would need shell quoting are omitted.
 _cairn_keys() {
     local key
     while IFS= read -r key; do
@@ -53,7 +55,7 @@ _cairn() {
     local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]}
     local command='' options=$_cairn_globals arguments='' at=1 count=0 is_ended='' asked=() is_found=''
     COMPREPLY=()
-    # bash cuts --output=json into three words.
+    # bash splits --output=json into three words.
     [[ $word == = ]] && word=''
     [[ $before == = ]] && ((COMP_CWORD > 2)) && before=${COMP_WORDS[COMP_CWORD - 2]}
     for ((; at < COMP_CWORD; at++)); do
@@ -84,7 +86,7 @@ _cairn() {
     else
         local names
         read -ra names <<<"$arguments"
-        ((count < ${#names[@]})) || count=$((${#names[@]} - 1)) # the last may be repeated
+        ((count < ${#names[@]})) || count=$((${#names[@]} - 1)) # the last argument may repeat
         local name=''
         ((count < 0)) || name=${names[count]}
         case ${name//[][…]/} in

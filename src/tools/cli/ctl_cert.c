@@ -1,4 +1,5 @@
-/* `cairn cert`: a small CA for clusters that have none, and the cluster's list of revocations. */
+/* `cairn cert`: a small CA for clusters that have none, and commands to revoke and list
+ * certificates. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -66,7 +67,7 @@ struct subject {
     char name[TLS_HOST_BYTES];
 };
 
-/* False with errno set if the file cannot be read. */
+/* Appends the file to `out`. Returns false and sets errno if it cannot be opened. */
 static bool read_pem(const char *path, struct buf *out)
 {
     FILE *file = fopen(path, "rb");
@@ -79,7 +80,8 @@ static bool read_pem(const char *path, struct buf *out)
     return true;
 }
 
-/* Returns 0, or an exit code after a message. */
+/* Reads the name and fingerprints of the certificate in a PEM file. Returns 0, or prints an error
+ * and returns an exit code. */
 static int read_subject(const char *path, struct subject *out)
 {
     struct buf text = { 0 };
@@ -149,7 +151,8 @@ int ctl_cert_revoke(struct ctl *ctl)
     } else if ((exit_code = read_subject(ctl->argv[0], &subject))) {
         return exit_code;
     }
-    /* The node would close the connection before it answers, and refuse the undo. */
+    /* Refuse to revoke the certificate in use: the node would close the connection before it
+     * answers, and would then refuse --undo. */
     if (!is_undo && is_own(ctl, &subject.fingerprints.key)) {
         return ctl_usage("cannot revoke the certificate that this command connects with (%s): "
                          "pass another one with --tls-cert and --tls-key",

@@ -1,4 +1,4 @@
-/* See ctl_cluster.h. */
+/* Loads the status of the cluster; see ctl_cluster.h. */
 #include "tools/cli/ctl_cluster.h"
 
 #include <stdlib.h>
@@ -26,7 +26,7 @@ static int load_once(struct ctl *ctl, json_t **out)
     return 0;
 }
 
-/* No node knows a newer topology than the one that the status goes by. */
+/* Whether the status is based on the newest topology that any node reports. */
 static bool is_newest(const json_t *status)
 {
     size_t i;
@@ -43,7 +43,8 @@ static bool is_newest(const json_t *status)
 int cluster_load(struct ctl *ctl, json_t **out)
 {
     int exit_code = load_once(ctl, out);
-    /* The node that was asked for the topology may hear of a change a moment after it was answered. */
+    /* The node that supplied the topology may learn of a change slightly later than the others, so
+     * retry. */
     for (int i = 1; exit_code == 0 && i < LOADS_MAX && !is_newest(*out); i++) {
         json_decref(*out);
         usleep(AGAIN_US);

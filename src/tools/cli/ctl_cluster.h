@@ -1,4 +1,4 @@
-/* The status of all nodes, for the commands about the cluster. */
+/* Loads the status of all nodes, for the commands that show or change the cluster. */
 #ifndef TOOLS_CTL_CLUSTER_H
 #define TOOLS_CTL_CLUSTER_H
 
@@ -6,9 +6,10 @@
 #include "health/troubles.h"
 #include "tools/cli/ctl.h"
 
-/* See cairn_status_json; settled. 0 or an exit code; the error is told. */
+/* Sets *out to the result of cairn_status_json, completed by cluster_settle. The caller owns it.
+ * Returns 0, or prints an error and returns an exit code. */
 int cluster_load(struct ctl *ctl, json_t **out);
-/* `topology pause` was said; and what that means. */
+/* Whether `cairn topology pause` is in effect, and the message that tells the user so. */
 bool cluster_is_paused(const json_t *cluster);
 extern const char cluster_paused_text[];
 

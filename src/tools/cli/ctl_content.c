@@ -1,4 +1,5 @@
-/* Values of any size: streamed from files and stdin, to stdout, and appended to. At most some MiB are in memory. */
+/* Streams values of any size for put, get and append: from a file or standard input, and to
+ * standard output. Only a few MiB are in memory at a time. */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -28,7 +29,8 @@ void ctl_close_input(FILE *file)
     }
 }
 
-/* What can't be read twice is copied to a file without a name. NULL with a message. */
+/* Returns `file` if it is seekable, or else a temporary copy of it. Prints an error and returns
+ * NULL on failure. */
 static FILE *make_seekable(FILE *file)
 {
     char piece[1 << 16];
@@ -50,7 +52,8 @@ static FILE *make_seekable(FILE *file)
     return copy;
 }
 
-/* Writes the rest of the file from *offset on, which moves along. 0, or an exit code after a message. */
+/* Writes the rest of the file into the value at *offset, and advances *offset. Returns 0, or prints
+ * an error and returns an exit code. */
 static int write_file(struct ctl *ctl, struct cairn_content *content, uint64_t *offset, FILE *file)
 {
     const char *key = ctl->argv[0];
@@ -71,12 +74,13 @@ static int write_file(struct ctl *ctl, struct cairn_content *content, uint64_t *
 static void close_content(struct ctl *ctl, struct cairn_content *content)
 {
     cairn_content_close(content);
-    cairn_step(ctl_open(ctl)); /* what was left half-way is to be freed */
+    cairn_step(ctl_open(ctl)); /* lets the library release an unfinished upload */
 }
 
 /* --- put */
 
-/* A file tells its size before it is read: so one that is too large is refused at once. */
+/* Sets the value's size in advance if the input is a regular file, so that a file that is too large
+ * is refused before it is read. */
 static int announce_size(struct cairn_content *content, FILE *file)
 {
     struct stat found;
@@ -99,7 +103,8 @@ int ctl_put_file(struct ctl *ctl, struct cairn_request *request, FILE *file,
     int exit_code = status ? ctl_fail_key(ctl, status, request->key, request->key_size)
                            : write_file(ctl, content, &size, file);
     if (exit_code == 0) {
-        status = cairn_content_resize(content, size); /* it may have become shorter meanwhile */
+        /* the file may have shrunk while it was read */
+        status = cairn_content_resize(content, size);
         status = status ? status : cairn_content_store(content, request, result);
         exit_code = status ? ctl_fail_key(ctl, status, request->key, request->key_size) : 0;
     }
@@ -122,7 +127,9 @@ static int read_present(struct ctl *ctl, struct cairn_request *put, struct cairn
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 
-/* Whether what stands there can have this size. Only files and links take bytes, and a mount can't show a link that is longer than a path. 0 or an exit code. */
+/* Checks that a key of this type may grow to `size` bytes. Only files and symlinks can be appended
+ * to, and a mount cannot show a symlink whose target exceeds PATH_MAX. Returns 0, or prints an
+ * error and returns an exit code. */
 static int check_type(const struct cairn_request *put, const char *type, uint64_t size)
 {
     char key[100];
@@ -138,7 +145,8 @@ static int check_type(const struct cairn_request *put, const char *type, uint64_
                    : ctl_fail(CAIRN_FAILED, "%s is a %s: nothing can be appended to it", key, type);
 }
 
-/* 0, or why not: then a message was written, unless somebody else was faster. */
+/* Makes one attempt to append. If another client changed the key first, sets *is_late and returns
+ * 0, and the caller retries. On any other failure, prints an error and returns an exit code. */
 static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *is_late,
                        struct cairn_result *result)
 {
@@ -219,7 +227,8 @@ int ctl_append(struct ctl *ctl)
 
 /* --- get */
 
-/* "A-B", both included; "A-"; "-N": the last N. As HTTP has them. */
+/* Parses a byte range as in HTTP: "A-B" (inclusive), "A-", or "-N" for the last N bytes. The result
+ * is [*from, *to), limited to `size`. Returns 0 or an exit code. */
 static int parse_range(const char *text, uint64_t size, uint64_t *from, uint64_t *to)
 {
     const char *dash = strchr(text, '-');
@@ -270,7 +279,7 @@ int ctl_write_content(struct ctl *ctl, struct cairn_request *request, char *last
             ctl_write(piece, (size_t)got);
             *last = piece[got - 1];
             from += (uint64_t)got;
-            got = ferror(stdout) ? 0 : got; /* told at the end */
+            got = ferror(stdout) ? 0 : got; /* ctl_finish_output reports the error */
         }
     }
     free(piece);

@@ -1,10 +1,11 @@
-/* The table of commands for programs: `cairn help -o json`, from which the manual is made (mk/man), and `cairn completion bash`. */
+/* Prints the command table in forms that programs read: `cairn help -o json`, from which the manual
+ * page and the command reference are generated, and `cairn completion bash`. */
 #include <stdio.h>
 #include <string.h>
 
 #include "tools/cli/ctl.h"
 
-/* completion.bash, as bytes. */
+/* The text of completion.bash, embedded by mk/tools.mk. */
 static const char bash_script[] = {
 #include "embedded/completion.bash.h"
 };
@@ -61,7 +62,7 @@ int ctl_describe_json(const char *name)
 
 /* --- bash */
 
-/* Names, those that take a value with a '='. What isn't available yet isn't offered. */
+/* Prints the options' names. An option that takes a value gets a trailing '='. */
 static void print_names(const struct ctl_option *options, size_t count)
 {
     for (size_t i = 0; i < count && options[i].name; i++) {

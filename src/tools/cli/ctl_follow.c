@@ -1,4 +1,4 @@
-/* Signals and commands for those that follow changes: see ctl_follow.h. */
+/* Signal handling and --exec for watch and sync; see ctl_follow.h. */
 #include "tools/cli/ctl_follow.h"
 
 #include <errno.h>
@@ -23,7 +23,8 @@ static void note_signal(int number)
 
 void follow_until_signal(void)
 {
-    struct sigaction action = { .sa_handler = note_signal }; /* without SA_RESTART: waits end */
+    /* no SA_RESTART, so a signal interrupts a wait */
+    struct sigaction action = { .sa_handler = note_signal };
     sigemptyset(&action.sa_mask);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
@@ -34,7 +35,8 @@ bool follow_is_over(void)
     return is_over;
 }
 
-/* A file without a name, which a command may read or not: nobody waits for it as with a pipe. -1: none could be made. */
+/* Returns a descriptor of an anonymous file that contains `input`, or -1. Unlike a pipe, a file
+ * cannot block this process if the command does not read it. */
 static int make_input(const void *input, size_t size)
 {
     int fd = memfd_create("cairn", MFD_CLOEXEC);
@@ -52,7 +54,7 @@ static int make_input(const void *input, size_t size)
     return fd;
 }
 
-/* False: see errno. */
+/* Returns false and sets errno on failure. */
 static bool set_variable(const struct follow_variable *variable)
 {
     char *text = strndup(variable->value, variable->size);
@@ -62,7 +64,7 @@ static bool set_variable(const struct follow_variable *variable)
     return is_set;
 }
 
-/* In the child. Returns only if it fails: see errno. */
+/* Runs in the child process. Returns only on failure, with errno set. */
 static void execute(const char *command, const struct follow_variable *variables, int input)
 {
     signal(SIGINT, SIG_DFL);
@@ -72,7 +74,8 @@ static void execute(const char *command, const struct follow_variable *variables
             return;
         }
     }
-    /* If our own stdin was closed, the input may be descriptor 0 already, and close on exec. */
+    /* If this process started with stdin closed, `input` may already be descriptor 0. Then dup2
+     * does nothing, so close-on-exec must be cleared explicitly. */
     if (dup2(input, STDIN_FILENO) == STDIN_FILENO && fcntl(STDIN_FILENO, F_SETFD, 0) == 0) {
         execl("/bin/sh", "sh", "-c", "--", command, (char *)NULL);
     }

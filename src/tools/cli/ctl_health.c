@@ -1,5 +1,5 @@
-/* `cairn health`: the exit code says whether the cluster serves, and one line for each trouble says
- * what to do. health/troubles.h makes the diagnosis. */
+/* `cairn health`: prints one line of advice for each problem, and reports the overall state in its
+ * exit code. The diagnosis itself is in health/troubles.h. */
 #include <stdio.h>
 #include <time.h>
 
@@ -19,7 +19,7 @@ static int64_t now_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Loads the status, again and again while an election may be in progress. */
+/* Loads the status. While an election may be in progress, reloads it for up to ELECTION_MS. */
 static int load_settled(struct ctl *ctl, json_t **cluster)
 {
     struct timespec pause = { 0, POLL_MS * 1000000 };

@@ -1,4 +1,4 @@
-/* See ctl_input.h. */
+/* Reads and converts text input; see ctl_input.h. */
 #include "tools/cli/ctl_input.h"
 
 #include <errno.h>
@@ -9,10 +9,10 @@
 #include "base/units.h"
 
 enum {
-    LINE_BYTES_MAX = 64 << 20, /* a value of 8 MiB in which every byte is escaped, and some more */
+    LINE_BYTES_MAX = 64 << 20, /* enough for an 8 MiB value with every byte escaped */
     READ_BYTES = 64 << 10,
     INVALID_BYTE = 0xff,
-    /* With a member given twice, the last one would silently win. */
+    /* Duplicate members are rejected because the last one would silently win. */
     JSON_FLAGS = JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES,
 };
 
@@ -25,7 +25,8 @@ static bool read_raw(struct input *input)
     return got > 0;
 }
 
-/* Converts as much of input->raw as is complete and fits. Returns the bytes written. */
+/* Converts as many complete characters from input->raw as fit into `out`. Returns the number of
+ * bytes written. */
 static size_t convert(struct input *input, bool is_last, char *out, size_t room)
 {
     char *from = (char *)input->raw.data, *to = out;
@@ -34,20 +35,21 @@ static size_t convert(struct input *input, bool is_last, char *out, size_t room)
         if (errno == E2BIG || room == 0 || (errno == EINVAL && !is_last)) {
             break;
         }
-        /* The line is refused, so what follows need not make sense. */
+        /* Mark the invalid byte and skip it. The line will be refused, so the rest of it need not
+         * be converted correctly. */
         *to++ = (char)INVALID_BYTE;
         room--;
         from++;
         left--;
     }
-    if (is_last && left == 0) { /* some encodings hold back a letter for an accent to follow */
+    if (is_last && left == 0) { /* some converters buffer a letter in case an accent follows */
         (void)iconv(input->converter, NULL, NULL, &to, &room);
     }
     buf_consume(&input->raw, input->raw.size - left);
     return (size_t)(to - out);
 }
 
-/* Like fread. */
+/* Reads up to `room` bytes of converted text. Returns 0 at the end of the input. */
 static size_t read_text(struct input *input, char *out, size_t room)
 {
     size_t got = 0;
@@ -85,7 +87,7 @@ bool input_more(struct input *input)
 
 /* --- Opening */
 
-/* How many bytes at the beginning are valid UTF-8. */
+/* Returns the length of the longest prefix that is valid UTF-8. */
 static size_t count_utf8(struct span text)
 {
     size_t at = 0, size = 1;
@@ -95,7 +97,8 @@ static size_t count_utf8(struct span text)
     return at;
 }
 
-/* Why a file with this beginning is not text; NULL: it may be. */
+/* Recognizes common binary formats by their first bytes. Returns an error message, or NULL if the
+ * file may be text. */
 static const char *find_other_kind(struct span begin)
 {
     static const char packed[] =
@@ -118,7 +121,8 @@ static const char *find_other_kind(struct span begin)
     return NULL;
 }
 
-/* Removes a byte order mark, which overrides --encoding. False: there is none. */
+/* Removes a byte order mark and sets the encoding from it, overriding --encoding. Returns false if
+ * there is no mark. */
 static bool take_mark(struct input *input)
 {
     static const struct {
@@ -147,7 +151,8 @@ static bool looks_wide(struct span begin)
     return begin.size >= 4 && ((at[0] == 0 && at[2] == 0) || (at[1] == 0 && at[3] == 0));
 }
 
-/* Text in another encoding is hardly ever valid UTF-8 by chance. */
+/* Warns if --encoding is probably wrong. Text in another encoding is rarely valid UTF-8 by
+ * chance. */
 static void warn_if_utf8(const struct input *input)
 {
     struct span begin = buf_span(&input->raw);
@@ -226,7 +231,8 @@ bool input_begins_with(const struct input *input, char wanted)
 
 /* --- Lines */
 
-/* The distance to the next such byte. If there is none: all that is left, or more than `most`. */
+/* Returns the distance to the next `wanted` byte, reading more input as needed. If there is none,
+ * returns the number of bytes left, or a number greater than `most` if it stopped searching. */
 static size_t find_byte(struct input *input, char wanted, size_t most)
 {
     size_t seen = 0;
@@ -242,7 +248,7 @@ static size_t find_byte(struct input *input, char wanted, size_t most)
     return seen;
 }
 
-/* 1, 0 or an error, as input_line; the line may be blank. */
+/* Like input_line, but also returns blank lines. */
 static int next_line(struct input *input, char **line, size_t *size, struct err *err)
 {
     size_t most = input->line_bytes_max ? input->line_bytes_max : LINE_BYTES_MAX;
@@ -268,7 +274,8 @@ static int next_line(struct input *input, char **line, size_t *size, struct err 
     return 1;
 }
 
-/* Only spaces, or only tabs (a spreadsheet's empty row). Spaces before a tab can be a key. */
+/* Whether the line has only spaces, or is white space that begins with a tab (a spreadsheet's empty
+ * row). Spaces before a tab are not blank, because they can be a key. */
 static bool is_blank(const char *line, size_t size)
 {
     size_t at = 0;

@@ -1,9 +1,9 @@
-/* The one reader of text input for `import`, `mput` and `txn`: by lines, or as bytes for a parser.
+/* Reads the text input of `import`, `mput` and `txn`, either by lines or as bytes for a parser.
  *
- * It removes a byte order mark and converts the text to UTF-8. The encoding comes from the byte
- * order mark or from --encoding, and is never guessed. A byte sequence that is invalid in that
- * encoding becomes the byte 0xff, which is invalid in UTF-8 too, so that the error can name its
- * line. Without either, the bytes pass unchanged. */
+ * The reader removes a byte order mark and converts the text to UTF-8. The encoding comes from the
+ * byte order mark or from --encoding, and is never guessed. With neither, the bytes pass unchanged.
+ * A byte sequence that is invalid in the encoding becomes the byte 0xff. That byte is also invalid
+ * in UTF-8, so a later check finds it and can name its line. */
 #ifndef TOOLS_CTL_INPUT_H
 #define TOOLS_CTL_INPUT_H
 
@@ -17,40 +17,46 @@
 struct input {
     /* Set by the caller before input_open; all other fields are zero. */
     FILE *file;
-    const char *encoding;  /* as iconv(3) names it; NULL: none was given */
-    size_t line_bytes_max; /* 0: 64 MiB */
+    const char *encoding;  /* an iconv(3) name, or NULL if none was given */
+    size_t line_bytes_max; /* 0 means 64 MiB */
     bool allows_binary;    /* without an encoding, a line that is not UTF-8 only gets a warning */
 
-    char *bytes;                 /* the text; there is room for a NUL behind it */
+    char *bytes;                 /* the converted text, with room for a final NUL */
     size_t capacity, at, filled; /* bytes[at, filled) is still unread */
-    uint64_t line;               /* the number of the last line, from 1 */
+    uint64_t line;               /* number of the last line read, counted from 1 */
 
     bool is_converting;
     iconv_t converter;
     struct buf raw;    /* read from the file, and not yet converted */
     bool has_cr_lines; /* the text has no LF, so CR ends its lines */
-    bool has_warned;   /* of a line that is not UTF-8 */
+    bool has_warned;   /* the warning about invalid UTF-8 was printed */
 };
 
-/* Reads the beginning. 0, or ERR_USAGE: the encoding is unknown, or the file is not text (it is
- * compressed, or a workbook). Call input_fini in either case. */
+/* Reads the start of the file and determines its encoding. Returns 0, or ERR_USAGE if the encoding
+ * is unknown or the file is not text (a compressed file or a workbook). Call input_fini in either
+ * case. */
 int input_open(struct input *input, struct err *err);
-/* Does not close the file. Harmless on a zeroed input. */
+/* Frees the buffers, but does not close the file. It is safe to call on a zeroed input. */
 void input_fini(struct input *input);
 
-/* The next line that is not blank, without its LF, CRLF or CR. It is borrowed until the next call,
- * and may be changed. 1; 0 after the last line; ERR_USAGE: the line is too long. */
+/* Reads the next line that is not blank, without its LF, CRLF or CR. The line is valid until the
+ * next call, and the caller may modify it. Returns 1, 0 after the last line, or ERR_USAGE if the
+ * line is too long. */
 int input_line(struct input *input, char **line, size_t *size, struct err *err);
-/* Checks that text which starts on that line is UTF-8. 0, or ERR_USAGE with the line and a fix. */
+/* Checks that `text`, which starts on line number `line`, is UTF-8. Returns 0, or ERR_USAGE with a
+ * message that names the line and a fix. */
 int input_check_text(struct input *input, struct span text, uint64_t line, struct err *err);
-/* Parses a line from input_line as a JSON object, which the caller owns. NULL: see *err. */
+/* Parses a line from input_line as a JSON object, which the caller owns. Returns NULL and sets *err
+ * on failure. */
 json_t *input_json_line(struct input *input, struct span line, struct err *err);
-/* Parses all that is left as one JSON document, which the caller owns. NULL: see *err. */
+/* Parses the rest of the input as one JSON document, which the caller owns. Returns NULL and sets
+ * *err on failure. */
 json_t *input_json_document(struct input *input, struct err *err);
 
-/* Appends more text behind bytes[filled], and may move the unread part. False: the file has ended. */
+/* Appends more text at bytes[filled], and may move the unread part. Returns false at the end of the
+ * file. */
 bool input_more(struct input *input);
-/* Whether the first character that is not white space is this one. */
+/* Whether the first character other than white space is `wanted`. */
 bool input_begins_with(const struct input *input, char wanted);
 
 #endif

@@ -1,4 +1,5 @@
-/* What a meta doesn't tell of a file: where a symbolic link leads and which device is meant, which stand in the value, and how many names it has. */
+/* Fetches the facts about a file that are not in its metadata: a symlink's target and a device's
+ * numbers, which are stored as the value, and the number of hard links. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -44,7 +45,8 @@ int ctl_link_get_meta(struct ctl *ctl, const struct cairn_request *request,
     char key[CAIRN_CONTENT_KEY_BYTES];
     struct cairn_request own = *request, count = *request;
     struct cairn_result counted = { 0 };
-    own.attributes.form = CAIRN_NAME; /* for all but names it makes no difference */
+    /* for a hard link, get the link itself and not the linked inode */
+    own.attributes.form = CAIRN_NAME;
     *names = 0;
     int status = cairn_call(ctl_open(ctl), &own, result);
     if (status != 0 || result->meta.attributes.form != CAIRN_NAME) {

@@ -1,8 +1,9 @@
-/* lock: runs a command while a lock is held. docs/concepts/expiry.md says what becomes of the command when the lock is lost.
+/* `cairn lock`: runs a command while holding a lock. docs/concepts/expiry.md describes what happens
+ * to the command when the lock is lost.
  *
- *   waits ──held──▶ command runs ──ends──▶ lock is given back ──▶ exit with the command's status
- *     │                 │ lost: SIGTERM, and SIGKILL when others may have the lock ──▶ exit 125
- *     └─ a signal, or it can't be had ──▶ exit 125 */
+ *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status
+ *    │                   └─ lock lost: SIGTERM, then SIGKILL when the lock expires ──▶ exit 125
+ *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125 */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,7 +33,8 @@ static void told(void *arg, int status)
 static int run_command(struct locking *locking, uint32_t ttl_ms)
 {
     struct ctl *ctl = locking->ctl;
-    uint32_t reserve_ms = ttl_ms / 10; /* between the library's end of the lock and others' */
+    /* The library reports the lock as lost this long before another client can acquire it. */
+    uint32_t reserve_ms = ttl_ms / 10;
     char fence[24];
     bool is_ended = false;
     snprintf(fence, sizeof fence, "%llu", (unsigned long long)cairn_lock_fence(locking->lock));
@@ -53,7 +55,7 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
         }
         cairn_run(ctl_open(ctl), STEP_US);
     } while (job_turn());
-    /* It may have been killed because this process stood still. */
+    /* The guard (job.h) may have killed the command because this process was paused. */
     bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
     if (is_lost && !is_ended) {
         fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
@@ -61,7 +63,7 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     return is_lost ? OWN_FAILURE : job_status();
 }
 
-/* Says why there is no lock. */
+/* Prints why the lock could not be acquired. */
 static int refuse(struct locking *locking)
 {
     const char *name = locking->ctl->argv[0];
@@ -131,7 +133,7 @@ int ctl_lock(struct ctl *ctl)
     } else if (locking.is_over) {
         refuse(&locking);
     }
-    (void)cairn_unlock(locking.lock); /* else it ends by itself */
+    (void)cairn_unlock(locking.lock); /* if this fails, the lock expires after its TTL */
     job_pass_interrupt();
     return exit_code;
 }

@@ -1,7 +1,7 @@
-/* mput: many keys from stdin, as lines KEY<TAB>VALUE or as JSON.
+/* `cairn mput`: stores many keys from standard input, given as lines of KEY<TAB>VALUE or as JSON.
  *
- * Blank lines are skipped. In the middle of a table they get a warning, because they may be the end of
- * a value whose line feed was not escaped. */
+ * Blank lines are skipped. A blank line in the middle of a table causes a warning, because it may
+ * be the end of a value whose newline was not escaped. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,10 +18,11 @@ struct mput {
     struct ctl *ctl;
     struct batch batch;
     uint64_t stored;
-    json_t *strange; /* fields that were told to be left out */
+    json_t *strange; /* unknown fields that have already caused a warning */
 };
 
-/* By the same reader as `cairn import`. 0 or an exit code; `what` and `number` say where it stood. */
+/* Adds a JSON object to the batch, parsing its attributes as `cairn import` does. `what` and
+ * `number` give its position for errors, such as "line 3". Returns 0 or an exit code. */
 static int add_object(struct mput *mput, const json_t *object, const char *what, uint64_t number)
 {
     size_t key_size = 0, value_size = 0;
@@ -74,7 +75,8 @@ static bool add_tsv_line(struct batch *batch, char *line, size_t size)
 
 /* --- Storing */
 
-/* What was added last: checked, and sent with the others when they are many. `what` and `number` say where it stood. */
+/* Checks the request that was added last, and sends the batch if it is full. `what` and `number`
+ * are as for add_object. Returns 0 or an exit code. */
 static int mput_added(struct mput *mput, const char *what, uint64_t number)
 {
     const struct cairn_request *request = &mput->batch.requests[mput->batch.count - 1];
@@ -116,8 +118,8 @@ static bool is_quoted(const char *text, size_t size)
     return size >= 2 && text[0] == '"' && text[size - 1] == '"';
 }
 
-/* What a spreadsheet or an editor may have added to this line; NULL: nothing. Keys and values are
- * arbitrary bytes, so the line is stored as it stands. */
+/* Returns a warning if a spreadsheet or an editor seems to have altered this line, or else NULL.
+ * The line is stored unchanged either way, because keys and values may be arbitrary bytes. */
 static const char *find_doubt(struct span line, bool is_first, bool follows_blank)
 {
     static const char head[] = "key\tvalue";
@@ -175,7 +177,7 @@ static int mput_lines(struct mput *mput, struct input *input, bool is_json)
     return got < 0 ? ctl_usage("%s", err.text) : exit_code;
 }
 
-/* One document: an array of objects, as scan -o json prints it, or one object. */
+/* Reads one JSON document: an array of objects, as `scan -o json` prints it, or a single object. */
 static int mput_document(struct mput *mput, struct input *input)
 {
     struct err err;

@@ -1,5 +1,6 @@
-/* node drain, node remove: say what is to be, then wait until the cluster has made it so. topology plan, apply and pause, partition move: say
- * what moves. */
+/* The commands that change the cluster: node drain and remove, topology plan, apply and pause, and
+ * partition move. Each sends an admin request. Those that wait then poll the cluster's status until
+ * the replicas have moved. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +15,8 @@
 
 enum { LOOK_US = 500 * 1000 };
 
-/* How many partitions the node holds, of those that are members of anything; -1: the cluster has no such node. *is_up: it says so itself. */
+/* Returns the number of replicas on the node, or -1 if it is not a member of the cluster. Sets
+ * *is_up if the node answered; otherwise its count is unknown and 0 is returned. */
 static long long count_held(const json_t *status, const char *name, bool *is_up)
 {
     size_t i;
@@ -29,7 +31,8 @@ static long long count_held(const json_t *status, const char *name, bool *is_up)
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
-/* What holds the moves up, other than the node `but`; told when it has changed since *told. */
+/* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
+ * `but`. *told holds the previous text, so that the same text is not printed twice in a row. */
 static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
 {
     struct buf text = { 0 };
@@ -56,7 +59,7 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
     *told = text;
 }
 
-/* Another operator has said that it is to stay. */
+/* Whether another command has cancelled the drain or removal of the node. */
 static bool is_called_off(const json_t *status, const char *name, bool leaves)
 {
     size_t i;
@@ -71,7 +74,8 @@ static bool is_called_off(const json_t *status, const char *name, bool leaves)
     return false;
 }
 
-/* Until the node holds nothing or, if it leaves, is gone; name "": until nothing moves. */
+/* Waits until the node holds no replicas or, if `leaves` is set, has left the cluster. If `name` is
+ * "", waits until all moves have finished. Returns an exit code. */
 static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
 {
     struct buf hindrance = { 0 };
@@ -109,7 +113,8 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
     return exit_code;
 }
 
-/* Soon there is a new primary after a node was lost, or the other change is done. All but a move may be said twice. */
+/* Whether to retry the request. These errors pass once a new primary is elected or a concurrent
+ * change has finished. After an unknown outcome, every request except a move is safe to repeat. */
 static bool may_try_again(int status, unsigned what)
 {
     bool is_move = (what & (CAIRN_CHANGE_FORCED - 1)) == CAIRN_PARTITION_MOVE;
@@ -141,7 +146,8 @@ static unsigned forced(const struct ctl *ctl)
     return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
 }
 
-/* `done`: what it waits for, in words; NULL: it doesn't wait. */
+/* Sends an admin request about a node. Unless `done` is NULL, waits for the moves and then prints
+ * the node's name followed by `done`. */
 static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
 {
     char *text = NULL;
@@ -185,7 +191,7 @@ int ctl_topology_pause(struct ctl *ctl)
                        NULL);
 }
 
-/* All arguments as one text. */
+/* Sends an admin request whose subject is the command's arguments, joined by `between`. */
 static int change_by_words(struct ctl *ctl, unsigned what, const char *between, bool waits)
 {
     struct buf words = { 0 };
@@ -201,7 +207,7 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
         return exit_code;
     }
     json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
-    if (ctl_is_json(ctl)) { /* an older node answers in words */
+    if (ctl_is_json(ctl)) { /* an older node answers with plain text */
         ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
     } else {
         printf("%s\n", text ? text : "");

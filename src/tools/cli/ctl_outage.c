@@ -1,4 +1,4 @@
-/* See ctl_outage.h. */
+/* Diagnoses an outage after a request has failed; see ctl_outage.h. */
 #include "tools/cli/ctl_outage.h"
 
 #include <stdlib.h>
@@ -8,12 +8,13 @@
 #include "client/trouble.h"
 #include "health/cluster_view.h"
 
-/* The request has had all of --timeout already, and nodes that hang would take it once more. */
+/* How long to wait for each node's status. This is short because the failed request has already
+ * used up --timeout, and a hung node would use it up again. */
 enum { ASK_MS = 1000 };
 
 struct answer {
     bool has_come;
-    json_t *cluster; /* NULL: nobody has told */
+    json_t *cluster; /* NULL if the status could not be fetched */
 };
 
 static void ask_done(void *arg, int status, char *text)

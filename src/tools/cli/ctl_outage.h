@@ -1,5 +1,6 @@
-/* Why the cluster doesn't serve, for commands that need all of it. What a request says then ("overloaded", "no answer") is seldom the cause: that most
- * nodes of a partition are away. */
+/* Finds out why the cluster is unavailable, for commands that need every partition. The error of
+ * the failed request ("overloaded", "no answer") rarely names the usual cause, which is that a
+ * partition has lost its majority. */
 #ifndef TOOLS_CTL_OUTAGE_H
 #define TOOLS_CTL_OUTAGE_H
 
@@ -7,10 +8,12 @@
 
 enum { OUTAGE_TEXT_BYTES = 256 };
 
-/* After a request has failed with this status: whether partitions are without a majority. Then `text` says so, and names the nodes. Asks all nodes,
- * for a second at most, unless the status has another cause. False also if nobody tells. */
+/* Call this after a request has failed with `status`. If the error is retryable, it asks all nodes
+ * for their status and waits up to one second. Returns true if some partition has no majority that
+ * answers this client. `text` then names the missing nodes, or says that the nodes are all
+ * unreachable or refuse the client. Returns false otherwise, or if the topology is unknown. */
 bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES]);
-/* As ctl_fail_last, but it names such an outage if there is one. */
+/* Like ctl_fail_last, but reports the outage if outage_find finds one. */
 int outage_fail(struct ctl *ctl, int status);
 
 #endif

@@ -1,4 +1,4 @@
-/* See ctl_progress.h. */
+/* Prints a progress line; see ctl_progress.h. */
 #include "tools/cli/ctl_progress.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* A line on the terminal that says how far a long command is: nothing where stderr is none. */
+/* A progress line for long commands. It is printed on stderr, and only if stderr is a terminal. */
 #ifndef TOOLS_CTL_PROGRESS_H
 #define TOOLS_CTL_PROGRESS_H
 
@@ -6,17 +6,17 @@
 #include <stdint.h>
 
 struct progress {
-    const char *doing; /* "restoring" */
-    const char *unit;  /* "keys"; NULL: bytes */
-    uint64_t total;    /* 0: not known */
+    const char *doing; /* the activity, such as "restoring" */
+    const char *unit;  /* such as "keys"; NULL means bytes */
+    uint64_t total;    /* 0 if unknown */
     uint64_t begun_us, told_us;
     bool is_shown;
 };
 
 void progress_begin(struct progress *progress, const char *doing, const char *unit, uint64_t total);
-/* As often as one likes. */
+/* Updates the line. It may be called at any rate; the line is redrawn at most every 200 ms. */
 void progress_tell(struct progress *progress, uint64_t done);
-/* Takes the line away: before anything else is written. */
+/* Erases the line. Call this before printing anything else. */
 void progress_end(struct progress *progress);
 
 #endif

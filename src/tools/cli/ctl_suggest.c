@@ -1,4 +1,4 @@
-/* What was meant by a command that doesn't exist, and by a variable that nobody reads. */
+/* Suggests corrections for unknown commands and misspelt environment variables. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -6,7 +6,7 @@
 #include "base/nearest.h"
 #include "tools/cli/ctl.h"
 
-/* As other stores, and shells, call it. */
+/* Maps a command name from other stores or from the shell to Cairn's name, or returns NULL. */
 static const char *synonym(const char *word)
 {
     static const char *const words[][2] = {
@@ -92,7 +92,9 @@ void ctl_warn_of_variables(void)
         char name[sizeof known + 2] = "";
         size_t size = strcspn(*at, "=");
         if (size >= sizeof name || strncmp(*at, "CAIRN_", 6) != 0) {
-            continue; /* others, such as those that Kubernetes makes of a service's name, are no typos */
+            /* Much longer names are not typos. Kubernetes, for example, derives such variables from
+             * the name of a service. */
+            continue;
         }
         memcpy(name, *at, size);
         struct nearest nearest = { .typed = name, .distance = 3 };

@@ -1,4 +1,5 @@
-/* `cairn top`: what the nodes do, once a second: the difference of two looks at their counters. Fits 80 columns. */
+/* `cairn top`: shows the load on each node. It samples the nodes' counters once a second and prints
+ * the difference between the last two samples. The output fits 80 columns. */
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -15,16 +16,16 @@
 enum { PERIOD_US = 1000 * 1000, COLUMNS = 80, NAME_COLUMNS = 10 };
 
 struct look {
-    json_t *cluster; /* NULL: there was none */
+    json_t *cluster; /* NULL if the status could not be fetched */
     uint64_t at_us;
 };
 
 struct screen {
     int columns;
-    bool is_terminal; /* the line before has to be wiped */
+    bool is_terminal; /* each line must erase the rest of the old one */
 };
 
-static const char enter[] = "\033[?1049h\033[?25l"; /* another screen, without a cursor */
+static const char enter[] = "\033[?1049h\033[?25l"; /* alternate screen, hidden cursor */
 static const char leave[] = "\033[?25h\033[?1049l";
 
 /* --- Numbers */
@@ -34,7 +35,7 @@ static double counter(const json_t *node, const char *name)
     return (double)cluster_number(json_object_get(node, "counters"), name);
 }
 
-/* Added since the look before; 0 for a node that has started since. */
+/* Returns the counter's increase since the previous sample, or 0 if the node has restarted. */
 static double added(const json_t *now, const json_t *before, const char *name)
 {
     double more = before ? counter(now, name) - counter(before, name) : 0;
@@ -42,7 +43,9 @@ static double added(const json_t *now, const json_t *before, const char *name)
 }
 
 struct load {
-    double gets, puts, others, mean_ms, log_ms; /* a second; of a request, of a batch of the log */
+    /* The first three are per second. mean_ms is the latency of a request, and log_ms that of a
+     * batch of log writes. */
+    double gets, puts, others, mean_ms, log_ms;
     int primaries;
 };
 
@@ -64,9 +67,9 @@ static struct load load_of(const struct look *now, const struct look *before, co
     };
 }
 
-/* --- The picture */
+/* --- Output */
 
-/* Cut to the screen's columns: names are as long as people make them. */
+/* Prints a line, truncated to the screen's width because names can be long. */
 static void print_line(const struct screen *screen, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -79,7 +82,7 @@ static void print_line(const struct screen *screen, const char *format, ...)
     va_end(args);
     int shown = 0;
     size_t size = 0;
-    for (; text[size] && shown < screen->columns; size++) { /* characters may have several bytes */
+    for (; text[size] && shown < screen->columns; size++) { /* count UTF-8 characters, not bytes */
         shown += ((unsigned char)text[size + 1] & 0xc0) != 0x80;
     }
     printf("%.*s%s\n", (int)size, text, screen->is_terminal ? "\033[K" : "");
@@ -153,9 +156,9 @@ static void print_json(const struct ctl *ctl, const struct look *now, const stru
     ctl_print_json(nodes, ctl->output == CTL_JSON);
 }
 
-/* --- Looking */
+/* --- Sampling */
 
-/* 0 or an error; the handle's last one has the text. */
+/* Takes a sample. Returns 0, or an error whose text is in cairn_last_error. */
 static int look(struct ctl *ctl, struct look *out)
 {
     char *text;
@@ -169,7 +172,7 @@ static int look(struct ctl *ctl, struct look *out)
     return status;
 }
 
-/* Two looks a second apart. */
+/* Takes two samples one second apart and prints the result once. */
 static int top_once(struct ctl *ctl)
 {
     struct look before, now = { 0 };
@@ -192,7 +195,8 @@ static int top_once(struct ctl *ctl)
     return 0;
 }
 
-/* Waits for the next look. False: q was pressed, or the terminal is gone. */
+/* Waits until the next sample is due. Returns false if the user pressed q or Ctrl-C, or the
+ * terminal was closed. */
 static bool wait_for_key(uint64_t until_us)
 {
     struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
@@ -234,7 +238,8 @@ int ctl_top(struct ctl *ctl)
         return top_once(ctl);
     }
     raw = old;
-    raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG); /* Ctrl-C is a key: the screen is put back */
+    /* Read Ctrl-C as a key and not as a signal, so that the screen is restored. */
+    raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
     tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     printf("%s", enter);
     uint64_t next_us;

@@ -1,14 +1,16 @@
-/* txn, cas and incr: what happens to several keys, or depends on what a key holds, at one moment.
+/* `cairn txn`, `cas` and `incr`: atomic changes that involve several keys or depend on a key's
+ * current value.
  *
- * A transaction as text: a line each, its fields between tabs, or (in a line without tabs) between spaces, where the last one takes the rest.
- * Keys and values are escaped as scan prints them. Indentation and trailing spaces are ignored,
- * except that a value keeps its trailing spaces, and so does a key that follows a tab.
+ * The text form of a transaction has one statement per line. Fields are separated by tabs, or by
+ * spaces if the line has no tab, and the last field takes the rest of the line. Keys and values are
+ * escaped as scan prints them. Indentation and trailing spaces are ignored, except that a value
+ * keeps its trailing spaces, and so does a key that follows a tab.
  *
  *   if KEY absent | present | version N | value VALUE
  *   put KEY VALUE
  *   delete KEY
- *   else KEY                 printed if a condition fails
- */
+ *   ttl KEY DURATION
+ *   else KEY                 printed if a condition fails */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,7 +20,7 @@
 #include "tools/cli/ctl_batch.h"
 #include "tools/cli/ctl_input.h"
 
-/* A transaction as it is gathered. Keys and values are copies. */
+/* A transaction that is being parsed. It owns copies of the keys and values. */
 struct gathered {
     struct cairn_check *checks;
     struct cairn_request *writes, *reads;
@@ -34,11 +36,11 @@ static void *copy(const void *data, size_t size)
     return memcpy(made, data, size);
 }
 
-/* Room for one more item, zeroed. */
+/* Appends a zeroed item to the array that `array` points to, and returns the item. */
 static void *add_item(void *array, size_t *count, size_t item_bytes)
 {
     void **items = array;
-    if ((*count & (*count - 1)) == 0) { /* 0, 1, 2, 4, … */
+    if ((*count & (*count - 1)) == 0) { /* the array is full at 0, 1, 2, 4, … items */
         *items = realloc(*items, (*count ? *count * 2 : 1) * item_bytes);
         if (!*items) {
             exit(ctl_fail(-3, "out of memory"));
@@ -87,7 +89,8 @@ struct line {
     int count;
 };
 
-/* Cuts the line into at most `most` fields and undoes their escapes. False: one of them is none. */
+/* Splits the line into at most `most` fields and unescapes them in place. Returns false if an
+ * escape is invalid. */
 static bool cut(char *text, size_t size, int most, struct line *out)
 {
     char between = memchr(text, '\t', size) ? '\t' : ' ';
@@ -115,7 +118,7 @@ static bool is_word(const struct line *line, int field, const char *word)
            memcmp(line->fields[field], word, line->sizes[field]) == 0;
 }
 
-/* False: it says nothing that can be checked. */
+/* Fills in the check from an `if` line. Returns false if the condition is malformed. */
 static bool set_condition(struct cairn_check *check, const struct line *line)
 {
     bool has_operand = line->count == 4;
@@ -139,10 +142,11 @@ static bool set_condition(struct cairn_check *check, const struct line *line)
     return true;
 }
 
-/* What a line can be wrong about. */
+/* Results of add_line. With LINE_TOLD, an error has already been printed. */
 enum { LINE_GOOD, LINE_UNKNOWN, LINE_ESCAPE, LINE_TOLD };
 
-/* Of the key's put, or else of what is there. False: a message says why not. */
+/* Sets the TTL on an earlier put of the key, or else adds a write that sets it on the existing key.
+ * Prints an error and returns false if the duration is invalid. */
 static bool add_life(struct gathered *gathered, const void *key, size_t key_size, const char *life)
 {
     struct cairn_request *write = NULL;
@@ -208,7 +212,8 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
     return most == 2 || line.count == 3 ? LINE_GOOD : LINE_UNKNOWN;
 }
 
-/* Where the value of a `put` or an `if KEY value` starts; NULL: the line has none. */
+/* Returns the start of the value in a `put` or `if KEY value` line, or NULL if the line has no
+ * value. */
 static const char *find_value(const char *line, size_t size)
 {
     const char *end = line + size;
@@ -223,10 +228,11 @@ static const char *find_value(const char *line, size_t size)
     return is_compared ? third + 7 : NULL;
 }
 
-/* Removes the white space around a line that is not part of its data, and ends it with a NUL. */
+/* Removes the surrounding white space that is not part of the line's data, and terminates the line
+ * with a NUL. */
 static char *trim_line(char *line, size_t *size, uint64_t number)
 {
-    line[*size] = '\0'; /* in place of the line's end */
+    line[*size] = '\0'; /* overwrites the line terminator */
     size_t indentation = strspn(line, " \t");
     line += indentation;
     *size -= indentation;
@@ -280,8 +286,9 @@ static int gather_lines(struct gathered *gathered, struct input *input)
 
 /* --- JSON */
 
-/* A member that is misspelt, or contradicts another one, must not be passed over: it may be the condition. So an object has its key and one member
- * that says what is to be done with it, no more. */
+/* An object must have exactly two members: the key, and its condition or action. A put may also
+ * have "ttl". A misspelt or contradictory member must not be ignored, because it may be the
+ * condition that the user relies on. */
 enum { JSON_MEMBERS = 2 };
 
 static bool add_if(struct gathered *gathered, const json_t *object)
@@ -391,14 +398,14 @@ static int gather_json(struct gathered *gathered, struct input *input)
     return exit_code;
 }
 
-/* --- Doing it */
+/* --- Running the transaction */
 
 static bool is_refusal(int status)
 {
     return status == CAIRN_NOT_FOUND || status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED;
 }
 
-/* The answer that was lost may still be had. */
+/* Runs the transaction. If the response is lost, asks the cluster for the outcome. */
 static int transact(struct ctl *ctl, const struct cairn_transaction *transaction,
                     struct cairn_outcome *outcome)
 {
@@ -445,7 +452,7 @@ static void print_reads(const struct gathered *gathered, const struct cairn_outc
     }
 }
 
-/* Says which condition failed. */
+/* Prints an error that names the key whose condition failed. */
 static int fail_condition(struct ctl *ctl, const struct cairn_transaction *transaction,
                           const struct cairn_outcome *outcome)
 {
@@ -593,11 +600,11 @@ int ctl_cas(struct ctl *ctl)
     return exit_code;
 }
 
-/* What a key holds as a number: decimal, perhaps with a line feed behind, which stays. */
+/* A key's value as a decimal integer. If the value ends with a newline, incr preserves it. */
 struct counter {
     int64_t number;
     bool has_feed;
-    uint64_t version; /* 0: absent */
+    uint64_t version; /* 0 if the key does not exist */
     struct cairn_attributes end;
 };
 
@@ -682,5 +689,5 @@ int ctl_incr(struct ctl *ctl)
         if (!is_refusal(status) && status != CAIRN_ABORTED) {
             return ctl_fail_key(ctl, status, key, strlen(key));
         }
-    } /* somebody was faster */
+    } /* another client changed the key first, so retry */
 }

@@ -1,4 +1,6 @@
-/* `cairn user`: the list of users is read, changed and put back, on the condition that nobody else has changed it meanwhile; else once more. */
+/* `cairn user`: shows and changes users and their permissions. The cluster stores all users in one
+ * list. A change reads the list, edits it and writes it back on the condition that its version is
+ * unchanged. If another client changed it first, the command starts over. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,25 +21,25 @@
 
 enum {
     PAUSE_US = 50 * 1000,
-    HEARD_US = 3000 * 1000, /* how long all nodes may take to hear of a change */
+    HEARD_US = 3000 * 1000, /* longest wait for all nodes to apply a change */
 };
 
 typedef Cairn__Control__User User;
 typedef Cairn__Control__Users Users;
 
 struct list {
-    struct arena arena; /* holds all of it */
+    struct arena arena; /* owns the memory of `users` */
     Users *users;
     uint64_t version;
 };
 
-/* A token that is to be told. */
+/* A new token that has not yet been printed or saved. */
 struct token {
     char text[SECRET_TEXT_BYTES];
     uint8_t hash[SECRET_HASH_BYTES];
-    const char *path; /* --save; NULL: it is printed */
+    const char *path; /* --save, or NULL to print the token */
     int fd;
-    bool is_new; /* the file was made for it */
+    bool is_new; /* this command created the file */
 };
 
 /* --- The list */
@@ -110,7 +112,8 @@ static size_t find_prefix(const ProtobufCBinaryData *prefixes, size_t count, con
     return count;
 }
 
-/* Adds what the option names to the prefixes, or takes it out. 0 or an exit code. */
+/* Adds the prefixes given with `option` to the array, or removes them if `is_grant` is false.
+ * Returns 0 or an exit code. */
 static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *option,
                          bool is_grant, ProtobufCBinaryData **prefixes, size_t *count)
 {
@@ -145,7 +148,7 @@ static int edit_rights(const struct ctl *ctl, struct list *list, User *user, boo
                      : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
 }
 
-/* After the grants on the command line have been given. */
+/* Warns about grants on internal keys. Call this after the grants have been stored. */
 static void warn_of_internal_grants(const struct ctl *ctl)
 {
     static const char *const options[] = { "read", "write" };
@@ -171,9 +174,10 @@ static int fail_absent(const char *name)
                     name);
 }
 
-/* --- Changing it */
+/* --- Changing the list */
 
-/* The version that a node's list has; a node that is away hears when it comes back. */
+/* Whether the node has at least this version of the list. An unreachable node counts as up to date,
+ * because it gets the list when it returns. */
 static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
 {
     const json_t *node = cluster_node(cluster, cluster_text(member, "name"));
@@ -181,7 +185,8 @@ static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
            (uint64_t)cluster_number(json_object_get(node, "counters"), "users_version") >= version;
 }
 
-/* Until it holds on all nodes: so the next command finds what this one did, whichever node it asks. */
+/* Waits until all nodes have applied the change, so that the next command sees it on any node.
+ * Warns about nodes that are still behind after the time limit. */
 static void wait_until_heard(struct ctl *ctl, uint64_t version)
 {
     uint64_t until_us = sockets_now_us() + HEARD_US;
@@ -219,7 +224,7 @@ static struct buf pack(const struct list *list)
     return packed;
 }
 
-/* An answer was lost: whether the list is now what it was to be. */
+/* After a lost response, checks whether the stored list equals the one that was sent. */
 static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *wanted)
 {
     struct buf now = { 0 };
@@ -229,7 +234,8 @@ static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *w
     return is_same;
 }
 
-/* 0: done; 1: to be tried again; or an error. */
+/* Writes the list back. Returns 0 on success, 1 if the caller must read it again and retry, or a
+ * negative error. */
 static int replace(struct ctl *ctl, struct list *list)
 {
     struct buf packed = pack(list);
@@ -243,7 +249,9 @@ static int replace(struct ctl *ctl, struct list *list)
     return status;
 }
 
-/* change: 0, or an exit code when the error is told. It may be called again, with what others have made of the list. */
+/* Reads the list, calls `change` on it and writes it back, retrying until --timeout. `change`
+ * returns 0, or prints an error and returns an exit code. It is called again with the current list
+ * on each retry. Returns an exit code. */
 static int change_list(struct ctl *ctl,
                        int (*change)(struct ctl *ctl, struct list *list, void *ctx), void *ctx)
 {
@@ -275,7 +283,8 @@ static int change_list(struct ctl *ctl,
 
 /* --- Tokens */
 
-/* Before anything is changed: a file that can't be written would lose the token. 0 or an exit code. */
+/* Generates a token and opens the --save file. This must happen before the list is changed, because
+ * the token would be lost if the file turned out to be unwritable. Returns 0 or an exit code. */
 static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
 {
     uint8_t random[SECRET_RANDOM_BYTES];
@@ -289,7 +298,8 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
     secret_hash(span_of_string(token->text), token->hash);
     token->path = ctl_option(ctl, "save");
     if (token->path) {
-        /* Another user's token may stand in a file that exists, perhaps the only administrator's. */
+        /* For a new user, never overwrite a file. It may hold another user's token, perhaps that of
+         * the only administrator. */
         token->fd =
             open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
         if (token->fd < 0 || fchmod(token->fd, 0600)) {
@@ -348,7 +358,7 @@ static void set_hash(struct list *list, User *user, const struct token *token)
 /* --- Commands */
 
 struct addition {
-    struct token *token; /* NULL: none */
+    struct token *token; /* NULL if the user gets no token */
     bool is_first;
 };
 
@@ -372,7 +382,7 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     }
     int exit_code = edit_rights(ctl, list, user, true);
     if (!exit_code && addition->is_first && strcmp(name, rights_anonymous) != 0) {
-        /* Whoever is at work now goes on. */
+        /* Give anonymous clients full access, so that running clients keep working. */
         User *others = list_add(list, rights_anonymous);
         others->reads = others->writes = arena_alloc(&list->arena, sizeof *others->reads);
         others->reads[0] = prefix_of("");
@@ -547,7 +557,7 @@ static void print_user(const User *user, bool is_self)
     print_prefixes("write", user->writes, user->n_writes);
 }
 
-/* Those of this name, or all. */
+/* Prints the user `name`, the authenticated user if `is_self` is set, or else all users. */
 static int show(struct ctl *ctl, const char *name, bool is_self)
 {
     struct list list = { 0 };

@@ -1,4 +1,5 @@
-/* watch: tells what changes, until it is ended. */
+/* `cairn watch`: prints each change to the watched keys, or runs a command for it, until a signal
+ * arrives or --limit is reached. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,19 +11,19 @@
 #include "tools/cli/ctl_follow.h"
 
 enum {
-    LOOK_MS = 250,         /* how often it is looked whether it is to end */
-    MARK_MS = 10 * 1000,   /* a token for programs where nothing that they watch changes */
-    SHOWN_BYTES_MAX = 200, /* of a value, on a terminal */
-    SILENCE_MS = 5 * 1000, /* said once, when it lasts */
+    LOOK_MS = 250,         /* how often to check for a signal */
+    MARK_MS = 10 * 1000,   /* with -o jsonl, print a token after this idle time */
+    SHOWN_BYTES_MAX = 200, /* longest part of a value shown on a terminal */
+    SILENCE_MS = 5 * 1000, /* warn once if the cluster is silent for this long */
 };
 
 struct watching {
     struct ctl *ctl;
     struct cairn_watch *watch;
-    const char *command; /* NULL: changes are printed */
+    const char *command; /* --exec, or NULL to print the changes */
     uint64_t told, limit;
-    int quiet_ms;   /* since the last token was printed */
-    bool is_silent; /* that has been said */
+    int quiet_ms;   /* time since the last token was printed */
+    bool is_silent; /* the warning about silence has been printed */
     int exit_code;
 };
 
@@ -56,7 +57,7 @@ static void print_json(struct watching *watching, const char *kind,
     watching->quiet_ms = 0;
 }
 
-/* As scan prints: on a terminal nothing may move the cursor. */
+/* Prints a change, escaped as by scan so that its bytes cannot control a terminal. */
 static void print_text(const struct watching *watching, const struct cairn_change *change)
 {
     void (*write)(const void *, size_t) =
@@ -73,7 +74,7 @@ static void print_text(const struct watching *watching, const struct cairn_chang
     printf("%s\n", is_cut ? "…" : "");
 }
 
-/* Why the command would misunderstand this change; NULL: it would not. */
+/* Returns the reason why this change cannot be passed to the --exec command, or NULL if it can. */
 static const char *find_obstacle(const struct cairn_change *change)
 {
     if (memchr(change->key, '\0', change->key_size)) {
@@ -122,7 +123,7 @@ static void tell(struct watching *watching, const struct cairn_change *change)
     }
     watching->told += is_change;
     if (fflush(stdout) != 0) {
-        watching->exit_code = 1; /* the end of the output says why */
+        watching->exit_code = 1; /* ctl_finish_output reports the error */
     }
 }
 

@@ -1,13 +1,17 @@
-/* See iso_time.h. strptime(3) would take "2026-02-31" for a day in March, and "26-1-2" for one in the year 26. */
+/* Parses timestamps; see iso_time.h. strptime(3) is not used because it accepts "2026-02-31" as a
+ * day in March and "26-1-2" as a day in the year 26.
+ *
+ * Each take_* function parses one part at *at, advances *at past it, and returns false if the part
+ * is invalid. */
 #include "tools/cli/iso_time.h"
 
 #include <string.h>
 #include <strings.h>
 #include <time.h>
 
-enum { FRACTION_DIGITS = 6, OFFSET_HOURS_MAX = 15 }; /* the latter as PostgreSQL has it */
+enum { FRACTION_DIGITS = 6, OFFSET_HOURS_MAX = 15 }; /* the same limits as in PostgreSQL */
 
-/* Takes just so many digits. */
+/* Parses exactly `count` digits. */
 static bool take_digits(const char **at, int count, int *out)
 {
     int number = 0;
@@ -27,7 +31,8 @@ static void skip_spaces(const char **at)
     *at += strspn(*at, " \t");
 }
 
-/* Two digits; behind `between`, if that is not 0, one will do. Leaves *at where it is if there are none. */
+/* Parses two digits. If `between` is not 0, that separator must come first, and one digit is
+ * enough. Leaves *at unchanged on failure. */
 static bool take_next(const char **at, char between, int *out)
 {
     const char *digits = *at + (between != 0);
@@ -39,7 +44,7 @@ static bool take_next(const char **at, char between, int *out)
     return true;
 }
 
-/* 2026-01-31, 2026/01/31, 20260131 */
+/* Parses a date: 2026-01-31, 2026/01/31 or 20260131. */
 static bool take_date(const char **at, struct tm *tm)
 {
     static const int days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
@@ -59,7 +64,7 @@ static bool take_date(const char **at, struct tm *tm)
     return day >= 1 && day <= days[month - 1] + (month == 2 && is_leap);
 }
 
-/* .789012345 or ,789: rounded */
+/* Parses an optional fraction of a second, such as .789012345 or ,789, rounded to microseconds. */
 static bool take_fraction(const char **at, int64_t *part_us)
 {
     int count = 0, digit;
@@ -76,7 +81,7 @@ static bool take_fraction(const char **at, int64_t *part_us)
     return count > 0;
 }
 
-/* 12:34:56.789, 12:34, 123456, 12 */
+/* Parses a time of day: 12:34:56.789, 12:34, 123456 or 12. */
 static bool take_clock(const char **at, struct tm *tm, int64_t *part_us)
 {
     bool is_short = (*at)[0] != '\0' && (*at)[1] == ':';
@@ -92,7 +97,8 @@ static bool take_clock(const char **at, struct tm *tm, int64_t *part_us)
     return (tm->tm_hour <= 23 || is_midnight) && tm->tm_min <= 59 && tm->tm_sec <= 60;
 }
 
-/* Z, UTC, +01, +0100, +01:00, and with seconds, as places had them before there were time zones. */
+/* Parses a UTC offset: Z, UTC, GMT, +01, +0100 or +01:00. Seconds may follow, as in historical
+ * local mean times. */
 static bool take_offset(const char **at, int64_t *east_s)
 {
     static const char *const names[] = { "UTC", "GMT", "Z" };

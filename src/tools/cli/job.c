@@ -1,10 +1,12 @@
-/* See job.h.
+/* Runs a command as a job; see job.h.
  *
- *   this process ──┬── command ── what it starts    (a group of their own; orphans come to this process)
- *                  └── guard                        (another)
+ *   this process ──┬── command ── its children   (one process group; this process adopts orphans)
+ *                  └── guard                     (another process group)
  *
- * The terminal belongs to one group at a time. The command's gets it at once if there is nobody else who could want it, else (`… | less`) when the command
- * was stopped because it asked for it. While this group has it, Ctrl-C and Ctrl-Z come here and are passed on. */
+ * Only one process group at a time is in the terminal's foreground. The command's group gets the
+ * terminal at once if both stdin and stdout are the terminal. Otherwise another process may need it
+ * (`… | less`), so the command gets it only when it is stopped for trying to use it. While this
+ * process's group is in the foreground, Ctrl-C and Ctrl-Z arrive here and are forwarded. */
 #include "tools/cli/job.h"
 
 #include <errno.h>
@@ -26,23 +28,26 @@ enum { NOT_RUNNABLE = 126, NOT_FOUND = 127, REST_MS = 5000 };
 static const int passed_on[] = { SIGINT, SIGTERM, SIGHUP };
 enum { PASSED_ON = sizeof passed_on / sizeof *passed_on };
 
-static volatile sig_atomic_t last_signal, group; /* the command's process id; 0: none */
+/* `group` is the command's process ID and process group ID, or 0 if there is no command. */
+static volatile sig_atomic_t last_signal, group;
 static volatile sig_atomic_t was_continued;
 
 static struct {
     pid_t guard;
-    int terminal;                /* -1: there is none */
-    _Atomic uint64_t *killed_ms; /* when the group is; shared with the guard */
+    int terminal;                /* -1 if there is no controlling terminal */
+    _Atomic uint64_t *killed_ms; /* when to kill the group; shared with the guard */
     bool is_taken[PASSED_ON];
     bool has_ended, is_paused, is_ending;
     int status;
-    pid_t interrupted; /* by Ctrl-C, too, as kill() names them; -1: it hasn't ended the job */
+    /* If Ctrl-C ended the job, the kill() target that must also get SIGINT: this process, or 0 for
+     * its group. Otherwise -1. */
+    pid_t interrupted;
 } job = { .terminal = -1, .interrupted = -1 };
 
 static uint64_t now_ms(void)
 {
     struct timespec now;
-    clock_gettime(CLOCK_BOOTTIME, &now); /* goes on while the machine is suspended */
+    clock_gettime(CLOCK_BOOTTIME, &now); /* keeps counting while the machine is suspended */
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
@@ -69,7 +74,7 @@ static void note_continued(int number)
     was_continued = 1;
 }
 
-/* Ctrl-Z: the command decides whether it stops, and then this process does. */
+/* Forwards Ctrl-Z. The command decides whether to stop; if it does, this process stops too. */
 static void pass_on_stop(int number)
 {
     int error = errno;
@@ -79,7 +84,7 @@ static void pass_on_stop(int number)
 
 static void note_child(int number)
 {
-    (void)number; /* ends the wait */
+    (void)number; /* the signal only needs to interrupt the caller's wait */
 }
 
 static void handle(int number, void (*handler)(int))
@@ -95,7 +100,7 @@ void job_take_signals(void)
     for (size_t i = 0; i < PASSED_ON; i++) {
         struct sigaction before;
         sigaction(passed_on[i], NULL, &before);
-        job.is_taken[i] = before.sa_handler != SIG_IGN; /* nohup stays what it is */
+        job.is_taken[i] = before.sa_handler != SIG_IGN; /* keep ignoring it, as under nohup */
         if (job.is_taken[i]) {
             handle(passed_on[i], pass_on);
         }
@@ -114,7 +119,8 @@ static pid_t in_front(void)
     return job.terminal >= 0 ? tcgetpgrp(job.terminal) : -1;
 }
 
-/* Only who has the terminal may give it away, or who doesn't hear SIGTTOU. */
+/* Puts the group `to` in the foreground. A background process may do that only while it blocks
+ * SIGTTOU. */
 static void give_terminal(pid_t to)
 {
     sigset_t blocked, before;
@@ -132,18 +138,20 @@ static void take_terminal_back(void)
     }
 }
 
-/* Stops this process and its group, as the terminal would have, until a shell continues them. */
+/* Stops this process and its group, as the terminal would have done, until a shell continues
+ * them. */
 static void stop_as_well(int number)
 {
     uint64_t killed_ms = atomic_load(job.killed_ms);
     take_terminal_back();
-    atomic_store(job.killed_ms, UINT64_MAX); /* what stands still does no harm */
+    atomic_store(job.killed_ms, UINT64_MAX); /* a stopped job is harmless, so do not kill it */
     was_continued = 0;
     handle(number, SIG_DFL);
     kill(0, number);
     handle(SIGTSTP, pass_on_stop);
     if (!was_continued && in_front() != getpgrp()) {
-        /* No shell looks after this group, so none would ever continue it. The kernel treats such groups in the same way. */
+        /* This process group is orphaned: no shell would ever continue it. Send SIGHUP, as the
+         * kernel does for such groups. */
         signal_group(SIGHUP);
     }
     if (job.is_ending) {
@@ -160,10 +168,10 @@ static void note_stop(int number)
         give_terminal(group);
         signal_group(SIGCONT);
     } else if (wants_terminal && front == group) {
-        signal_group(SIGCONT); /* it has it by now */
+        signal_group(SIGCONT); /* the command has the terminal by now */
     } else if (wants_terminal || front == group || (number == SIGTSTP && front == getpgrp())) {
         stop_as_well(number == SIGSTOP ? SIGTSTP : number);
-    } /* else somebody has stopped it by hand, and will continue it */
+    } /* otherwise it was stopped with kill, and the sender is expected to continue it */
 }
 
 static void go_on(void)
@@ -180,10 +188,12 @@ static void go_on(void)
 static _Noreturn void guard(pid_t parent)
 {
     sigset_t all;
-    sigfillset(&all);                /* they are blocked */
-    prctl(PR_SET_NAME, "job-guard"); /* who kills all of this program's name doesn't mean it */
+    sigfillset(&all);                /* all signals are already blocked */
+    prctl(PR_SET_NAME, "job-guard"); /* so that `killall cairn` spares the guard */
     prctl(PR_SET_PDEATHSIG, SIGUSR1);
-    syscall(SYS_close_range, 0u, ~0u, 0u); /* else who reads our output would wait for this one */
+    /* Close all descriptors, or a reader of this program's output would wait for the guard to
+     * exit. */
+    syscall(SYS_close_range, 0u, ~0u, 0u);
     for (uint64_t now; getppid() == parent && (now = now_ms()) < atomic_load(job.killed_ms);) {
         uint64_t left_ms = atomic_load(job.killed_ms) - now;
         struct timespec wait = { .tv_sec = 1 };
@@ -200,9 +210,9 @@ static _Noreturn void run(char *const argv[], int go, const sigset_t *mask)
 {
     char byte;
     ssize_t size;
-    /* It is in the new group before anything can be sent there. */
+    /* Join the new process group before any signal can be sent to it. */
     setpgid(0, 0);
-    prctl(PR_SET_PDEATHSIG, SIGKILL); /* the guard might be killed, too */
+    prctl(PR_SET_PDEATHSIG, SIGKILL); /* in case the guard is killed too */
     group = 0;
     for (size_t i = 0; i < PASSED_ON; i++) {
         if (job.is_taken[i]) {
@@ -214,7 +224,7 @@ static _Noreturn void run(char *const argv[], int go, const sigset_t *mask)
     while ((size = read(go, &byte, 1)) < 0 && errno == EINTR) {
     }
     if (size != 1) {
-        _exit(NOT_RUNNABLE); /* there is no guard */
+        _exit(NOT_RUNNABLE); /* the guard could not be started */
     }
     execvp(argv[0], argv);
     fprintf(stderr, "cairn: cannot run %s: %s\n", argv[0], strerror(errno));
@@ -231,7 +241,7 @@ static bool start_both(char *const argv[], const int go[2], const sigset_t *mask
     if (command < 0) {
         return false;
     }
-    setpgid(command, command); /* whoever comes first */
+    setpgid(command, command); /* parent and child both do this, to avoid a race */
     group = command;
     job.guard = fork();
     if (job.guard == 0) {
@@ -260,8 +270,8 @@ bool job_start(char *const argv[])
     }
     job.killed_ms = shared;
     atomic_init(job.killed_ms, UINT64_MAX);
-    /* Orphans of the command come here: where the machine's first process doesn't look after its children, as in containers, they would stay in the
-     * group for ever. */
+    /* Adopt the command's orphans. Where process 1 does not reap its children, as in some
+     * containers, they would otherwise stay in the group as zombies forever. */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     handle(SIGCHLD, note_child);
     handle(SIGCONT, note_continued);
@@ -275,7 +285,7 @@ bool job_start(char *const argv[])
         is_started = write(go[1], "", 1) == 1;
     }
     if (is_started && last_signal != 0) {
-        signal_group(last_signal); /* it came before the command was there */
+        signal_group(last_signal); /* the signal arrived before the command started */
     }
     close(go[0]);
     close(go[1]);
@@ -295,7 +305,7 @@ static void note_end(int status)
     }
     take_terminal_back();
     if (last_signal != 0 || job.interrupted >= 0) {
-        job_end(REST_MS); /* shells start what is in the background deaf to Ctrl-C */
+        job_end(REST_MS); /* a shell's background processes ignore Ctrl-C */
     }
 }
 
@@ -351,7 +361,7 @@ int job_status(void)
 void job_pass_interrupt(void)
 {
     if (!job.has_ended && last_signal == SIGINT && in_front() == getpgrp()) {
-        job.interrupted = getpid(); /* before there was a job */
+        job.interrupted = getpid(); /* Ctrl-C arrived before the job started */
     }
     if (job.interrupted >= 0) {
         signal(SIGINT, SIG_DFL);

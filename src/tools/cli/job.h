@@ -1,35 +1,47 @@
-/* A command that is looked after as a whole: it and what it starts share a process group of their own, as a job of an interactive shell does. Signals reach
- * all of them, and it is over when all have ended. On a terminal, Ctrl-C, Ctrl-Z, `fg`, `bg` and commands that read keys work as without it.
+/* Runs a command as a *job*: the command and its descendants share their own process group, as
+ * under an interactive shell. Signals reach all of them, and the job is finished when all have
+ * exited. On a terminal, Ctrl-C, Ctrl-Z, `fg`, `bg` and keyboard input work as if the command had
+ * been started directly.
  *
- * A *guard*, one more process, kills the group when this process is gone, or stands still for longer than job_keep has allowed.
+ * A second child process, the *guard*, kills the group if this process dies or fails to call
+ * job_keep in time.
  *
- * What leaves the group (setsid, a daemon, the jobs of an interactive shell), or belongs to another user (sudo), is out of reach.
+ * Processes that leave the group (setsid, daemons, the jobs of an interactive shell) or belong to
+ * another user (sudo) cannot be signalled.
  *
- * There is one job a process, because signal handlers need to find it. */
+ * A process can run only one job, because the signal handlers need global state. */
 #ifndef TOOLS_JOB_H
 #define TOOLS_JOB_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* From now on SIGINT, SIGTERM and SIGHUP, unless they were ignored, only make job_signal tell them; a job gets them, too. */
+/* Installs handlers for SIGINT, SIGTERM and SIGHUP, except for those that are being ignored. A
+ * handler records the signal for job_signal and forwards it to the job. */
 void job_take_signals(void);
-/* The last one; 0: none came. */
+/* Returns the last signal that was recorded, or 0. */
 int job_signal(void);
 
-/* False: it can't be started, and errno says why. A program that can't be run ends with 126 or 127, as in shells. */
+/* Starts the job. Returns false and sets errno if its processes cannot be created. If the program
+ * cannot be executed, the job exits with 126 or 127, as in a shell. */
 bool job_start(char *const argv[]);
-/* Call it at least each 100 ms. False: all of it has ended. While the job is stopped from the terminal this process is, too; the job goes on with the next
- * call after that, so that the caller can look first whether it may. */
+/* Reaps the job's processes and handles stops. Call it at least every 100 ms. Returns false once
+ * all processes have exited.
+ *
+ * When the job is stopped from the terminal, this process stops too. After this process is
+ * continued, the job stays stopped until the next call, so the caller can first check whether it
+ * may still run. */
 bool job_turn(void);
-/* After so long it is killed, unless this is called again. */
+/* Sets a deadline: the job is killed after `ms` milliseconds unless this is called again. */
 void job_keep(uint64_t ms);
-/* Asks it to end (SIGTERM), and kills what is left after so long. */
+/* Sends SIGTERM to the job, and SIGKILL to what remains after `ms` milliseconds. */
 void job_end(uint64_t ms);
-/* How the command itself has ended, as shells tell it. */
+/* Returns the command's exit status as a shell would: 128 plus the signal if it was killed. */
 int job_status(void);
-/* Call it last. If Ctrl-C has ended the job, or came before there was one, this process and the others of its group end by it now, as they would have without a group between them and the
- * terminal: loops of scripts end, too. */
+/* Call this last. If Ctrl-C ended the job or arrived before it started, this process now dies of
+ * SIGINT. If only the job's group got the Ctrl-C, the rest of this process's group gets SIGINT too.
+ * That is what a directly started command would cause, and it makes a calling script leave its
+ * loop. */
 void job_pass_interrupt(void);
 
 #endif

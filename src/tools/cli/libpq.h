@@ -1,5 +1,6 @@
-/* PostgreSQL's client library, loaded by the commands that talk to PostgreSQL. All others do without it, and so do machines that have none: it
- * brings a dozen libraries along. Only what is listed here can be called, as pq->PQexec(…). */
+/* Loads PostgreSQL's client library at run time. libpq depends on a dozen other libraries, so only
+ * the commands that connect to PostgreSQL load it, and all other commands work on machines without
+ * it. Only the functions listed here are available; call them as pq->PQexec(…). */
 #ifndef TOOLS_LIBPQ_H
 #define TOOLS_LIBPQ_H
 
@@ -26,7 +27,8 @@ struct libpq {
 #undef LIBPQ_FIELD
 };
 
-/* 0, or ERR_UNSUPPORTED with a text that says what to install. It stays loaded until the process ends. */
+/* Returns 0, or ERR_UNSUPPORTED with a message that says what to install. The library stays loaded
+ * until the process exits. */
 int libpq_load(struct libpq *pq, struct err *err);
 
 #endif
