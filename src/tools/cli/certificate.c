@@ -97,7 +97,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
 {
     bool is_authority = certificate->purpose == TLS_AUTHORITY;
     uint64_t now_us = (uint64_t)time(NULL) * second_us;
-    struct tls_wish wish = {
+    struct tls_wish request = {
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,
@@ -124,7 +124,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
     }
     if (!status) {
         struct tls_signer signer = { buf_span(&signer_cert), buf_span(&signer_key) };
-        status = tls_issue(&wish, &signer, &cert, &key, err);
+        status = tls_issue(&request, &signer, &cert, &key, err);
     }
     if (!status) {
         status = write_pair(certificate, &cert, &key, err);

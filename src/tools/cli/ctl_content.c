@@ -145,9 +145,10 @@ static int check_type(const struct cairn_request *put, const char *type, uint64_
                    : ctl_fail(CAIRN_FAILED, "%s is a %s: nothing can be appended to it", key, type);
 }
 
-/* Makes one attempt to append. If another client changed the key first, sets *is_late and returns
- * 0, and the caller retries. On any other failure, prints an error and returns an exit code. */
-static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *is_late,
+/* Makes one attempt to append. If another client changed the key first, sets *has_conflict and
+ * returns 0, and the caller retries. On any other failure, prints an error and returns an exit
+ * code. */
+static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *has_conflict,
                        struct cairn_result *result)
 {
     struct cairn_result present = { 0 };
@@ -168,9 +169,10 @@ static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, b
     exit_code = exit_code ? exit_code : check_type(put, type, end);
     if (exit_code == 0) {
         status = cairn_content_store(content, put, result);
-        *is_late =
+        *has_conflict =
             status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_ABORTED;
-        exit_code = status && !*is_late ? ctl_fail_key(ctl, status, put->key, put->key_size) : 0;
+        exit_code =
+            status && !*has_conflict ? ctl_fail_key(ctl, status, put->key, put->key_size) : 0;
     }
     close_content(ctl, content);
     return exit_code;
@@ -201,18 +203,18 @@ int ctl_append(struct ctl *ctl)
                                  .key = ctl->argv[0],
                                  .key_size = strlen(ctl->argv[0]) };
     struct cairn_result result = { 0 };
-    bool is_late = true;
+    bool has_conflict = true;
     exit_code = 0;
     ctl_apply_consistency(ctl, &put);
-    for (int i = 0; i < APPEND_TRIES && is_late && exit_code == 0; i++) {
-        is_late = false;
+    for (int i = 0; i < APPEND_TRIES && has_conflict && exit_code == 0; i++) {
+        has_conflict = false;
         if (fseek(file, begin, SEEK_SET) != 0) {
             exit_code = ctl_fail(-4, "cannot read the value again: %s", strerror(errno));
             break;
         }
-        exit_code = append_once(ctl, &put, file, &is_late, &result);
+        exit_code = append_once(ctl, &put, file, &has_conflict, &result);
     }
-    if (is_late) {
+    if (has_conflict) {
         exit_code = ctl_fail_key(ctl, CAIRN_ABORTED, put.key, put.key_size);
     } else if (exit_code == 0) {
         ctl_print_version(ctl, &put, result.meta.version);

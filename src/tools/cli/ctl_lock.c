@@ -22,7 +22,7 @@ struct locking {
     int status;
 };
 
-static void told(void *arg, int status)
+static void lock_changed(void *arg, int status)
 {
     struct locking *locking = arg;
     locking->is_held = status == 0;
@@ -119,7 +119,7 @@ int ctl_lock(struct ctl *ctl)
     options.owner = owner;
     struct cairn *cairn = ctl_open(ctl);
     job_take_signals();
-    int status = cairn_lock_begin(cairn, &options, told, &locking, &locking.lock);
+    int status = cairn_lock_begin(cairn, &options, lock_changed, &locking, &locking.lock);
     if (status != 0) {
         ctl_fail(status, "%s", cairn_error(status)->text);
         return OWN_FAILURE;

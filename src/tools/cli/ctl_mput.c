@@ -18,7 +18,7 @@ struct mput {
     struct ctl *ctl;
     struct batch batch;
     uint64_t stored;
-    json_t *strange; /* unknown fields that have already caused a warning */
+    json_t *unknown_fields; /* unknown fields that have already caused a warning */
 };
 
 /* Adds a JSON object to the batch, parsing its attributes as `cairn import` does. `what` and
@@ -35,7 +35,7 @@ static int add_object(struct mput *mput, const json_t *object, const char *what,
         struct cairn_request *put = &mput->batch.requests[mput->batch.count - 1];
         struct err wrong;
         int code = table_take_attributes(object, &put->attributes, &xattrs, &wrong);
-        table_tell_strange(object, number, &mput->strange);
+        table_tell_strange(object, number, &mput->unknown_fields);
         exit_code = code ? ctl_usage("%s %llu: %s", what, (unsigned long long)number, wrong.text)
                     : xattrs ? xattrs_store(mput->ctl, xattrs, put)
                              : 0;
@@ -120,7 +120,7 @@ static bool is_quoted(const char *text, size_t size)
 
 /* Returns a warning if a spreadsheet or an editor seems to have altered this line, or else NULL.
  * The line is stored unchanged either way, because keys and values may be arbitrary bytes. */
-static const char *find_doubt(struct span line, bool is_first, bool follows_blank)
+static const char *find_warning(struct span line, bool is_first, bool follows_blank)
 {
     static const char head[] = "key\tvalue";
     const char *text = (const char *)line.data, *tab = memchr(text, '\t', line.size);
@@ -157,11 +157,11 @@ static int mput_lines(struct mput *mput, struct input *input, bool is_json)
     int exit_code = 0, got = 0;
     while (exit_code == 0 && (got = input_line(input, &line, &size, &err)) == 1) {
         struct span text = span_of(line, size);
-        const char *doubt =
-            has_warned ? NULL : find_doubt(text, previous == 0, input->line > previous + 1);
-        if (doubt) {
+        const char *warning =
+            has_warned ? NULL : find_warning(text, previous == 0, input->line > previous + 1);
+        if (warning) {
             fprintf(stderr, "cairn: warning: line %llu %s\n", (unsigned long long)input->line,
-                    doubt);
+                    warning);
             has_warned = true;
         }
         previous = input->line;
@@ -225,7 +225,7 @@ int ctl_mput(struct ctl *ctl)
                                         : batch_send(ctl, &mput.batch, &mput.stored);
     }
     input_fini(&input);
-    json_decref(mput.strange);
+    json_decref(mput.unknown_fields);
     batch_fini(&mput.batch);
     return ctl_print_count(ctl, "stored", mput.stored, exit_code);
 }

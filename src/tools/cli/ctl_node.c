@@ -13,11 +13,11 @@
 #include "tools/cli/ctl_outage.h"
 #include "tools/dev/dev_process.h"
 
-enum { LOOK_US = 500 * 1000 };
+enum { POLL_US = 500 * 1000 };
 
 /* Returns the number of replicas on the node, or -1 if it is not a member of the cluster. Sets
  * *is_up if the node answered; otherwise its count is unknown and 0 is returned. */
-static long long count_held(const json_t *status, const char *name, bool *is_up)
+static long long count_replicas(const json_t *status, const char *name, bool *is_up)
 {
     size_t i;
     json_t *member;
@@ -32,8 +32,8 @@ static long long count_held(const json_t *status, const char *name, bool *is_up)
 }
 
 /* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
- * `but`. *told holds the previous text, so that the same text is not printed twice in a row. */
-static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
+ * `but`. *printed holds the previous text, so that the same text is not printed twice in a row. */
+static void report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };
     size_t i;
@@ -44,7 +44,7 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
     json_array_foreach(json_object_get(status, "members"), i, member)
     {
         const char *name = cluster_text(member, "name");
-        if (strcmp(name, but) != 0 && !cluster_node(status, name) &&
+        if (strcmp(name, except) != 0 && !cluster_node(status, name) &&
             !json_is_true(json_object_get(member, "leaving"))) {
             buf_printf(&text,
                        "the moves may be waiting for %s, which does not answer: start it, or run "
@@ -52,15 +52,15 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
                        name, name);
         }
     }
-    if (!span_equal(buf_span(&text), buf_span(told)) && text.size > 0) {
+    if (!span_equal(buf_span(&text), buf_span(printed)) && text.size > 0) {
         fwrite(text.data, 1, text.size, stderr);
     }
-    buf_fini(told);
-    *told = text;
+    buf_fini(printed);
+    *printed = text;
 }
 
 /* Whether another command has cancelled the drain or removal of the node. */
-static bool is_called_off(const json_t *status, const char *name, bool leaves)
+static bool is_cancelled(const json_t *status, const char *name, bool leaves)
 {
     size_t i;
     json_t *member;
@@ -78,28 +78,28 @@ static bool is_called_off(const json_t *status, const char *name, bool leaves)
  * "", waits until all moves have finished. Returns an exit code. */
 static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
 {
-    struct buf hindrance = { 0 };
+    struct buf blockers = { 0 };
     int exit_code;
     json_t *status;
-    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(LOOK_US)) {
+    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(POLL_US)) {
         bool is_up;
         size_t lost, moving = cluster_count_moving(status);
-        long long held = count_held(status, name, &is_up);
+        long long held = count_replicas(status, name, &is_up);
         bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
                                : moving == 0 && cluster_count_orphans(status, &lost) == 0;
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
-            tell_hindrance(status, name, &hindrance);
+            report_blockers(status, name, &blockers);
         }
-        bool is_off = is_called_off(status, name, leaves);
+        bool was_cancelled = is_cancelled(status, name, leaves);
         json_decref(status);
-        if (is_off) {
+        if (was_cancelled) {
             exit_code = ctl_fail(CAIRN_FAILED,
                                  "another command cancelled the request: %s stays "
                                  "in service",
                                  name);
         }
-        if (is_done || is_off) {
+        if (is_done || was_cancelled) {
             break;
         }
         if (left != before && is_up) {
@@ -109,7 +109,7 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         }
         before = left;
     }
-    buf_fini(&hindrance);
+    buf_fini(&blockers);
     return exit_code;
 }
 
@@ -129,7 +129,7 @@ int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char
     int status = cairn_change_node(ctl_open(ctl), subject, what, text);
     while (may_try_again(status, what) && process_now_ms() < end_ms) {
         may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
-        usleep(LOOK_US);
+        usleep(POLL_US);
         status = cairn_change_node(ctl_open(ctl), subject, what, text);
     }
     if (may_have_happened && may_try_again(status, what)) {
@@ -192,7 +192,7 @@ int ctl_topology_pause(struct ctl *ctl)
 }
 
 /* Sends an admin request whose subject is the command's arguments, joined by `between`. */
-static int change_by_words(struct ctl *ctl, unsigned what, const char *between, bool waits)
+static int change_with_arguments(struct ctl *ctl, unsigned what, const char *between, bool waits)
 {
     struct buf words = { 0 };
     char *text = NULL;
@@ -219,15 +219,16 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
 
 int ctl_topology_plan(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
 }
 
 int ctl_topology_apply(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",", ctl_flag(ctl, "wait"));
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",",
+                                 ctl_flag(ctl, "wait"));
 }
 
 int ctl_partition_move(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
+    return change_with_arguments(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
 }

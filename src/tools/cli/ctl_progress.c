@@ -21,7 +21,7 @@ void progress_begin(struct progress *progress, const char *doing, const char *un
 {
     uint64_t now = now_us();
     *progress = (struct progress){
-        .doing = doing, .unit = unit, .total = total, .begun_us = now, .told_us = now
+        .doing = doing, .unit = unit, .total = total, .begun_us = now, .drawn_us = now
     };
 }
 
@@ -38,11 +38,11 @@ void progress_tell(struct progress *progress, uint64_t done)
 {
     uint64_t now = now_us();
     char text[TEXT_BYTES], speed[TEXT_BYTES], bar[BAR + 1];
-    if (now - progress->told_us < EVERY_US || !isatty(STDERR_FILENO)) {
+    if (now - progress->drawn_us < EVERY_US || !isatty(STDERR_FILENO)) {
         return;
     }
     uint64_t each = (uint64_t)((double)done * 1e6 / (double)(now - progress->begun_us));
-    progress->told_us = now;
+    progress->drawn_us = now;
     progress->is_shown = true;
     fprintf(stderr, "\r\033[K%s ", progress->doing);
     if (progress->total) {

@@ -9,7 +9,7 @@ struct progress {
     const char *doing; /* the activity, such as "restoring" */
     const char *unit;  /* such as "keys"; NULL means bytes */
     uint64_t total;    /* 0 if unknown */
-    uint64_t begun_us, told_us;
+    uint64_t begun_us, drawn_us;
     bool is_shown;
 };
 

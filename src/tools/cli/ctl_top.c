@@ -15,7 +15,7 @@
 
 enum { PERIOD_US = 1000 * 1000, COLUMNS = 80, NAME_COLUMNS = 10 };
 
-struct look {
+struct sample {
     json_t *cluster; /* NULL if the status could not be fetched */
     uint64_t at_us;
 };
@@ -49,7 +49,7 @@ struct load {
     int primaries;
 };
 
-static struct load load_of(const struct look *now, const struct look *before, const char *name)
+static struct load load_of(const struct sample *now, const struct sample *before, const char *name)
 {
     const json_t *node = cluster_node(now->cluster, name);
     const json_t *old = before->cluster ? cluster_node(before->cluster, name) : NULL;
@@ -88,7 +88,7 @@ static void print_line(const struct screen *screen, const char *format, ...)
     printf("%.*s%s\n", (int)size, text, screen->is_terminal ? "\033[K" : "");
 }
 
-static void print_node(const struct look *now, const struct look *before, const char *name,
+static void print_node(const struct sample *now, const struct sample *before, const char *name,
                        const struct screen *screen)
 {
     json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
@@ -105,7 +105,7 @@ static void print_node(const struct look *now, const struct look *before, const 
     json_decref(troubles);
 }
 
-static void print_cluster(const struct look *now, const struct look *before,
+static void print_cluster(const struct sample *now, const struct sample *before,
                           const struct screen *screen)
 {
     const json_t *member, *members = json_object_get(now->cluster, "members");
@@ -124,7 +124,7 @@ static void print_cluster(const struct look *now, const struct look *before,
     }
 }
 
-static json_t *node_json(const struct look *now, const struct look *before, const char *name)
+static json_t *node_json(const struct sample *now, const struct sample *before, const char *name)
 {
     bool is_up = cluster_node(now->cluster, name);
     json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
@@ -144,7 +144,7 @@ static json_t *node_json(const struct look *now, const struct look *before, cons
     return out;
 }
 
-static void print_json(const struct ctl *ctl, const struct look *now, const struct look *before)
+static void print_json(const struct ctl *ctl, const struct sample *now, const struct sample *before)
 {
     const json_t *member;
     json_t *nodes = json_array();
@@ -159,11 +159,11 @@ static void print_json(const struct ctl *ctl, const struct look *now, const stru
 /* --- Sampling */
 
 /* Takes a sample. Returns 0, or an error whose text is in cairn_last_error. */
-static int look(struct ctl *ctl, struct look *out)
+static int take_sample(struct ctl *ctl, struct sample *out)
 {
     char *text;
     int status = cairn_status_json(ctl_open(ctl), NULL, &text);
-    *out = (struct look){ .at_us = sockets_now_us() };
+    *out = (struct sample){ .at_us = sockets_now_us() };
     if (!status) {
         out->cluster = json_loads(text, 0, NULL);
         free(text);
@@ -175,11 +175,11 @@ static int look(struct ctl *ctl, struct look *out)
 /* Takes two samples one second apart and prints the result once. */
 static int top_once(struct ctl *ctl)
 {
-    struct look before, now = { 0 };
-    int status = look(ctl, &before);
+    struct sample before, now = { 0 };
+    int status = take_sample(ctl, &before);
     if (!status) {
         usleep(PERIOD_US);
-        status = look(ctl, &now);
+        status = take_sample(ctl, &now);
     }
     if (status) {
         json_decref(before.cluster);
@@ -216,7 +216,8 @@ static int screen_columns(void)
     return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : COLUMNS;
 }
 
-static void top_draw(struct ctl *ctl, int status, const struct look *now, const struct look *before)
+static void top_draw(struct ctl *ctl, int status, const struct sample *now,
+                     const struct sample *before)
 {
     struct screen screen = { screen_columns(), true };
     printf("\033[H");
@@ -232,7 +233,7 @@ static void top_draw(struct ctl *ctl, int status, const struct look *now, const 
 int ctl_top(struct ctl *ctl)
 {
     struct termios old, raw;
-    struct look before = { 0 }, now;
+    struct sample before = { 0 }, now;
     if (ctl_flag(ctl, "once") || ctl->output != CTL_DEFAULT || !isatty(STDOUT_FILENO) ||
         tcgetattr(STDIN_FILENO, &old)) {
         return top_once(ctl);
@@ -245,7 +246,7 @@ int ctl_top(struct ctl *ctl)
     uint64_t next_us;
     do {
         next_us = sockets_now_us() + PERIOD_US;
-        int status = look(ctl, &now);
+        int status = take_sample(ctl, &now);
         top_draw(ctl, status, &now, &before);
         json_decref(before.cluster);
         before = now;

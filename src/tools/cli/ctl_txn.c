@@ -91,7 +91,7 @@ struct line {
 
 /* Splits the line into at most `most` fields and unescapes them in place. Returns false if an
  * escape is invalid. */
-static bool cut(char *text, size_t size, int most, struct line *out)
+static bool split_fields(char *text, size_t size, int most, struct line *out)
 {
     char between = memchr(text, '\t', size) ? '\t' : ' ';
     char *at = text, *end = text + size;
@@ -142,12 +142,12 @@ static bool set_condition(struct cairn_check *check, const struct line *line)
     return true;
 }
 
-/* Results of add_line. With LINE_TOLD, an error has already been printed. */
-enum { LINE_GOOD, LINE_UNKNOWN, LINE_ESCAPE, LINE_TOLD };
+/* Results of add_line. With LINE_REPORTED, an error has already been printed. */
+enum { LINE_GOOD, LINE_UNKNOWN, LINE_ESCAPE, LINE_REPORTED };
 
 /* Sets the TTL on an earlier put of the key, or else adds a write that sets it on the existing key.
  * Prints an error and returns false if the duration is invalid. */
-static bool add_life(struct gathered *gathered, const void *key, size_t key_size, const char *life)
+static bool add_ttl(struct gathered *gathered, const void *key, size_t key_size, const char *ttl)
 {
     struct cairn_request *write = NULL;
     for (size_t i = 0; i < gathered->write_count && !write; i++) {
@@ -159,7 +159,7 @@ static bool add_life(struct gathered *gathered, const void *key, size_t key_size
         write =
             add_request(&gathered->writes, &gathered->write_count, CAIRN_SETATTR, key, key_size);
     }
-    return ctl_apply_ttl("ttl", life, write) == 0;
+    return ctl_apply_ttl("ttl", ttl, write) == 0;
 }
 
 static int add_line(struct gathered *gathered, char *text, size_t size)
@@ -176,7 +176,7 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
     if (most == 0) {
         return LINE_UNKNOWN;
     }
-    if (!cut(text, size, most, &line)) {
+    if (!split_fields(text, size, most, &line)) {
         return LINE_ESCAPE;
     }
     if (line.count < 2) {
@@ -196,12 +196,12 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
         return LINE_GOOD;
     }
     if (text[0] == 't') {
-        char life[32] = "";
-        if (line.count != 3 || line.sizes[2] >= sizeof life) {
+        char ttl[32] = "";
+        if (line.count != 3 || line.sizes[2] >= sizeof ttl) {
             return LINE_UNKNOWN;
         }
-        memcpy(life, line.fields[2], line.sizes[2]);
-        return add_life(gathered, key, key_size, life) ? LINE_GOOD : LINE_TOLD;
+        memcpy(ttl, line.fields[2], line.sizes[2]);
+        return add_ttl(gathered, key, key_size, ttl) ? LINE_GOOD : LINE_REPORTED;
     }
     struct cairn_request *write = add_request(&gathered->writes, &gathered->write_count,
                                               most == 3 ? CAIRN_PUT : CAIRN_DELETE, key, key_size);
@@ -271,7 +271,7 @@ static int gather_lines(struct gathered *gathered, struct input *input)
         if (wrong == LINE_ESCAPE) {
             return ctl_refuse_escape(input->line);
         }
-        if (wrong == LINE_TOLD) {
+        if (wrong == LINE_REPORTED) {
             return CTL_USAGE_EXIT;
         }
         if (wrong) {
@@ -321,8 +321,8 @@ static bool add_if(struct gathered *gathered, const json_t *object)
 static bool add_then(struct gathered *gathered, const json_t *object)
 {
     size_t size = 0, value_size = 0;
-    const json_t *life = json_object_get(object, "ttl");
-    char *key = json_object_size(object) == JSON_MEMBERS + (life != NULL)
+    const json_t *ttl = json_object_get(object, "ttl");
+    char *key = json_object_size(object) == JSON_MEMBERS + (ttl != NULL)
                     ? ctl_json_take(object, "key", &size)
                     : NULL;
     bool is_delete = json_is_true(json_object_get(object, "delete"));
@@ -333,8 +333,8 @@ static bool add_then(struct gathered *gathered, const json_t *object)
         write->value = value;
         write->value_size = value_size;
         value = NULL;
-        bool is_good = !life || (!is_delete && json_is_string(life) &&
-                                 ctl_apply_ttl("ttl", json_string_value(life), write) == 0);
+        bool is_good = !ttl || (!is_delete && json_is_string(ttl) &&
+                                ctl_apply_ttl("ttl", json_string_value(ttl), write) == 0);
         size = is_good ? size : SIZE_MAX;
     } else {
         size = SIZE_MAX;
@@ -509,7 +509,7 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
     return exit_code;
 }
 
-static int tell_outcome(struct ctl *ctl, const char *id)
+static int print_outcome(struct ctl *ctl, const char *id)
 {
     int status = cairn_txn_outcome(ctl_open(ctl), id);
     if (status == 0 || status == CAIRN_ABORTED || status == CAIRN_FENCED || is_refusal(status)) {
@@ -528,7 +528,7 @@ int ctl_txn(struct ctl *ctl)
                            .allows_binary = true };
     struct err err;
     if (id) {
-        return tell_outcome(ctl, id);
+        return print_outcome(ctl, id);
     }
     if (ctl->argc == 1 && strcmp(ctl->argv[0], "-") != 0) {
         input.file = fopen(ctl->argv[0], "r");
@@ -603,7 +603,7 @@ int ctl_cas(struct ctl *ctl)
 /* A key's value as a decimal integer. If the value ends with a newline, incr preserves it. */
 struct counter {
     int64_t number;
-    bool has_feed;
+    bool has_newline;
     uint64_t version; /* 0 if the key does not exist */
     struct cairn_attributes end;
 };
@@ -630,11 +630,11 @@ static int read_counter(struct ctl *ctl, const char *key, struct counter *out)
         memcpy(text, result.value, size);
         errno = 0;
         out->number = strtoll(text, &end, 10);
-        out->has_feed = *end == '\n';
+        out->has_newline = *end == '\n';
         out->version = result.meta.version;
         out->end = ctl_end_of(&result.meta);
         bool is_number = size > 0 && end > text && errno == 0 && strchr("-0123456789", text[0]) &&
-                         (size_t)(end - text) + out->has_feed == size;
+                         (size_t)(end - text) + out->has_newline == size;
         exit_code = is_number ? 0
                               : ctl_fail(CAIRN_USAGE,
                                          "cannot increment %s: its value is not "
@@ -669,7 +669,7 @@ int ctl_incr(struct ctl *ctl)
                             key);
         }
         int size = snprintf(text, sizeof text, "%" PRId64 "%s", counter.number,
-                            counter.has_feed ? "\n" : "");
+                            counter.has_newline ? "\n" : "");
         struct cairn_request write = { .verb = CAIRN_PUT,
                                        .key = key,
                                        .key_size = strlen(key),

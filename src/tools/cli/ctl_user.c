@@ -21,7 +21,7 @@
 
 enum {
     PAUSE_US = 50 * 1000,
-    HEARD_US = 3000 * 1000, /* longest wait for all nodes to apply a change */
+    PROPAGATION_US = 3000 * 1000, /* longest wait for all nodes to apply a change */
 };
 
 typedef Cairn__Control__User User;
@@ -178,7 +178,7 @@ static int fail_absent(const char *name)
 
 /* Whether the node has at least this version of the list. An unreachable node counts as up to date,
  * because it gets the list when it returns. */
-static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
+static bool has_applied(json_t *cluster, const json_t *member, uint64_t version)
 {
     const json_t *node = cluster_node(cluster, cluster_text(member, "name"));
     return !node ||
@@ -187,20 +187,20 @@ static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
 
 /* Waits until all nodes have applied the change, so that the next command sees it on any node.
  * Warns about nodes that are still behind after the time limit. */
-static void wait_until_heard(struct ctl *ctl, uint64_t version)
+static void wait_until_applied(struct ctl *ctl, uint64_t version)
 {
-    uint64_t until_us = sockets_now_us() + HEARD_US;
-    bool is_heard = false;
+    uint64_t until_us = sockets_now_us() + PROPAGATION_US;
+    bool is_applied = false;
     char *text;
-    while (!is_heard && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
+    while (!is_applied && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
         json_t *cluster = json_loads(text, 0, NULL), *member;
         size_t i;
         free(text);
-        is_heard = true;
+        is_applied = true;
         json_array_foreach(json_object_get(cluster, "members"), i, member)
         {
-            bool has = has_heard(cluster, member, version);
-            is_heard = is_heard && has;
+            bool has = has_applied(cluster, member, version);
+            is_applied = is_applied && has;
             if (!has && sockets_now_us() >= until_us) {
                 fprintf(stderr, "cairn: warning: node %s has not applied the change yet\n",
                         cluster_text(member, "name"));
@@ -210,7 +210,7 @@ static void wait_until_heard(struct ctl *ctl, uint64_t version)
         if (sockets_now_us() >= until_us) {
             return;
         }
-        if (!is_heard) {
+        if (!is_applied) {
             usleep(PAUSE_US);
         }
     }
@@ -275,7 +275,7 @@ static int change_list(struct ctl *ctl,
                                                "the user list; try again")
                         : ctl_fail_last(ctl, status);
     } else if (!exit_code) {
-        wait_until_heard(ctl, list.version);
+        wait_until_applied(ctl, list.version);
     }
     arena_fini(&list.arena);
     return exit_code;
@@ -314,7 +314,7 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
     return 0;
 }
 
-static int token_tell(struct ctl *ctl, struct token *token, const char *name)
+static int token_output(struct ctl *ctl, struct token *token, const char *name)
 {
     size_t size = strlen(token->text);
     if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
@@ -391,7 +391,7 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     return exit_code;
 }
 
-static int judge_name(const char *name)
+static int check_name(const char *name)
 {
     return rights_is_name(name)
                ? 0
@@ -405,7 +405,7 @@ int ctl_user_add(struct ctl *ctl)
     bool has_token = !ctl_flag(ctl, "no-token") && strcmp(name, rights_anonymous) != 0;
     struct token token = { .fd = -1 };
     struct addition addition = { .token = has_token ? &token : NULL };
-    int exit_code = judge_name(name);
+    int exit_code = check_name(name);
     if (!exit_code && has_token) {
         exit_code = token_begin(ctl, &token, true);
     }
@@ -420,7 +420,7 @@ int ctl_user_add(struct ctl *ctl)
                 "cairn: clients without credentials can still read and write everything, as user "
                 "anonymous; to prevent that, run `cairn user remove anonymous`\n");
     }
-    return has_token ? token_tell(ctl, &token, name) : 0;
+    return has_token ? token_output(ctl, &token, name) : 0;
 }
 
 static int edit(struct ctl *ctl, struct list *list, bool is_grant)
@@ -485,7 +485,7 @@ int ctl_user_token(struct ctl *ctl)
         token_drop(&token);
         return exit_code;
     }
-    return has_token ? token_tell(ctl, &token, ctl->argv[0]) : 0;
+    return has_token ? token_output(ctl, &token, ctl->argv[0]) : 0;
 }
 
 static int drop(struct ctl *ctl, struct list *list, void *ctx)

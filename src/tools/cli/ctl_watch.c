@@ -11,7 +11,7 @@
 #include "tools/cli/ctl_follow.h"
 
 enum {
-    LOOK_MS = 250,         /* how often to check for a signal */
+    POLL_MS = 250,         /* how often to check for a signal */
     MARK_MS = 10 * 1000,   /* with -o jsonl, print a token after this idle time */
     SHOWN_BYTES_MAX = 200, /* longest part of a value shown on a terminal */
     SILENCE_MS = 5 * 1000, /* warn once if the cluster is silent for this long */
@@ -21,7 +21,7 @@ struct watching {
     struct ctl *ctl;
     struct cairn_watch *watch;
     const char *command; /* --exec, or NULL to print the changes */
-    uint64_t told, limit;
+    uint64_t reported, limit;
     int quiet_ms;   /* time since the last token was printed */
     bool is_silent; /* the warning about silence has been printed */
     int exit_code;
@@ -110,7 +110,7 @@ static void run_command(struct watching *watching, const struct cairn_change *ch
     }
 }
 
-static void tell(struct watching *watching, const struct cairn_change *change)
+static void report_change(struct watching *watching, const struct cairn_change *change)
 {
     bool is_json = watching->ctl->output == CTL_JSON || watching->ctl->output == CTL_JSONL;
     bool is_change = change->kind != CAIRN_CHANGE_READY;
@@ -121,7 +121,7 @@ static void tell(struct watching *watching, const struct cairn_change *change)
     } else if (is_change) {
         print_text(watching, change);
     }
-    watching->told += is_change;
+    watching->reported += is_change;
     if (fflush(stdout) != 0) {
         watching->exit_code = 1; /* ctl_finish_output reports the error */
     }
@@ -129,7 +129,7 @@ static void tell(struct watching *watching, const struct cairn_change *change)
 
 /* --- Waiting */
 
-static void tell_of_silence(struct watching *watching)
+static void report_silence(struct watching *watching)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watching->watch);
     if (silence_ms > SILENCE_MS && !watching->is_silent) {
@@ -144,21 +144,21 @@ static void tell_of_silence(struct watching *watching)
     }
 }
 
-static int watch_on(struct watching *watching)
+static int watch_loop(struct watching *watching)
 {
     struct cairn_change change;
     while (!follow_is_over() && watching->exit_code == 0 &&
-           (watching->limit == 0 || watching->told < watching->limit)) {
-        int status = cairn_watch_next(watching->watch, &change, LOOK_MS);
+           (watching->limit == 0 || watching->reported < watching->limit)) {
+        int status = cairn_watch_next(watching->watch, &change, POLL_MS);
         if (status < 0) {
             return ctl_fail_last(watching->ctl, status);
         }
         if (status == 1) {
-            tell(watching, &change);
+            report_change(watching, &change);
             continue;
         }
-        tell_of_silence(watching);
-        watching->quiet_ms += LOOK_MS;
+        report_silence(watching);
+        watching->quiet_ms += POLL_MS;
         if (watching->ctl->output == CTL_JSONL && watching->quiet_ms >= MARK_MS) {
             print_json(watching, "mark", NULL);
             fflush(stdout);
@@ -200,7 +200,7 @@ int ctl_watch(struct ctl *ctl)
                                "watch -o jsonl`")
                    : ctl_fail(status, "%s", cairn_error(status)->text);
     }
-    int exit_code = watch_on(&watching);
+    int exit_code = watch_loop(&watching);
     const char *token = cairn_watch_token(watching.watch);
     if (exit_code == 0 && ctl->output == CTL_DEFAULT && isatty(STDERR_FILENO) && token[0]) {
         fprintf(stderr, "\nto resume from here: --since %s\n", token);

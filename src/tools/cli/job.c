@@ -35,7 +35,7 @@ static volatile sig_atomic_t was_continued;
 static struct {
     pid_t guard;
     int terminal;                /* -1 if there is no controlling terminal */
-    _Atomic uint64_t *killed_ms; /* when to kill the group; shared with the guard */
+    _Atomic uint64_t *kill_at_ms; /* when to kill the group; shared with the guard */
     bool is_taken[PASSED_ON];
     bool has_ended, is_paused, is_ending;
     int status;
@@ -114,7 +114,7 @@ int job_signal(void)
 
 /* --- The terminal */
 
-static pid_t in_front(void)
+static pid_t foreground_group(void)
 {
     return job.terminal >= 0 ? tcgetpgrp(job.terminal) : -1;
 }
@@ -133,7 +133,7 @@ static void give_terminal(pid_t to)
 
 static void take_terminal_back(void)
 {
-    if (in_front() == group) {
+    if (foreground_group() == group) {
         give_terminal(getpgrp());
     }
 }
@@ -142,27 +142,27 @@ static void take_terminal_back(void)
  * them. */
 static void stop_as_well(int number)
 {
-    uint64_t killed_ms = atomic_load(job.killed_ms);
+    uint64_t kill_at_ms = atomic_load(job.kill_at_ms);
     take_terminal_back();
-    atomic_store(job.killed_ms, UINT64_MAX); /* a stopped job is harmless, so do not kill it */
+    atomic_store(job.kill_at_ms, UINT64_MAX); /* a stopped job is harmless, so do not kill it */
     was_continued = 0;
     handle(number, SIG_DFL);
     kill(0, number);
     handle(SIGTSTP, pass_on_stop);
-    if (!was_continued && in_front() != getpgrp()) {
+    if (!was_continued && foreground_group() != getpgrp()) {
         /* This process group is orphaned: no shell would ever continue it. Send SIGHUP, as the
          * kernel does for such groups. */
         signal_group(SIGHUP);
     }
     if (job.is_ending) {
-        atomic_store(job.killed_ms, killed_ms);
+        atomic_store(job.kill_at_ms, kill_at_ms);
     }
     job.is_paused = true;
 }
 
 static void note_stop(int number)
 {
-    pid_t front = in_front();
+    pid_t front = foreground_group();
     bool wants_terminal = front >= 0 && (number == SIGTTIN || number == SIGTTOU);
     if (wants_terminal && front == getpgrp()) {
         give_terminal(group);
@@ -174,10 +174,10 @@ static void note_stop(int number)
     } /* otherwise it was stopped with kill, and the sender is expected to continue it */
 }
 
-static void go_on(void)
+static void resume_job(void)
 {
     job.is_paused = false;
-    if (in_front() == getpgrp() && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
+    if (foreground_group() == getpgrp() && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
         give_terminal(group);
     }
     signal_group(SIGCONT);
@@ -194,8 +194,8 @@ static _Noreturn void guard(pid_t parent)
     /* Close all descriptors, or a reader of this program's output would wait for the guard to
      * exit. */
     syscall(SYS_close_range, 0u, ~0u, 0u);
-    for (uint64_t now; getppid() == parent && (now = now_ms()) < atomic_load(job.killed_ms);) {
-        uint64_t left_ms = atomic_load(job.killed_ms) - now;
+    for (uint64_t now; getppid() == parent && (now = now_ms()) < atomic_load(job.kill_at_ms);) {
+        uint64_t left_ms = atomic_load(job.kill_at_ms) - now;
         struct timespec wait = { .tv_sec = 1 };
         if (left_ms < 1000) {
             wait = (struct timespec){ .tv_nsec = (long)left_ms * 1000000 };
@@ -263,13 +263,13 @@ bool job_start(char *const argv[])
 {
     int go[2];
     sigset_t all, before;
-    void *shared = mmap(NULL, sizeof *job.killed_ms, PROT_READ | PROT_WRITE,
+    void *shared = mmap(NULL, sizeof *job.kill_at_ms, PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED || pipe2(go, O_CLOEXEC) != 0) {
         return false;
     }
-    job.killed_ms = shared;
-    atomic_init(job.killed_ms, UINT64_MAX);
+    job.kill_at_ms = shared;
+    atomic_init(job.kill_at_ms, UINT64_MAX);
     /* Adopt the command's orphans. Where process 1 does not reap its children, as in some
      * containers, they would otherwise stay in the group as zombies forever. */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
@@ -281,7 +281,7 @@ bool job_start(char *const argv[])
     sigprocmask(SIG_BLOCK, &all, &before);
     bool is_started = start_both(argv, go, &before);
     if (is_started) {
-        go_on();
+        resume_job();
         is_started = write(go[1], "", 1) == 1;
     }
     if (is_started && last_signal != 0) {
@@ -299,7 +299,7 @@ static void note_end(int status)
 {
     job.has_ended = true;
     job.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-    pid_t front = in_front();
+    pid_t front = foreground_group();
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGINT) {
         job.interrupted = front == group ? 0 : front == getpgrp() ? getpid() : -1;
     }
@@ -313,7 +313,7 @@ bool job_turn(void)
 {
     int status;
     if (job.is_paused) {
-        go_on();
+        resume_job();
     }
     for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
         if (pid == group && WIFSTOPPED(status)) {
@@ -322,7 +322,7 @@ bool job_turn(void)
             note_end(status);
         }
     }
-    if (now_ms() >= atomic_load(job.killed_ms)) {
+    if (now_ms() >= atomic_load(job.kill_at_ms)) {
         signal_group(SIGKILL);
     }
     if (!job.has_ended || kill(-(pid_t)group, 0) == 0 || errno != ESRCH) {
@@ -337,15 +337,15 @@ bool job_turn(void)
 void job_keep(uint64_t ms)
 {
     if (!job.is_ending) {
-        atomic_store(job.killed_ms, now_ms() + ms);
+        atomic_store(job.kill_at_ms, now_ms() + ms);
     }
 }
 
 void job_end(uint64_t ms)
 {
-    uint64_t killed_ms = now_ms() + ms;
-    if (killed_ms < atomic_load(job.killed_ms)) {
-        atomic_store(job.killed_ms, killed_ms);
+    uint64_t kill_at_ms = now_ms() + ms;
+    if (kill_at_ms < atomic_load(job.kill_at_ms)) {
+        atomic_store(job.kill_at_ms, kill_at_ms);
     }
     job.is_ending = true;
     job.is_paused = false;
@@ -360,7 +360,7 @@ int job_status(void)
 
 void job_pass_interrupt(void)
 {
-    if (!job.has_ended && last_signal == SIGINT && in_front() == getpgrp()) {
+    if (!job.has_ended && last_signal == SIGINT && foreground_group() == getpgrp()) {
         job.interrupted = getpid(); /* Ctrl-C arrived before the job started */
     }
     if (job.interrupted >= 0) {
