@@ -54,9 +54,10 @@ static int find_shown(const struct access *access, struct principal *principal)
         principal->user = is_local ? &local_admin
                           : rights ? rights_find_token(rights, principal->token)
                                    : NULL;
-        return principal->user || !rights
-                   ? 0
-                   : refuse(principal, ERR_UNAUTHENTICATED, "no user has this token");
+        return principal->user || !rights ? 0
+                                          : refuse(principal, ERR_UNAUTHENTICATED,
+                                                   "the token does not belong to any user; it may "
+                                                   "have been replaced, or its user removed");
     }
     principal->user = principal->is_node ? &node_admin
                       : rights && principal->certificate[0] != 0
@@ -64,9 +65,10 @@ static int find_shown(const struct access *access, struct principal *principal)
                           : NULL;
     return principal->user || !rights
                ? 0
-               : find_anonymous(
-                     rights, principal,
-                     principal->certificate[0] != 0 ? "no user has the certificate's name" : NULL);
+               : find_anonymous(rights, principal,
+                                principal->certificate[0] != 0
+                                    ? "the name in the client certificate is not the name of a user"
+                                    : NULL);
 }
 
 static int find(const struct access *access, struct principal *principal)
@@ -75,20 +77,25 @@ static int find(const struct access *access, struct principal *principal)
     const struct rights_user *shown = principal->user;
     const char *wanted = principal->wanted;
     if (status == 0 && !access->rights && (!shown || wanted[0] != 0)) {
-        return refuse(principal, ERR_UNAVAILABLE, "this node has not heard yet who the users are");
+        return refuse(principal, ERR_UNAVAILABLE,
+                      "this node has not received the list of users yet; retry shortly");
     }
     if (status != 0 || wanted[0] == 0 || strcmp(wanted, shown->name) == 0) {
         return status;
     }
     if (!shown->is_admin) {
-        return refuse(principal, ERR_DENIED, "it is another user's token or certificate");
+        return refuse(principal, ERR_DENIED,
+                      "the token or certificate belongs to another user; only an administrator may "
+                      "act as a different user");
     }
     principal->user = rights_find_name(access->rights, wanted);
     if (!principal->user &&
         shown == &node_admin) { /* a door asks for who showed it a certificate, or nothing */
         return find_anonymous(access->rights, principal, NULL);
     }
-    return principal->user ? 0 : refuse(principal, ERR_UNAUTHENTICATED, "there is no such user");
+    return principal->user
+               ? 0
+               : refuse(principal, ERR_UNAUTHENTICATED, "the requested user does not exist");
 }
 
 int access_identify(const struct access *access, struct principal *principal, const char **text)

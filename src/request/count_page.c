@@ -102,7 +102,9 @@ static int walk_replica(struct counting *counting, struct store_replica *replica
             tally->keys++;
             tally->bytes += record_size(&record);
         } else if (add_odd(counting, key, &record) != 0) {
-            status = err_set(err, ERR_LIMIT, "too many keys of another shape");
+            status =
+                err_set(err, ERR_LIMIT,
+                        "cannot count the range: too many keys do not match the requested shape");
             break;
         }
     }
@@ -145,7 +147,7 @@ static int pack_odd(struct request *request, struct counting *counting, struct b
         bytes += scan_page_entry_size(&counting->odd[i]);
     }
     if (bytes > 0 && !buf_try_reserve(page, env_gate(request->host->env, MEM_SCAN), bytes)) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     qsort(counting->odd, counting->odd_count, sizeof *counting->odd, compare_entries);
     for (size_t i = 0; i < counting->odd_count; i++) {
@@ -188,7 +190,7 @@ int count_page_make(struct request *request, struct count_page *count,
         .odd = request_try_alloc(request, ODD_KEYS_MAX * sizeof *counting.odd),
     };
     if (!counting.odd) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     recall(request, &counting, replica_count);
     count->counted = count->counted_bytes = 0;

@@ -480,7 +480,7 @@ void request_start(struct requests *requests, struct request_origin *origin,
     }
     struct request *request = request_admit(requests, origin, frame, now_us);
     if (request && status != 0) {
-        request_fail(request, status, "malformed gets");
+        request_fail(request, status, "malformed batch of get requests");
     } else if (request) {
         request_begin(request, frame);
     }
@@ -520,11 +520,14 @@ uint64_t request_time(const struct request_host *host)
 
 void requests_init(struct requests *requests, const struct request_host *host)
 {
-    *requests = (struct requests){ .host = *host,
-                                   .verbs = verbs,
-                                   .verb_count = sizeof verbs / sizeof *verbs,
-                                   .refusal = ERR_UNAVAILABLE,
-                                   .refusal_text = "the cluster is not formed yet" };
+    *requests = (struct requests){
+        .host = *host,
+        .verbs = verbs,
+        .verb_count = sizeof verbs / sizeof *verbs,
+        .refusal = ERR_UNAVAILABLE,
+        .refusal_text =
+            "the cluster is not formed yet; check that all of its initial nodes are running"
+    };
     list_init(&requests->all);
     list_init(&requests->parked);
     list_init(&requests->free);

@@ -152,9 +152,9 @@ const char *request_tell_reach(struct request *request, uint32_t group)
     }
     char *text = request_try_alloc(request, TEXT_BYTES);
     if (!text) {
-        return "no majority of this key's replicas is within reach";
+        return "a majority of the partition's replicas is unreachable";
     }
-    const char *between = "no majority of this key's replicas is within reach: ";
+    const char *between = "a majority of the partition's replicas is unreachable: ";
     size_t size = 0, count = 0;
     for (int i = 0; i < partition->replica_count && size < TEXT_BYTES; i++) {
         uint64_t node_id = partition->replicas[i].node_id;
@@ -167,7 +167,7 @@ const char *request_tell_reach(struct request *request, uint32_t group)
         }
     }
     if (size < TEXT_BYTES) {
-        snprintf(text + size, TEXT_BYTES - size, " %s answer", count > 1 ? "don't" : "doesn't");
+        snprintf(text + size, TEXT_BYTES - size, " %s not respond", count > 1 ? "do" : "does");
     }
     return text;
 }

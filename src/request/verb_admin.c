@@ -168,8 +168,8 @@ static void answer_order(struct request *request, const char *text)
 static void doubt_order(struct request *request)
 {
     request_fail(request, ERR_UNKNOWN_OUTCOME,
-                 "most nodes of the control group didn't confirm it: `cairn topology show` tells "
-                 "when they are back");
+                 "a majority of the control group did not confirm the change; when those nodes are "
+                 "back, check the result with `cairn topology show`");
 }
 
 static void look_at_order(struct request *request)
@@ -191,7 +191,9 @@ static void await_order(struct request *request, struct span text)
 {
     request->ordering = request_try_alloc(request, sizeof *request->ordering + text.size);
     if (!request->ordering) {
-        request_fail(request, ERR_UNKNOWN_OUTCOME, "no memory to wait for it");
+        request_fail(request, ERR_UNKNOWN_OUTCOME,
+                     "no memory to wait for the change to commit; check the result with `cairn "
+                     "topology show`");
         return;
     }
     request->ordering->before = *request->host->publications;

@@ -30,8 +30,8 @@
 #include "base/check.h"
 #include "request/verb_kv_private.h"
 
-const char kv_locked_text[] = "a transaction that is under way holds the key";
-static const char ended_text[] = "the key's end has come, and a majority is needed to remove it";
+static const char ended_text[] =
+    "the key has expired, and removing it requires a majority of its replicas";
 
 static bool is_locked(const struct operation *operation)
 {
@@ -181,19 +181,18 @@ static const char *tell_staleness(struct operation *operation)
     enum { TEXT_BYTES = 160 };
     char *text = request_try_alloc(operation->request, TEXT_BYTES);
     if (!text) {
-        return "the replica asked is too stale, and no primary could be reached";
+        return "the replica is too stale, and no primary could be reached";
     }
     if (operation->staleness_ms == UINT64_MAX) {
         snprintf(text, TEXT_BYTES,
-                 "how stale the replica asked is, is not known, %lu ms were allowed, and no "
-                 "primary could be "
-                 "reached",
+                 "the replica's staleness is unknown (the limit is %lu ms), and no primary could "
+                 "be reached",
                  operation->max_staleness_ms);
     } else {
-        snprintf(text, TEXT_BYTES,
-                 "the replica asked is %lu ms stale, %lu ms were allowed, and no primary could be "
-                 "reached",
-                 operation->staleness_ms, operation->max_staleness_ms);
+        snprintf(
+            text, TEXT_BYTES,
+            "the replica is %lu ms stale (the limit is %lu ms), and no primary could be reached",
+            operation->staleness_ms, operation->max_staleness_ms);
     }
     return text;
 }
@@ -224,7 +223,7 @@ static void start_here(struct operation *operation, struct replica *replica)
         start_read(operation, replica, replica_read);
     } else if (operation->space == CAIRN__V1__SPACE__KEYS &&
                store_is_locked(replica_store(replica), operation->key, true, UINT64_MAX)) {
-        operation->text = kv_locked_text;
+        operation->text = err_info(ERR_LOCKED)->text;
     } else if (store_is_due(replica_store(replica), operation->key,
                             env_now_us(operation->request->host->env))) {
         operation->text = ended_text;
@@ -353,7 +352,7 @@ static void kv_expire(struct request *request)
         case OPERATION_READABLE:
             if (kv_waits_for_lock(operation)) {
                 operation->status = ERR_UNAVAILABLE;
-                operation->text = is_locked(operation) ? kv_locked_text : ended_text;
+                operation->text = is_locked(operation) ? err_info(ERR_LOCKED)->text : ended_text;
                 operation->state = OPERATION_DONE;
             }
             continue;

@@ -306,11 +306,11 @@ static void answer_multi(struct request *request)
     request_answer(request, 0, 0, &response.base, pieces, count);
 }
 
-const char request_large_text[] =
-    "the value is larger than 8 MiB: this program needs a newer version of Cairn to read it";
+const char request_large_text[] = "the value is larger than 8 MiB, which this client cannot read; "
+                                  "upgrade it to a newer version of Cairn";
 
-const char request_names_text[] =
-    "the file has several names: this program needs a newer version of Cairn for it";
+const char request_names_text[] = "the file has hard links, which this client does not support; "
+                                  "upgrade it to a newer version of Cairn";
 
 /* A client of before names would take one for an empty file, and doesn't know why it can't write to it. */
 static void refuse_names(struct request *request)

@@ -47,7 +47,6 @@ void kv_ask_again(struct operation *operation);
 bool kv_may_read_alone(struct operation *operation, const struct replica *replica);
 /* A read that has leave, and finds its key locked by a transaction. */
 bool kv_waits_for_lock(const struct operation *operation);
-extern const char kv_locked_text[];
 /* From now on it is a linearizable read. */
 void kv_bar_weak_way(struct operation *operation);
 

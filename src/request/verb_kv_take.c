@@ -234,7 +234,7 @@ static bool take_multi(struct request *request, const Cairn__V1__MultiRequest *m
 {
     if (message->n_operations == 0 || message->n_operations > LIMIT_MULTI_OPERATIONS) {
         request_fail(request, message->n_operations ? ERR_LIMIT : ERR_BAD_REQUEST,
-                     "a batch has 1 to 1024 operations");
+                     "a batch must have 1 to 1024 operations");
         return false;
     }
     uint64_t sum = 0;

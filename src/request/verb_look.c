@@ -226,7 +226,7 @@ static void look_drop(struct request *request)
 
 static void look_expire(struct request *request)
 {
-    request_fail(request, ERR_UNAVAILABLE, "no other node has answered in time");
+    request_fail(request, ERR_UNAVAILABLE, "no other node responded in time to confirm the lookup");
 }
 
 const struct request_verb verb_look = {

@@ -421,7 +421,8 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
         is_holder = is_holder || holder_at(asked, i) == request->host->node_id;
     }
     if (is_holder && !is_held) {
-        request_fail(request, ERR_TIMEOUT, "the hold has ended");
+        request_fail(request, ERR_TIMEOUT,
+                     "the pause of commits for the read snapshot has already ended");
         return;
     }
     struct snapshot *snapshot = pin && (!is_held || begin_moment(request, asked, hold->moment))
@@ -471,7 +472,7 @@ static void pin_start(struct request *request, const struct frame *frame)
         message_unpack(&cairn__v1__pin_request__descriptor, &request->allocator, frame->message);
     struct snapshots *snapshots = snapshots_of(request);
     if (!request->origin->is_node) {
-        request_fail(request, ERR_UNKNOWN_VERB, "for nodes only");
+        request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
         return;
     }
     if (!asked || !is_sound(asked)) {

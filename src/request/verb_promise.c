@@ -23,7 +23,7 @@ static int judge(const struct request *request, const char **text)
 {
     *text = NULL;
     if (request->host->groups->topology->feature_level < LEVEL_PROMISE) {
-        *text = "promises need nodes that all run a version of Cairn that knows them";
+        *text = "cache leases require a newer version of Cairn; upgrade all nodes";
         return ERR_UNSUPPORTED;
     }
     return 0;

@@ -40,11 +40,11 @@ static int judge(const struct request *request, uint64_t above, const char **tex
 {
     *text = NULL;
     if (request_is_judged(request) && !request->origin->principal->user->is_admin) {
-        *text = "only an administrator may lift versions";
+        *text = "only an administrator may raise key versions, as a restore does";
         return ERR_DENIED;
     }
     if (request->host->groups->topology->feature_level < LEVEL_RAISE) {
-        *text = "lifting versions needs nodes that all run a version of Cairn that knows it";
+        *text = "raising key versions requires a newer version of Cairn; upgrade all nodes";
         return ERR_UNSUPPORTED;
     }
     return above > above_max ? ERR_LIMIT : 0;

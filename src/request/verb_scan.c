@@ -131,11 +131,11 @@ static void scan_start(struct request *request, const struct frame *frame)
         return;
     }
     if (asked->consistency > CAIRN__V1__CONSISTENCY__SNAPSHOT) {
-        request_fail(request, ERR_BAD_REQUEST, "unknown consistency");
+        request_fail(request, ERR_BAD_REQUEST, "unknown consistency level");
         return;
     }
     if (asked->from.len > LIMIT_KEY_BYTES + 1 || asked->to.len > LIMIT_KEY_BYTES + 1) {
-        request_fail(request, ERR_KEY_TOO_LONG, "a bound of the scan is too long");
+        request_fail(request, ERR_KEY_TOO_LONG, "the start or end key of the scan is too long");
         return;
     }
     request->scan = request_try_alloc(request, sizeof *request->scan);
@@ -631,7 +631,7 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         return 0;
     }
     if (!filling_reserve(filling, size)) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     if (is_bare) {
         scan_page_add_key(filling->page, source->key);
@@ -792,7 +792,7 @@ static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanR
                      struct err *err)
 {
     if (!buf_begin_blob(page, env_gate(request->host->env, MEM_SCAN), PAGE_BYTES_FIRST)) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     int status = is_countable(request) ? count_parts(request, page, response, err) : ERR_LIMIT;
     return status == ERR_LIMIT ? merge_page(request, page, err) : status;

@@ -20,7 +20,8 @@ enum {
     ROUND_MS = 2 * 1000,
 };
 
-static const char none_text[] = "no snapshot could be taken in time";
+static const char none_text[] =
+    "no read snapshot could be taken in time; retry, and check `cairn health` if this persists";
 
 /* A client that waits for one. */
 struct snapshot_opening {
@@ -496,7 +497,7 @@ static void snapshot_start(struct request *request, const struct frame *frame)
         &cairn__v1__snapshot_request__descriptor, &request->allocator, frame->message);
     if (request->host->groups->topology->feature_level < LEVEL_SNAPSHOT) {
         request_fail(request, ERR_UNSUPPORTED,
-                     "snapshots need nodes that all run a version of Cairn that knows them");
+                     "read snapshots require a newer version of Cairn; upgrade all nodes");
         return;
     }
     request->opening = asked ? request_try_alloc(request, sizeof *request->opening) : NULL;

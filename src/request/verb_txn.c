@@ -526,7 +526,7 @@ static void txn_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(request)) {
         request_fail(request, ERR_UNSUPPORTED,
-                     "transactions need nodes that all run a version of Cairn that knows them");
+                     "transactions require a newer version of Cairn; upgrade all nodes");
         return;
     }
     Cairn__V1__TxnRequest *message =
@@ -549,10 +549,11 @@ static void txn_start(struct request *request, const struct frame *frame)
     status = status ? status : take_txn(request, message, batch);
     if (status != 0) {
         request_fail(request, status,
-                     status == ERR_BAD_REQUEST ? "malformed items, or a key is written twice"
-                     : status == ERR_LIMIT
-                         ? "one partition's part of the transaction is larger than 8 MiB"
-                         : NULL);
+                     status == ERR_BAD_REQUEST
+                         ? "the transaction has a malformed item, or writes a key twice"
+                     : status == ERR_LIMIT ? "the transaction has more than 8 MiB for one "
+                                             "partition; split it into smaller transactions"
+                                           : NULL);
         return;
     }
     struct txn *txn = request->txn;
@@ -650,7 +651,7 @@ static void stage_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(request)) {
         request_fail(request, ERR_UNSUPPORTED,
-                     "transactions need nodes that all run a version of Cairn that knows them");
+                     "transactions require a newer version of Cairn; upgrade all nodes");
         return;
     }
     Cairn__V1__StageRequest *message =
@@ -669,7 +670,7 @@ static void stage_start(struct request *request, const struct frame *frame)
     if (status != 0) {
         request_fail(
             request, status,
-            status == ERR_BAD_REQUEST ? "malformed items"
+            status == ERR_BAD_REQUEST ? "the transaction has a malformed item"
             : status == ERR_LIMIT
                 ? "only an administrator may move large values in a transaction of more than 4 MiB"
                 : NULL);
@@ -723,7 +724,9 @@ static void outcome_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(
             request)) { /* there was a transaction: this node has not heard yet that all do */
-        request_fail(request, ERR_UNAVAILABLE, "this node knows nothing of transactions yet");
+        request_fail(
+            request, ERR_UNAVAILABLE,
+            "this node has not yet learned that the cluster supports transactions; retry shortly");
         return;
     }
     Cairn__V1__OutcomeRequest *message = message_unpack(&cairn__v1__outcome_request__descriptor,

@@ -423,7 +423,7 @@ static void step_start(struct request *request, const struct frame *frame)
     struct command command;
     struct err err;
     if (!request->origin->is_node) {
-        request_fail(request, ERR_UNKNOWN_VERB, "for nodes only");
+        request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
         return;
     }
     if (!message || !txn_make(request, 1)) {
@@ -431,7 +431,7 @@ static void step_start(struct request *request, const struct frame *frame)
         return;
     }
     if (command_unpack(frame->payload, &command, &err) != 0 || command.type < COMMAND_TXN) {
-        request_fail(request, ERR_BAD_REQUEST, "no command of a transaction");
+        request_fail(request, ERR_BAD_REQUEST, "the payload is not a valid transaction command");
         return;
     }
     struct blob *copy =

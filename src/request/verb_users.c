@@ -55,7 +55,7 @@ static int judge_list(struct span packed, struct err *err)
         return status;
     }
     if (!rights_have_admin(rights)) {
-        status = err_set(err, ERR_BAD_REQUEST, "one user at least must be an administrator");
+        status = err_set(err, ERR_BAD_REQUEST, "at least one user must be an administrator");
     }
     rights_free(rights);
     return status;
@@ -186,7 +186,7 @@ static void users_start(struct request *request, const struct frame *frame)
     }
     if (request->host->groups->topology->feature_level < LEVEL_USERS) {
         request_fail(request, ERR_UNSUPPORTED,
-                     "users need nodes that all run a version of Cairn that knows them");
+                     "users require a newer version of Cairn; upgrade all nodes");
         return;
     }
     if (!request_is_by_admin(request)) {

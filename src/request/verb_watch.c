@@ -421,7 +421,7 @@ static void watch_start(struct request *request, const struct frame *frame)
     *watching = (struct watching){ .request = request, .asked = asked, .at = UINT64_MAX };
     int status = read_question(watching);
     if (status != 0) {
-        request_fail(request, status, status == ERR_BAD_REQUEST ? "malformed watch" : NULL);
+        request_fail(request, status, status == ERR_BAD_REQUEST ? "malformed watch request" : NULL);
         return;
     }
     if (request_room(request) < LIMIT_SCAN_PAGE_BYTES + LIMIT_FRAME_BYTES) {

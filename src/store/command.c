@@ -313,8 +313,8 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
         return newer(err, head);
     }
     if (bytes.size != COMMAND_HEAD_BYTES + optional_size(flags) + key_size + value_size) {
-        return err_set(err, ERR_CORRUPT, "command of %zu bytes: its lengths say otherwise",
-                       bytes.size);
+        return err_set(err, ERR_CORRUPT,
+                       "command of %zu bytes does not match the lengths in its header", bytes.size);
     }
     struct command command = { .type = type,
                                .feature_level = get_u16(head + 2),

@@ -187,7 +187,7 @@ static int check_form(struct span bytes, size_t *head_bytes, struct err *err)
     }
     return find_head_end(bytes, head_bytes)
                ? 0
-               : err_set(err, ERR_CORRUPT, "record with a malformed head");
+               : err_set(err, ERR_CORRUPT, "record has a malformed header");
 }
 
 int record_unpack(struct span key, struct span bytes, struct record *out, struct err *err)

@@ -517,7 +517,8 @@ int session_table_load(struct session_table *table, struct span id, struct span 
     struct session_id session_id = { __builtin_bswap64(get_u64(id.data)),
                                      __builtin_bswap64(get_u64(id.data + 8)) };
     if (find(table, session_id) || table->count == LIMIT_SESSIONS) {
-        return err_set(err, ERR_CORRUPT, "stored session: too many, or twice");
+        return err_set(err, ERR_CORRUPT,
+                       "stored session is a duplicate, or exceeds the limit on sessions");
     }
     if (!reserve_session(table)) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a stored session");

@@ -84,7 +84,7 @@ int store_reader_begin(struct store *store, struct err *err)
     int rc = store->reader ? mdb_txn_renew(store->reader)
                            : mdb_txn_begin(store->env, NULL, MDB_RDONLY, &store->reader);
     if (rc != 0) {
-        return store_lmdb_error(err, rc, "beginning to read");
+        return store_lmdb_error(err, rc, "starting a read transaction");
     }
     store->is_reading = true;
     return 0;
@@ -628,7 +628,7 @@ static int apply_members(struct store_replica *replica, uint64_t index,
     struct raft_members members;
     int rc = raft_members_unpack(command->value, &members);
     if (rc != 0) {
-        return err_set(err, rc, "entry %llu: who the group's members are can't be read",
+        return err_set(err, rc, "entry %llu: cannot read the list of the group's members",
                        (unsigned long long)index);
     }
     store_raise_level(replica->store, LEVEL_STATE); /* older meta records have no members */
@@ -843,7 +843,8 @@ int store_apply(struct store_replica *replica, uint64_t index, struct blob *payl
         return rc;
     }
     if (command.time <= replica->time) {
-        return err_set(err, ERR_CORRUPT, "entry %llu: its time is not above its predecessor's",
+        return err_set(err, ERR_CORRUPT,
+                       "entry %llu: its timestamp is not later than that of the previous entry",
                        (unsigned long long)index);
     }
     answer.time = command.time;

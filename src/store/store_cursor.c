@@ -278,7 +278,7 @@ static int unpack_unchecked(struct span key, struct span bytes, struct record *r
                             struct err *err)
 {
     if (key.size == 0 || key.size > LIMIT_KEY_BYTES) {
-        return err_set(err, ERR_CORRUPT, "a key of %zu bytes", key.size);
+        return err_set(err, ERR_CORRUPT, "stored key has an invalid size of %zu bytes", key.size);
     }
     return record ? record_unpack(key, bytes, record, err) : 0;
 }

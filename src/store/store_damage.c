@@ -81,9 +81,10 @@ bool store_replica_is_stopped(const struct store_replica *replica)
 
 int store_refuse_stopped(const struct store_replica *replica, struct err *err)
 {
-    return replica->is_stopped
-               ? err_set(err, ERR_CORRUPT, "the replica is damaged and waits for an image")
-               : 0;
+    return replica->is_stopped ? err_set(err, ERR_CORRUPT,
+                                         "the replica is damaged and is waiting for a replica "
+                                         "snapshot from another node")
+                               : 0;
 }
 
 void store_judge(struct store_replica *replica, int code, bool is_stopped, const char *text)
@@ -110,8 +111,10 @@ void store_condemn(struct store *store, const struct err *why)
         env_file_close(env, file);
         rc = env_dir_sync(env, store->config.directory, &err);
     }
-    LOG_ERROR(store->logger, "store: condemned, begins anew at the next start: %s%s%s", why->text,
-              rc == 0 ? "" : "; not marked: ", rc == 0 ? "" : err.text);
+    LOG_ERROR(store->logger,
+              "store: damaged beyond repair, will be replaced by an empty store at the next start: "
+              "%s%s%s",
+              why->text, rc == 0 ? "" : "; cannot mark it as damaged: ", rc == 0 ? "" : err.text);
     mem_free(path);
 }
 
@@ -127,7 +130,9 @@ int store_check_condemned(const struct store_config *config, struct err *err)
     if (rc != 0) {
         return rc;
     }
-    return is_condemned ? err_set(err, ERR_CORRUPT, "%s: damaged", config->directory) : 0;
+    return is_condemned
+               ? err_set(err, ERR_CORRUPT, "%s: the store is marked as damaged", config->directory)
+               : 0;
 }
 
 static void ignore_name(void *ctx, const char *name)
@@ -163,7 +168,7 @@ int store_set_aside(struct env *env, const char *directory, char **out, struct e
         mem_free(path);
     }
     return err_set(err, ERR_CORRUPT,
-                   "%s: damaged, and so were %d before, which still stand beside it: look at the "
-                   "disk, then remove them",
+                   "%s: the store is damaged, and %d damaged stores are already set aside next to "
+                   "it; check the disk, then remove them",
                    directory, LIMIT_STORE_ASIDE);
 }

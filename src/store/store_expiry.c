@@ -264,7 +264,7 @@ int store_expiry_apply(struct store_replica *replica, uint64_t index, const stru
         count++;
     }
     if (rest.size > 0) {
-        return err_set(err, ERR_CORRUPT, "entry %llu: a malformed expiry",
+        return err_set(err, ERR_CORRUPT, "entry %llu: malformed expiry command",
                        (unsigned long long)index);
     }
     struct store_planned *planned = mem_try_zalloc(gate, (count + 1) * sizeof *planned);

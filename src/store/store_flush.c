@@ -273,7 +273,7 @@ static int explain_failure(struct flush *flush)
         room >= 2 * flush->bytes + BESIDES) {
         return flush->status;
     }
-    return err_set(&flush->err, ERR_DISK_FULL, "flushing: a write was cut short");
+    return err_set(&flush->err, ERR_DISK_FULL, "flushing: short write to the disk");
 }
 
 /* On the flush thread. */
@@ -344,7 +344,7 @@ static uint64_t settle_replica(const struct flush_item *item)
     }
     replica->frozen_blind = 0;
     if (found < 0 || (uint64_t)found > blind) {
-        store_damage(replica, true, "a flush found other keys than there should be");
+        store_damage(replica, true, "a flush found an unexpected number of keys");
         return 0;
     }
     return (uint64_t)found;
@@ -356,7 +356,7 @@ static void settle(struct store *store)
     for (size_t i = 0; i < store->flush->count; i++) {
         const struct flush_item *item = &store->flush->items[i];
         if (item->is_damaged) {
-            store_damage(item->owner, true, "LMDB can't write it");
+            store_damage(item->owner, true, "LMDB cannot write the replica's data");
             continue;
         }
         seen += item->owner->frozen_blind;
@@ -404,7 +404,7 @@ static void flush_succeeded(struct store *store)
               (unsigned long long)flush->used_bytes);
     store->is_pinned_full = store->is_staged_full = false;
     if (store->full != 0) {
-        LOG_INFO(store->logger, "store: there is room again");
+        LOG_INFO(store->logger, "store: space is available again, writes are accepted");
         store->full = 0;
     }
     store->is_committed = true;
@@ -434,7 +434,7 @@ static void flush_failed(struct store *store)
         return;
     }
     if (store->full == 0) {
-        LOG_WARN(store->logger, "store: no room for a flush, writes are refused: %s",
+        LOG_WARN(store->logger, "store: no space for a flush, writes are refused: %s",
                  flush->err.text);
     }
     store->full = flush->status;

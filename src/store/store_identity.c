@@ -28,17 +28,19 @@ static void pack_identity(const struct store_config *config, uint8_t *out)
 static int check_identity(const struct store_config *config, struct span stored, struct err *err)
 {
     if (stored.size < 16 || memcmp(stored.data, STORE_MAGIC, 8) != 0) {
-        return err_set(err, ERR_CORRUPT, "%s: not a store of Cairn", config->directory);
+        return err_set(err, ERR_CORRUPT, "%s: not a Cairn store", config->directory);
     }
     if (get_u32(stored.data + 12) != identity_sum(stored)) {
-        return err_set(err, ERR_CORRUPT, "%s: the store's identity is damaged", config->directory);
+        return err_set(err, ERR_CORRUPT, "%s: the store's identity record is damaged",
+                       config->directory);
     }
     uint32_t format = get_u32(stored.data + 8);
     if (format < FORMAT_STORE_FIRST || format > FORMAT_STORE_READ) {
         return format_refuse(err, config->directory, format, FORMAT_STORE_READ);
     }
     if (stored.size != STORE_IDENTITY_BYTES) {
-        return err_set(err, ERR_CORRUPT, "%s: the store's identity is damaged", config->directory);
+        return err_set(err, ERR_CORRUPT, "%s: the store's identity record is damaged",
+                       config->directory);
     }
     if (memcmp(stored.data + 16, config->cluster_id, 16) != 0) {
         return err_set(err, ERR_CLUSTER_MISMATCH, "%s: the store belongs to another cluster",
@@ -65,7 +67,7 @@ static int write_now(struct store *store, MDB_txn *txn, struct err *err)
     struct store_identity identity = { .is_due = true };
     pack_identity(&store->config, identity.bytes);
     int rc = store_identity_write(&identity, txn, store->meta);
-    return rc == 0 ? 0 : store_lmdb_error(err, rc, "writing the identity");
+    return rc == 0 ? 0 : store_lmdb_error(err, rc, "writing the store's identity record");
 }
 
 /* A newer one than the level asks for says that the level has risen, though this node's topology may not say so yet. */
@@ -90,12 +92,12 @@ int store_identify(struct store *store, MDB_txn *txn, struct err *err)
         return compare(store, span_of_val(value), txn, err);
     }
     if (rc != MDB_NOTFOUND) {
-        return store_lmdb_error(err, rc, "reading the identity");
+        return store_lmdb_error(err, rc, "reading the store's identity record");
     }
     MDB_stat stat;
     mdb_stat(txn, store->meta, &stat);
     if (stat.ms_entries != 0) {
-        return err_set(err, ERR_CORRUPT, "%s: the store has lost its identity",
+        return err_set(err, ERR_CORRUPT, "%s: the store's identity record is missing",
                        store->config.directory);
     }
     return write_now(store, txn, err);

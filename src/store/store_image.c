@@ -66,13 +66,13 @@ int store_snapshot(struct store_replica *replica, MDB_txn **out, struct store_me
     *meta = (struct store_meta){ .partition = replica->partition };
     int rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn);
     if (rc != 0) {
-        return store_lmdb_error(err, rc, "beginning to read");
+        return store_lmdb_error(err, rc, "starting a read transaction");
     }
     rc = store_meta_read(txn, store->meta, replica->group, replica->id, meta, err);
     if (rc == ERR_NOT_FOUND) {
-        err_set(err, rc, "nothing of the replica was flushed yet");
+        err_set(err, rc, "the replica has not been flushed yet");
     } else if (rc == 0 && meta->generation != replica->generation) {
-        rc = err_set(err, ERR_BUSY, "the replica is being replaced by an image");
+        rc = err_set(err, ERR_BUSY, "the replica is being replaced by a replica snapshot");
     } else {
         store_judge(replica, rc, true, err ? err->text : "meta record");
     }
@@ -96,7 +96,7 @@ int store_image_open(struct store_replica *replica, struct store_image **out, st
         count++;
     }
     if (count >= LIMIT_STORE_IMAGES) {
-        return err_set(err, ERR_BUSY, "%zu images are open", count);
+        return err_set(err, ERR_BUSY, "too many replica snapshots are being sent (%zu)", count);
     }
     MDB_txn *txn;
     struct store_meta meta;
@@ -108,7 +108,7 @@ int store_image_open(struct store_replica *replica, struct store_image **out, st
         MEM_TRY_NEW(env_gate(store->config.env, MEM_IMAGE), struct store_image);
     if (!image) {
         mdb_txn_abort(txn);
-        return err_set(err, ERR_NO_MEMORY, "no memory for an image");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a replica snapshot");
     }
     image->gate = env_gate(store->config.env, MEM_IMAGE);
     image->replica = replica;
@@ -138,7 +138,7 @@ void store_image_close(struct store_image *image)
     CHECK(atomic_load(&image->state) != IMAGE_READING);
     if (image->replica) {
         struct store *store = image->replica->store;
-        store_judge(image->replica, image->found, false, "found while an image was read");
+        store_judge(image->replica, image->found, false, "found while a replica snapshot was read");
         list_remove(&image->link);
         mdb_txn_abort(image->txn);
         store_unpinned(store);
@@ -212,7 +212,7 @@ static int room_for(const struct packing *packing, size_t bytes, struct err *err
 {
     return buf_try_reserve(packing->out, packing->image->gate, bytes)
                ? 0
-               : err_set(err, ERR_NO_MEMORY, "no memory for a piece of an image");
+               : err_set(err, ERR_NO_MEMORY, "no memory for a chunk of a replica snapshot");
 }
 
 static int add_item(struct packing *packing, enum store_chunk_kind kind, struct span key,
@@ -239,7 +239,7 @@ static int pack_records(struct packing *packing, struct span from, struct err *e
     MDB_cursor *cursor;
     int rc = mdb_cursor_open(packing->image->txn, packing->image->data, &cursor);
     if (rc != 0) {
-        return store_lmdb_error(err, rc, "reading an image");
+        return store_lmdb_error(err, rc, "reading a replica snapshot");
     }
     MDB_val key = val_of(from), value;
     int code = 0;
@@ -263,7 +263,8 @@ static int pack_records(struct packing *packing, struct span from, struct err *e
     if (code != 0) {
         return code;
     }
-    return rc == 0 || rc == MDB_NOTFOUND ? 0 : store_lmdb_error(err, rc, "reading an image");
+    return rc == 0 || rc == MDB_NOTFOUND ? 0
+                                         : store_lmdb_error(err, rc, "reading a replica snapshot");
 }
 
 static int check_item(enum store_chunk_kind kind, struct span key, struct span value,
@@ -287,7 +288,7 @@ static int pack_shared(struct packing *packing, enum store_chunk_kind kind, stru
     int rc = mdb_cursor_open(
         image->txn, kind == STORE_CHUNK_SESSION ? image->sessions : image->state_dbi, &cursor);
     if (rc != 0) {
-        return store_lmdb_error(err, rc, "reading an image's sessions");
+        return store_lmdb_error(err, rc, "reading a replica snapshot's sessions");
     }
     MDB_val key = val_of(span_of(packed, SESSION_KEY_PREFIX_BYTES + from.size)), value;
     int code = 0;
@@ -310,8 +311,9 @@ static int pack_shared(struct packing *packing, enum store_chunk_kind kind, stru
     if (code != 0) {
         return code;
     }
-    return rc == 0 || rc == MDB_NOTFOUND ? 0
-                                         : store_lmdb_error(err, rc, "reading an image's sessions");
+    return rc == 0 || rc == MDB_NOTFOUND
+               ? 0
+               : store_lmdb_error(err, rc, "reading a replica snapshot's sessions");
 }
 
 /* The kinds come in their order, each from its beginning but the first. */
@@ -324,7 +326,7 @@ static int pack_items(struct packing *packing, struct span position, struct err 
                         ? from.size == 0 || from.size == SESSION_ID_BYTES
                         : kind == STORE_CHUNK_STATE && from.size <= STORE_STATE_KEY_BYTES;
     if (!is_sound) {
-        return err_set(err, ERR_BAD_REQUEST, "an image has no such position");
+        return err_set(err, ERR_BAD_REQUEST, "invalid position in a replica snapshot");
     }
     int rc = 0;
     for (; kind <= STORE_CHUNK_STATE && rc == 0 && packing->next_size == 0; kind++) {
@@ -421,7 +423,7 @@ int store_image_read(struct store_image *image, struct span position, size_t byt
 
 static int malformed(struct err *err)
 {
-    return err_set(err, ERR_CORRUPT, "malformed chunk of an image");
+    return err_set(err, ERR_CORRUPT, "malformed chunk of a replica snapshot");
 }
 
 static void unpack_totals(const uint8_t *at, struct store_totals *out)
@@ -440,10 +442,10 @@ int store_chunk_unpack(struct span bytes, struct store_chunk *out, struct err *e
         return malformed(err);
     }
     if (get_u32(at + CHUNK_CHECKSUM_AT) != chunk_checksum(at, bytes.size)) {
-        return err_set(err, ERR_CORRUPT, "chunk of an image: checksum does not match");
+        return err_set(err, ERR_CORRUPT, "chunk of a replica snapshot: checksum does not match");
     }
     if (get_u32(at + 8) < FORMAT_IMAGE_FIRST || get_u32(at + 8) > FORMAT_IMAGE_READ) {
-        return format_refuse(err, "an image", get_u32(at + 8), FORMAT_IMAGE_READ);
+        return format_refuse(err, "a replica snapshot", get_u32(at + 8), FORMAT_IMAGE_READ);
     }
     struct store_chunk chunk = { .format = get_u32(at + 8),
                                  .index = get_u64(at + 16),

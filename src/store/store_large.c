@@ -74,7 +74,7 @@ static struct span note_key(uint64_t index, struct span key, struct item_key *ro
 
 static int refuse_starved(struct err *err)
 {
-    return err_set(err, ERR_NO_MEMORY, "no memory for a large value's notes");
+    return err_set(err, ERR_NO_MEMORY, "no memory to track the chunks of a large value");
 }
 
 /* --- What is to be freed */
@@ -429,7 +429,7 @@ static int apply_freed(struct store_replica *replica, const struct command *comm
                        struct err *err)
 {
     if (command->value.size != LARGE_ITEM_KEY_BYTES) {
-        return err_set(err, ERR_CORRUPT, "a malformed note of a large value");
+        return err_set(err, ERR_CORRUPT, "malformed command to free a large value");
     }
     struct large_item *item = txn_table_find_item(replica->txns, command->value);
     int rc = item ? store_state_set(replica, command->value, NULL, err) : 0;

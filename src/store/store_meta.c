@@ -125,7 +125,7 @@ int store_partition_unpack(struct span packed, struct store_meta *meta, struct e
     uint32_t count = packed.size >= PARTITION_HEAD_BYTES ? get_u32(at + 12) : UINT32_MAX;
     if (count > LIMIT_REPLICAS ||
         packed.size != PARTITION_HEAD_BYTES + count * PARTITION_MEMBER_BYTES) {
-        return err_set(err, ERR_CORRUPT, "a replica's partition: malformed");
+        return err_set(err, ERR_CORRUPT, "the replica's partition record is malformed");
     }
     out->prefix = get_u64(at);
     out->bits = get_u32(at + 8);

@@ -404,7 +404,7 @@ static int find_leftovers(struct store_replica *replica, MDB_txn *txn, struct er
     int rc = find_leftover_data(replica, txn);
     rc = rc == 0 ? find_leftover_sessions(replica, txn, replica->store->sessions) : rc;
     rc = rc == 0 ? find_leftover_sessions(replica, txn, replica->store->state) : rc;
-    return rc == 0 ? 0 : store_lmdb_error(err, rc, "looking for leftovers");
+    return rc == 0 ? 0 : store_lmdb_error(err, rc, "searching for leftover replica data");
 }
 
 /* LMDB's transaction, and what is done within. */

@@ -99,7 +99,8 @@ static int remove_data(struct removal *removal, MDB_txn *txn, bool *is_gone)
     *is_gone = rc == MDB_NOTFOUND;
     removal->data = dbi;
     if (rc != 0) {
-        return *is_gone ? 0 : store_lmdb_error(&removal->err, rc, "opening it");
+        return *is_gone ? 0
+                        : store_lmdb_error(&removal->err, rc, "opening the database to be removed");
     }
     if (!removal->is_sound) {
         removal->walk.dbi = dbi;
@@ -194,7 +195,7 @@ static void remove_done(struct store_job *job)
         return;
     }
     if (removal->status != 0) {
-        LOG_WARN(store->logger, "store: what an image replaced stays group=%u replica=%llx: %s",
+        LOG_WARN(store->logger, "store: cannot remove old replica data group=%u replica=%llx: %s",
                  removal->name.group, (unsigned long long)removal->name.replica, removal->err.text);
     }
     if (removal->used_bytes != 0) {

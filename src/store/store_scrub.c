@@ -67,7 +67,7 @@ int store_scrub_open(struct store_replica *replica, struct store_scrub **out, st
 {
     struct store *store = replica->store;
     if (store->scrub) {
-        return err_set(err, ERR_BUSY, "another scrub is under way");
+        return err_set(err, ERR_BUSY, "another scrub is in progress");
     }
     int rc = store_refuse_stopped(replica, err);
     if (rc != 0) {
@@ -150,14 +150,14 @@ static int check_sessions(struct store_scrub *scrub)
     }
     return count == scrub->meta.sessions
                ? 0
-               : err_set(&scrub->err, ERR_CORRUPT, "%llu sessions, and there should be %llu",
+               : err_set(&scrub->err, ERR_CORRUPT, "found %llu sessions, expected %llu",
                          (unsigned long long)count, (unsigned long long)scrub->meta.sessions);
 }
 
 static int check_totals(struct store_scrub *scrub)
 {
     if (scrub->walk.count != scrub->meta.keys) {
-        return err_set(&scrub->err, ERR_CORRUPT, "%llu keys, and there should be %llu",
+        return err_set(&scrub->err, ERR_CORRUPT, "found %llu keys, expected %llu",
                        (unsigned long long)scrub->walk.count, (unsigned long long)scrub->meta.keys);
     }
     if (scrub->walk.digest != scrub->meta.digest) {

@@ -136,14 +136,15 @@ int store_stage_open(struct store_replica *replica, uint64_t index, uint64_t ter
         count++;
     }
     if (count >= LIMIT_STORE_STAGES || replica->stage) {
-        return err_set(err, ERR_BUSY, "%zu images are being received", count);
+        return err_set(err, ERR_BUSY,
+                       "cannot receive another replica snapshot now (%zu in progress)", count);
     }
     CHECK(index > 0);
     struct mem_gate *gate = env_gate(store->config.env, MEM_IMAGE);
     struct store_stage *stage = MEM_TRY_NEW(gate, struct store_stage);
     if (!stage || !buf_try_reserve(&stage->position, gate, 1 + LIMIT_KEY_BYTES)) {
         mem_free(stage);
-        return err_set(err, ERR_NO_MEMORY, "no memory for an image");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a replica snapshot");
     } /* a position is that long at most, so advance() needs no memory */
     store_job_init(&stage->job, store);
     stage->job.free = free_job;
@@ -285,15 +286,16 @@ static int write_record(struct store_stage *stage, MDB_cursor *cursor, struct sp
     const struct store_partition *partition = &stage->meta.partition;
     if (partition->bits != 0 &&
         (hash_key(stage->hash_seed, key) ^ partition->prefix) >> (64 - partition->bits) != 0) {
-        return err_set(&stage->err, ERR_CORRUPT, "image with a key of another partition");
+        return err_set(&stage->err, ERR_CORRUPT,
+                       "replica snapshot contains a key of another partition");
     }
     MDB_val key_val = val_of(key), value_val = val_of(value);
     int rc = mdb_cursor_put(cursor, &key_val, &value_val, MDB_APPEND);
     if (rc == MDB_KEYEXIST) {
-        return err_set(&stage->err, ERR_CORRUPT, "image whose keys are not in order");
+        return err_set(&stage->err, ERR_CORRUPT, "replica snapshot has keys that are not in order");
     }
     if (rc != 0) {
-        return lmdb_failed(stage, rc, "writing an image");
+        return lmdb_failed(stage, rc, "writing a replica snapshot");
     }
     stage->meta_after.keys++;
     stage->meta_after.digest += store_record_digest(key, value);
@@ -308,10 +310,10 @@ static int write_session(struct store_stage *stage, MDB_txn *txn, struct span id
     MDB_val key_val = val_of(span_of(packed, sizeof packed)), value_val = val_of(value);
     int rc = mdb_put(txn, stage->sessions_dbi, &key_val, &value_val, MDB_NOOVERWRITE);
     if (rc == MDB_KEYEXIST) {
-        return err_set(&stage->err, ERR_CORRUPT, "image with a session twice");
+        return err_set(&stage->err, ERR_CORRUPT, "replica snapshot contains a duplicate session");
     }
     if (rc != 0) {
-        return lmdb_failed(stage, rc, "writing an image's sessions");
+        return lmdb_failed(stage, rc, "writing a replica snapshot's sessions");
     }
     stage->meta_after.sessions++;
     return 0;
@@ -331,7 +333,7 @@ static int write_state(struct store_stage *stage, MDB_txn *txn, struct span key,
     MDB_val key_val = val_of(span_of(packed, SESSION_KEY_PREFIX_BYTES + key.size)),
             value_val = val_of(value);
     int rc = mdb_put(txn, stage->state_dbi, &key_val, &value_val, 0);
-    return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing an image's state");
+    return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing a replica snapshot's state");
 }
 
 /* The meta record will have it. */
@@ -348,13 +350,13 @@ static int write_items(struct store_stage *stage, MDB_txn *txn, struct store_chu
     MDB_cursor *cursor;
     int rc = mdb_cursor_open(txn, stage->data, &cursor);
     if (rc != 0) {
-        return lmdb_failed(stage, rc, "writing an image");
+        return lmdb_failed(stage, rc, "writing a replica snapshot");
     }
     struct span key, value;
     int code = 0, kind;
     while (code == 0 && (kind = store_chunk_next(chunk, &key, &value)) != 0) {
         if (kind < 0) {
-            code = err_set(&stage->err, kind, "malformed chunk of an image");
+            code = err_set(&stage->err, kind, "malformed chunk of a replica snapshot");
         } else if (kind == STORE_CHUNK_RECORD) {
             code = write_record(stage, cursor, key, value);
         } else if (kind == STORE_CHUNK_SESSION) {
@@ -386,28 +388,30 @@ static int write_chunk(struct store_stage *stage, struct store_chunk *chunk)
     MDB_txn *txn;
     int rc = mdb_txn_begin(stage->lmdb, NULL, 0, &txn);
     if (rc != 0) {
-        return lmdb_failed(stage, rc, "writing an image");
+        return lmdb_failed(stage, rc, "writing a replica snapshot");
     }
     rc = store_identity_write(&stage->identity, txn, stage->meta_dbi);
     rc = rc == 0 ? open_data(stage, txn) : rc;
     int code = rc == 0 ? write_items(stage, txn, chunk)
-                       : lmdb_failed(stage, rc, "making a database for an image");
+                       : lmdb_failed(stage, rc, "making a database for a replica snapshot");
     if (code != 0) {
         mdb_txn_abort(txn);
         return code;
     }
     rc = mdb_txn_commit(txn);
     stage->has_data |= rc == 0;
-    return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing an image");
+    return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing a replica snapshot");
 }
 
 static int check_chunk(struct store_stage *stage, const struct store_chunk *chunk)
 {
     if (chunk->group != stage->name.group || chunk->index != stage->meta.applied) {
-        return err_set(&stage->err, ERR_BAD_REQUEST, "chunk of another image");
+        return err_set(&stage->err, ERR_BAD_REQUEST,
+                       "the chunk belongs to another replica snapshot");
     }
     if (!span_equal(chunk->position, buf_span(&stage->position))) {
-        return err_set(&stage->err, ERR_BAD_REQUEST, "not the chunk that was asked for");
+        return err_set(&stage->err, ERR_BAD_REQUEST,
+                       "received a chunk other than the requested one");
     }
     return 0;
 }
@@ -420,7 +424,8 @@ static void write_work(struct store_job *job)
     stage->meta_after = stage->meta;
     stage->used_bytes = 0;
     if (stage->has_no_room) {
-        stage->status = err_set(&stage->err, ERR_STORE_FULL, "no room in the store for an image");
+        stage->status =
+            err_set(&stage->err, ERR_STORE_FULL, "no space in the store for a replica snapshot");
         return;
     }
     stage->status = store_chunk_unpack(blob_span(stage->chunk), &chunk, &stage->err);
@@ -511,19 +516,19 @@ static int check_totals(struct store_stage *stage, MDB_txn *txn)
     MDB_stat stat;
     int rc = mdb_stat(txn, stage->data, &stat);
     if (rc != 0) {
-        return lmdb_failed(stage, rc, "measuring an image");
+        return lmdb_failed(stage, rc, "measuring a replica snapshot");
     }
     const struct store_totals *totals = &stage->totals;
     stage->meta.bytes = store_stat_bytes(&stat);
     if (stage->meta.keys != totals->keys || stat.ms_entries != totals->keys ||
         stage->meta.sessions != totals->sessions || stage->table->count != totals->sessions) {
         return err_set(&stage->err, ERR_CORRUPT,
-                       "image of %llu keys, %llu sessions, and there should be %llu, %llu",
+                       "replica snapshot has %llu keys and %llu sessions, expected %llu and %llu",
                        (unsigned long long)stat.ms_entries, (unsigned long long)stage->table->count,
                        (unsigned long long)totals->keys, (unsigned long long)totals->sessions);
     }
     if (stage->meta.digest != totals->digest) {
-        return err_set(&stage->err, ERR_CORRUPT, "image whose digest does not match");
+        return err_set(&stage->err, ERR_CORRUPT, "replica snapshot: digest does not match");
     }
     return 0;
 }
@@ -549,7 +554,7 @@ static int swap(struct store_stage *stage, MDB_txn *txn)
     rc = rc == 0 ? store_meta_write(txn, stage->meta_dbi, stage->name.group, stage->name.replica,
                                     &stage->meta_after)
                  : rc;
-    return rc == 0 ? 0 : lmdb_failed(stage, rc, "installing an image");
+    return rc == 0 ? 0 : lmdb_failed(stage, rc, "installing a replica snapshot");
 }
 
 /* On the flush thread. */
@@ -560,7 +565,7 @@ static void install_work(struct store_job *job)
     stage->replaced_bytes = store_measure_database(stage->measurer, stage->replaced);
     int rc = mdb_txn_begin(stage->lmdb, NULL, 0, &txn);
     if (rc != 0) {
-        stage->status = lmdb_failed(stage, rc, "installing an image");
+        stage->status = lmdb_failed(stage, rc, "installing a replica snapshot");
         return;
     }
     stage->table = MEM_TRY_NEW(env_gate(stage->store->config.env, MEM_IMAGE), struct session_table);
@@ -577,12 +582,13 @@ static void install_work(struct store_job *job)
         stage->table->gate = env_gate(stage->store->config.env, MEM_IMAGE);
         stage->status = swap(stage, txn);
     } else {
-        stage->status = err_set(&stage->err, ERR_NO_MEMORY, "no memory for an image's sessions");
+        stage->status =
+            err_set(&stage->err, ERR_NO_MEMORY, "no memory for a replica snapshot's sessions");
     }
     if (stage->status != 0) {
         mdb_txn_abort(txn);
     } else if ((rc = mdb_txn_commit(txn)) != 0) {
-        stage->status = lmdb_failed(stage, rc, "installing an image");
+        stage->status = lmdb_failed(stage, rc, "installing a replica snapshot");
     }
 }
 
@@ -602,7 +608,7 @@ static void install_failed(struct store_stage *stage)
     stage->table = NULL;
     stage->txns = NULL;
     stage->expiries = NULL;
-    LOG_WARN(store->logger, "store: no image installed group=%u replica=%llx: %s",
+    LOG_WARN(store->logger, "store: cannot install replica snapshot group=%u replica=%llx: %s",
              stage->name.group, (unsigned long long)stage->name.replica, stage->err.text);
     struct store_stage told = { .done = stage->done, .ctx = stage->ctx, .err = stage->err };
     int status = stage->status;

@@ -315,7 +315,8 @@ static int64_t walk_entry(struct store_state_walk *walk, struct span key, MDB_va
                    value.mv_size < STATE_HEAD_BYTES;
     int code = is_read ? store_state_check(rest, span_of_val(value), &ignored, err) : 0;
     if (code == 0 && key.size > sizeof walk->last) {
-        code = err_set(err, ERR_CORRUPT, "state of a replica: a key of %zu bytes", key.size);
+        code = err_set(err, ERR_CORRUPT, "state of a replica: invalid key size of %zu bytes",
+                       key.size);
     }
     if (code != 0) {
         return code;
@@ -370,7 +371,8 @@ int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
     return found->count == expected->count && found->digest == expected->digest
                ? 0
                : err_set(err, ERR_CORRUPT,
-                         "state of %llu entries is not the one of %llu that should be there",
+                         "state of a replica: count or digest does not match (found %llu entries, "
+                         "expected %llu)",
                          (unsigned long long)found->count, (unsigned long long)expected->count);
 }
 

@@ -528,7 +528,7 @@ static int apply_settle(struct store_replica *replica, uint64_t index,
     enum txn_verdict verdict;
     struct span rest = command->value;
     if (!txn_settled_next(&rest, &id, &verdict) || (verdict != TXN_FORGOTTEN && rest.size > 0)) {
-        return err_set(err, ERR_CORRUPT, "entry %llu: settles nothing that can be settled",
+        return err_set(err, ERR_CORRUPT, "entry %llu: malformed command to settle a transaction",
                        (unsigned long long)index);
     }
     return verdict == TXN_FORGOTTEN  ? forget(replica, command->value, err)
@@ -699,7 +699,9 @@ static int load_one(struct loading *loading, struct span key, struct span value,
     struct txn_table *table = loading->table;
     if (key.data[0] == STORE_EXPIRY_KIND) {
         int status = store_expiry_load(loading->expiries, value);
-        return status == 0 ? 0 : err_set(err, status, "a key's end: %s", err_info(status)->text);
+        return status == 0
+                   ? 0
+                   : err_set(err, status, "loading a key's expiry: %s", err_info(status)->text);
     }
     if (!store_large_load(table, key)) {
         return refuse_starved(err);
@@ -716,7 +718,7 @@ static int load_one(struct loading *loading, struct span key, struct span value,
     int rc = key.data[0] == KIND_PREPARED   ? load_prepared(loading, &id, value)
              : key.data[0] == KIND_DECISION ? load_decision(table, &id, value)
                                             : 0;
-    return rc == 0 ? 0 : err_set(err, rc, "a stored transaction: %s", err_info(rc)->text);
+    return rc == 0 ? 0 : err_set(err, rc, "loading a stored transaction: %s", err_info(rc)->text);
 }
 
 int store_state_load(MDB_txn *txn, MDB_dbi state, const struct store_name *name,

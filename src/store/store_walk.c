@@ -70,9 +70,7 @@ static bool map_is_sound(const struct store_map *map, MDB_val part)
 
 int store_map_check(const struct store_map *map, MDB_val part, struct err *err)
 {
-    return map_is_sound(map, part)
-               ? 0
-               : err_set(err, ERR_CORRUPT, "a page of LMDB is not what it should be");
+    return map_is_sound(map, part) ? 0 : err_set(err, ERR_CORRUPT, "an LMDB page is damaged");
 }
 
 void store_leaf_prefetch(struct store_leaf *leaf, const struct store_map *map, MDB_val key)
@@ -148,7 +146,7 @@ static int check_end(const struct store_walk *walk, MDB_txn *txn, struct err *er
     }
     return stat.ms_entries == walk->count
                ? 0
-               : err_set(err, ERR_CORRUPT, "%llu keys, and there should be %llu",
+               : err_set(err, ERR_CORRUPT, "found %llu keys, expected %llu",
                          (unsigned long long)walk->count, (unsigned long long)stat.ms_entries);
 }
 

@@ -263,7 +263,7 @@ void conn_send_pieces(struct conn *conn, const struct frame *frame, const struct
                       size_t count)
 {
     if (!conn_try_send_pieces(conn, frame, pieces, count)) {
-        conn_fail(conn, ERR_NO_MEMORY, "no memory for what was to be sent");
+        conn_fail(conn, ERR_NO_MEMORY, "no memory for outgoing data");
     }
 }
 
@@ -285,7 +285,7 @@ uint8_t *conn_extend(struct conn *conn, const struct frame *head, size_t size)
         return NULL;
     }
     if (!conn_reserve(conn, FRAME_HEADER_BYTES + size, 0)) {
-        conn_fail(conn, ERR_NO_MEMORY, "no memory for what was to be sent");
+        conn_fail(conn, ERR_NO_MEMORY, "no memory for outgoing data");
         return NULL;
     }
     if (!has_room) {
@@ -314,7 +314,7 @@ static bool in_reserve(struct conn *conn, size_t more)
     if (buf_try_reserve(&conn->in, env_gate(conn->env, MEM_CONN), more)) {
         return true;
     }
-    conn_fail(conn, ERR_NO_MEMORY, "no memory for what it sends");
+    conn_fail(conn, ERR_NO_MEMORY, "no memory for incoming data");
     return false;
 }
 
@@ -472,7 +472,7 @@ static void raw_close(void *ctx, struct env_conn *raw, int status)
 
     if (conn->is_closing) { /* our doing */
         status = conn->status;
-        reason = conn->reason[0] ? conn->reason : "closed here";
+        reason = conn->reason[0] ? conn->reason : "closed by this side";
     } else if (status == 0 && conn->in.size) {
         status = ERR_CLOSED;
         reason = "closed by the peer in the middle of a frame";

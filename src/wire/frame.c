@@ -103,11 +103,13 @@ static int frame_judge_start(struct span bytes, struct err *err)
         bool is_tls =
             bytes.size > 1 && (bytes.data[0] == 21 || bytes.data[0] == 22) && bytes.data[1] == 3;
         return err_set(err, ERR_PROTOCOL, "%s",
-                       is_tls ? "it speaks TLS, and this side plain text"
-                              : "this is not Cairn's protocol");
+                       is_tls
+                           ? "the peer uses TLS, but this side uses plain text"
+                           : "the peer does not use Cairn's protocol; check the address and port");
     }
     if (bytes.size > AT_VERSION && bytes.data[AT_VERSION] != FRAME_VERSION) {
-        return err_set(err, ERR_PROTOCOL_VERSION, "frame version %u; known is %u",
+        return err_set(err, ERR_PROTOCOL_VERSION,
+                       "unsupported frame version %u; this side supports version %u",
                        bytes.data[AT_VERSION], FRAME_VERSION);
     }
     return 0;
@@ -126,12 +128,12 @@ static int frame_judge_header(const uint8_t *head, struct err *err)
         return err_set(err, ERR_PROTOCOL, "unknown frame type %u", head[AT_TYPE]);
     }
     if (head[AT_ZERO] || get_u32(head + AT_PRINCIPAL) || (int32_t)get_u32(head + AT_STATUS) > 0) {
-        return err_set(err, ERR_PROTOCOL, "a frame's header has a field that can't be");
+        return err_set(err, ERR_PROTOCOL, "a frame's header has an invalid field");
     }
     if (message_bytes > LIMIT_MESSAGE_BYTES ||
         FRAME_HEADER_BYTES + message_bytes + payload_bytes > LIMIT_FRAME_BYTES) {
         return err_set(err, ERR_FRAME_TOO_LARGE,
-                       "a frame with %llu bytes of message and %llu of payload",
+                       "frame too large: %llu bytes of message and %llu bytes of payload",
                        (unsigned long long)message_bytes, (unsigned long long)payload_bytes);
     }
     return 0;

@@ -60,7 +60,7 @@ static int no_password(char *out, int size, int is_writing, void *arg)
 static const char *last_reason(void)
 {
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());
-    return reason ? reason : "not understood";
+    return reason ? reason : "unknown OpenSSL error";
 }
 
 static BIO *bio_of(struct span text)
@@ -95,7 +95,7 @@ static int load_authorities(SSL_CTX *context, struct span text, struct err *err)
     is_good = is_good && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
     BIO_free(bio);
     if (!count && is_good) {
-        return err_set(err, ERR_USAGE, "no certificate of an authority in it");
+        return err_set(err, ERR_USAGE, "the file contains no CA certificate in PEM format");
     }
     return is_good ? 0 : err_set(err, ERR_USAGE, "certificate %d: %s", count + 1, last_reason());
 }
@@ -115,9 +115,11 @@ static int load_certificate(struct tls *tls, struct span text, struct err *err)
     }
     int status = 0;
     if (!SSL_CTX_get0_certificate(tls->context)) {
-        status = err_set(err, ERR_USAGE, "no certificate in it: %s", last_reason());
+        status =
+            err_set(err, ERR_USAGE, "the file contains no usable certificate: %s", last_reason());
     } else if (!is_good || ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
-        status = err_set(err, ERR_USAGE, "a certificate behind the first: %s", last_reason());
+        status =
+            err_set(err, ERR_USAGE, "cannot load an intermediate certificate: %s", last_reason());
     }
     BIO_free(bio);
     return status;
@@ -173,11 +175,13 @@ static int load_key(SSL_CTX *context, struct span text, struct err *err)
     int status = 0;
 
     if (!key) {
-        status = err_set(err, ERR_USAGE, "%s",
-                         has_password ? "the key is behind a password; `openssl pkey` takes it off"
-                                      : "no private key in it");
+        status = err_set(
+            err, ERR_USAGE, "%s",
+            has_password
+                ? "the key is protected by a password; remove the password with `openssl pkey`"
+                : "the file contains no private key in PEM format");
     } else if (!SSL_CTX_use_PrivateKey(context, key) || !SSL_CTX_check_private_key(context)) {
-        status = err_set(err, ERR_USAGE, "it is not the key of the certificate");
+        status = err_set(err, ERR_USAGE, "the private key does not match the certificate");
     }
     EVP_PKEY_free(key);
     BIO_free(bio);
@@ -319,12 +323,12 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
     case X509_V_ERR_CERT_HAS_EXPIRED:
     case X509_V_ERR_CERT_NOT_YET_VALID:
         format_end(certificate, verdict == X509_V_ERR_CERT_HAS_EXPIRED, text);
-        return err_set(err, ERR_TLS, "its certificate %s", text);
+        return err_set(err, ERR_TLS, "the peer's certificate %s", text);
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
         tls_certificate_list_hosts(certificate, text);
-        return err_set(err, ERR_TLS, "its certificate is not for %.80s but for %s", session->host,
-                       text);
+        return err_set(err, ERR_TLS, "the peer's certificate is not for %.80s but for %s",
+                       session->host, text);
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
@@ -332,14 +336,14 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
     case X509_V_ERR_CERT_SIGNATURE_FAILURE:
         return err_set(err, ERR_TLS,
-                       "its certificate was signed by an unknown authority: none in --tls-ca");
+                       "the peer's certificate was signed by an unknown CA (not in --tls-ca)");
     case X509_V_ERR_CERT_REVOKED:
-        return err_set(err, ERR_TLS, "its certificate is revoked");
+        return err_set(err, ERR_TLS, "the peer's certificate is revoked");
     case X509_V_ERR_INVALID_PURPOSE:
-        return err_set(err, ERR_TLS, "its certificate is not one for %s",
+        return err_set(err, ERR_TLS, "the peer's certificate is not valid for %s",
                        session->is_client ? "servers" : "clients");
     default:
-        return err_set(err, ERR_TLS, "its certificate is refused: %s",
+        return err_set(err, ERR_TLS, "the peer's certificate is invalid: %s",
                        X509_verify_cert_error_string(verdict));
     }
 }
@@ -368,19 +372,19 @@ static const char *refusal_text(int reason)
 {
     switch (reason) {
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
-        return "it asks for a certificate: --tls-cert, --tls-key";
+        return "the peer requires a client certificate; pass --tls-cert and --tls-key";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
-        return "it refuses this side's certificate: expired, or not valid yet";
+        return "the peer refuses this side's certificate: expired, or not valid yet";
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-        return "it refuses this side's certificate: unknown authority";
+        return "the peer refuses this side's certificate: unknown CA";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
-        return "it refuses this side's certificate: revoked";
+        return "the peer refuses this side's certificate: revoked";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
-        return "it refuses this side's certificate";
+        return "the peer refuses this side's certificate";
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
-        return "it speaks plain text, or no TLS 1.3";
+        return "the peer uses plain text, or does not support TLS 1.3";
     default:
         return NULL;
     }
@@ -397,9 +401,9 @@ static int session_fail(struct tls_session *session, struct err *err)
     if (session->complaint.code) {
         status = err_set(err, session->complaint.code, "%s", session->complaint.text);
     } else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
-        status = err_set(err, ERR_TLS, "it shows no certificate");
+        status = err_set(err, ERR_TLS, "the peer sent no certificate");
     } else if (reason == SSL_R_UNSUPPORTED_PROTOCOL) {
-        status = err_set(err, ERR_TLS, "it speaks a TLS older than 1.3");
+        status = err_set(err, ERR_TLS, "the peer uses a TLS version older than 1.3");
     } else {
         status = err_set(err, ERR_TLS, "%s", text ? text : last_reason());
     }
@@ -499,13 +503,14 @@ static int run_check(enum node_check check, const struct tls *tls, const char *a
     case SERVER_USE:
         return tls_certificate_permits_server(certificate)
                    ? 0
-                   : err_set(err, ERR_USAGE, "the certificate does not permit the server use");
+                   : err_set(err, ERR_USAGE,
+                             "the certificate does not permit server authentication (serverAuth)");
     case CLIENT_USE:
         return tls_certificate_permits_client(certificate)
                    ? 0
                    : err_set(err, ERR_USAGE,
-                             "the certificate does not permit the client use, which a node needs "
-                             "to call other nodes");
+                             "the certificate does not permit client authentication (clientAuth), "
+                             "which a node needs to connect to other nodes");
     case HOST:
         return check_host(certificate, address, err);
     default:
@@ -657,7 +662,8 @@ int tls_verify_again(struct tls_session *session, const struct tls *tls, uint64_
 
     CHECK(session->is_open);
     if (own_us <= wall_us) {
-        return err_set(err, ERR_TLS, "the certificate with which this side opened it has expired");
+        return err_set(err, ERR_TLS,
+                       "the certificate with which this side opened the connection has expired");
     }
     if (!certificate) {
         return 0;
@@ -665,7 +671,7 @@ int tls_verify_again(struct tls_session *session, const struct tls *tls, uint64_
     X509_STORE_CTX *result =
         verify(tls, certificate, SSL_get_peer_cert_chain(session->ssl), wall_us);
     if (!result) {
-        return err_set(err, ERR_TLS, "no memory to verify its certificate");
+        return err_set(err, ERR_TLS, "no memory to verify the peer's certificate");
     }
     int verdict = X509_STORE_CTX_get_error(result), status = 0;
     if (verdict == X509_V_OK) {
@@ -701,7 +707,7 @@ static int judge_beginning(struct tls_session *session, uint8_t first, struct er
     if (buf_try_reserve(&session->out, session->gate, sizeof alert)) {
         buf_append(&session->out, alert, sizeof alert);
     }
-    return err_set(err, ERR_TLS, "it speaks plain text, and this side TLS");
+    return err_set(err, ERR_TLS, "the peer uses plain text, but this side uses TLS");
 }
 
 /* 1: done, 0: more bytes are needed, or what is wrong. */
@@ -727,7 +733,7 @@ static int read_records(struct tls_session *session, struct buf *plain, struct e
 
     if (!buf_try_reserve(plain, session->gate, most)) {
         session->has_failed = true;
-        return err_set(err, ERR_NO_MEMORY, "no memory for what it sends");
+        return err_set(err, ERR_NO_MEMORY, "no memory for incoming data");
     }
     for (;;) {
         size_t room = plain->capacity - plain->size, got;
@@ -748,7 +754,7 @@ int tls_receive(struct tls_session *session, struct span bytes, struct buf *plai
     int status = 0;
 
     if (session->has_failed) {
-        return err_set(err, ERR_TLS, "the session has failed before");
+        return err_set(err, ERR_TLS, "the TLS session has already failed");
     }
     if (bytes.size && !session->has_begun) {
         status = judge_beginning(session, bytes.data[0], err);
@@ -761,7 +767,7 @@ int tls_receive(struct tls_session *session, struct span bytes, struct buf *plai
         CHECK(bytes.size <= INT32_MAX);
         if (BIO_write(session->from_net, bytes.data, (int)bytes.size) != (int)bytes.size) {
             session->has_failed = true;
-            return err_set(err, ERR_NO_MEMORY, "no memory for what it sends");
+            return err_set(err, ERR_NO_MEMORY, "no memory for incoming data");
         }
     }
     status = session->is_open ? 1 : handshake(session, err);
@@ -770,7 +776,7 @@ int tls_receive(struct tls_session *session, struct span bytes, struct buf *plai
     }
     ERR_clear_error();
     if (!take_out(session) && status >= 0) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for what is to be sent");
+        return err_set(err, ERR_NO_MEMORY, "no memory for outgoing data");
     }
     return status < 0 ? status : 0;
 }
@@ -779,7 +785,7 @@ int tls_send(struct tls_session *session, struct span plain, struct err *err)
 {
     CHECK(session->is_open);
     if (session->has_failed) {
-        return err_set(err, ERR_TLS, "the session has failed before");
+        return err_set(err, ERR_TLS, "the TLS session has already failed");
     }
     ERR_clear_error();
     for (size_t done = 0, more; done < plain.size; done += more) {
@@ -789,7 +795,7 @@ int tls_send(struct tls_session *session, struct span plain, struct err *err)
             return session_fail(session, err);
         }
         if (!take_out(session)) {
-            return err_set(err, ERR_NO_MEMORY, "no memory for what is to be sent");
+            return err_set(err, ERR_NO_MEMORY, "no memory for outgoing data");
         }
     }
     return 0;

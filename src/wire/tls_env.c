@@ -219,7 +219,7 @@ static int write_tls(struct env_conn *shown, const struct span *parts, size_t co
             mem_try_grow(gate, &conn->parts, conn->part_capacity, count, sizeof *conn->parts);
         if (!capacity) {
             struct err err;
-            err_set(&err, ERR_NO_MEMORY, "no memory for what is to be sent");
+            err_set(&err, ERR_NO_MEMORY, "no memory for outgoing data");
             conn_fail(conn, &err);
             return ERR_CLOSED;
         }
@@ -298,16 +298,17 @@ static int check_trust(struct tls_conn *conn, uint64_t wall_us, struct err *err)
     }
     conn->authorities_hash = tls_authorities_hash(tls);
     if (tls_other_side(conn->session) && !update_identity(conn)) {
-        return err_set(err, ERR_TLS, "no memory to check its certificate");
+        return err_set(err, ERR_TLS, "no memory to check the peer's certificate");
     }
     bool is_first = conn->trust_version == 0;
     conn->opened_revoked = identity->is_revoked &&
                            (is_first ? may_open_revoked(conn, identity) : conn->opened_revoked);
     if (identity->is_revoked && !conn->opened_revoked) {
-        return err_set(err, ERR_TLS, "its certificate is revoked");
+        return err_set(err, ERR_TLS, "the peer's certificate is revoked");
     }
     if (conn->was_node && !identity->is_node) {
-        return err_set(err, ERR_TLS, "its certificate is no longer for the host of a member");
+        return err_set(err, ERR_TLS,
+                       "the peer's certificate is no longer for the host of a member");
     }
     conn->trust_version = conn->env->trust_version;
     return 0;
@@ -423,7 +424,7 @@ static void below_close(void *ctx, struct env_conn *below, int status)
     bool is_cut = conn->session && !tls_is_open(conn->session) && !conn->is_closing;
 
     if (is_cut && conn->host[0]) {
-        conn_tell(conn, "closed during the handshake: perhaps it speaks plain text");
+        conn_tell(conn, "closed during the handshake; the peer may be using plain text");
     }
     conn->is_closing = true;
     if (conn->events) {

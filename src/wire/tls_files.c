@@ -60,7 +60,9 @@ static int read_file(struct env *env, const char *path, struct buf *out, struct 
     }
     status = env_file_size(env, file, &size, err);
     if (!status && size > TLS_FILE_BYTES) {
-        status = err_set(err, ERR_USAGE, "%.120s is too large for certificates", path);
+        status =
+            err_set(err, ERR_USAGE,
+                    "%.120s is too large for a certificate or key file (the limit is 1 MiB)", path);
     }
     if (!status && size) {
         status = env_file_read(env, file, 0, buf_reserve(out, size), size, &got, err);
@@ -146,8 +148,8 @@ static void read_work(struct env_job *job)
 static void refuse_texts(struct tls_files *files, uint64_t hash, const struct err *err)
 {
     if ((files->is_asked || hash == files->refused_hash) && hash != files->told_hash) {
-        LOG_WARN(files->logger, "%s; the certificate that was read before stays in use (%s)",
-                 err->text, err_info(err->code)->name);
+        LOG_WARN(files->logger, "%s; the previous certificate stays in use (%s)", err->text,
+                 err_info(err->code)->name);
         files->told_hash = hash;
     }
     files->refused_hash = hash;

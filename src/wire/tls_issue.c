@@ -16,7 +16,8 @@ enum { SERIAL_BITS = 127, NAME_BYTES = 64 /* X.520: ub-common-name */ };
 static int fail(struct err *err, const char *what)
 {
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());
-    int status = err_set(err, ERR_FAILED, "%s: %s", what, reason ? reason : "OpenSSL refuses");
+    int status =
+        err_set(err, ERR_FAILED, "%s: %s", what, reason ? reason : "unknown OpenSSL error");
     ERR_clear_error();
     return status;
 }
@@ -141,7 +142,8 @@ static int read_signer(const struct tls_signer *signer, X509 **cert, EVP_PKEY **
     ERR_clear_error();
     if (!*cert || !*key || !X509_check_private_key(*cert, *key) || X509_check_ca(*cert) != 1) {
         ERR_clear_error();
-        return err_set(err, ERR_USAGE, "the authority's files hold no authority and its key");
+        return err_set(err, ERR_USAGE,
+                       "the CA files do not contain a CA certificate and its matching private key");
     }
     return 0;
 }
@@ -156,21 +158,24 @@ int tls_issue(const struct tls_wish *wish, const struct tls_signer *signer, stru
 
     ERR_clear_error();
     if (!wish->name[0] || strlen(wish->name) > NAME_BYTES) {
-        status = err_set(err, ERR_USAGE, "a certificate's name has 1 to %d bytes", NAME_BYTES);
+        status =
+            err_set(err, ERR_USAGE, "a certificate's name must have 1 to %d bytes", NAME_BYTES);
     } else if (wish->hosts && !names) {
-        status = err_set(err, ERR_USAGE, "\"%.80s\" is no list of hosts", wish->hosts);
+        status = err_set(err, ERR_USAGE,
+                         "\"%.80s\" is not a comma-separated list of host names or IP addresses",
+                         wish->hosts);
     } else {
         status = read_signer(signer, &signer_cert, &signer_key, err);
     }
     if (!status && !(made_key = EVP_EC_gen("P-256"))) {
-        status = fail(err, "make a key");
+        status = fail(err, "cannot generate a key");
     }
     if (!status) {
         made = X509_new();
         if (!made || !fill(made, signer_cert ? signer_cert : made, made_key, wish, names) ||
             !X509_sign(made, signer_key ? signer_key : made_key, EVP_sha256()) ||
             !write_out(made, made_key, cert, key)) {
-            status = fail(err, "make a certificate");
+            status = fail(err, "cannot create a certificate");
         }
     }
     X509_free(made);
