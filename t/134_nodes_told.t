@@ -78,7 +78,7 @@ $cluster->kill9($_) for 2, 3;
 ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2, n3'), 'the log says that the majority is gone, and who is missing');
 ok(wait_for_line(1, 'event=primaries now=0 before='), 'and that n1 leads nothing any more');
 ($exit, $out, $err) = $cluster->cairn('--timeout', '1s', 'put', 'a', '3');
-like($err, qr/no majority of this key's replicas is within reach: n[23], n[23] don't answer/, 'a client is told the same');
+like($err, qr/a majority of the partition's replicas is unreachable: n[23], n[23] do not respond/, 'a client is told the same');
 $cluster->start(2);
 ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') > $earlier }, 20) }, 'and when it is back');
 is(count_lines(1, 'majority_lost'), $earlier + 1, 'each once') or diag $cluster->log_text(1);

@@ -160,7 +160,7 @@ for my $sleeper (1, 2) {
     my $err;
     ($exit, $out, $err) = through(1, '--timeout', '1s', '--consistency', 'stale', '--max-staleness', '1s', 'get', $key);
     is($exit, 5, 'and not beyond its bound');
-    like($err, qr/\d+ ms stale, 1000 ms were allowed.*ERR_UNAVAILABLE/, 'with a word why');
+    like($err, qr/\d+ ms stale \(the limit is 1000 ms\).*ERR_UNAVAILABLE/, 'with a word why');
     ($exit) = through(1, '--consistency', 'stale', '--max-staleness', '10m', 'get', $key);
     is($exit, 0, 'within it, it answers');
     $cluster->start($_) for 2, 3;

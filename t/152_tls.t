@@ -106,15 +106,15 @@ subtest 'who is refused hears why' => sub {
         is("$exit$out", 5, $what);
         like($err, $why, 'and why');
     };
-    $is_refused->('plain text', qr/it speaks TLS, and this side plain text/);
-    $is_refused->('no certificate', qr/it asks for a certificate: --tls-cert/, '--tls-ca', "$pki/ca.crt");
-    $is_refused->('an expired one', qr/it refuses this side's certificate: expired/, files('old'));
-    $is_refused->('one of a stranger', qr/it refuses this side's certificate/, '--tls-ca', "$pki/ca.crt", (files('eve', "$pki/strange"))[2 .. 5]);
-    $is_refused->('a cluster that a stranger does not know', qr/signed by an unknown authority/, files('eve', "$pki/strange"));
+    $is_refused->('plain text', qr/the peer uses TLS, but this side uses plain text/);
+    $is_refused->('no certificate', qr/the peer requires a client certificate; pass --tls-cert/, '--tls-ca', "$pki/ca.crt");
+    $is_refused->('an expired one', qr/the peer refuses this side's certificate: expired/, files('old'));
+    $is_refused->('one of a stranger', qr/the peer refuses this side's certificate/, '--tls-ca', "$pki/ca.crt", (files('eve', "$pki/strange"))[2 .. 5]);
+    $is_refused->('a cluster that a stranger does not know', qr/signed by an unknown CA/, files('eve', "$pki/strange"));
     (my $localhost = $cluster->endpoints) =~ s/127\.0\.0\.1/localhost/g;
     my ($exit, undef, $err) = run_command([bin('cairn'), @alice, @short, '--endpoints', $localhost, 'get', 'users/42']);
     is($exit, 5, 'a name that the certificate lacks');
-    like($err, qr/its certificate is not for localhost but for 127\.0\.0\.1/, 'with those it has');
+    like($err, qr/the peer's certificate is not for localhost but for 127\.0\.0\.1/, 'with those it has');
     ($exit, undef, $err) = $cluster->cairn('--tls-ca', "$pki/none", 'get', 'a');
     is($exit, 2, 'a file that is not there');
     like($err, qr{tls-ca: $pki/none: No such file}, 'is named');
@@ -126,7 +126,7 @@ subtest 'who is refused hears why' => sub {
     like($err, qr/during the TLS handshake: perhaps it speaks plain text/, 'is recognised');
     my $log = join '', map { $cluster->log_text($_) } $cluster->nodes;
     like($log, qr/warn node=n\d tls from=127\.0\.0\.1 no connection: $_/, "a node's log says: $_")
-        for 'it speaks plain text', 'it shows no certificate', 'its certificate expired on', 'its certificate was signed by an unknown authority';
+        for 'the peer uses plain text', 'the peer sent no certificate', "the peer's certificate expired on", "the peer's certificate was signed by an unknown CA";
 };
 
 subtest 'certificates are replaced while all runs' => sub {
@@ -150,7 +150,7 @@ subtest 'certificates are replaced while all runs' => sub {
     rename "$pki/node.crt", "$pki/good.crt";
     rename "$pki/node.crt.new", "$pki/node.crt";
     $cluster->signal(1, 'HUP');
-    wait_until('n1 to complain', sub { $cluster->log_text(1) =~ /tls-cert: no certificate in it.*stays in use/ });
+    wait_until('n1 to complain', sub { $cluster->log_text(1) =~ /tls-cert: the file contains no usable certificate.*stays in use/ });
     is((alice('get', 'users/42'))[1], 'Ada', 'nonsense leaves the old one in use');
     rename "$pki/good.crt", "$pki/node.crt";
 };

@@ -178,7 +178,7 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the line that openssl prints');
     like(states(), qr/ alice:revoked :revoked$/, 'is listed');
     ok(ends($stream), 'ends an HTTP stream');
-    ok(logs(2, qr/connection closed: its certificate is revoked/), 'and the connection of a watch');
+    ok(logs(2, qr/connection closed: the peer's certificate is revoked/), 'and the connection of a watch');
     is(http_status('alice'), '000', 'HTTP refuses the handshake');
     $cluster->start(3, files('n3'));
     $cluster->wait_back(3);
@@ -244,7 +244,7 @@ subtest 'connections end with their trust' => sub {
     ok(ends($stream), 'its stream ends');
     sign('brief', until => time + 4);
     spawn("$pki/brief.out", curl('brief', '/v1/watch?prefix=open/'));
-    ok(logs(1, qr/connection closed: its certificate expired on/), 'a certificate expires during a stream');
+    ok(logs(1, qr/connection closed: the peer's certificate expired on/), 'a certificate expires during a stream');
 };
 
 subtest 'a reload keeps the certificate that works' => sub {
@@ -255,7 +255,7 @@ subtest 'a reload keeps the certificate that works' => sub {
     my %why = (
         web              => "is not for this node's host 127.0.0.1 but for www.example",
         'second/foreign' => 'is not issued by a CA in tls-ca',
-        client_use       => 'does not permit the server use',
+        client_use       => 'does not permit server authentication (serverAuth)',
         outsider         => 'is revoked',
     );
     for my $name (sort keys %why) {

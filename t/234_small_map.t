@@ -47,7 +47,7 @@ for my $n (1 .. 64) {
 }
 is($failed, 0, 'small writes to all partitions succeed meanwhile');
 wait_until('n3 to flush its part of them', sub { counter($cluster, 3, 'store_flushes') > $flushes });
-unlike($cluster->log_text(3), qr/no room for a flush/, 'flushes have room');
+unlike($cluster->log_text(3), qr/no space for a flush/, 'flushes have room');
 
 is($cluster->stop(3), 0, 'n3 stops');
 $cluster->start(3);

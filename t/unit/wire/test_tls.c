@@ -293,12 +293,12 @@ static void names_and_numbers_are_compared(void **state)
     assert_talk(fixture->client_tls, "db.example", fixture->node_tls, NULL, NULL);
     assert_talk(fixture->client_tls, "DB.example", fixture->node_tls, NULL, NULL);
     assert_talk(fixture->client_tls, "127.0.0.2", fixture->node_tls,
-                "its certificate is not for 127.0.0.2 but for 127.0.0.1, ::1, db.example",
-                "it refuses this side's certificate");
+                "the peer's certificate is not for 127.0.0.2 but for 127.0.0.1, ::1, db.example",
+                "the peer refuses this side's certificate");
     assert_talk(fixture->client_tls, "other.example", fixture->node_tls,
-                "not for other.example but for", "it refuses this side's certificate");
-    assert_talk(fixture->client_tls, "127.0.0.1", fixture->client_tls, "not one for servers",
-                "it refuses this side's certificate");
+                "not for other.example but for", "the peer refuses this side's certificate");
+    assert_talk(fixture->client_tls, "127.0.0.1", fixture->client_tls, "not valid for servers",
+                "the peer refuses this side's certificate");
 }
 
 static void certificates_have_their_time(void **state)
@@ -312,12 +312,13 @@ static void certificates_have_their_time(void **state)
     struct tls *early_tls = tls_of(&fixture->authority, &early);
 
     assert_talk(fixture->client_tls, "127.0.0.1", old_tls,
-                "its certificate expired on 2030-03-17 17:46 UTC",
-                "it refuses this side's certificate: expired");
+                "the peer's certificate expired on 2030-03-17 17:46 UTC",
+                "the peer refuses this side's certificate: expired");
     assert_talk(fixture->client_tls, "127.0.0.1", early_tls, "is valid only from 2030-03-17",
-                "it refuses this side's certificate");
+                "the peer refuses this side's certificate");
     assert_talk(old_tls, "127.0.0.1", fixture->node_tls,
-                "it refuses this side's certificate: expired", "its certificate expired on");
+                "the peer refuses this side's certificate: expired",
+                "the peer's certificate expired on");
     assert_true(tls_expires_us(old_tls) == now_us - second_us);
     tls_free(old_tls);
     tls_free(early_tls);
@@ -334,11 +335,11 @@ static void strangers_are_refused(void **state)
     struct tls *client = tls_of(&fixture->authority, &strange);
     struct tls *nobody = tls_of(&fixture->authority, NULL);
 
-    assert_talk(fixture->client_tls, "127.0.0.1", node, "unknown authority", "unknown authority");
-    assert_talk(client, "127.0.0.1", fixture->node_tls, "it refuses this side's certificate",
-                "unknown authority");
-    assert_talk(nobody, "127.0.0.1", fixture->node_tls, "it asks for a certificate",
-                "it shows no certificate");
+    assert_talk(fixture->client_tls, "127.0.0.1", node, "unknown CA", "unknown CA");
+    assert_talk(client, "127.0.0.1", fixture->node_tls, "the peer refuses this side's certificate",
+                "unknown CA");
+    assert_talk(nobody, "127.0.0.1", fixture->node_tls, "the peer requires a client certificate",
+                "the peer sent no certificate");
     tls_free(node);
     tls_free(client);
     tls_free(nobody);
@@ -382,16 +383,16 @@ static void wrong_files_are_named(void **state)
     struct span cert = buf_span(&fixture->node.cert), key = buf_span(&fixture->node.key);
     struct span none = span_of(NULL, 0), text = span_of_string("not a certificate\n");
 
-    assert_material(none, cert, key, "tls-ca: no certificate");
-    assert_material(text, cert, key, "tls-ca: no certificate");
+    assert_material(none, cert, key, "tls-ca: the file contains no CA certificate");
+    assert_material(text, cert, key, "tls-ca: the file contains no CA certificate");
     assert_material(span_of(ca.data, ca.size / 2), cert, key, "tls-ca: ");
-    assert_material(ca, text, key, "tls-cert: no certificate");
-    assert_material(ca, key, key, "tls-cert: no certificate");
-    assert_material(ca, none, key, "tls-cert: no certificate");
-    assert_material(ca, cert, none, "tls-key: no private key");
-    assert_material(ca, cert, cert, "tls-key: no private key");
+    assert_material(ca, text, key, "tls-cert: the file contains no usable certificate");
+    assert_material(ca, key, key, "tls-cert: the file contains no usable certificate");
+    assert_material(ca, none, key, "tls-cert: the file contains no usable certificate");
+    assert_material(ca, cert, none, "tls-key: the file contains no private key");
+    assert_material(ca, cert, cert, "tls-key: the file contains no private key");
     assert_material(ca, cert, buf_span(&fixture->client.key),
-                    "tls-key: it is not the key of the certificate");
+                    "tls-key: the private key does not match the certificate");
 }
 
 static void authorities_sign_only_what_can_be(void **state)
