@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 enum {
-    TELL_US = 1000 * 1000,
+    LOG_INTERVAL_US = 1000 * 1000,
     KEY_TEXT_BYTES = (ACCESS_TEXT_BYTES - 4) / 4, /* each may take four */
 };
 
@@ -45,7 +45,7 @@ static int find_anonymous(const struct rights *rights, struct principal *princip
 }
 
 /* By token, else by certificate, else as who shows nothing. */
-static int find_shown(const struct access *access, struct principal *principal)
+static int find_by_credentials(const struct access *access, struct principal *principal)
 {
     const struct rights *rights = access->rights;
     if (principal->has_token) {
@@ -73,24 +73,25 @@ static int find_shown(const struct access *access, struct principal *principal)
 
 static int find(const struct access *access, struct principal *principal)
 {
-    int status = find_shown(access, principal);
-    const struct rights_user *shown = principal->user;
+    int status = find_by_credentials(access, principal);
+    const struct rights_user *authenticated = principal->user;
     const char *wanted = principal->wanted;
-    if (status == 0 && !access->rights && (!shown || wanted[0] != 0)) {
+    if (status == 0 && !access->rights && (!authenticated || wanted[0] != 0)) {
         return refuse(principal, ERR_UNAVAILABLE,
                       "this node has not received the list of users yet; retry shortly");
     }
-    if (status != 0 || wanted[0] == 0 || strcmp(wanted, shown->name) == 0) {
+    if (status != 0 || wanted[0] == 0 || strcmp(wanted, authenticated->name) == 0) {
         return status;
     }
-    if (!shown->is_admin) {
+    if (!authenticated->is_admin) {
         return refuse(principal, ERR_DENIED,
                       "the token or certificate belongs to another user; only an administrator may "
                       "act as a different user");
     }
     principal->user = rights_find_name(access->rights, wanted);
     if (!principal->user &&
-        shown == &node_admin) { /* a door asks for who showed it a certificate, or nothing */
+        authenticated ==
+            &node_admin) { /* a door asks for who showed it a certificate, or nothing */
         return find_anonymous(access->rights, principal, NULL);
     }
     return principal->user
@@ -124,22 +125,22 @@ const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
     return out;
 }
 
-void access_tell(struct access *access, struct env *env, struct logger *logger,
-                 const struct principal *principal, const struct access_refusal *refusal)
+void access_log_refusal(struct access *access, struct env *env, struct logger *logger,
+                        const struct principal *principal, const struct access_refusal *refusal)
 {
     uint64_t now_us = env_now_us(env);
     char key[ACCESS_TEXT_BYTES], name[ACCESS_TEXT_BYTES];
-    if (access->told_us != 0 && now_us - access->told_us < TELL_US) {
-        access->untold++;
+    if (access->logged_us != 0 && now_us - access->logged_us < LOG_INTERVAL_US) {
+        access->suppressed++;
         return;
     }
-    const char *who = principal->user        ? principal->user->name
-                      : principal->has_token ? "?token"
-                                             : principal->certificate;
+    const char *user_name = principal->user        ? principal->user->name
+                            : principal->has_token ? "?token"
+                                                   : principal->certificate;
     LOG_WARN(logger, "event=denied user=\"%s\" what=%s key=\"%s\" from=%s more=%llu (%s)",
-             access_escape(span_of_string(who), name), refusal->what, access_escape(refusal->key, key),
-             principal->from ? principal->from : "?", (unsigned long long)access->untold,
-             err_info(refusal->status)->name);
-    access->told_us = now_us;
-    access->untold = 0;
+             access_escape(span_of_string(user_name), name), refusal->what,
+             access_escape(refusal->key, key), principal->from ? principal->from : "?",
+             (unsigned long long)access->suppressed, err_info(refusal->status)->name);
+    access->logged_us = now_us;
+    access->suppressed = 0;
 }

@@ -18,7 +18,7 @@ struct access {
     bool is_on;            /* there are users */
     bool has_local_token;  /* whoever shows the token with this hash is an administrator, at this node */
     uint8_t local_token[RIGHTS_HASH_BYTES];
-    uint64_t told_us, untold; /* when a refusal was logged last, and how many weren't since */
+    uint64_t logged_us, suppressed; /* when a refusal was logged last, and how many weren't since */
 };
 
 /* Who speaks on a connection: what was shown, and what follows from it. */
@@ -53,6 +53,6 @@ struct access_refusal {
     struct span key;  /* that it was about; size 0: none */
     int status;
 };
-void access_tell(struct access *access, struct env *env, struct logger *logger, const struct principal *principal, const struct access_refusal *refusal);
+void access_log_refusal(struct access *access, struct env *env, struct logger *logger, const struct principal *principal, const struct access_refusal *refusal);
 
 #endif

@@ -58,8 +58,8 @@ static int add_odd(struct counting *counting, struct span key, const struct reco
 
 static struct store_view view_of(const struct count_page *page, const struct store_replica *replica)
 {
-    return page->moment ? store_snapshot_view(page->moment, replica)
-                        : store_replica_view(replica, page->hidden_us);
+    return page->store_snapshot ? store_snapshot_view(page->store_snapshot, replica)
+                                : store_replica_view(replica, page->hidden_us);
 }
 
 static void move_bound(struct counting *counting, struct span bound)
@@ -77,15 +77,15 @@ static int walk_replica(struct counting *counting, struct store_replica *replica
 {
     struct count_page *page = counting->page;
     struct store_cursor *cursor;
-    int status = page->moment
-                     ? store_snapshot_cursor(page->moment, replica, page->from, counting->bound,
-                                             false, &cursor, err)
+    int status = page->store_snapshot
+                     ? store_snapshot_cursor(page->store_snapshot, replica, page->from,
+                                             counting->bound, false, &cursor, err)
                      : store_cursor_open(replica, page->from, counting->bound, false, &cursor, err);
     if (status < 0) {
         return status;
     }
     store_cursor_keys_only(cursor);
-    store_cursor_hide_due(cursor, page->moment ? 0 : page->hidden_us);
+    store_cursor_hide_due(cursor, page->store_snapshot ? 0 : page->hidden_us);
     uint64_t most = counting->has_bound ? counting->share * 4 : counting->share;
     struct span key, share_end = { 0 };
     struct record record;
@@ -157,7 +157,7 @@ static int pack_odd(struct request *request, struct counting *counting, struct b
 }
 
 /* The memo's bound is copied: others may push the memo out before the page is sent. */
-static void recall(struct request *request, struct counting *counting, size_t replica_count)
+static void load_memo(struct request *request, struct counting *counting, size_t replica_count)
 {
     const struct count_page *page = counting->page;
     struct count_question question = { page->from, page->to,
@@ -192,7 +192,7 @@ int count_page_make(struct request *request, struct count_page *count,
     if (!counting.odd) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
-    recall(request, &counting, replica_count);
+    load_memo(request, &counting, replica_count);
     count->counted = count->counted_bytes = 0;
     for (size_t i = 0; i < replica_count; i++) {
         bool had_bound = counting.has_bound;

@@ -16,7 +16,7 @@ struct count_page {
     size_t shape_from;    /* what the shape is of begins here in each key */
     uint64_t limit;       /* keys to look at, about */
     uint64_t hidden_us; /* keys whose end has come by then are left out, see store_cursor_hide_due; 0: they were waited for */
-    struct store_snapshot *moment; /* what they were then; NULL: what they are */
+    struct store_snapshot *store_snapshot; /* what they were then; NULL: what they are */
     /* The answer. */
     uint64_t counted, counted_bytes; /* the sizes of their values together */
     struct span

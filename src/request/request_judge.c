@@ -2,13 +2,13 @@
 #include "request/request_private.h"
 #include "request/tickets.h"
 
-static void tell(struct request *request, const char *what, struct span key, int status)
+static void log_denial(struct request *request, const char *what, struct span key, int status)
 {
     struct requests *requests = request_owner(request);
     struct access_refusal refusal = { what, key, status };
     requests->host.counters->requests_denied++;
-    access_tell(&requests->access, requests->host.env, requests->host.logger,
-                request->origin->principal, &refusal);
+    access_log_refusal(&requests->access, requests->host.env, requests->host.logger,
+                       request->origin->principal, &refusal);
 }
 
 int request_refuse_asker(struct request *request, const char **text)
@@ -19,7 +19,7 @@ int request_refuse_asker(struct request *request, const char **text)
     if (status == 0) {
         *text = NULL;
     } else if (principal && status != ERR_UNAVAILABLE) {
-        tell(request, "ask", span_of(NULL, 0), status);
+        log_denial(request, "ask", span_of(NULL, 0), status);
     }
     return status;
 }
@@ -31,7 +31,7 @@ int request_deny(struct request *request, const char *what, struct span key)
     size_t size = strlen(access_escape(key, text)) + 1;
     char *copy = request_try_alloc(request, size);
     request->refused = copy ? memcpy(copy, text, size) : NULL;
-    tell(request, what, key, ERR_DENIED);
+    log_denial(request, what, key, ERR_DENIED);
     return ERR_DENIED;
 }
 
@@ -55,7 +55,7 @@ int request_refuse_write(struct request *request, const struct batch_item *write
 }
 
 /* What lives as long as the users do, for longer. False: there is no memory. */
-static bool keep(struct request *request, struct span *bytes)
+static bool copy_to_request(struct request *request, struct span *bytes)
 {
     uint8_t *copy = bytes->size > 0 ? request_try_alloc(request, bytes->size) : NULL;
     if (copy) {
@@ -76,5 +76,8 @@ int request_narrow(struct request *request, bool is_reverse, struct span *from, 
     if (!rights_narrow(request->origin->principal->user, is_reverse, from, to, next)) {
         return request_deny(request, "list", asked);
     }
-    return keep(request, from) && keep(request, to) && keep(request, next) ? 0 : ERR_NO_MEMORY;
+    return copy_to_request(request, from) && copy_to_request(request, to) &&
+                   copy_to_request(request, next)
+               ? 0
+               : ERR_NO_MEMORY;
 }

@@ -50,6 +50,6 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
 /* Whether any is that this node holds a part of, or knows who does; `lately`: or was, a short while ago. */
 bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t now_us);
 /* What this node holds of it; NULL: nothing. */
-struct store_snapshot *snapshot_moment(const struct request *request, uint64_t id);
+struct store_snapshot *snapshot_local(const struct request *request, uint64_t id);
 
 #endif

@@ -21,7 +21,7 @@ struct snapshot_hold {
     uint64_t id;             /* 0: nothing */
     struct request *request; /* is answered when all is pinned; NULL: it was */
     struct env_timer timer;
-    struct store_snapshot *moment;
+    struct store_snapshot *store_snapshot;
     struct snapshot_held *held;
     size_t count;
 };

@@ -60,7 +60,7 @@ bool kv_waits_for_lock(const struct operation *operation)
     struct replica *replica =
         groups_find_moment(operation->request->host->groups, operation->group);
     const struct store_snapshot *moment =
-        snapshot_moment(operation->request, operation->max_staleness_ms);
+        snapshot_local(operation->request, operation->max_staleness_ms);
     return replica && moment &&
            store_snapshot_is_key_locked(moment, replica_store(replica), operation->key);
 }

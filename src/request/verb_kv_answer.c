@@ -34,8 +34,7 @@ static int read_store(struct operation *operation, struct replica *replica, stru
     if (!kv_is_snapshot_read(operation)) {
         return store_get(store, operation->key, &operation->record, err);
     }
-    struct store_snapshot *moment =
-        snapshot_moment(operation->request, operation->max_staleness_ms);
+    struct store_snapshot *moment = snapshot_local(operation->request, operation->max_staleness_ms);
     return moment ? store_snapshot_get(moment, store, operation->key, &operation->record, err)
                   : ERR_SNAPSHOT_LOST;
 }

@@ -28,7 +28,7 @@ static struct blob *pack(const struct request *request, struct command *command)
 }
 
 /* One command for one group. */
-static void tell(struct requests *requests, uint32_t group, struct command *command)
+static void send_command(struct requests *requests, uint32_t group, struct command *command)
 {
     struct request *request = txn_begin_own(requests, TRY_MS, 1);
     if (request) {
@@ -44,7 +44,7 @@ static void forget(struct requests *requests, struct replica *replica, struct la
     struct command command = { .type = COMMAND_FREED,
                                .value = span_of(item->key, sizeof item->key) };
     item->seen_ms += TRY_MS; /* unless it is gone by then */
-    tell(requests, replica_group(replica), &command);
+    send_command(requests, replica_group(replica), &command);
 }
 
 /* --- Notes */
@@ -64,8 +64,8 @@ static struct large_item *find_note(const struct request *request)
                    : NULL;
 }
 
-static void look_at_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
-                          bool is_first);
+static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
+                        bool is_first);
 
 static void dropped(struct request *request)
 {
@@ -86,7 +86,7 @@ static void dropped(struct request *request)
     txn_end_own(request);
     if (note &&
         is_certain) { /* else with the next tick: many small values are deleted faster than ticks come */
-        look_at_notes(requests, replica, env_now_us(requests->host.env) / 1000, false);
+        check_notes(requests, replica, env_now_us(requests->host.env) / 1000, false);
     }
 }
 
@@ -156,7 +156,8 @@ static void drop_chunks(struct requests *requests, uint32_t group, struct large_
     txn_go_on(request);
 }
 
-static void work_off(struct requests *requests, struct replica *replica, struct large_item *note)
+static void process_note(struct requests *requests, struct replica *replica,
+                         struct large_item *note)
 {
     uint8_t keys[ROUND_CHUNKS * CHUNK_KEY_BYTES];
     struct err err;
@@ -173,14 +174,15 @@ static void work_off(struct requests *requests, struct replica *replica, struct 
 
 /* --- Uploads */
 
-static void give_up(struct requests *requests, struct replica *replica, struct large_item *upload)
+static void abort_upload(struct requests *requests, struct replica *replica,
+                         struct large_item *upload)
 {
     uint8_t value[UPLOAD_BYTES] = { 0 };
     struct command command = { .type = COMMAND_UPLOAD, .value = span_of(value, sizeof value) };
     struct err err;
     memcpy(value, upload->key + 1, REFERENCE_UPLOAD_BYTES);
     if (store_upload_key(replica_store(replica), upload, &command.key, &err) == 0) {
-        tell(requests, replica_group(replica), &command);
+        send_command(requests, replica_group(replica), &command);
     }
 }
 
@@ -193,8 +195,8 @@ static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, ui
 }
 
 /* is_first: all are looked at, so that each has been seen. Else enough is found among the first, as they came; there may be a million behind them. */
-static void look_at_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
-                          bool is_first)
+static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
+                        bool is_first)
 {
     bool is_primary = replica_is_primary(replica);
     uint32_t passed = 0;
@@ -203,23 +205,23 @@ static void look_at_notes(struct requests *requests, struct replica *replica, ui
         struct large_item *note = container_of(link, struct large_item, link);
         if (is_due(note, now_ms, is_primary, requests->host.replaced_ms) &&
             requests->freeing < ROUNDS_MAX) {
-            work_off(requests, replica, note);
+            process_note(requests, replica, note);
         } else if (!is_first && ++passed > PASSED_MAX) {
             return;
         }
     }
 }
 
-static void look_at(struct requests *requests, struct replica *replica, uint64_t now_ms)
+static void check_replica(struct requests *requests, struct replica *replica, uint64_t now_ms)
 {
     bool is_primary = replica_is_primary(replica);
-    look_at_notes(requests, replica, now_ms, true);
+    check_notes(requests, replica, now_ms, true);
     LIST_FOR_SAFE(link, &store_replica_txns(replica_store(replica))->uploads)
     {
         struct large_item *upload = container_of(link, struct large_item, link);
         if (is_due(upload, now_ms, is_primary, requests->host.upload_ms)) {
             upload->seen_ms += TRY_MS;
-            give_up(requests, replica, upload);
+            abort_upload(requests, replica, upload);
         }
     }
     LIST_FOR_SAFE(link, &store_replica_txns(replica_store(replica))->ended)
@@ -241,7 +243,7 @@ void requests_free_large(struct requests *requests)
             return; /* no replica of this node has any */
         }
         if (replica && store_replica_txns(replica_store(replica))->count > 0) {
-            look_at(requests, replica, now_ms);
+            check_replica(requests, replica, now_ms);
         }
     }
 }

@@ -12,7 +12,7 @@ enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
 struct looking {
     struct request *request;
     struct read_all read;
-    struct span key, folder, end; /* what is below: [folder, end) */
+    struct span key, directory, end; /* what is below: [folder, end) */
     uint8_t groups[BITS_WORDS * 8];
     Cairn__V1__LookResponse response;
     struct request_meta key_meta, marker_meta;
@@ -47,13 +47,13 @@ static int find_below(struct request *request, struct store_replica *store)
     struct store_cursor *cursor;
     struct span key;
     struct err err;
-    if (store_range_is_due(store, looking->folder, looking->end, request->started_us) ||
-        store_cursor_open(store, looking->folder, looking->end, false, &cursor, &err) != 0) {
+    if (store_range_is_due(store, looking->directory, looking->end, request->started_us) ||
+        store_cursor_open(store, looking->directory, looking->end, false, &cursor, &err) != 0) {
         return -1;
     }
     store_cursor_keys_only(cursor);
     int status = store_cursor_next(cursor, &key, NULL, &err);
-    bool is_marker = status == 1 && key.size == looking->folder.size;
+    bool is_marker = status == 1 && key.size == looking->directory.size;
     if (is_marker) {
         status = store_cursor_next(cursor, &key, NULL, &err);
     } else if (status == 0) {
@@ -64,13 +64,13 @@ static int find_below(struct request *request, struct store_replica *store)
 }
 
 /* Takes out of `groups` those in which a transaction is prepared that may write such keys. */
-static void leave_locked(struct request *request, uint64_t *groups)
+static void exclude_locked(struct request *request, uint64_t *groups)
 {
     const struct looking *looking = request->looking;
     const struct groups *known = request->host->groups;
     for (size_t group = 1; group < known->count; group++) {
         if (has_bit(groups, group) &&
-            store_range_is_locked(replica_store(known->replicas[group]), looking->folder,
+            store_range_is_locked(replica_store(known->replicas[group]), looking->directory,
                                   looking->end, UINT64_MAX)) {
             groups[group / 64] &= ~((uint64_t)1 << group % 64);
         }
@@ -89,14 +89,14 @@ static struct store_replica *any_store(const struct request *request)
 }
 
 /* Takes out of `groups` those of which it can't be said whether they have keys below. */
-static void look_below(struct request *request, const struct store_replica *store, uint64_t *groups,
-                       size_t words)
+static void check_below(struct request *request, const struct store_replica *store,
+                        uint64_t *groups, size_t words)
 {
     struct looking *looking = request->looking;
     struct replica *const *replicas = request->host->groups->replicas;
     uint64_t possible[BITS_WORDS];
     memcpy(possible, groups, words * sizeof *possible);
-    store_find_directory(store, looking->folder, possible, words);
+    store_find_directory(store, looking->directory, possible, words);
     for (size_t i = 0; i < words; i++) {
         while (possible[i] != 0 && !looking->response.has_more) {
             size_t bit = (size_t)__builtin_ctzll(possible[i]);
@@ -108,7 +108,7 @@ static void look_below(struct request *request, const struct store_replica *stor
     }
 }
 
-static void look_at_records(struct request *request, uint64_t *groups)
+static void read_records(struct request *request, uint64_t *groups)
 {
     struct looking *looking = request->looking;
     const struct topology *topology = request->host->groups->topology;
@@ -118,7 +118,7 @@ static void look_at_records(struct request *request, uint64_t *groups)
         Cairn__V1__Meta **meta;
     } records[] = {
         { looking->key, &looking->key_meta, &looking->response.key },
-        { looking->folder, &looking->marker_meta, &looking->response.marker },
+        { looking->directory, &looking->marker_meta, &looking->response.marker },
     };
     for (size_t i = 0; i < 2; i++) {
         uint32_t group = topology->partitions[topology_locate(topology, records[i].key)].group;
@@ -136,18 +136,18 @@ static void on_read(struct read_all *read, const uint64_t *groups)
     struct looking *looking = container_of(read, struct looking, read);
     struct request *request = looking->request;
     size_t words = (request->host->groups->count + 63) / 64;
-    uint64_t said[BITS_WORDS] = { 0 };
+    uint64_t answered[BITS_WORDS] = { 0 };
     const struct store_replica *store = any_store(request);
     if (groups && store) {
-        memcpy(said, groups, words * sizeof *said);
+        memcpy(answered, groups, words * sizeof *answered);
         if (store_has_txns(store)) {
-            leave_locked(request, said);
+            exclude_locked(request, answered);
         }
-        look_below(request, store, said, words);
-        look_at_records(request, said);
+        check_below(request, store, answered, words);
+        read_records(request, answered);
     }
     for (size_t i = 0; i < words; i++) {
-        put_u64(looking->groups + 8 * i, said[i]);
+        put_u64(looking->groups + 8 * i, answered[i]);
     }
     looking->response.groups = (ProtobufCBinaryData){ words * 8, looking->groups };
     request_answer(request, 0, 0, &looking->response.base, NULL, 0);
@@ -166,7 +166,7 @@ static bool set_range(struct looking *looking, struct request *request, struct s
     bytes[key.size] = '/';
     end[key.size] = '/' + 1;
     looking->key = span_of(bytes, key.size);
-    looking->folder = span_of(bytes, key.size + 1);
+    looking->directory = span_of(bytes, key.size + 1);
     looking->end = span_of(end, key.size + 1);
     return true;
 }
@@ -175,14 +175,14 @@ static bool set_range(struct looking *looking, struct request *request, struct s
 static bool may_read_all(struct request *request)
 {
     const struct looking *looking = request->looking;
-    struct span from = looking->folder, to = looking->end, next;
+    struct span from = looking->directory, to = looking->end, next;
     if (!request_is_judged(request)) {
         return true;
     }
     const struct rights_user *user = request->origin->principal->user;
     return rights_allow(user, RIGHTS_READ, looking->key) &&
            rights_narrow(user, false, &from, &to, &next) && next.size == 0 &&
-           span_equal(from, looking->folder) && span_equal(to, looking->end);
+           span_equal(from, looking->directory) && span_equal(to, looking->end);
 }
 
 static void look_start(struct request *request, const struct frame *frame)

@@ -16,7 +16,7 @@ enum {
 struct snapshot {
     struct list link;
     uint64_t id, made_us, read_us;
-    struct store_snapshot *moment; /* NULL: nothing is held here */
+    struct store_snapshot *store_snapshot; /* NULL: nothing is held here */
     uint32_t readers, left;
     uint8_t has_ended[SNAPSHOT_READERS / 8];
     size_t group_count;
@@ -41,7 +41,7 @@ static void forget(struct snapshots *snapshots, struct snapshot *snapshot)
 {
     list_remove(&snapshot->link);
     snapshots->count--;
-    store_snapshot_close(snapshot->moment);
+    store_snapshot_close(snapshot->store_snapshot);
     mem_free(snapshot);
 }
 
@@ -81,8 +81,8 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
     LIST_FOR(link, &snapshots->known)
     {
         const struct snapshot *snapshot = container_of(link, struct snapshot, link);
-        if (snapshot->moment && is_read(snapshot, now_us) &&
-            store_snapshot_is_settled(snapshot->moment, replica_store(replica))) {
+        if (snapshot->store_snapshot && is_read(snapshot, now_us) &&
+            store_snapshot_is_settled(snapshot->store_snapshot, replica_store(replica))) {
             return true;
         }
     }
@@ -152,14 +152,14 @@ uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t gr
     return 0;
 }
 
-struct store_snapshot *snapshot_moment(const struct request *request, uint64_t id)
+struct store_snapshot *snapshot_local(const struct request *request, uint64_t id)
 {
     struct snapshot *snapshot = find(snapshots_of(request), id);
     if (!snapshot) {
         return NULL;
     }
     note_read(snapshots_of(request), snapshot, env_now_us(request->host->env));
-    return snapshot->moment;
+    return snapshot->store_snapshot;
 }
 
 /* --- HOLD */
@@ -175,10 +175,10 @@ void snapshot_hold_end(struct snapshots *snapshots)
             replica_release(replica);
         }
     }
-    store_snapshot_close(hold->moment);
+    store_snapshot_close(hold->store_snapshot);
     mem_free(hold->held);
     hold->id = hold->count = 0;
-    hold->moment = NULL;
+    hold->store_snapshot = NULL;
     hold->held = NULL;
 }
 
@@ -299,8 +299,8 @@ static void pin(struct snapshots *snapshots)
         replicas[i] = replica_store(replica);
         response.groups[response.n_groups++] = hold->held[i].group;
     }
-    hold->moment = store_snapshot_open(replicas, hold->count);
-    if (!hold->moment) {
+    hold->store_snapshot = store_snapshot_open(replicas, hold->count);
+    if (!hold->store_snapshot) {
         give_up(snapshots, ERR_NO_MEMORY);
         return;
     }
@@ -399,15 +399,15 @@ static bool is_sound(const Cairn__V1__PinRequest *asked)
 }
 
 /* With the transactions that belong to it. False: there is no memory, or a group went on though it was held: under another primary. */
-static bool begin_moment(struct request *request, const Cairn__V1__PinRequest *asked,
-                         struct store_snapshot *moment)
+static bool begin_store_snapshot(struct request *request, const Cairn__V1__PinRequest *asked,
+                                 struct store_snapshot *store_snapshot)
 {
     size_t count = asked->decided.len / TXN_ID_BYTES;
     struct txn_id *ids = count ? request_try_alloc(request, count * sizeof *ids) : NULL;
     for (size_t i = 0; ids && i < count; i++) {
         ids[i] = txn_id_unpack(asked->decided.data + i * TXN_ID_BYTES);
     }
-    return (count == 0 || ids) && store_snapshot_begin(moment, ids, count);
+    return (count == 0 || ids) && store_snapshot_begin(store_snapshot, ids, count);
 }
 
 static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
@@ -415,7 +415,7 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_hold *hold = &snapshots->hold;
     struct snapshot_pin *pin = request_try_alloc(request, sizeof *pin);
-    bool is_held = hold->id == asked->id && hold->moment;
+    bool is_held = hold->id == asked->id && hold->store_snapshot;
     bool is_holder = false;
     for (size_t i = 0; i < asked->n_groups; i++) {
         is_holder = is_holder || holder_at(asked, i) == request->host->node_id;
@@ -425,9 +425,10 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
                      "the pause of commits for the read snapshot has already ended");
         return;
     }
-    struct snapshot *snapshot = pin && (!is_held || begin_moment(request, asked, hold->moment))
-                                    ? remember(request, asked)
-                                    : NULL;
+    struct snapshot *snapshot =
+        pin && (!is_held || begin_store_snapshot(request, asked, hold->store_snapshot))
+            ? remember(request, asked)
+            : NULL;
     if (!snapshot) {
         request_fail(request, ERR_BUSY, NULL);
         return;
@@ -440,8 +441,8 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
     }
     *pin = (struct snapshot_pin){ asked->id, true, hold->held, hold->count, hold->count };
     request->pin = pin;
-    snapshot->moment = hold->moment;
-    hold->moment = NULL;
+    snapshot->store_snapshot = hold->store_snapshot;
+    hold->store_snapshot = NULL;
     for (size_t i = 0; i < pin->count; i++) {
         struct snapshot_held *held = &pin->held[i];
         held->replica = groups_find(request->host->groups, held->group);

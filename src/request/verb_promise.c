@@ -19,7 +19,7 @@ struct holding {
     } of[]; /* entries that weren't known to be committed */
 };
 
-static int judge(const struct request *request, const char **text)
+static int check_level(const struct request *request, const char **text)
 {
     *text = NULL;
     if (request->host->groups->topology->feature_level < LEVEL_PROMISE) {
@@ -84,7 +84,7 @@ static void promise_answer(struct request *request)
 }
 
 /* The request that waits for news of a holder. */
-static struct request *asker_of(const struct holder *holder)
+static struct request *request_of(const struct holder *holder)
 {
     return container_of(holder->question, struct promising, question)->request;
 }
@@ -95,8 +95,8 @@ static uint64_t rights_of(const struct request *request)
                                       : 0;
 }
 
-static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequest *asked,
-                           int *status)
+static struct holder *renew_lease(struct request *request, const Cairn__V1__PromiseRequest *asked,
+                                  int *status)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
@@ -108,7 +108,7 @@ static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequ
         holder_dropped(cache_leases, holder, asked->ends ? UINT64_MAX : asked->dropped);
     }
     if (holder && holder->question) {
-        promise_answer(asker_of(holder)); /* he has asked anew */
+        promise_answer(request_of(holder)); /* he has asked anew */
     }
     *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
@@ -121,7 +121,7 @@ static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequ
 static void promise_start(struct request *request, const struct frame *frame)
 {
     const char *text;
-    int status = judge(request, &text);
+    int status = check_level(request, &text);
     const Cairn__V1__PromiseRequest *asked = message_unpack(&cairn__v1__promise_request__descriptor,
                                                             &request->allocator, frame->message);
     request->promising = asked ? request_try_alloc(request, sizeof *request->promising) : NULL;
@@ -129,7 +129,7 @@ static void promise_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    struct holder *holder = status == 0 ? hear(request, asked, &status) : NULL;
+    struct holder *holder = status == 0 ? renew_lease(request, asked, &status) : NULL;
     if (!holder) {
         request_fail(request, status, text);
         return;
@@ -159,7 +159,7 @@ void requests_tell_holders(struct requests *requests)
     {
         const struct holder *holder = container_of(at, struct holder, link);
         if (holder->question && holder_has_news(holder)) {
-            promise_answer(asker_of(holder));
+            promise_answer(request_of(holder));
         }
     }
 }
@@ -179,7 +179,7 @@ static bool is_settled(const struct request *request, const struct unsettled *un
     return !raft || raft->commit >= unsettled->index || raft->last_index < unsettled->index;
 }
 
-static void hold_look(struct request *request)
+static void hold_check(struct request *request)
 {
     struct holding *holding = request->holding;
     while (holding->count > 0 && is_settled(request, &holding->of[holding->count - 1])) {
@@ -221,22 +221,22 @@ static bool note_logs(struct request *request)
     return true;
 }
 
-static int take_folders(struct request *request, const Cairn__V1__HoldRequest *asked)
+static int update_directories(struct request *request, const Cairn__V1__HoldRequest *asked)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     if (!holder || holder->reign != asked->reign) {
         return ERR_NOT_FOUND;
     }
-    struct span folder, left = span_of(asked->left.data, asked->left.len);
+    struct span directory, left = span_of(asked->left.data, asked->left.len);
     struct span folders = span_of(asked->folders.data, asked->folders.len);
-    while (promise_next_folder(&left, &folder)) {
-        holder_leave(cache_leases, holder, folder);
+    while (promise_next_folder(&left, &directory)) {
+        holder_leave(cache_leases, holder, directory);
     }
-    while (promise_next_folder(&folders, &folder)) {
+    while (promise_next_folder(&folders, &directory)) {
         bool may = !request_is_judged(request) ||
-                   rights_list_some(request->origin->principal->user, folder);
-        int status = may ? holder_hold(cache_leases, holder, folder) : ERR_DENIED;
+                   rights_list_some(request->origin->principal->user, directory);
+        int status = may ? holder_hold(cache_leases, holder, directory) : ERR_DENIED;
         if (status != 0) {
             return status;
         }
@@ -247,14 +247,14 @@ static int take_folders(struct request *request, const Cairn__V1__HoldRequest *a
 static void hold_start(struct request *request, const struct frame *frame)
 {
     const char *text;
-    int status = judge(request, &text);
+    int status = check_level(request, &text);
     const Cairn__V1__HoldRequest *asked =
         message_unpack(&cairn__v1__hold_request__descriptor, &request->allocator, frame->message);
     if (!asked) {
         request_fail_unpack(request);
         return;
     }
-    status = status == 0 ? take_folders(request, asked) : status;
+    status = status == 0 ? update_directories(request, asked) : status;
     if (status == 0 && !note_logs(request)) {
         status = ERR_NO_MEMORY;
     }
@@ -262,7 +262,7 @@ static void hold_start(struct request *request, const struct frame *frame)
         request_fail(request, status, text);
         return;
     }
-    hold_look(request);
+    hold_check(request);
 }
 
 static void hold_expire(struct request *request)
@@ -272,6 +272,6 @@ static void hold_expire(struct request *request)
 
 const struct request_verb verb_hold = {
     .start = hold_start,
-    .look_again = hold_look,
+    .look_again = hold_check,
     .expire = hold_expire,
 };

@@ -484,7 +484,7 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     struct span begin = span_of(asked->from.data, asked->from.len);
     struct span end = span_of(asked->to.data, asked->to.len);
     struct store_snapshot *moment =
-        is_of_snapshot(request->scan) ? snapshot_moment(request, asked->max_staleness_ms) : NULL;
+        is_of_snapshot(request->scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL;
     int status = !source  ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
                  : moment ? store_snapshot_cursor(moment, from, begin, end, asked->reverse,
                                                   &source->cursor, err)
@@ -737,7 +737,7 @@ static bool is_countable(const struct request *request)
     const Cairn__V1__ScanRequest *asked = scan->asked;
     return asked->shape[0] && key_shape_is_valid(asked->shape) && asked->meta_only &&
            !asked->keys_only && !asked->reverse && scan->page_count == 0 &&
-           (!is_of_snapshot(scan) || snapshot_moment(request, asked->max_staleness_ms));
+           (!is_of_snapshot(scan) || snapshot_local(request, asked->max_staleness_ms));
 }
 
 /* The page with all that was asked for. 1: more is left; 0: all; or an error. */
@@ -775,7 +775,8 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
         .to = span_of(asked->to.data, asked->to.len),
         .shape = asked->shape,
         .shape_from = asked->shape_from,
-        .moment = is_of_snapshot(scan) ? snapshot_moment(request, asked->max_staleness_ms) : NULL,
+        .store_snapshot =
+            is_of_snapshot(scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL,
         .hidden_us = asked->consistency == CAIRN__V1__CONSISTENCY__STALE ? request->started_us : 0,
         .limit =
             asked->limit && asked->limit < LIMIT_SCAN_COUNTED ? asked->limit : LIMIT_SCAN_COUNTED,
@@ -806,7 +807,7 @@ static bool pass_locks(struct request *request)
     struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
     struct span to = span_of(scan->asked->to.data, scan->asked->to.len);
     const struct store_snapshot *moment =
-        is_of_snapshot(scan) ? snapshot_moment(request, scan->asked->max_staleness_ms) : NULL;
+        is_of_snapshot(scan) ? snapshot_local(request, scan->asked->max_staleness_ms) : NULL;
     bool is_free = true;
     for (size_t i = 0; i < scan->part_count; i++) {
         struct scan_part *part = &scan->parts[i];

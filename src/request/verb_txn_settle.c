@@ -70,8 +70,8 @@ void txn_settled(struct request *request)
     txn_end_own(request);
 }
 
-static void tell_groups(struct requests *requests, uint32_t group,
-                        const struct txn_decision *decision)
+static void notify_groups(struct requests *requests, uint32_t group,
+                          const struct txn_decision *decision)
 {
     struct request *request = txn_begin_own(requests, TRY_MS, decision->group_count + 1);
     if (!request) {
@@ -121,7 +121,7 @@ static uint64_t lock_ms(const struct txn_prepared *prepared)
     return ms < LOCK_MS_MAX ? ms : LOCK_MS_MAX;
 }
 
-static void look_at(struct requests *requests, struct replica *replica, uint64_t now_ms)
+static void check_replica(struct requests *requests, struct replica *replica, uint64_t now_ms)
 {
     struct txn_table *txns = store_replica_txns(replica_store(replica));
     uint32_t group = replica_group(replica);
@@ -142,7 +142,7 @@ static void look_at(struct requests *requests, struct replica *replica, uint64_t
             ids[count++] = decision->id;
         } else if (!decision->is_confirmed &&
                    is_due(&decision->seen_ms, now_ms, is_primary, LOCK_MS)) {
-            tell_groups(requests, group, decision);
+            notify_groups(requests, group, decision);
         }
     }
     forget(requests, group, ids, count, TXN_FORGOTTEN);
@@ -165,7 +165,7 @@ void requests_settle(struct requests *requests)
             return; /* no replica of this node has any */
         }
         if (replica && store_replica_txns(replica_store(replica))->count > 0) {
-            look_at(requests, replica, now_ms);
+            check_replica(requests, replica, now_ms);
         }
     }
 }

@@ -28,7 +28,7 @@
 #include "wire/change_page.h"
 
 enum {
-    LOOK_MAX = 8192,                /* changes that one answer looks at: some 100 µs */
+    EXAMINED_MAX = 8192,            /* changes that one answer looks at: some 100 µs */
     STALENESS_MAX_MS = 3000,        /* A1; longer than an election */
     PAGE_BYTES_FIRST = 1024,        /* it grows */
     WAIT_MAX_US = 10 * 1000 * 1000, /* whoever is gone is forgotten by then */
@@ -73,7 +73,7 @@ static struct store_replica *store_of(const struct watching *watching, size_t sl
 
 /* Whether it may look on from where it is. Else only its places are good, as they were noted before it began to wait: an image came, or so much has changed at
  * once that the ring went over it. */
-static bool may_look_on(const struct watching *watching)
+static bool can_continue(const struct watching *watching)
 {
     const struct changes *changes = watching->changes;
     return changes && changes_begun(changes) == watching->begun &&
@@ -83,7 +83,7 @@ static bool may_look_on(const struct watching *watching)
 /* What was looked at and did not match was seen, too. */
 static void move_places(struct watching *watching)
 {
-    if (!may_look_on(watching)) {
+    if (!can_continue(watching)) {
         return;
     }
     for (size_t i = 0; i < watching->asked->n_places; i++) {
@@ -101,7 +101,7 @@ static void move_places(struct watching *watching)
 
 /* A primary whose order to another to lead came to nothing has no lease in this term, which may last. What it has applied is a place in the log all the
  * same: if another does lead by now, the watcher hears of a change or two from before it began. */
-static bool has_ordered(const struct replica *replica)
+static bool has_tried_transfer(const struct replica *replica)
 {
     return replica_is_primary(replica) && replica_raft(replica)->lease.was_ordered;
 }
@@ -127,7 +127,7 @@ static Verdict judge(struct watching *watching, size_t slot)
     watching->changes = store_replica_changes(store);
     if (place->from == 0) {
         watched->index = next;
-        return replica_has_lease(replica) || has_ordered(replica) ? WELL : ELSEWHERE;
+        return replica_has_lease(replica) || has_tried_transfer(replica) ? WELL : ELSEWHERE;
     }
     watched->index = place->from > watched->base ? place->from - watched->base : 0;
     watched->seen = place->seen;
@@ -250,9 +250,9 @@ static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
     size_t bytes_max = bytes && bytes < LIMIT_SCAN_PAGE_BYTES ? bytes : LIMIT_SCAN_PAGE_BYTES;
     struct change change;
     uint64_t at = watching->at;
-    for (size_t looked = 0; changes_next(watching->changes, &at, &change); looked++) {
+    for (size_t examined = 0; changes_next(watching->changes, &at, &change); examined++) {
         int64_t slot = find_slot(watching, &change);
-        if (looked == LOOK_MAX) {
+        if (examined == EXAMINED_MAX) {
             *is_cut = true;
             return 0;
         }
@@ -290,7 +290,7 @@ static void note_rights(struct watching *watching)
 }
 
 /* Answers if there is something to say. */
-static void look(struct watching *watching)
+static void poll_changes(struct watching *watching)
 {
     struct request *request = watching->request;
     struct buf page = { 0 };
@@ -302,7 +302,7 @@ static void look(struct watching *watching)
         return;
     }
     note_rights(watching);
-    if (may_look_on(watching)) {
+    if (can_continue(watching)) {
         status = fill_page(watching, &page, &is_cut);
     } else {
         is_cut = true; /* it is to ask anew from the places that it had */
@@ -331,7 +331,7 @@ void requests_tell_watchers(struct requests *requests)
     requests->watched = end;
     LIST_FOR_SAFE(at, &requests->watching)
     {
-        look(container_of(at, struct watching, link));
+        poll_changes(container_of(at, struct watching, link));
     }
 }
 
@@ -355,7 +355,7 @@ void requests_advance_watchers(struct requests *requests)
         struct watching *watching = container_of(at, struct watching, link);
         if (is_passed_by_flush(watching)) {
             watching->has_news = true;
-            look(watching);
+            poll_changes(watching);
         }
     }
 }
@@ -448,7 +448,7 @@ static void watch_start(struct request *request, const struct frame *frame)
         watching->at = watching->at < end ? watching->at : end;
         watching->begun = changes_begun(watching->changes);
     }
-    look(watching);
+    poll_changes(watching);
 }
 
 static void watch_expire(struct request *request)

@@ -33,10 +33,10 @@ static bool is_within(const struct directory_index *index, uint32_t group)
     return group / WORD_BITS < index->words;
 }
 
-static uint64_t *find_row(const struct directory_index *index, struct span folder)
+static uint64_t *find_row(const struct directory_index *index, struct span directory)
 {
     return index->rows +
-           (hash_bytes(folder.data, folder.size) & (index->row_count - 1)) * index->words;
+           (hash_bytes(directory.data, directory.size) & (index->row_count - 1)) * index->words;
 }
 
 static bool is_empty(const uint64_t *row, size_t words)
@@ -81,10 +81,10 @@ bool directory_index_is_known(const struct directory_index *index, uint32_t grou
            (index->known[group / WORD_BITS] >> group % WORD_BITS & 1);
 }
 
-void directory_index_find(const struct directory_index *index, struct span folder, uint64_t *groups,
-                          size_t words)
+void directory_index_find(const struct directory_index *index, struct span directory,
+                          uint64_t *groups, size_t words)
 {
-    const uint64_t *row = index->rows ? find_row(index, folder) : NULL;
+    const uint64_t *row = index->rows ? find_row(index, directory) : NULL;
     for (size_t i = 0; row && i < words && i < index->words; i++) {
         groups[i] &= row[i] | ~index->known[i];
     }

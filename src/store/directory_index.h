@@ -30,6 +30,6 @@ void directory_index_note(struct directory_index *index, uint32_t group, struct 
 void directory_index_set_known(struct directory_index *index, uint32_t group, bool is_known);
 bool directory_index_is_known(const struct directory_index *index, uint32_t group);
 /* Takes out of `groups`, a bit for each, those that certainly have no key that begins with `folder`, which ends in '/'. */
-void directory_index_find(const struct directory_index *index, struct span folder, uint64_t *groups, size_t words);
+void directory_index_find(const struct directory_index *index, struct span directory, uint64_t *groups, size_t words);
 
 #endif

@@ -1,49 +1,49 @@
-/* The index of folders of a store: begun when somebody asks for it first, filled by a walk over all keys, bit by bit, and kept by applying.
+/* The index of directories of a store: begun when somebody asks for it first, filled by a walk over all keys, bit by bit, and kept by applying.
  *
  * A replica is known when the walk has seen all of it; what is applied meanwhile is noted, whether the walk has passed that place or not. Whatever replaces a
  * replica's content (an image, another replica of the group) makes it unknown again.
  *
  * Nothing is taken out when keys go. So when the table is crowded, or has said "perhaps" in vain very often, another one takes its place and is filled anew: a
- * larger one, up to FOLDER_BYTES_MAX. */
+ * larger one, up to INDEX_BYTES_MAX. */
 #include "store/store_private.h"
 
 #include "base/check.h"
 
 enum {
-    FOLDER_BYTES_FIRST = 1 << 20,
-    FOLDER_BYTES_MAX = 64 << 20,
+    INDEX_BYTES_FIRST = 1 << 20,
+    INDEX_BYTES_MAX = 64 << 20,
     CROWDED_PART = 4, /* of the rows */
     STEP_KEYS = 2048,
-    VAIN_MAX = 100 * 1000, /* looks that found nothing, since it was begun */
+    FALSE_POSITIVES_MAX = 100 * 1000, /* looks that found nothing, since it was begun */
 };
 
 static void begin(struct store *store, size_t bytes)
 {
-    struct store_directories *folders = &store->folders;
-    directory_index_fini(&folders->index);
-    folders->walked = NULL;
-    folders->vain = 0;
-    folders->bytes = bytes;
-    folders->has_unknown = directory_index_init(
-        &folders->index, env_gate(store->config.env, MEM_STORE), folders->groups, bytes);
+    struct store_directories *directories = &store->folders;
+    directory_index_fini(&directories->index);
+    directories->walked = NULL;
+    directories->vain = 0;
+    directories->bytes = bytes;
+    directories->has_unknown = directory_index_init(
+        &directories->index, env_gate(store->config.env, MEM_STORE), directories->groups, bytes);
 }
 
 void store_directories_want(struct store_replica *replica, uint32_t groups)
 {
     struct store *store = replica->store;
-    struct store_directories *folders = &store->folders;
-    if (groups > folders->groups || !folders->index.rows) {
-        folders->groups = groups;
-        begin(store, folders->bytes ? folders->bytes : FOLDER_BYTES_FIRST);
+    struct store_directories *directories = &store->folders;
+    if (groups > directories->groups || !directories->index.rows) {
+        directories->groups = groups;
+        begin(store, directories->bytes ? directories->bytes : INDEX_BYTES_FIRST);
     }
 }
 
 void store_directories_forget(struct store_replica *replica)
 {
-    struct store_directories *folders = &replica->store->folders;
-    directory_index_set_known(&folders->index, replica->group, false);
-    folders->has_unknown = folders->index.rows != NULL;
-    folders->walked = folders->walked == replica ? NULL : folders->walked;
+    struct store_directories *directories = &replica->store->folders;
+    directory_index_set_known(&directories->index, replica->group, false);
+    directories->has_unknown = directories->index.rows != NULL;
+    directories->walked = directories->walked == replica ? NULL : directories->walked;
 }
 
 static struct store_replica *find_unknown(const struct store *store)
@@ -62,10 +62,10 @@ static struct store_replica *find_unknown(const struct store *store)
 /* Goes on with one replica. False: it can't be read now. */
 static bool walk(struct store *store, struct store_replica *replica, size_t *left)
 {
-    struct store_directories *folders = &store->folders;
+    struct store_directories *directories = &store->folders;
     struct store_cursor *cursor;
     struct err err;
-    struct span key, from = span_of(folders->from, folders->from_size);
+    struct span key, from = span_of(directories->from, directories->from_size);
     if (store_cursor_open(replica, from, span_of(NULL, 0), false, &cursor, &err) != 0) {
         return false;
     }
@@ -73,57 +73,57 @@ static bool walk(struct store *store, struct store_replica *replica, size_t *lef
     int status;
     while ((status = store_cursor_next(cursor, &key, NULL, &err)) == 1) {
         if (*left == 0) { /* the next step begins with this one */
-            memcpy(folders->from, key.data, key.size);
-            folders->from_size = key.size;
+            memcpy(directories->from, key.data, key.size);
+            directories->from_size = key.size;
             break;
         }
         --*left;
-        directory_index_note(&folders->index, replica->group, key);
+        directory_index_note(&directories->index, replica->group, key);
     }
     store_cursor_close(cursor);
     if (status == 0) {
-        directory_index_set_known(&folders->index, replica->group, true);
-        folders->walked = NULL;
+        directory_index_set_known(&directories->index, replica->group, true);
+        directories->walked = NULL;
     }
     return status >= 0;
 }
 
 bool store_directories_step(struct store *store)
 {
-    struct store_directories *folders = &store->folders;
+    struct store_directories *directories = &store->folders;
     size_t left = STEP_KEYS;
-    if (!folders->index.rows) {
+    if (!directories->index.rows) {
         return false;
     }
-    bool is_crowded = folders->index.used > folders->index.row_count / CROWDED_PART &&
-                      folders->bytes < FOLDER_BYTES_MAX;
-    if (is_crowded || folders->vain > VAIN_MAX) {
-        begin(store, is_crowded ? folders->bytes * 4 : folders->bytes);
+    bool is_crowded = directories->index.used > directories->index.row_count / CROWDED_PART &&
+                      directories->bytes < INDEX_BYTES_MAX;
+    if (is_crowded || directories->vain > FALSE_POSITIVES_MAX) {
+        begin(store, is_crowded ? directories->bytes * 4 : directories->bytes);
     }
-    if (!folders->has_unknown) {
+    if (!directories->has_unknown) {
         return false;
     }
     while (left > 0) {
-        if (!folders->walked) {
-            folders->walked = find_unknown(store);
-            folders->from_size = 0;
+        if (!directories->walked) {
+            directories->walked = find_unknown(store);
+            directories->from_size = 0;
         }
-        if (!folders->walked) {
-            folders->has_unknown = false;
+        if (!directories->walked) {
+            directories->has_unknown = false;
             break;
         }
-        if (!walk(store, folders->walked, &left)) {
-            folders->walked = NULL;
+        if (!walk(store, directories->walked, &left)) {
+            directories->walked = NULL;
             break;
         }
     }
     return true;
 }
 
-void store_find_directory(const struct store_replica *replica, struct span folder, uint64_t *groups,
-                          size_t words)
+void store_find_directory(const struct store_replica *replica, struct span directory,
+                          uint64_t *groups, size_t words)
 {
-    directory_index_find(&replica->store->folders.index, folder, groups, words);
+    directory_index_find(&replica->store->folders.index, directory, groups, words);
 }
 
 void store_had_none_below(struct store_replica *replica)

@@ -84,7 +84,7 @@ void store_expiry_begin(struct store_replica *replica)
 
 /* --- Applying */
 
-static bool sets_end(const struct command *command)
+static bool sets_expiry(const struct command *command)
 {
     return command->feature_level >= LEVEL_EXPIRY && command->attributes.mask & ATTRIBUTE_EXPIRES &&
            command->attributes.expires_at_us != 0 &&
@@ -93,7 +93,7 @@ static bool sets_end(const struct command *command)
 
 bool store_expiry_concerns(const struct store_replica *replica, const struct command *command)
 {
-    return command->fence != 0 || sets_end(command) ||
+    return command->fence != 0 || sets_expiry(command) ||
            expiry_table_find(replica->expiries, command->key) != NULL;
 }
 
@@ -105,7 +105,7 @@ int store_expiry_judge(const struct store_replica *replica, const struct command
 }
 
 /* So does a put that says so, or that names the date which the key has: the end stays measured as it was, whatever clocks show. */
-static bool keeps_end(const struct expiry *old, const struct command *command)
+static bool keeps_expiry(const struct expiry *old, const struct command *command)
 {
     if (!(command->attributes.mask & ATTRIBUTE_EXPIRES)) {
         return command->type == COMMAND_SETATTR;
@@ -127,14 +127,14 @@ static void find_next(const struct expiry *old, uint64_t index, const struct com
         out->is_gone = true;
         out->index = index;
         out->expires_at_us = hlc_to_us(command->time) + FENCE_US;
-    } else if (command->type != COMMAND_DELETE && old && keeps_end(old, command)) {
+    } else if (command->type != COMMAND_DELETE && old && keeps_expiry(old, command)) {
         out->index = old->index;
         out->expires_at_us = old->expires_at_us;
         out->due_us = old->due_us;
         out->is_dated = old->is_dated;
         out->is_exact = old->is_exact;
         out->latest_us = old->latest_us;
-    } else if (command->type != COMMAND_DELETE && sets_end(command)) {
+    } else if (command->type != COMMAND_DELETE && sets_expiry(command)) {
         out->index = index;
         out->expires_at_us = command->attributes.expires_at_us;
     }
@@ -231,8 +231,9 @@ void store_expiry_install(struct store_replica *replica, struct store_planned *p
 
 /* A key's removal, or the end of what is remembered of a deleted one. What got another end meanwhile stays, and what a transaction holds, which is
  * proposed again when that has ended. */
-static int plan_end(struct store_replica *replica, uint64_t index, const struct command *whole,
-                    uint64_t set_index, struct span key, struct store_planned *out, struct err *err)
+static int plan_expiry(struct store_replica *replica, uint64_t index, const struct command *whole,
+                       uint64_t set_index, struct span key, struct store_planned *out,
+                       struct err *err)
 {
     const struct expiry *expiry = expiry_table_find(replica->expiries, key);
     struct command command = { .type = COMMAND_DELETE,
@@ -273,7 +274,7 @@ int store_expiry_apply(struct store_replica *replica, uint64_t index, const stru
         return err_set(err, ERR_NO_MEMORY, "no memory to apply an expiry");
     }
     for (rest = command->value; rc == 0 && expiry_next(&rest, &set_index, &key);) {
-        rc = plan_end(replica, index, command, set_index, key, &planned[planned_count++], err);
+        rc = plan_expiry(replica, index, command, set_index, key, &planned[planned_count++], err);
     }
     rc = rc == 0 ? store_large_plan(replica, planned, planned_count, err) : rc;
     if (rc == 0 && !store_plan_reserve(replica, planned, count, 0, 0)) {
@@ -327,11 +328,11 @@ void store_replica_is_late(struct store_replica *replica, bool is_late)
 
 void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us)
 {
-    int64_t told_us = (int64_t)(wall_us - now_us);
-    if (told_us >= store->date_us && told_us <= store->date_us + LAG_MAX_US) {
+    int64_t reported_us = (int64_t)(wall_us - now_us);
+    if (reported_us >= store->date_us && reported_us <= store->date_us + LAG_MAX_US) {
         return;
     }
-    int64_t date_us = told_us - LAG_US;
+    int64_t date_us = reported_us - LAG_US;
     store->date_us = date_us;
     store->next_due_us = 0;
     LIST_FOR(link, &store->replicas)
@@ -369,7 +370,7 @@ struct range {
     bool has_met;
 };
 
-static bool look_into_range(void *ctx, const struct expiry *expiry)
+static bool check_range(void *ctx, const struct expiry *expiry)
 {
     struct range *range = ctx;
     struct span key = expiry_key(expiry);
@@ -382,7 +383,7 @@ bool store_range_is_due(const struct store_replica *replica, struct span from, s
                         uint64_t by_us)
 {
     struct range range = { from, to, false };
-    expiry_table_visit(replica->expiries, by_us, look_into_range, &range);
+    expiry_table_visit(replica->expiries, by_us, check_range, &range);
     return range.has_met;
 }
 

@@ -26,15 +26,15 @@ enum {
     /* Keys that are copied, or freed, in one go: a fraction of a millisecond. */
     TIDY_KEYS = 1000,
     TIDY_US = 1000,
-    MOMENTS_MAX = 2 * LIMIT_SNAPSHOTS, /* with those that are closed and not tidied away yet */
+    SNAPSHOTS_MAX = 2 * LIMIT_SNAPSHOTS, /* with those that are closed and not tidied away yet */
 };
 
-struct moment_part {
+struct snapshot_part {
     struct list link; /* in the replica's moments, oldest first */
-    struct store_snapshot *moment;
+    struct store_snapshot *snapshot;
     struct store_replica *replica; /* NULL: M6 */
-    struct overlay *kept;          /* NULL: nothing */
-    struct expiry_table ended;     /* M5 */
+    struct overlay *saved;         /* NULL: nothing */
+    struct expiry_table expired;   /* M5 */
     uint64_t applied;              /* what the replica held then: all up to this entry */
 };
 
@@ -51,23 +51,23 @@ struct store_snapshot {
     size_t part;
     const struct overlay_node *node;
     size_t part_count;
-    struct moment_part parts[];
+    struct snapshot_part parts[];
 };
 
-static struct moment_part *part_of(struct list *link)
+static struct snapshot_part *part_of(struct list *link)
 {
-    return container_of(link, struct moment_part, link);
+    return container_of(link, struct snapshot_part, link);
 }
 
 /* --- Ending */
 
-static void free_moment(struct store_snapshot *moment)
+static void free_snapshot(struct store_snapshot *snapshot)
 {
-    for (size_t i = 0; i < moment->part_count; i++) {
-        expiry_table_fini(&moment->parts[i].ended);
+    for (size_t i = 0; i < snapshot->part_count; i++) {
+        expiry_table_fini(&snapshot->parts[i].expired);
     }
-    mem_free(moment->txns);
-    mem_free(moment);
+    mem_free(snapshot->txns);
+    mem_free(snapshot);
 }
 
 static void tidy_soon(struct store *store)
@@ -76,20 +76,20 @@ static void tidy_soon(struct store *store)
 }
 
 /* Nobody looks into it any more. */
-static void let_go(struct store_snapshot *moment)
+static void retire(struct store_snapshot *snapshot)
 {
-    struct store *store = moment->store;
-    for (size_t i = 0; i < moment->part_count; i++) {
-        list_remove(&moment->parts[i].link);
+    struct store *store = snapshot->store;
+    for (size_t i = 0; i < snapshot->part_count; i++) {
+        list_remove(&snapshot->parts[i].link);
     }
-    list_remove(&moment->link);
+    list_remove(&snapshot->link);
     store->moment_count--;
-    store->moment_bytes -= moment->generation ? moment->generation->bytes : 0;
-    if (moment->generation) {
-        list_append(&store->old_moments, &moment->link);
+    store->moment_bytes -= snapshot->generation ? snapshot->generation->bytes : 0;
+    if (snapshot->generation) {
+        list_append(&store->old_moments, &snapshot->link);
         tidy_soon(store);
-    } else if (moment->is_closed) {
-        free_moment(moment);
+    } else if (snapshot->is_closed) {
+        free_snapshot(snapshot);
     }
 }
 
@@ -102,22 +102,22 @@ static void drop_closed(struct store *store)
         if (!oldest->is_closed) {
             break;
         }
-        let_go(oldest);
+        retire(oldest);
     }
 }
 
 /* With all that are older: they look into it. */
-static void lose(struct store_snapshot *moment)
+static void lose(struct store_snapshot *snapshot)
 {
-    struct store *store = moment->store;
+    struct store *store = snapshot->store;
     bool is_last = false;
     while (!is_last) {
         struct store_snapshot *oldest =
             container_of(store->moments.next, struct store_snapshot, link);
-        is_last = oldest == moment;
+        is_last = oldest == snapshot;
         store->stats.moments_lost += !oldest->is_closed;
         oldest->is_lost = true;
-        let_go(oldest);
+        retire(oldest);
     }
     drop_closed(store);
 }
@@ -125,7 +125,7 @@ static void lose(struct store_snapshot *moment)
 static void keep_within_bounds(struct store *store)
 {
     while (store->moment_bytes > store->config.moment_bytes_max ||
-           store->moment_count > MOMENTS_MAX) {
+           store->moment_count > SNAPSHOTS_MAX) {
         lose(container_of(store->moments.next, struct store_snapshot, link));
     }
 }
@@ -134,57 +134,57 @@ void store_snapshots_forget(struct store_replica *replica)
 {
     struct list *link;
     while ((link = list_take_first(&replica->moments))) {
-        struct moment_part *part = part_of(link);
+        struct snapshot_part *part = part_of(link);
         part->replica = NULL; /* M6 */
-        part->moment->is_too_late = !part->moment->has_begun;
+        part->snapshot->is_too_late = !part->snapshot->has_begun;
     }
 }
 
 /* --- Keeping */
 
 /* Room in the part for a key that isn't there. False: there is no memory. */
-static bool make_room(struct moment_part *part, struct span key, size_t value_size,
+static bool make_room(struct snapshot_part *part, struct span key, size_t value_size,
                       struct overlay_place *place)
 {
-    struct store_snapshot *moment = part->moment;
-    if (!moment->generation) {
-        moment->generation = generation_new(env_gate(moment->store->config.env, MEM_STORE));
-        if (!moment->generation) {
+    struct store_snapshot *snapshot = part->snapshot;
+    if (!snapshot->generation) {
+        snapshot->generation = generation_new(env_gate(snapshot->store->config.env, MEM_STORE));
+        if (!snapshot->generation) {
             return false;
         }
-        moment->generation->arena.is_large = false; /* most hold little */
+        snapshot->generation->arena.is_large = false; /* most hold little */
     }
-    part->kept = part->kept ? part->kept : overlay_new(moment->generation);
-    if (!part->kept) {
+    part->saved = part->saved ? part->saved : overlay_new(snapshot->generation);
+    if (!part->saved) {
         return false;
     }
-    overlay_seek(part->kept, key, place);
-    return overlay_reserve(part->kept, place, key, value_size);
+    overlay_seek(part->saved, key, place);
+    return overlay_reserve(part->saved, place, key, value_size);
 }
 
 /* Adds what a key was; takes the reference to entry->blob, also when there is no memory (false). */
-static bool put(struct moment_part *part, struct span key, struct overlay_entry *entry,
+static bool put(struct snapshot_part *part, struct span key, struct overlay_entry *entry,
                 const struct attributes *attributes)
 {
-    struct store *store = part->moment->store;
+    struct store *store = part->snapshot->store;
     struct overlay_place place;
-    uint64_t before = part->moment->generation ? part->moment->generation->bytes : 0;
+    uint64_t before = part->snapshot->generation ? part->snapshot->generation->bytes : 0;
     bool has_room = make_room(part, key, entry->value.size, &place);
     if (has_room) {
         struct overlay_node *node =
-            overlay_insert(part->kept, &place, key, entry->blob ? 0 : entry->value.size);
-        overlay_set(part->kept, node, entry, attributes);
+            overlay_insert(part->saved, &place, key, entry->blob ? 0 : entry->value.size);
+        overlay_set(part->saved, node, entry, attributes);
     } else {
         blob_unref(entry->blob);
     }
-    if (part->moment->generation) {
-        store->moment_bytes += part->moment->generation->bytes - before;
+    if (part->snapshot->generation) {
+        store->moment_bytes += part->snapshot->generation->bytes - before;
     }
     return has_room;
 }
 
 /* What stands in an overlay, for another one: small values are copied there, large ones shared. */
-static bool put_node(struct moment_part *part, const struct overlay_node *node)
+static bool put_node(struct snapshot_part *part, const struct overlay_node *node)
 {
     static const struct attributes none;
     struct overlay_entry entry = *overlay_entry(node);
@@ -193,7 +193,7 @@ static bool put_node(struct moment_part *part, const struct overlay_node *node)
 }
 
 /* What LMDB holds, or that it holds nothing. */
-static bool put_flushed(struct moment_part *part, struct span key)
+static bool put_flushed(struct snapshot_part *part, struct span key)
 {
     struct store_replica *replica = part->replica;
     struct record record = { 0 };
@@ -221,10 +221,10 @@ static bool put_flushed(struct moment_part *part, struct span key)
     return put(part, key, &entry, &record.attributes);
 }
 
-static bool has_txn(const struct store_snapshot *moment, const struct txn_id *id)
+static bool has_txn(const struct store_snapshot *snapshot, const struct txn_id *id)
 {
-    for (size_t i = 0; id && i < moment->txn_count; i++) {
-        if (txn_id_equal(&moment->txns[i], id)) {
+    for (size_t i = 0; id && i < snapshot->txn_count; i++) {
+        if (txn_id_equal(&snapshot->txns[i], id)) {
             return true;
         }
     }
@@ -232,16 +232,16 @@ static bool has_txn(const struct store_snapshot *moment, const struct txn_id *id
 }
 
 /* Where the key is to be kept; NULL: nowhere, or it is already. */
-static struct moment_part *find_keeper(const struct store_replica *replica, struct span key)
+static struct snapshot_part *find_saving_part(const struct store_replica *replica, struct span key)
 {
     for (struct list *at = replica->moments.prev; at != &replica->moments; at = at->prev) {
-        struct moment_part *part = part_of(at);
-        if (overlay_find(part->kept, key)) {
+        struct snapshot_part *part = part_of(at);
+        if (overlay_find(part->saved, key)) {
             return NULL;
         }
-        struct store_snapshot *moment = part->moment;
-        moment->is_too_late = !moment->has_begun; /* M4 */
-        if (moment->has_begun && !moment->is_closed && !has_txn(moment, replica->settling)) {
+        struct store_snapshot *snapshot = part->snapshot;
+        snapshot->is_too_late = !snapshot->has_begun; /* M4 */
+        if (snapshot->has_begun && !snapshot->is_closed && !has_txn(snapshot, replica->settling)) {
             return part; /* M2 */
         }
     }
@@ -251,13 +251,13 @@ static struct moment_part *find_keeper(const struct store_replica *replica, stru
 void store_snapshot_keep(struct store_replica *replica, const struct overlay_node *active,
                          struct span key)
 {
-    struct moment_part *keeper = find_keeper(replica, key);
-    if (!keeper) {
+    struct snapshot_part *saving_part = find_saving_part(replica, key);
+    if (!saving_part) {
         return;
     }
     const struct overlay_node *node = active ? active : overlay_find(replica->frozen, key);
-    if (!(node ? put_node(keeper, node) : put_flushed(keeper, key))) {
-        lose(keeper->moment); /* M1 */
+    if (!(node ? put_node(saving_part, node) : put_flushed(saving_part, key))) {
+        lose(saving_part->snapshot); /* M1 */
     }
     keep_within_bounds(replica->store);
 }
@@ -265,27 +265,28 @@ void store_snapshot_keep(struct store_replica *replica, const struct overlay_nod
 /* --- Tidying */
 
 /* Copies into the moments before what they lack. True: that was all, or (*is_starved) there is no memory now. */
-static bool merge_some(struct store_snapshot *moment, size_t *budget, bool *is_starved)
+static bool merge_some(struct store_snapshot *snapshot, size_t *budget, bool *is_starved)
 {
-    for (; moment->part < moment->part_count; moment->part++) {
-        struct moment_part *part = &moment->parts[moment->part];
+    for (; snapshot->part < snapshot->part_count; snapshot->part++) {
+        struct snapshot_part *part = &snapshot->parts[snapshot->part];
         if (!part->replica || part->link.prev == &part->replica->moments) {
-            moment->node = NULL;
+            snapshot->node = NULL;
             continue; /* none before has the replica, any more */
         }
-        struct moment_part *before = part_of(part->link.prev);
-        const struct overlay_node *node = moment->node ? moment->node : overlay_first(part->kept);
+        struct snapshot_part *before = part_of(part->link.prev);
+        const struct overlay_node *node =
+            snapshot->node ? snapshot->node : overlay_first(part->saved);
         for (; node; node = overlay_next(node), --*budget) {
-            moment->node = node;
+            snapshot->node = node;
             if (*budget == 0) {
                 return false;
             }
-            if (!overlay_find(before->kept, overlay_key(node)) && !put_node(before, node)) {
+            if (!overlay_find(before->saved, overlay_key(node)) && !put_node(before, node)) {
                 *is_starved = true;
                 return true;
             }
         }
-        moment->node = NULL;
+        snapshot->node = NULL;
     }
     return true;
 }
@@ -295,9 +296,9 @@ static struct store_snapshot *first_closed(struct store *store)
 {
     LIST_FOR(link, &store->moments)
     {
-        struct store_snapshot *moment = container_of(link, struct store_snapshot, link);
-        if (moment->is_closed) {
-            return moment;
+        struct store_snapshot *snapshot = container_of(link, struct store_snapshot, link);
+        if (snapshot->is_closed) {
+            return snapshot;
         }
     }
     return NULL;
@@ -309,14 +310,14 @@ static bool free_some(struct store *store)
     if (list_is_empty(&store->old_moments)) {
         return true;
     }
-    struct store_snapshot *moment =
+    struct store_snapshot *snapshot =
         container_of(store->old_moments.next, struct store_snapshot, link);
-    if (generation_release(moment->generation, TIDY_KEYS)) {
-        moment->generation = NULL;
-        list_remove(&moment->link);
-        if (moment->is_closed) {
-            mem_free(moment->txns);
-            mem_free(moment);
+    if (generation_release(snapshot->generation, TIDY_KEYS)) {
+        snapshot->generation = NULL;
+        list_remove(&snapshot->link);
+        if (snapshot->is_closed) {
+            mem_free(snapshot->txns);
+            mem_free(snapshot);
         }
     }
     return list_is_empty(&store->old_moments);
@@ -330,7 +331,7 @@ void store_snapshots_tidy(struct env_timer *timer)
     struct store_snapshot *closed = first_closed(store);
     while (closed && !is_starved && merge_some(closed, &budget, &is_starved)) {
         if (!is_starved) {
-            let_go(closed);
+            retire(closed);
             closed = first_closed(store);
         }
     }
@@ -346,130 +347,131 @@ void store_snapshots_fini(struct store *store)
     CHECK(list_is_empty(&store->moments));
     struct list *node;
     while ((node = list_take_first(&store->old_moments))) {
-        struct store_snapshot *moment = container_of(node, struct store_snapshot, link);
-        generation_free(moment->generation);
-        free_moment(moment);
+        struct store_snapshot *snapshot = container_of(node, struct store_snapshot, link);
+        generation_free(snapshot->generation);
+        free_snapshot(snapshot);
     }
 }
 
 /* --- From outside */
 
-static bool note_ended(void *ctx, const struct expiry *expiry)
+static bool note_expired(void *ctx, const struct expiry *expiry)
 {
-    struct moment_part *part = ctx;
+    struct snapshot_part *part = ctx;
     struct mem_gate *gate = env_gate(part->replica->store->config.env, MEM_STORE);
     struct expiry *own = expiry->is_gone ? NULL : expiry_new(gate, expiry_key(expiry));
-    if (own && expiry_table_reserve(&part->ended, gate, 1)) {
-        expiry_table_put(&part->ended, own);
+    if (own && expiry_table_reserve(&part->expired, gate, 1)) {
+        expiry_table_put(&part->expired, own);
         return true;
     }
     mem_free(own);
-    part->ended.asked_us = !expiry->is_gone; /* it is incomplete */
+    part->expired.asked_us = !expiry->is_gone; /* it is incomplete */
     return expiry->is_gone;
 }
 
 struct store_snapshot *store_snapshot_open(struct store_replica *const *replicas, size_t count)
 {
     struct store *store = replicas[0]->store;
-    struct store_snapshot *moment = mem_try_zalloc(env_gate(store->config.env, MEM_STORE),
-                                                   sizeof *moment + count * sizeof *moment->parts);
-    if (!moment) {
+    struct store_snapshot *snapshot = mem_try_zalloc(
+        env_gate(store->config.env, MEM_STORE), sizeof *snapshot + count * sizeof *snapshot->parts);
+    if (!snapshot) {
         return NULL;
     }
-    moment->store = store;
-    moment->part_count = count;
+    snapshot->store = store;
+    snapshot->part_count = count;
     uint64_t now_us = env_now_us(store->config.env);
     for (size_t i = 0; i < count; i++) {
-        moment->parts[i].replica = replicas[i];
-        expiry_table_visit(replicas[i]->expiries, now_us, note_ended, &moment->parts[i]);
-        if (moment->parts[i].ended.asked_us != 0) {
-            free_moment(moment);
+        snapshot->parts[i].replica = replicas[i];
+        expiry_table_visit(replicas[i]->expiries, now_us, note_expired, &snapshot->parts[i]);
+        if (snapshot->parts[i].expired.asked_us != 0) {
+            free_snapshot(snapshot);
             return NULL;
         }
     }
     for (size_t i = 0; i < count; i++) {
-        moment->parts[i].moment = moment;
-        moment->parts[i].applied = replicas[i]->applied;
-        list_append(&replicas[i]->moments, &moment->parts[i].link);
+        snapshot->parts[i].snapshot = snapshot;
+        snapshot->parts[i].applied = replicas[i]->applied;
+        list_append(&replicas[i]->moments, &snapshot->parts[i].link);
     }
-    list_append(&store->moments, &moment->link);
+    list_append(&store->moments, &snapshot->link);
     store->moment_count++;
     keep_within_bounds(store);
-    return moment;
+    return snapshot;
 }
 
-bool store_snapshot_begin(struct store_snapshot *moment, const struct txn_id *ids, size_t count)
+bool store_snapshot_begin(struct store_snapshot *snapshot, const struct txn_id *ids, size_t count)
 {
-    CHECK(!moment->has_begun);
-    moment->txns = count == 0 ? NULL
-                              : mem_try_alloc(env_gate(moment->store->config.env, MEM_STORE),
-                                              count * sizeof *ids);
-    if (moment->is_too_late || moment->is_lost || (count > 0 && !moment->txns)) {
+    CHECK(!snapshot->has_begun);
+    snapshot->txns = count == 0 ? NULL
+                                : mem_try_alloc(env_gate(snapshot->store->config.env, MEM_STORE),
+                                                count * sizeof *ids);
+    if (snapshot->is_too_late || snapshot->is_lost || (count > 0 && !snapshot->txns)) {
         return false;
     }
     if (count > 0) {
-        memcpy(moment->txns, ids, count * sizeof *ids);
+        memcpy(snapshot->txns, ids, count * sizeof *ids);
     }
-    moment->txn_count = count;
-    moment->has_begun = true;
+    snapshot->txn_count = count;
+    snapshot->has_begun = true;
     return true;
 }
 
-void store_snapshot_close(struct store_snapshot *moment)
+void store_snapshot_close(struct store_snapshot *snapshot)
 {
-    if (!moment) {
+    if (!snapshot) {
         return;
     }
-    struct store *store = moment->store;
-    moment->is_closed = true;
-    if (!moment->is_lost) {
+    struct store *store = snapshot->store;
+    snapshot->is_closed = true;
+    if (!snapshot->is_lost) {
         drop_closed(store);
         if (!list_is_empty(&store->moments)) {
             tidy_soon(store);
         }
-    } else if (!moment->generation) {
-        free_moment(moment);
+    } else if (!snapshot->generation) {
+        free_snapshot(snapshot);
     } /* else what it kept is being freed, and it with that */
 }
 
 /* Transactions write what belongs to the moment later, and hidden keys are none of the replica's state: then it has no name. */
-struct store_view store_snapshot_view(const struct store_snapshot *moment,
+struct store_view store_snapshot_view(const struct store_snapshot *snapshot,
                                       const struct store_replica *replica)
 {
     struct store_view view = store_replica_view(replica, 0);
-    const struct moment_part *part = NULL;
-    for (size_t i = 0; !moment->is_lost && i < moment->part_count; i++) {
-        part = moment->parts[i].replica == replica ? &moment->parts[i] : part;
+    const struct snapshot_part *part = NULL;
+    for (size_t i = 0; !snapshot->is_lost && i < snapshot->part_count; i++) {
+        part = snapshot->parts[i].replica == replica ? &snapshot->parts[i] : part;
     }
-    bool has_name = view.applied != 0 && part && part->ended.count == 0 && moment->txn_count == 0;
+    bool has_name =
+        view.applied != 0 && part && part->expired.count == 0 && snapshot->txn_count == 0;
     view.applied = has_name ? part->applied : 0;
     return view;
 }
 
-static struct moment_part *find_part(struct store_snapshot *moment,
-                                     const struct store_replica *replica, struct err *err)
+static struct snapshot_part *find_part(struct store_snapshot *snapshot,
+                                       const struct store_replica *replica, struct err *err)
 {
-    for (size_t i = 0; !moment->is_lost && i < moment->part_count; i++) {
-        if (moment->parts[i].replica == replica) {
-            return &moment->parts[i];
+    for (size_t i = 0; !snapshot->is_lost && i < snapshot->part_count; i++) {
+        if (snapshot->parts[i].replica == replica) {
+            return &snapshot->parts[i];
         }
     }
     err_set(err, ERR_SNAPSHOT_LOST, "%s", err_info(ERR_SNAPSHOT_LOST)->text);
     return NULL;
 }
 
-int store_snapshot_get(struct store_snapshot *moment, struct store_replica *replica,
+int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
                        struct span key, struct record *out, struct err *err)
 {
-    struct moment_part *part = find_part(moment, replica, err);
+    struct snapshot_part *part = find_part(snapshot, replica, err);
     if (!part) {
         return ERR_SNAPSHOT_LOST;
     }
-    if (expiry_table_find(&part->ended, key)) {
+    if (expiry_table_find(&part->expired, key)) {
         return err_set(err, ERR_NOT_FOUND, "no such key");
     }
     for (struct list *at = &part->link; at != &replica->moments; at = at->next) {
-        const struct overlay_node *node = overlay_find(part_of(at)->kept, key);
+        const struct overlay_node *node = overlay_find(part_of(at)->saved, key);
         if (node && overlay_entry(node)->is_deleted) {
             return err_set(err, ERR_NOT_FOUND, "no such key");
         }
@@ -482,11 +484,11 @@ int store_snapshot_get(struct store_snapshot *moment, struct store_replica *repl
     return store_get(replica, key, out, err);
 }
 
-bool store_snapshot_is_locked(const struct store_snapshot *moment,
+bool store_snapshot_is_locked(const struct store_snapshot *snapshot,
                               const struct store_replica *replica, struct span from, struct span to)
 {
-    for (size_t i = 0; replica->has_locks && i < moment->txn_count; i++) {
-        const struct txn_prepared *prepared = txn_table_find(replica->txns, &moment->txns[i]);
+    for (size_t i = 0; replica->has_locks && i < snapshot->txn_count; i++) {
+        const struct txn_prepared *prepared = txn_table_find(replica->txns, &snapshot->txns[i]);
         if (prepared && txn_prepared_writes(prepared, from, to)) {
             return true;
         }
@@ -494,48 +496,48 @@ bool store_snapshot_is_locked(const struct store_snapshot *moment,
     return false;
 }
 
-bool store_snapshot_is_settled(const struct store_snapshot *moment,
+bool store_snapshot_is_settled(const struct store_snapshot *snapshot,
                                const struct store_replica *replica)
 {
     struct span all = { 0 };
-    for (size_t i = 0; !moment->is_lost && i < moment->part_count; i++) {
-        if (moment->parts[i].replica == replica) {
-            return moment->has_begun && !store_snapshot_is_locked(moment, replica, all, all);
+    for (size_t i = 0; !snapshot->is_lost && i < snapshot->part_count; i++) {
+        if (snapshot->parts[i].replica == replica) {
+            return snapshot->has_begun && !store_snapshot_is_locked(snapshot, replica, all, all);
         }
     }
     return false;
 }
 
-bool store_snapshot_is_key_locked(const struct store_snapshot *moment,
+bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot,
                                   const struct store_replica *replica, struct span key)
 {
     uint8_t next[LIMIT_KEY_BYTES + 1]; /* the least key above it */
-    if (!replica->has_locks || moment->txn_count == 0) {
+    if (!replica->has_locks || snapshot->txn_count == 0) {
         return false;
     }
     memcpy(next, key.data, key.size);
     next[key.size] = 0;
-    return store_snapshot_is_locked(moment, replica, key, span_of(next, key.size + 1));
+    return store_snapshot_is_locked(snapshot, replica, key, span_of(next, key.size + 1));
 }
 
-int store_snapshot_cursor(struct store_snapshot *moment, struct store_replica *replica,
+int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica *replica,
                           struct span from, struct span to, bool reverse, struct store_cursor **out,
                           struct err *err)
 {
-    const struct overlay *layers[MOMENTS_MAX];
+    const struct overlay *layers[SNAPSHOTS_MAX];
     unsigned count = 0;
-    struct moment_part *part = find_part(moment, replica, err);
+    struct snapshot_part *part = find_part(snapshot, replica, err);
     if (!part) {
         return ERR_SNAPSHOT_LOST;
     }
     for (struct list *at = &part->link; at != &replica->moments; at = at->next) {
-        if (part_of(at)->kept) {
-            layers[count++] = part_of(at)->kept;
+        if (part_of(at)->saved) {
+            layers[count++] = part_of(at)->saved;
         }
     }
     int rc = store_cursor_open_below(replica, layers, count, from, to, reverse, out, err);
     if (rc == 0) {
-        store_cursor_hide(*out, &part->ended);
+        store_cursor_hide(*out, &part->expired);
     }
     return rc;
 }

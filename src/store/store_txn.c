@@ -80,16 +80,16 @@ static void plan_free(struct plan *plan)
 /* The moment of a put that names none, where the log's time is no date to show; and of one that asks for the moment (0). */
 static void date(const struct command *whole, struct command *out)
 {
-    uint64_t moment_us = whole->attributes.mtime_us;
+    uint64_t date_us = whole->attributes.mtime_us;
     bool is_open = !(out->attributes.mask & ATTRIBUTE_MTIME);
     if (is_open && out->type == COMMAND_PUT && hlc_is_dated(whole->time)) {
         out->attributes.mask |= ATTRIBUTE_MTIME;
-        out->attributes.mtime_us = moment_us;
+        out->attributes.mtime_us = date_us;
     } else if (!is_open && out->attributes.mtime_us == 0) {
-        out->attributes.mtime_us = moment_us;
+        out->attributes.mtime_us = date_us;
     }
     if (out->attributes.ttl != 0) {
-        out->attributes.expires_at_us = moment_us + attributes_ttl_us(out->attributes.ttl);
+        out->attributes.expires_at_us = date_us + attributes_ttl_us(out->attributes.ttl);
     }
 }
 

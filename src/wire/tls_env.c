@@ -44,7 +44,7 @@ struct tls_env {
     struct env_timer sweep;
     struct buf plain;
     struct notice {
-        uint64_t hash, told_us;
+        uint64_t hash, logged_us;
     } notices[NOTICES];
     size_t next_notice;
     bool is_certificate_optional; /* for accepted connections */
@@ -96,13 +96,14 @@ static struct env_conn *conn_shown(struct tls_conn *conn)
 /* --- What went wrong */
 
 /* Whether it was not said of late. */
-static bool is_news(struct tls_env *env, const char *who, const char *text)
+static bool should_log(struct tls_env *env, const char *peer_name, const char *text)
 {
-    uint64_t hash = hash_bytes(text, strlen(text)) ^ hash_u64(hash_bytes(who, strlen(who)));
+    uint64_t hash =
+        hash_bytes(text, strlen(text)) ^ hash_u64(hash_bytes(peer_name, strlen(peer_name)));
     uint64_t now_us = env_now_us(env->below);
 
     for (size_t i = 0; i < NOTICES; i++) {
-        if (env->notices[i].hash == hash && now_us - env->notices[i].told_us < NOTICE_US) {
+        if (env->notices[i].hash == hash && now_us - env->notices[i].logged_us < NOTICE_US) {
             return false;
         }
     }
@@ -110,17 +111,18 @@ static bool is_news(struct tls_env *env, const char *who, const char *text)
     return true;
 }
 
-static void conn_tell(struct tls_conn *conn, const char *text)
+static void conn_log_failure(struct tls_conn *conn, const char *text)
 {
     const char *peer = env_conn_peer(conn->env->below, conn->below);
-    char who[HOST_BYTES];
+    char peer_name[HOST_BYTES];
     const char *colon =
         conn->host[0] ? NULL : strrchr(peer, ':'); /* a caller's port says nothing */
 
-    snprintf(who, sizeof who, "%.*s", colon ? (int)(colon - peer) : (int)strlen(peer), peer);
-    if (is_news(conn->env, who, text)) {
+    snprintf(peer_name, sizeof peer_name, "%.*s", colon ? (int)(colon - peer) : (int)strlen(peer),
+             peer);
+    if (should_log(conn->env, peer_name, text)) {
         LOG_WARN(conn->env->logger, "tls %s=%s %s: %s (ERR_TLS)", conn->host[0] ? "to" : "from",
-                 who, conn->trust_version ? "connection closed" : "no connection", text);
+                 peer_name, conn->trust_version ? "connection closed" : "no connection", text);
     }
 }
 
@@ -145,7 +147,7 @@ static void conn_fail(struct tls_conn *conn, const struct err *err)
     if (conn->is_closing) {
         return;
     }
-    conn_tell(conn, err->text);
+    conn_log_failure(conn, err->text);
     conn->has_failed = conn->is_closing = true;
     if (!conn->is_flying && tls_out(conn->session)->size) {
         write_below(conn); /* the alert, as far as it goes now */
@@ -424,7 +426,7 @@ static void below_close(void *ctx, struct env_conn *below, int status)
     bool is_cut = conn->session && !tls_is_open(conn->session) && !conn->is_closing;
 
     if (is_cut && conn->host[0]) {
-        conn_tell(conn, "closed during the handshake; the peer may be using plain text");
+        conn_log_failure(conn, "closed during the handshake; the peer may be using plain text");
     }
     conn->is_closing = true;
     if (conn->events) {

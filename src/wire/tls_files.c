@@ -32,10 +32,10 @@ struct tls_files {
     struct env_job reading;
     struct texts read;
     struct err read_err;
-    bool is_reading, is_asked; /* asked: what is wrong is told at once */
+    bool is_reading, is_requested; /* asked: what is wrong is told at once */
     uint64_t
         refused_hash;   /* of texts that were refused or half replaced when they were seen last */
-    uint64_t told_hash; /* of those that a warning was about */
+    uint64_t logged_hash; /* of those that a warning was about */
     uint64_t warned_us; /* of the certificate's end */
     bool warned_expired; /* that warning said that it has expired */
 };
@@ -113,7 +113,7 @@ static int make_tls(const struct texts *texts, struct tls **out, struct err *err
 }
 
 /* Warns once a day, and at once when the certificate expires. */
-static void warn_of_end(struct tls_files *files)
+static void warn_of_expiry(struct tls_files *files)
 {
     uint64_t now_us = env_wall_us(files->env), end_us = tls_expires_us(files->tls);
     bool has_expired = end_us <= now_us;
@@ -147,10 +147,10 @@ static void read_work(struct env_job *job)
 /* Files are replaced one after another: what doesn't fit is looked at once more before it is told, and told once. */
 static void refuse_texts(struct tls_files *files, uint64_t hash, const struct err *err)
 {
-    if ((files->is_asked || hash == files->refused_hash) && hash != files->told_hash) {
+    if ((files->is_requested || hash == files->refused_hash) && hash != files->logged_hash) {
         LOG_WARN(files->logger, "%s; the previous certificate stays in use (%s)", err->text,
                  err_info(err->code)->name);
-        files->told_hash = hash;
+        files->logged_hash = hash;
     }
     files->refused_hash = hash;
 }
@@ -185,7 +185,7 @@ static void take_texts(struct tls_files *files)
     if (files->read_err.code) {
         refuse_texts(files, 1, &files->read_err);
     } else if (texts_equal(&files->read, &files->texts)) {
-        files->refused_hash = files->told_hash = 0;
+        files->refused_hash = files->logged_hash = 0;
     } else if (make_replacement(files, &tls, &err)) {
         refuse_texts(files, texts_hash(&files->read), &err);
     } else {
@@ -194,7 +194,7 @@ static void take_texts(struct tls_files *files)
         files->tls = tls;
         files->texts = files->read;
         files->read = old;
-        files->refused_hash = files->told_hash = files->warned_us = 0;
+        files->refused_hash = files->logged_hash = files->warned_us = 0;
         char key[FINGERPRINT_TEXT_BYTES];
         LOG_INFO(files->logger, "tls certificates reloaded authorities=%d key=%s",
                  tls_authority_count(tls), fingerprint_format(&tls_fingerprints(tls)->key, key));
@@ -208,8 +208,8 @@ static void read_done(struct env_job *job)
     files->is_reading = false;
     take_texts(files);
     texts_fini(&files->read);
-    files->is_asked = false;
-    warn_of_end(files);
+    files->is_requested = false;
+    warn_of_expiry(files);
 }
 
 static void read_soon(struct tls_files *files)
@@ -230,7 +230,7 @@ static void watch_fire(struct env_timer *timer)
 
 void tls_files_reload(struct tls_files *files)
 {
-    files->is_asked = true;
+    files->is_requested = true;
     read_soon(files);
 }
 
