@@ -1,14 +1,15 @@
-/* See access.h. */
+/* Identifies the user behind a connection, and logs denied requests. See access.h. */
 #include "request/access.h"
 
 #include <stdio.h>
 
 enum {
     LOG_INTERVAL_US = 1000 * 1000,
-    KEY_TEXT_BYTES = (ACCESS_TEXT_BYTES - 4) / 4, /* each may take four */
+    KEY_TEXT_BYTES = (ACCESS_TEXT_BYTES - 4) / 4, /* an escaped byte takes 4 characters */
 };
 
-/* Who may do everything: the token in the node's folder, another node. */
+/* Built-in administrators: the holder of the token in the node's data directory, and other
+ * nodes. */
 static const struct rights_user local_admin = { .name = "(local)", .is_admin = true };
 static const struct rights_user node_admin = { .name = "(node)", .is_admin = true };
 
@@ -28,7 +29,7 @@ void access_fini(struct access *access)
     access->rights = NULL;
 }
 
-/* --- Who it is */
+/* --- Identifying the user */
 
 static int refuse(struct principal *principal, int status, const char *text)
 {
@@ -44,7 +45,8 @@ static int find_anonymous(const struct rights *rights, struct principal *princip
     return principal->user ? 0 : refuse(principal, ERR_UNAUTHENTICATED, text);
 }
 
-/* By token, else by certificate, else as who shows nothing. */
+/* Finds the user by token, else by certificate. Without a token or a matching certificate, the
+ * client is the anonymous user, if that user exists. */
 static int find_by_credentials(const struct access *access, struct principal *principal)
 {
     const struct rights *rights = access->rights;
@@ -91,7 +93,9 @@ static int find(const struct access *access, struct principal *principal)
     principal->user = rights_find_name(access->rights, wanted);
     if (!principal->user &&
         authenticated ==
-            &node_admin) { /* a door asks for who showed it a certificate, or nothing */
+            &node_admin) {
+                /* The HTTP gateway is acting for a client whose certificate names no user, or that
+                 * sent no credentials. */
         return find_anonymous(access->rights, principal, NULL);
     }
     return principal->user
@@ -111,7 +115,7 @@ int access_identify(const struct access *access, struct principal *principal, co
     return principal->status;
 }
 
-/* --- The log */
+/* --- Logging denials */
 
 const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
 {

@@ -1,7 +1,10 @@
-/* Who may do what here. Clients are judged where their frames enter a node: each request by who sent it, then each key, and a scan by its bounds. What
- * nodes ask each other was judged where it entered.
+/* Authentication: maps a client's credentials to a user. A "principal" is the client of one
+ * connection, with its credentials and the user that they identify.
  *
- * Without users nobody is judged, which costs a comparison for each key (access_is_on). */
+ * Permissions are checked on the node that receives a client's request: first the user, then each
+ * key, or the bounds of a scan (request_judge.c). Requests between nodes are not checked again.
+ *
+ * A cluster without users checks nothing, at the cost of one comparison per key (access.is_on). */
 #ifndef REQUEST_ACCESS_H
 #define REQUEST_ACCESS_H
 
@@ -11,46 +14,53 @@
 #include "cluster/rights.h"
 #include "env/env.h"
 
-/* A node's. Zeroed: there are no users. */
+/* A node's view of the users. A zeroed struct means that there are no users. */
 struct access {
-    struct rights *rights; /* owned; NULL: none are known */
-    uint64_t changes;      /* how often that changed: who was found before is looked up anew */
-    bool is_on;            /* there are users */
-    bool has_local_token;  /* whoever shows the token with this hash is an administrator, at this node */
+    struct rights *rights; /* owned; NULL if the list of users is not known */
+    uint64_t changes;      /* counts updates; each one invalidates the users cached in principals */
+    bool is_on;            /* the cluster has users */
+    /* if set, the token with the hash below makes a client an administrator on this node */
+    bool has_local_token;
     uint8_t local_token[RIGHTS_HASH_BYTES];
-    uint64_t logged_us, suppressed; /* when a refusal was logged last, and how many weren't since */
+    /* when a denial was last logged, and how many have gone unlogged since */
+    uint64_t logged_us, suppressed;
 };
 
-/* Who speaks on a connection: what was shown, and what follows from it. */
+/* The client of a connection: its credentials, and the user that they identify. */
 struct principal {
-    const char *from; /* address, for the log; borrowed */
-    char certificate[LIMIT_NAME_BYTES + 1]; /* the name in it; "": there is none, or it is too long for a user's */
-    bool is_node;                           /* it is a node's */
+    const char *from; /* the client's address, for the log; borrowed */
+    /* the name in the certificate; "" if there is none or it is too long for a user name */
+    char certificate[LIMIT_NAME_BYTES + 1];
+    bool is_node;                           /* the certificate is a node's */
     bool has_token;
     uint8_t token[RIGHTS_HASH_BYTES];
-    char wanted[LIMIT_NAME_BYTES + 2]; /* who is asked as; "": whoever it is */
-    /* As of access->changes == seen. */
+    /* the user to act as; "" for the user that the credentials identify */
+    char wanted[LIMIT_NAME_BYTES + 2];
+    /* The cached result of access_identify, valid while access->changes == seen. */
     uint64_t seen;
-    const struct rights_user *user; /* NULL: nobody, */
-    int status;                     /* and this is why */
+    const struct rights_user *user; /* NULL if identification failed */
+    int status;                     /* why it failed */
     const char *text;
 };
 
-/* Takes over newer rights; is_on: whether there are users, which may be known before who they are. */
+/* Installs a newer list of users and takes ownership of it. `is_on` says whether the cluster has
+ * users, which a node may learn before it receives the list. */
 void access_take(struct access *access, struct rights *rights, bool is_on);
 void access_fini(struct access *access);
 
-/* Finds out who it is. 0, ERR_UNAUTHENTICATED, ERR_DENIED, ERR_UNAVAILABLE; then *text says more, or is NULL. */
+/* Sets principal->user. Returns 0, ERR_UNAUTHENTICATED, ERR_DENIED or ERR_UNAVAILABLE. On failure
+ * *text is a detail for the client, or NULL. */
 int access_identify(const struct access *access, struct principal *principal, const char **text);
 
-/* A key for people: others chose its bytes, so a line stays one, and shows what they are; long ones are cut. Returns out. */
+/* access_escape formats a key for a message and returns `out`. Clients choose the bytes of a key,
+ * so it escapes all that could break or forge a log line. It truncates long keys. */
 enum { ACCESS_TEXT_BYTES = 4 * 64 + 4 };
 const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES]);
 
-/* What was refused, to whom: one line a second at most. */
+/* A denied request. access_log_refusal logs at most one per second. */
 struct access_refusal {
     const char *what; /* "read", "write" … */
-    struct span key;  /* that it was about; size 0: none */
+    struct span key;  /* the key concerned; empty if there is none */
     int status;
 };
 void access_log_refusal(struct access *access, struct env *env, struct logger *logger, const struct principal *principal, const struct access_refusal *refusal);

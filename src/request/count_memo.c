@@ -1,4 +1,5 @@
-/* See count_memo.h. A handful of questions; a new one takes the place of the one that was not asked for longest. */
+/* The cache of key counts; see count_memo.h. It holds up to MEMOS_MAX questions and evicts the
+ * least recently used one. */
 #include "request/count_memo.h"
 
 #include <string.h>
@@ -7,17 +8,17 @@
 #include "base/limits.h"
 #include "base/list.h"
 
-enum { MEMOS_MAX = 64 }; /* pages of one large table, or many small tables */
+enum { MEMOS_MAX = 64 }; /* enough for the pages of a large table, or many small tables */
 
 struct count_answer {
-    struct store_view view; /* applied 0: none */
+    struct store_view view; /* view.applied is 0 if there is no answer */
     struct count_tally tally;
 };
 
 struct count_memo {
     struct list link;
-    uint64_t asked;                 /* counts questions: when this was the last one */
-    struct count_question question; /* its spans lie behind the answers */
+    uint64_t asked;                 /* count_memos.asked at the last use */
+    struct count_question question; /* its spans point into the bytes after `answers` */
     size_t bound_size;
     uint8_t bound[LIMIT_KEY_BYTES];
     size_t replica_count;

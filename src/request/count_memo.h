@@ -1,7 +1,9 @@
-/* What a node has counted already: who counts a range again pays for the partitions that have changed since.
+/* A cache of key counts, so that counting a range again only walks the partitions that have changed
+ * since. A "question" is a range and a key shape. Its "memo" holds one answer per replica.
  *
- * An answer holds for a state of a replica, which has a name (struct store_view): so it is as true as a walk would be, for the newest state and for a
- * snapshot that was taken of the same one. All answers of a question reach to the same bound, as those of a page do (count_page.h). */
+ * An answer is valid for one state of a replica, identified by a struct store_view. It is therefore
+ * as exact as a new walk, both for the current state and for a read snapshot of the same state. All
+ * answers in a memo cover the range up to the same bound, as those of a page do (count_page.h). */
 #ifndef REQUEST_COUNT_MEMO_H
 #define REQUEST_COUNT_MEMO_H
 
@@ -15,7 +17,7 @@ struct count_memos;
 struct count_memo;
 
 struct count_question {
-    struct span from, to; /* empty: open */
+    struct span from, to; /* empty means unbounded */
     struct span shape;    /* wire/key_shape.h */
     size_t shape_from;
 };
@@ -27,13 +29,15 @@ struct count_tally {
 struct count_memos *count_memos_new(void);
 void count_memos_free(struct count_memos *memos); /* NULL allowed */
 
-/* What is known of the question, for so many replicas. It is forgotten when others were asked more lately. Borrowed until the next call. NULL: there is no
- * memory. */
+/* Returns the memo for this question and number of replicas, and creates it if necessary, which may
+ * evict the least recently used one. The memo is borrowed until the next call. Returns NULL if out
+ * of memory. */
 struct count_memo *count_memos_take(struct count_memos *memos, struct mem_gate *gate,
                                     const struct count_question *question, size_t replica_count);
-/* Empty: the question's own end. Borrowed until it is moved. */
+/* Returns the key up to which the answers count, or an empty span for the end of the question's
+ * range. The span is borrowed until the bound moves. */
 struct span count_memo_bound(const struct count_memo *memo);
-/* All answers are forgotten. */
+/* Sets a new bound and discards all answers. */
 void count_memo_move_bound(struct count_memo *memo, struct span bound);
 bool count_memo_find(const struct count_memo *memo, size_t replica, const struct store_view *view,
                      struct count_tally *out);

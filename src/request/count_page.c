@@ -1,13 +1,15 @@
-/* See count_page.h.
+/* Builds one page of a counting scan; see count_page.h. "Odd" keys are those that cannot be counted
+ * (is_counted) and are returned in the page instead.
  *
- * No merge: each replica is walked by itself. So that one key can say where the next page begins, all
- * are walked to the same bound. Hashing gives each partition about as many keys of a range; so where
- * one has had its share of the page's limit, the others are about there as well. One that has far more
- * before that bound sets a lower one, and all begin again.
+ * Each replica is walked separately, without merging. All are walked up to the same bound, so that
+ * a single key can say where the next page begins. Hashing gives each partition about the same
+ * number of keys of a range. The bound is therefore the key at which one replica has used its share
+ * of the page's limit. A replica that has far more keys before that bound sets a lower one, and
+ * counting starts over.
  *
- * What a replica was counted before, in the state that it is in, is remembered (count_memo.h).
+ * The count of a replica is cached for as long as its state does not change (count_memo.h).
  *
- * I1: of the keys in [from, bound) each is either counted or in the page. */
+ * Invariant I1: every key in [from, bound) is either counted or returned in the page. */
 #include "request/count_page.h"
 
 #include <stdlib.h>
@@ -23,7 +25,7 @@ enum { SHARE_MIN = 64, ODD_KEYS_MAX = 1024 };
 
 struct counting {
     struct count_page *page;
-    struct count_memo *memo; /* NULL: there is no memory */
+    struct count_memo *memo; /* NULL if out of memory */
     struct span bound;
     bool has_bound;
     uint64_t share;
@@ -31,7 +33,8 @@ struct counting {
     size_t odd_count;
 };
 
-/* Directories are none of the keys that are asked for; what a name stands for has its size elsewhere. */
+/* Directories are never counted. Neither are hard links, whose size is stored in the linked
+ * inode. */
 static bool is_counted(const struct count_page *page, struct span key, const struct record *record)
 {
     return key.size >= page->shape_from && record->attributes.flags == 0 &&
@@ -71,7 +74,7 @@ static void move_bound(struct counting *counting, struct span bound)
     }
 }
 
-/* One replica up to the bound. 1: it has set a lower one; 0; or an error. */
+/* Counts one replica up to the bound. Returns 1 if it lowered the bound, 0 if not, or an error. */
 static int walk_replica(struct counting *counting, struct store_replica *replica,
                         struct count_tally *tally, struct err *err)
 {
@@ -112,7 +115,8 @@ static int walk_replica(struct counting *counting, struct store_replica *replica
     return status;
 }
 
-/* As walk_replica, unless its answer is known. One with keys for the page has to be walked over. */
+/* Like walk_replica, but uses the cached count if there is one. A replica that has odd keys is not
+ * cached, because each page must list them. */
 static int count_replica(struct counting *counting, size_t index, struct store_replica *replica,
                          struct err *err)
 {
@@ -123,7 +127,8 @@ static int count_replica(struct counting *counting, size_t index, struct store_r
     int status = 0;
     if (!counting->memo || !count_memo_find(counting->memo, index, &view, &tally)) {
         status = walk_replica(counting, replica, &tally, err);
-        bool is_to_bound = status == 0 || (status == 1 && !had_bound); /* no further than that */
+        /* the tally ends exactly at the bound */
+        bool is_to_bound = status == 0 || (status == 1 && !had_bound);
         if (is_to_bound && counting->memo && counting->odd_count == odd_count) {
             count_memo_set(counting->memo, index, &view, &tally);
         }
@@ -156,7 +161,8 @@ static int pack_odd(struct request *request, struct counting *counting, struct b
     return 0;
 }
 
-/* The memo's bound is copied: others may push the memo out before the page is sent. */
+/* Finds the memo for this scan. Its bound is copied, because other scans may evict the memo before
+ * the page is sent. */
 static void load_memo(struct request *request, struct counting *counting, size_t replica_count)
 {
     const struct count_page *page = counting->page;
@@ -200,7 +206,8 @@ int count_page_make(struct request *request, struct count_page *count,
         if (status < 0) {
             return status;
         }
-        if (status == 1 && (had_bound || i > 0)) { /* those before it went too far */
+        if (status == 1 && (had_bound || i > 0)) {
+            /* the counts so far passed the new bound: start over */
             count->counted = count->counted_bytes = 0;
             counting.odd_count = 0;
             i = (size_t)-1;

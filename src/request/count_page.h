@@ -1,4 +1,5 @@
-/* Counting instead of delivering: the page of a scan that names a key's shape (wire/key_shape.h). */
+/* Counting scans. A scan that names a key shape (wire/key_shape.h) gets the number of keys that
+ * have this shape instead of the keys themselves. Only the other keys are returned. */
 #ifndef REQUEST_COUNT_PAGE_H
 #define REQUEST_COUNT_PAGE_H
 
@@ -11,20 +12,26 @@ struct request;
 struct store_replica;
 
 struct count_page {
-    struct span from, to; /* the range; empty: open */
-    const char *shape;    /* valid */
-    size_t shape_from;    /* what the shape is of begins here in each key */
-    uint64_t limit;       /* keys to look at, about */
-    uint64_t hidden_us; /* keys whose end has come by then are left out, see store_cursor_hide_due; 0: they were waited for */
-    struct store_snapshot *store_snapshot; /* what they were then; NULL: what they are */
-    /* The answer. */
-    uint64_t counted, counted_bytes; /* the sizes of their values together */
+    struct span from, to; /* the range; empty means unbounded */
+    const char *shape;    /* must be valid */
+    size_t shape_from;    /* offset in each key at which the shape applies */
+    uint64_t limit;       /* approximate number of keys to examine */
+    /* keys that have expired by this time are skipped (store_cursor_hide_due); 0 if the caller has
+     * waited for their removal */
+    uint64_t hidden_us;
+    /* the read snapshot to count in; NULL for the current state */
+    struct store_snapshot *store_snapshot;
+    /* Results. */
+    uint64_t counted, counted_bytes; /* number of keys, and total size of their values */
     struct span
-        resume; /* if there is more: the first key that was not looked at, borrowed until the end of the turn */
+        /* if there is more: the first key not examined; borrowed until the end of this turn of the
+         * event loop */
+        resume;
 };
 
-/* Counts in these replicas and appends the other keys, with their meta, to *page. 1: there is more; 0: that is all; ERR_LIMIT: too many
- * are of another shape, answer with a usual page; or another error. */
+/* Counts the keys of the shape in these replicas, and appends the other keys with their metadata to
+ * *page. Returns 1 if more pages follow, 0 for the last page, or an error. ERR_LIMIT means that too
+ * many keys have another shape; the caller should then answer with an ordinary page. */
 int count_page_make(struct request *request, struct count_page *count,
                     struct store_replica *const *replicas, size_t replica_count, struct buf *page,
                     struct err *err);

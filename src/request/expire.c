@@ -1,10 +1,11 @@
-/* Keys whose end has come are removed by an entry, like any other change: each primary proposes that for its groups. What is waited for, and by whom,
- * stands in store.h. */
+/* Proposes the removal of expired keys. A key is removed by a log entry, like any other change, and
+ * each primary proposes these entries for its own partitions. store/store.h describes which
+ * requests wait for the removal. */
 #include "request/request_private.h"
 
 static void expired(struct replica_write *write, int status, const struct store_result *result)
 {
-    /* Whatever became of it: what is still due is proposed again. */
+    /* The result does not matter: keys that are still due are proposed again. */
     (void)status;
     (void)result;
     mem_free(write);

@@ -1,8 +1,11 @@
-/* The request: one frame's question, from its arrival to its answer, or answers. Clients' connections (server/) and other nodes (forwarded
- * requests) enter here.
+/* Requests on a node. A request lives from the arrival of its frame until its last answer. Requests
+ * come from client connections (server/) and from other nodes, which forward them. A "verb" is the
+ * type of a request. A "parked" request cannot proceed now and is retried by requests_sweep. A
+ * "turn" is one iteration of the node's event loop.
  *
- * The node embeds a struct requests, fills in its host, and from then on sweeps it. What a verb does with a request stands in the table
- * that tbl/verbs.def makes (request_private.h, struct request_verb). */
+ * The node embeds a struct requests, passes its host to requests_init, and then calls
+ * requests_sweep regularly. The handlers of the verbs (struct request_verb in request_private.h)
+ * are in a table that is generated from tbl/verbs.def. */
 #ifndef REQUEST_REQUEST_H
 #define REQUEST_REQUEST_H
 
@@ -15,21 +18,24 @@
 #include "replica/groups.h"
 #include "request/access.h"
 
-/* Who asks. Embedded by the owner of a connection. */
+/* The sender of requests. The owner of a connection embeds one. */
 struct request_origin {
     bool is_node; /* another node of the cluster */
-    uint32_t level; /* of a client: the highest feature level that it knows, 0: none beyond the first */
-    struct principal *principal; /* of a client: what it showed; NULL: nothing */
+    uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
+    struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
-    size_t count, bytes; /* unanswered, and their values */
-    /* The answer; payload pieces as conn_send_pieces takes them, valid during the call. */
+    size_t count, bytes; /* unanswered requests, and the size of their values */
+    /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
+     * call. */
     void (*respond)(struct request_origin *origin, const struct frame *frame, const struct conn_piece *pieces, size_t count);
-    /* Room in an answer that others share, see conn_extend. NULL: gets that came together are answered one by one. */
+    /* Reserves space in a frame that several answers share; see conn_extend. If this is NULL, gets
+     * that arrived together are answered one by one. */
     uint8_t *(*extend)(struct request_origin *origin, const struct frame *head, size_t size);
-    /* How many bytes of values an answer may have now, so that who does not read costs bounded memory. */
+    /* Returns how many bytes of values an answer may have now. This bounds the memory used by a
+     * client that does not read its answers. */
     size_t (*room)(struct request_origin *origin);
-    /* There is no memory for the answer of a request that may have changed something: closes the connection, so that the asker
-     * knows that it knows nothing. */
+    /* Closes the connection. Called when there is no memory to answer a request that may have
+     * changed something, so that the sender treats the outcome as unknown. */
     void (*abandon)(struct request_origin *origin);
 };
 
@@ -39,12 +45,13 @@ void request_origin_init(struct request_origin *origin,
                          size_t (*room)(struct request_origin *origin),
                          void (*abandon)(struct request_origin *origin));
 
-/* Of the topologies that this node has proposed: how many have ended, and how many of them may not have been committed. */
+/* Counts the topology changes that this node has proposed: those that have finished, and those
+ * among them that may not have been committed. */
 struct publications {
     uint64_t ended, failed;
 };
 
-/* What requests see of their node: all that a verb may know and change. */
+/* The parts of the node that verbs may read and change. */
 struct request_host {
     struct env *env;
     struct logger *logger;
@@ -53,103 +60,122 @@ struct request_host {
     struct read_index *reads;
     struct counters *counters;
     struct latencies *latencies;
-    const struct hlc *hlc; /* the log's time as the node knows it */
+    const struct hlc *hlc; /* the node's hybrid logical clock, which stamps log entries */
     uint64_t node_id, started_us;
     const char *name;
-    uint64_t value_bytes_max; /* what large values may have */
-    uint64_t replaced_ms;     /* how long their bytes stay when nothing refers to them any more */
-    uint64_t upload_ms;       /* how long an upload may be left alone */
-    /* All counters and gauges, those included that are kept elsewhere. */
+    uint64_t value_bytes_max; /* size limit of a large value */
+    uint64_t replaced_ms;     /* how long chunks are kept after their last reference is gone */
+    uint64_t upload_ms;       /* how long an upload may be idle */
+    /* Collects all counters and gauges, including those kept outside `counters`. */
     void (*count)(void *ctx, struct counters *out);
-    /* What VERB_NODE asks for: 0, and appends to *text what will happen; or an error. But for a plan, a topology has been proposed then, and no other
-     * one is on its way. */
+    /* Executes the admin request of VERB_NODE. Returns 0 and appends a description of what will
+     * happen to *text, or returns an error. Unless the request only asks for a plan, success means
+     * that a new topology has been proposed and that no other proposal is pending. */
     int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
     const struct publications *publications;
-    struct cache_leases *cache_leases; /* to holders */
-    int (*record_lease)(void *ctx);     /* before one is given: 0, or why none can be */
+    struct cache_leases *cache_leases; /* the leases granted to clients */
+    /* call before granting one; returns 0, or why none can be granted */
+    int (*record_lease)(void *ctx);
     void *ctx;
 };
 
-/* The time that an answer tells: not only what was proposed. A client of a cluster at rest would hold an old time, and its next write
- * would look like a retry that comes too late. */
+/* Returns the timestamp to put in an answer. It advances even when nothing is proposed. Otherwise
+ * the client of an idle cluster would hold an old timestamp, and its next write would look like a
+ * retry that comes too late. */
 uint64_t request_time(const struct request_host *host);
 
-/* Whether a majority of the group's replicas lies on nodes that are connected, this one included. Where not, nothing can be committed. */
+/* Whether a majority of the group's replicas is on reachable nodes, counting this one. Otherwise
+ * nothing can be committed. */
 bool request_has_majority(const struct request_host *host, uint32_t group);
 
 struct request_verb;
 
 struct requests {
     struct request_host host;
-    const struct request_verb *const *verbs; /* by number; the table of tbl/verbs.def, if the owner sets no other */
+    /* indexed by verb; from tbl/verbs.def unless the owner sets another table */
+    const struct request_verb *const *verbs;
     size_t verb_count;
-    struct list all;    /* all unanswered, struct request */
-    struct list parked; /* those that find no primary now */
+    struct list all;    /* every unanswered struct request */
+    struct list parked; /* requests to retry later, such as those without a primary */
     struct list free;
     size_t free_count;
-    struct list patient; /* steps of patient transactions that are proposed here (verb_txn_step.c) */
+    /* steps of patient transactions that are being proposed here (verb_txn_step.c) */
+    struct list patient;
     struct list waiting; /* steps that wait for locks here, oldest first */
-    uint64_t freed;      /* counts the steps that have left either list: others may go on */
-    uint32_t freeing;     /* rounds of freeing large values that are under way (verb_large.c) */
-    struct list watching; /* those that wait for a change (verb_watch.c), */
-    uint64_t watched;     /* who have seen all up to here, as changes_end says */
-    /* Other nodes, by the slot of their links: what they ask here, and what they are asked. */
+    uint64_t freed;      /* counts the steps that have left either list, which may unblock others */
+    uint32_t freeing;     /* rounds of freeing chunks that are in progress (verb_large.c) */
+    struct list watching; /* watch requests that wait for a change (verb_watch.c) */
+    uint64_t watched;     /* they have seen all changes up to here; see changes_end */
+    /* Requests from and to each other node, indexed by the slot of its link. */
     struct request_peer *peers[LIMIT_NODES];
-    /* Clients' requests that took long, since that was logged last. */
+    /* Slow client requests since the last log line about them. */
     struct {
         uint64_t count, logged_us;
-        uint64_t longest_us; /* the slowest of them, */
-        uint16_t verb;       /* what it was, */
-        uint32_t group;      /* and of which partition; 0: of none, or of several */
+        uint64_t longest_us; /* duration of the slowest one */
+        uint16_t verb;       /* its verb */
+        uint32_t group;      /* its partition; 0 for none or several */
     } slow;
     struct snapshots *snapshots; /* snapshot.h */
     struct count_memos *count_memos; /* count_memo.h */
-    struct access access; /* the owner's to set, by access_take */
-    /* 0, or why none is taken on: ERR_SHUTDOWN, ERR_UNAVAILABLE (VERB_STATUS is answered then), and what people are told. */
+    struct access access; /* set by the owner with access_take */
+    /* 0, or the error with which new requests are refused, and its message. The error is
+     * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */
     int refusal;
     const char *refusal_text;
 };
 
-/* host is copied; nothing is taken on before requests_admit. */
+/* Copies `host`. Requests are refused until requests_admit is called. */
 void requests_init(struct requests *requests, const struct request_host *host);
-/* A link was added; one has ended, and the last takes its slot. */
+/* Call these when a link to a node is added or removed. On removal the last link takes over the
+ * slot. */
 void requests_add_peer(struct requests *requests, struct peer_link *link);
 void requests_remove_peer(struct requests *requests, const struct peer_link *link);
-/* Frees all requests without an answer. */
+/* Frees all requests without answering them. */
 void requests_fini(struct requests *requests);
-/* From now on requests are taken on (status 0), or refused; text: a constant, or NULL. */
+/* From now on accepts new requests (status 0) or refuses them with `status`. `text` is a string
+ * constant or NULL. */
 void requests_admit(struct requests *requests, int status, const char *text);
-/* Looks again at those that are parked; is_expiry: ends those whose deadline has passed, too. */
+/* Retries parked requests. With `is_expiry`, also ends the requests whose deadline has passed. */
 void requests_sweep(struct requests *requests, bool is_expiry);
-/* Settles transactions that others left behind in groups that are led here (verb_txn_settle.c). To be called now and then. */
+/* Settles abandoned transactions in the partitions whose primary is here (verb_txn_settle.c). Call
+ * periodically. */
 void requests_settle(struct requests *requests);
-/* Adds the secret that signs tickets to a list of users that release 0.1.0 has stored, if the
- * control group is led here. To be called now and then. */
+/* Adds the secret that signs tickets to a list of users stored by release 0.1.0, if this node is
+ * the primary of the control group. Call periodically. */
 void requests_add_ticket_secret(struct requests *requests);
-/* Proposes the removal of keys whose end has come, in groups that are led here. To be called when store_has_due says so. */
+/* Proposes the removal of expired keys in the partitions whose primary is here. Call when
+ * store_has_due returns true. */
 void requests_expire(struct requests *requests, uint64_t now_us);
-/* The same for the bytes of large values that nothing refers to any more (verb_large.c). */
+/* Frees the chunks of large values that are no longer referenced (verb_large.c). Call
+ * periodically. */
 void requests_free_large(struct requests *requests);
-/* In each turn, when replicas have applied what they can: pins them for a snapshot that is being taken. */
+/* Pins the replicas for a read snapshot that is being taken. Call in each turn, after the replicas
+ * have applied what they can. */
 void requests_pin(struct requests *requests);
-/* Tells watchers what has changed since the last call. To be called when entries were applied, at the turn's end. */
+/* Sends watchers the changes since the last call. Call at the end of a turn that applied
+ * entries. */
 void requests_tell_watchers(struct requests *requests);
-/* A flush begins: sends waiting watchers their new places, which stay valid across a restart. */
+/* Sends waiting watchers their new positions, which stay valid across a restart. Call when a flush
+ * begins. */
 void requests_advance_watchers(struct requests *requests);
-/* The same for those who keep what they read: what they are to drop (verb_promise.c). Before frames leave, since others wait for their answers. */
+/* Sends pending recalls to the holders of cache leases (verb_promise.c). Call before outgoing
+ * frames are sent, because writers wait for the holders' replies. */
 void requests_tell_holders(struct requests *requests);
-/* Gives back the memory of requests that are kept for reuse. */
+/* Frees the request structs that are kept for reuse. */
 void requests_trim(struct requests *requests);
 
 /* CHECKs the invariants of requests at the end of a turn. */
 void request_check(const struct requests *requests);
 
-/* Takes on a FRAME_REQUEST. Its answer comes by origin->respond, later or within the call (errors that are found at once). */
+/* Starts the request in a FRAME_REQUEST. The answer goes to origin->respond, either later or during
+ * this call (for errors that are found at once). */
 void request_start(struct requests *requests, struct request_origin *origin, const struct frame *frame);
-/* The asker is gone: nothing of its requests is answered any more. Writes that were begun go on. */
+/* Call when a sender is gone. Its requests are no longer answered, but writes that have begun
+ * continue. */
 void request_origin_gone(struct request_origin *origin);
 
-/* Another node asks here; it has answered what was forwarded to it; its link was lost, which was open or not. */
+/* Events on the link to another node: it sent a request; it answered a forwarded request; the link
+ * was lost (`was_open` says whether it had been established). */
 void request_from_peer(struct requests *requests, struct peer_link *link, const struct frame *frame);
 void request_forward_answered(struct requests *requests, struct peer_link *link, const struct frame *frame);
 void request_peer_lost(struct requests *requests, struct peer_link *link, bool was_open);

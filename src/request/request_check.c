@@ -1,10 +1,11 @@
-/* The invariants of requests, looked at where a turn of their node ends: of the oldest and the newest, which each one has been, and of the first that
- * is parked.
+/* Checks the invariants of requests at the end of each turn of the event loop. To stay cheap, it
+ * checks only the oldest request, the newest one and the first parked one.
  *
- *   Q1  A request in `all` is unanswered, and its verb can end it when its deadline has passed.
- *   Q2  Something of it is unfinished: what is finished is answered in the same turn, or parked to be looked at again.
- *   Q3  Its origin counts it, and its bytes, until it is answered; a request whose asker is gone has none.
- *   Q4  What is parked has a verb that looks at it again. */
+ *   Q1  A request in `all` is unanswered, and its verb has a handler for its deadline.
+ *   Q2  It has unfinished work. A finished request is answered in the same turn, or is parked.
+ *   Q3  Its origin counts the request and its bytes until it is answered. A request whose sender is
+ *       gone has no origin.
+ *   Q4  The verb of a parked request has a handler that retries it. */
 #include "base/check.h"
 #include "request/request_private.h"
 

@@ -1,4 +1,5 @@
-/* What clients may do: see request/access.h. Here only where there are users. */
+/* Authorization: checks ("judges") whether a client's user may read, write or list a key. These
+ * functions check only in a cluster that has users. See access.h. */
 #include "request/request_private.h"
 #include "request/tickets.h"
 
@@ -54,7 +55,8 @@ int request_refuse_write(struct request *request, const struct batch_item *write
     return 0;
 }
 
-/* What lives as long as the users do, for longer. False: there is no memory. */
+/* Copies bytes of the list of users into the request, which may outlive that list. Returns false if
+ * out of memory. */
 static bool copy_to_request(struct request *request, struct span *bytes)
 {
     uint8_t *copy = bytes->size > 0 ? request_try_alloc(request, bytes->size) : NULL;

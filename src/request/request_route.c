@@ -1,30 +1,35 @@
-/* Requests that other nodes answer, in whole or in part: whom to ask, what waits for an answer in the table of that node, and what
- * those nodes ask here. */
+/* Forwarding between nodes. This file chooses the node that should answer a request or a part of
+ * it, tracks the forwarded requests until they are answered, and accepts the requests that other
+ * nodes forward here. */
 #include <stdio.h>
 
 #include "base/check.h"
 #include "request/request_private.h"
 
 enum {
-    /* A connection that broke comes back at once. Else the node is gone, and its snapshots with it: who asks does better to begin with a new one. */
+    /* How long to wait for the node that holds a part of a read snapshot. A broken connection comes
+     * back at once. After this time the node and its snapshots are probably gone, and the client
+     * should take a new snapshot. */
     HOLDER_AWAITED_US = 1000 * 1000,
     FORWARD_AHEAD_US = 100 * 1000, /* see left_ms */
     /* A node waits this long for a primary before the client tries the next replica. */
     STRANDED_US = 250 * 1000,
-    OVERTAKEN_MAX = 256, /* in one go; others follow with the next */
+    OVERTAKEN_MAX = 256, /* forwards rerouted per call; the rest follow in the next */
 };
 
 /* --- Routing */
 
-/* A node that stands still, or whose cable is cut, keeps its connections for a while. Nodes of which neither leads a group of the other's say nothing unasked,
- * so who wasn't asked isn't silent. */
+/* Whether the node has left a request unanswered for too long. A stalled or disconnected node keeps
+ * its connections open for a while. Two nodes exchange no heartbeats unless one is the primary of a
+ * group that the other is in, so a node counts as silent only after it was sent a request. */
 static bool is_silent(const struct request_host *host, const struct peer_link *link)
 {
     return link->peer.conn && link->asked_us >= link->heard_us &&
            env_now_us(host->env) - link->asked_us >= host->links->silence_us;
 }
 
-/* For a node that owes heartbeats or votes, or the answers to them. */
+/* Whether the node has sent anything recently. Use this only for a node that is expected to send
+ * heartbeats, votes or replies to them. */
 static bool is_heard(const struct request_host *host, const struct peer_link *link)
 {
     return env_now_us(host->env) - link->heard_us < host->links->silence_us;
@@ -39,7 +44,7 @@ struct peer_link *request_link_to_replica(struct request *request, uint32_t grou
     }
     struct peer_link *silent = NULL;
     for (int i = 0; i < partition->replica_count; i++) {
-        /* nodes begin at different ones, so that the load spreads */
+        /* each node starts at a different replica, to spread the load */
         int at = (int)((host->node_id + (uint64_t)i) % (uint64_t)partition->replica_count);
         uint64_t node_id = partition->replicas[at].node_id;
         struct peer_link *link =
@@ -58,7 +63,7 @@ struct peer_link *request_link_to(struct request *request, uint32_t group, int *
     *status = 0;
     uint64_t leader = groups_leader(host->groups, group);
     if (!topology_find_group(host->groups->topology, group)) {
-        *status = ERR_WRONG_PARTITION; /* it is gone since the request came */
+        *status = ERR_WRONG_PARTITION; /* the partition was removed after the request arrived */
         return NULL;
     }
     if ((request->flags & FRAME_NO_FORWARD) || request->hops >= LIMIT_HOPS) {
@@ -68,11 +73,13 @@ struct peer_link *request_link_to(struct request *request, uint32_t group, int *
     struct peer_link *link =
         leader != 0 && leader != host->node_id ? peer_links_find(host->links, leader) : NULL;
     bool has_replica = groups_find(host->groups, group) != NULL;
-    /* A write that is sent to a silent primary has an unknown outcome; one that waits has not. */
+    /* Do not forward to a silent primary. A write sent there would have an unknown outcome, whereas
+     * one that waits here is known not to be applied. */
     if (link && link->peer.conn && (has_replica ? is_heard(host, link) : !is_silent(host, link))) {
         return link;
     }
-    /* Who has no replica hears of a new primary only by an answer from elsewhere. A replica's node knows it, or waits for it. */
+    /* A node with a replica knows the primary, or waits for the election. A node without one learns
+     * of a new primary only from an answer, so it asks any replica. */
     return has_replica ? NULL : request_link_to_replica(request, group);
 }
 
@@ -89,10 +96,11 @@ struct peer_link *request_link_to_snapshot(struct request *request, uint64_t id,
     return *status == 0 && is_there ? link : NULL;
 }
 
-/* --- Within reach */
+/* --- Reachability */
 
-/* A connection outlives a network split by many seconds, so silence counts too where the member
- * should be heard: by a primary, by a replica without one, and by a node that has asked it. */
+/* A connection outlives a network split by many seconds. A silent member therefore counts as
+ * unreachable wherever messages from it are expected: on a primary, on a replica that has no
+ * primary, and on a node that has sent it a request. */
 static bool is_within_reach(const struct request_host *host, uint32_t group, uint64_t node_id)
 {
     const struct peer_link *link = peer_links_find(host->links, node_id);
@@ -107,7 +115,8 @@ static bool is_within_reach(const struct request_host *host, uint32_t group, uin
     return is_following || is_heard(host, link);
 }
 
-/* Who the group's members are: as its replica here knows, else as they are to be. NULL: there is no such group. */
+/* Returns the group's members as the local replica knows them, or else as the topology plans them.
+ * Returns NULL if there is no such group. */
 static const struct topology_partition *members_of(const struct request_host *host, uint32_t group)
 {
     struct replica *replica = groups_find(host->groups, group);
@@ -127,9 +136,9 @@ bool request_has_majority(const struct request_host *host, uint32_t group)
     return partition && count > partition->replica_count / 2;
 }
 
-/* A replica that hears a majority may still be cut off from the primary that the others follow, so
- * it waits only briefly. During an ordinary election the client moves from replica to replica, and
- * one of them holds the request when the election ends. */
+/* A replica that reaches a majority may still be cut off from the primary that the others follow,
+ * so it waits only briefly. During an ordinary election the client moves from replica to replica,
+ * and one of them holds the request when the election ends. */
 bool request_is_stranded(const struct request *request, uint32_t group)
 {
     const struct request_host *host = request->host;
@@ -174,8 +183,9 @@ const char *request_tell_reach(struct request *request, uint32_t group)
 
 /* --- Forwarding */
 
-/* What another node gets of the time that is left: its answer is to be heard before this one gives its own. Else a write that the
- * other only kept waiting would end as one of which nothing is known. */
+/* Returns the deadline for a forwarded request. It is a little shorter than the time left, so that
+ * the other node's answer arrives before this node times out. Otherwise a write that was only
+ * waiting there would end with an unknown outcome. */
 static uint32_t left_ms(const struct request *request)
 {
     uint64_t now_us = env_now_us(request->host->env);
@@ -223,8 +233,9 @@ struct forward *request_forward(struct request *request, struct peer_link *link,
     return forward;
 }
 
-/* A node that has no replica of the group hears only so that another one leads: else it would ask those that don't until the deadline, where they may
- * not pass the request on any more (LIMIT_HOPS). */
+/* Notes the primary that an error answer names. A node without a replica of the group has no other
+ * way to learn it. It would keep asking the wrong nodes until the deadline, and they may not be
+ * allowed to forward the request again (LIMIT_HOPS). */
 static void note_hint(struct request *request, const struct frame *frame)
 {
     const Cairn__V1__ErrorInfo *info =
@@ -234,7 +245,8 @@ static void note_hint(struct request *request, const struct frame *frame)
     }
 }
 
-/* The node that was asked knows no primary and may be cut off: the next replica is asked instead. */
+/* The node that was asked knows no primary and may be cut off: the next replica is asked
+ * instead. */
 static void pass_over(const struct request_host *host, const struct forward *forward)
 {
     const struct topology_partition *partition =
@@ -303,7 +315,7 @@ void request_peer_lost(struct requests *requests, struct peer_link *link, bool w
     }
 }
 
-/* Whether a node that is heard has a replica of the group, which there is none of here. */
+/* Whether the group has no replica here, but has one on a node that is connected and not silent. */
 static bool has_other_replica(const struct request_host *host, uint32_t group)
 {
     const struct topology_partition *partition = topology_find_group(host->groups->topology, group);
@@ -317,8 +329,9 @@ static bool has_other_replica(const struct request_host *host, uint32_t group)
     return has_other;
 }
 
-/* What a silent node was asked while it led is asked of the next one: else it would wait until its deadline. Who has no replica doesn't hear who that is, and
- * asks one that has. */
+/* Reroutes the requests that were forwarded to a silent node once their group has a new primary;
+ * otherwise they would wait until their deadline. A node without a replica does not learn of the
+ * new primary, so it reroutes them to another replica. */
 static void leave_overtaken(struct requests *requests, struct request_peer *peer)
 {
     uint64_t overtaken[OVERTAKEN_MAX];
@@ -335,7 +348,9 @@ static void leave_overtaken(struct requests *requests, struct request_peer *peer
         }
     }
     for (size_t i = 0; i < count;
-         i++) { /* asking again changes the table, and ends others of the same request */
+         i++) {
+             /* A second loop, because rerouting changes the table and may end other forwards of the
+              * same request. */
         forward = hashtab_take(&peer->forwards, overtaken[i]);
         if (forward->request) {
             list_remove(&forward->link_in_request);

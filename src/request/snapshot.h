@@ -1,18 +1,25 @@
-/* Snapshots: one moment of all partitions, to read from.
+/* Read snapshots: a consistent view of all partitions at one point in time.
  *
- * The node that leads the first partition takes them, one at a time, each for all who wait (verb_snapshot.c):
+ * The primary of the first partition is the coordinator. It takes one snapshot at a time, which is
+ * shared by all clients that are waiting for one (verb_snapshot.c). There are two phases:
  *
- *   HOLD    every node stops committing in the groups that it leads, and pins them when all that was committed is applied (verb_pin.c)
- *   KEEP    when the pins cover all groups, everybody goes on; who holds a group asks a majority whether it has led it all the time
+ *   HOLD  Every node pauses commits in the partitions of which it is the primary. Once all
+ *         committed entries are applied, it "pins" them, that is, it records their state
+ *         (verb_pin.c).
+ *   KEEP  When all partitions are pinned, commits resume. Each node confirms with a majority that
+ *         it was the primary of its pinned partitions throughout.
  *
- * Between the last pin and the first KEEP no group commits anything, so the pins together are what the cluster was at one moment. Nobody can have
- * seen more, at a follower or in whatever way, because nobody knows of what is not committed. Reads go on meanwhile, and entries travel: only answers
- * to writes come later, by a round trip between nodes.
+ * No partition commits anything between the last pin and the first KEEP, so the pins together are
+ * the state of the cluster at one instant. No client can have seen a later state, even on a
+ * follower, because uncommitted entries are never visible. Reads and replication continue during
+ * the hold. Only the answers to writes are delayed, by one round trip between nodes.
  *
- * A transaction that is prepared in one pin and decided in its home's belongs to the snapshot; who reads its keys waits until they are written.
+ * A transaction belongs to the snapshot if it is prepared in one pin and decided in the pin of its
+ * home partition (store/command_txn.h). A read of its keys waits until they are written.
  *
- * Who coordinates may die or stand still: a hold ends by itself, and then the snapshot is void, which KEEP finds out. The next attempt may hold for
- * twice as long. No clock is compared with another one's. */
+ * The coordinator may die or stall, so a hold times out. The snapshot is then void, which KEEP
+ * detects, and the next attempt may hold for twice as long. The protocol never compares the clocks
+ * of different nodes. */
 #ifndef REQUEST_SNAPSHOT_H
 #define REQUEST_SNAPSHOT_H
 
@@ -27,8 +34,9 @@ struct request;
 struct requests;
 struct snapshots;
 
-/* An id names the snapshot, one of its readers, and the node that took it, so that who doesn't know the snapshot can pass a question on: by the end of
- * that node's id, since its place in the topology changes when others leave. */
+/* An id identifies the snapshot, one of its readers, and the coordinator, so that a node that does
+ * not know the snapshot can forward a request for it. The coordinator is given by the low bits of
+ * its node id, because its position in the topology changes when other nodes leave. */
 enum { SNAPSHOT_NODE_BITS = 16, SNAPSHOT_READER_BITS = 10, SNAPSHOT_READERS = 1 << SNAPSHOT_READER_BITS };
 static inline uint64_t snapshot_of_id(uint64_t id)
 {
@@ -43,13 +51,16 @@ struct snapshots *snapshots_new(struct requests *requests);
 void snapshots_expire(struct snapshots *snapshots, uint64_t now_us);
 void snapshots_free(struct snapshots *snapshots); /* NULL allowed */
 
-/* The node that holds a group of the snapshot, or knows more of it than this one; 0: it is lost. */
+/* Returns the node that holds this group's part of the snapshot, or else the coordinator, which
+ * knows the holder. Returns 0 if the snapshot is lost. */
 uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t group);
-/* Whether snapshots are being read that need what this replica held, though it has left its group. */
+/* Whether a snapshot in use still needs this replica's data, although the replica has left its
+ * group. */
 bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, uint64_t now_us);
-/* Whether any is that this node holds a part of, or knows who does; `lately`: or was, a short while ago. */
+/* Whether a snapshot known to this node is in use. With `lately`, also true if one was in use a
+ * short while ago. */
 bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t now_us);
-/* What this node holds of it; NULL: nothing. */
+/* Returns this node's part of the snapshot, or NULL if it holds none. */
 struct store_snapshot *snapshot_local(const struct request *request, uint64_t id);
 
 #endif

@@ -1,4 +1,4 @@
-/* What verb_pin.c and verb_snapshot.c share; for nobody else. */
+/* State of read snapshots (snapshot.h) that is private to verb_pin.c and verb_snapshot.c. */
 #ifndef REQUEST_SNAPSHOT_PRIVATE_H
 #define REQUEST_SNAPSHOT_PRIVATE_H
 
@@ -7,19 +7,19 @@
 #include "store/store_snapshot.h"
 #include "store/txn_table.h"
 
-/* A group that is led here. */
+/* A held group, whose primary is on this node. */
 struct snapshot_held {
     uint32_t group;
     uint64_t term;
-    struct request *request; /* that waits for the word of a majority */
-    struct replica *replica; /* NULL: has it */
+    struct request *request; /* the KEEP that waits for a majority's confirmation */
+    struct replica *replica; /* NULL once the confirmation has finished */
     struct replica_read read;
 };
 
-/* What is held here at present. */
+/* The hold that is in progress on this node. */
 struct snapshot_hold {
-    uint64_t id;             /* 0: nothing */
-    struct request *request; /* is answered when all is pinned; NULL: it was */
+    uint64_t id;             /* 0 if there is none */
+    struct request *request; /* the HOLD to answer once all is pinned; NULL after that */
     struct env_timer timer;
     struct store_snapshot *store_snapshot;
     struct snapshot_held *held;
@@ -30,14 +30,14 @@ struct snapshots {
     struct requests *requests;
     struct list known; /* struct snapshot, oldest first */
     size_t count;
-    uint64_t read_us; /* when any was read last, or kept */
+    uint64_t read_us; /* when a snapshot was last read or created */
     struct snapshot_hold hold;
-    /* Taking them. */
-    struct request_origin self; /* this node, as it asks itself */
-    uint64_t asked, awaited;    /* its last question, by number; the last one of a round */
-    struct list openings;       /* who wait for the next one */
-    struct request *round;      /* that takes one now; NULL: none does */
-    struct env_timer timer;     /* the round is given up; or the next may begin */
+    /* State of the coordinator. */
+    struct request_origin self; /* the origin of requests that this node sends to itself */
+    uint64_t asked, awaited;    /* ids of the last such request, and of the round's last one */
+    struct list openings;       /* clients that wait for the next snapshot */
+    struct request *round;      /* the round that is taking a snapshot, or NULL */
+    struct env_timer timer;     /* ends a round that takes too long, or the pause after one */
     bool is_pausing;
     uint32_t hold_us;
 };
@@ -50,7 +50,7 @@ static inline struct snapshots *snapshots_of(const struct request *request)
 /* --- verb_pin.c */
 
 void snapshot_hold_init(struct snapshots *snapshots);
-/* Lets all go on, and forgets what was pinned. */
+/* Resumes commits and discards the pins. */
 void snapshot_hold_end(struct snapshots *snapshots);
 void snapshots_forget_all(struct snapshots *snapshots);
 

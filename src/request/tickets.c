@@ -4,9 +4,9 @@
  * (base/internal_key.h), usually in another partition than the name. A node that answers a read of
  * a record which refers to such a number adds a ticket: the number and the user's rights on that
  * record, signed with a secret that all nodes share (it is part of the list of users). The client
- * sends the ticket with each request for the internal record (client/features/ticket_cache.c), and any node can
- * verify it without reading anything. A lock table has no ticket of its own: the client names the
- * lock place, and the user has the same rights on the table as on that key.
+ * sends the ticket with each request for the internal record (client/features/ticket_cache.c), and
+ * any node can verify it without reading anything. A lock table has no ticket of its own: the
+ * client names the lock place, and the user has the same rights on the table as on that key.
  *
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
@@ -48,10 +48,10 @@ struct proof {
     unsigned rights;
 };
 
-/* What a request has proved. It lives in the request's arena. */
+/* The rights that a request has proved with its tickets. It lives in the request's arena. */
 struct shown {
     struct span tickets, lock_place;
-    struct span batch; /* valid only while the request is being judged */
+    struct span batch; /* valid only while the request's permissions are being checked */
     uint64_t changes;  /* of struct access when the tickets were verified */
     size_t count;
     struct proof proofs[]; /* sorted; each id occurs once */
@@ -62,7 +62,7 @@ static const struct rights_user *user_of(const struct request *request)
     return request->origin->principal->user;
 }
 
-/* NULL until the cluster has one. */
+/* Returns the secret that signs tickets, or NULL until the cluster has one. */
 static const uint8_t *secret_of(const struct request *request)
 {
     const struct rights *rights = request_owner(request)->access.rights;
@@ -112,7 +112,7 @@ static bool is_valid(const struct request *request, const uint8_t *ticket, struc
     return difference == 0;
 }
 
-/* --- What a request shows */
+/* --- Verifying the tickets of a request */
 
 static int compare_proofs(const void *left, const void *right)
 {
@@ -221,7 +221,7 @@ static unsigned proved(const struct request *request, struct internal_id id)
     return proof ? proof->rights : 0;
 }
 
-/* --- Judging */
+/* --- Checking permissions */
 
 /* The rights on a record that can be a lock place, or can refer to other records. */
 static unsigned file_rights(const struct request *request, struct span key)
@@ -451,7 +451,8 @@ ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
 void tickets_note_write(struct request *request, const struct batch_item *write)
 {
     struct internal_id id = created_by(request, write);
-    /* In a transaction, a new content gets a name, which brings its own ticket. */
+    /* In a transaction, a new linked inode gets a hard link, and reading that link yields the
+     * ticket. */
     bool is_alone = !request->shown || request->shown->batch.size == 0;
     if (id.kind != INTERNAL_NONE && (id.kind != INTERNAL_CONTENT || is_alone)) {
         request->created = id;

@@ -1,5 +1,6 @@
-/* Tickets in the node: issuing them, and judging a request's internal keys by them. See tickets.c.
- * Where there are no users, no ticket is issued or needed. */
+/* Issues and verifies tickets. A ticket is a signed proof that a user may access an internal record
+ * of a file, such as its linked inode or its extended attributes. tickets.c describes the design. A
+ * cluster without users neither issues nor needs tickets. */
 #ifndef REQUEST_TICKETS_H
 #define REQUEST_TICKETS_H
 
@@ -8,8 +9,8 @@
 #include "request/request_private.h"
 
 /* Verifies the tickets that came with a request, and ignores those that are not valid. `batch` is
- * the whole transaction, or empty; it is borrowed for this turn. The others lie in the request.
- * Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
+ * the whole transaction, or empty; it is borrowed for this turn of the event loop. `tickets` and
+ * `lock_place` must live as long as the request. Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
 int tickets_take(struct request *request, ProtobufCBinaryData tickets,
                  ProtobufCBinaryData lock_place, struct span batch);
 /* For a transaction that came without tickets, after tickets_take. If it renames files with
@@ -18,7 +19,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
 int tickets_take_renames(struct request *request, struct span *batch);
 
 /* Whether the user may read a key, by a grant or by a ticket. This function, the next two and
- * tickets_note_write are only for requests that are judged. */
+ * tickets_note_write may be called only if request_is_judged is true. */
 bool tickets_may_read(const struct request *request, struct span key);
 /* Whether the user may make this write to an internal key on which it has no grant. */
 bool tickets_allow_write(const struct request *request, const struct batch_item *write);

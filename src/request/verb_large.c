@@ -1,12 +1,15 @@
-/* Bytes of large values that nothing refers to any more: each node looks after the notes and uploads of the groups that it leads (store_large.c says
- * how they come about).
+/* Garbage collection of large values. Each node frees the unreferenced chunks of the partitions of
+ * which it is the primary. A "note" is a stored list of chunks to free; store/store_large.c
+ * explains how notes and uploads are created.
  *
- *   a note, and old              the chunks that it names are dropped, in whatever groups they lie; then the note goes
- *   an upload, left alone        its client is gone: given up, which leaves a note of all that it may have brought
- *   an upload that is over       was remembered for late chunks; after a day it is forgotten
+ *   an old note        its chunks are dropped, in whichever partitions they are; then it is removed
+ *   an idle upload     its client is gone: the upload is aborted, which leaves a note of all chunks
+ *                      that it may have written
+ *   an ended upload    was remembered in order to refuse late chunks; is forgotten after a day
  *
- * Old means: by this node's clock, since it saw the note first, as primary or not. So a note may wait longer than it has to, and never less: who reads a
- * value that is replaced meanwhile has the time that replaced_ms promises. */
+ * Each node measures age by its own clock from when it first saw the item, whether or not it was
+ * the primary then. A note may therefore wait longer than necessary, but never less: a client that
+ * is reading a value while it is replaced always has replaced_ms to finish. */
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -14,11 +17,11 @@
 
 enum {
     TRY_MS = 10 * 1000,
-    /* How long late chunks are refused. A client that stood still for longer leaves one that nobody finds. */
+    /* How long late chunks are refused. A client that stalls for longer leaks a chunk. */
     ENDED_MS = 24 * 3600 * 1000,
-    ROUND_CHUNKS = 512, /* dropped at a time, of one note */
-    ROUNDS_MAX = 4,     /* at a time, of this node: users come first */
-    PASSED_MAX = 32,    /* notes that wait for their end, and a few more */
+    ROUND_CHUNKS = 512, /* chunks of one note that are dropped per round */
+    ROUNDS_MAX = 4,     /* concurrent rounds per node, to leave room for clients */
+    PASSED_MAX = 32,    /* busy or young notes to skip before a search stops */
 };
 
 static struct blob *pack(const struct request *request, struct command *command)
@@ -27,7 +30,7 @@ static struct blob *pack(const struct request *request, struct command *command)
     return command_try_pack(command, env_gate(request->host->env, MEM_REQUEST));
 }
 
-/* One command for one group. */
+/* Sends one command to one group, and ignores the result. */
 static void send_command(struct requests *requests, uint32_t group, struct command *command)
 {
     struct request *request = txn_begin_own(requests, TRY_MS, 1);
@@ -38,12 +41,12 @@ static void send_command(struct requests *requests, uint32_t group, struct comma
     }
 }
 
-/* What stood in the state of the group under this key has been seen to. */
+/* Removes a finished item from the group's replicated state. */
 static void forget(struct requests *requests, struct replica *replica, struct large_item *item)
 {
     struct command command = { .type = COMMAND_FREED,
                                .value = span_of(item->key, sizeof item->key) };
-    item->seen_ms += TRY_MS; /* unless it is gone by then */
+    item->seen_ms += TRY_MS; /* try again then if the item still exists */
     send_command(requests, replica_group(replica), &command);
 }
 
@@ -51,7 +54,7 @@ static void forget(struct requests *requests, struct replica *replica, struct la
 
 static struct large_item *find_note(const struct request *request)
 {
-    /* The id has room for a note's key; the last step is for the group that has the note. */
+    /* txn->id holds the note's key, and the last step names the group that has the note. */
     const struct txn *txn = request->txn;
     struct replica *replica =
         groups_find(request->host->groups, txn->steps[txn->step_count - 1].group);
@@ -85,7 +88,9 @@ static void dropped(struct request *request)
     requests->freeing--;
     txn_end_own(request);
     if (note &&
-        is_certain) { /* else with the next tick: many small values are deleted faster than ticks come */
+        is_certain) {
+            /* Continue at once, because clients can delete values faster than one per tick. After a
+             * failure the next tick retries. */
         check_notes(requests, replica, env_now_us(requests->host.env) / 1000, false);
     }
 }
@@ -101,7 +106,7 @@ static int compare_placed(const void *a, const void *b)
     return (left->group > right->group) - (left->group < right->group);
 }
 
-/* The command that drops the chunks [0, count) of one group. */
+/* Returns the command that drops `count` chunks of one group, or NULL if out of memory. */
 static struct blob *make_drop(const struct request *request, const struct placed *chunks,
                               size_t count)
 {
@@ -141,7 +146,7 @@ static void drop_chunks(struct requests *requests, uint32_t group, struct large_
     struct txn *txn = request->txn;
     txn->id = (struct txn_id){ { get_u64(note->key + 1), get_u64(note->key + 9) }, note->key[0] };
     txn->next = txn->expired = dropped;
-    txn->is_staged = true; /* a few at a time */
+    txn->is_staged = true; /* limits the number of concurrent steps */
     txn->steps[step_count - 1].group = group;
     note->is_busy = true;
     requests->freeing++;
@@ -167,7 +172,7 @@ static void process_note(struct requests *requests, struct replica *replica,
         if (count > 0) {
             drop_chunks(requests, replica_group(replica), note, keys, (uint32_t)count);
         }
-        return; /* what can't be read now is looked at again */
+        return; /* a note that cannot be read now is retried later */
     }
     forget(requests, replica, note);
 }
@@ -186,7 +191,7 @@ static void abort_upload(struct requests *requests, struct replica *replica,
     }
 }
 
-/* --- Looking */
+/* --- Finding work */
 
 static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, uint64_t old_ms)
 {
@@ -194,7 +199,8 @@ static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, ui
     return is_primary && !item->is_busy && now_ms >= item->seen_ms + old_ms;
 }
 
-/* is_first: all are looked at, so that each has been seen. Else enough is found among the first, as they came; there may be a million behind them. */
+/* Processes the notes that are due. With `is_first`, it visits all notes, so that each gets its
+ * seen_ms. Otherwise it stops after the oldest few, because there may be a million. */
 static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
                         bool is_first)
 {

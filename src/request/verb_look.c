@@ -1,9 +1,14 @@
-/* The verb look: what stands under a name and whether anything lies below it, for all groups that are led here, in one answer.
+/* The verb look: a path lookup. One answer says which record has a given name, whether the
+ * directory marker "name/" exists, and whether there are keys below it. It covers all groups whose
+ * primary is on this node.
  *
- * A scan would ask each group for leave to read and open a cursor in each. Here one question to another node confirms all of them (read_index_all), and
- * the index of folders says which may have such keys at all: only those are looked into. So a name that isn't there costs the same with any number of
- * partitions. Groups for which this can't be said at once (they are just changing their primary, or keys there are locked, or at their end) are left out of
- * the answer: who asked looks for himself, by a scan. */
+ * A scan would confirm each group's primary separately and open a cursor in each group. A lookup
+ * confirms all of them with one request to another node (read_index_all). It then searches only the
+ * groups that may have such keys according to the directory index (store/directory_index.h). A
+ * missing name therefore costs the same with any number of partitions.
+ *
+ * The answer leaves out the groups that cannot answer at once, because their primary is changing or
+ * relevant keys are locked or expired. The client scans those groups itself. */
 #include "cluster/rights.h"
 #include "request/request_private.h"
 
@@ -12,7 +17,7 @@ enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
 struct looking {
     struct request *request;
     struct read_all read;
-    struct span key, directory, end; /* what is below: [folder, end) */
+    struct span key, directory, end; /* the keys below are [directory, end) */
     uint8_t groups[BITS_WORDS * 8];
     Cairn__V1__LookResponse response;
     struct request_meta key_meta, marker_meta;
@@ -23,7 +28,8 @@ static bool has_bit(const uint64_t *bits, size_t at)
     return bits[at / 64] >> at % 64 & 1;
 }
 
-/* A record that may be read without waiting for anybody; *meta stays NULL where there is none. False: it may not. */
+/* Reads a record's metadata into *meta, which stays NULL if the key does not exist. Returns false
+ * if the read failed or would have to wait. */
 static bool find(struct request *request, struct store_replica *store, struct span key,
                  struct request_meta *room, Cairn__V1__Meta **meta)
 {
@@ -40,7 +46,8 @@ static bool find(struct request *request, struct store_replica *store, struct sp
     return status == 0 || status == ERR_NOT_FOUND;
 }
 
-/* Looks for keys below, but for the marker. 1: there is one; 0: there is none; < 0: it can't be said. */
+/* Searches for a key in the directory other than its marker. Returns 1 if there is one, 0 if not,
+ * and a negative number if that cannot be determined now. */
 static int find_below(struct request *request, struct store_replica *store)
 {
     const struct looking *looking = request->looking;
@@ -63,7 +70,7 @@ static int find_below(struct request *request, struct store_replica *store)
     return status;
 }
 
-/* Takes out of `groups` those in which a transaction is prepared that may write such keys. */
+/* Clears the bits of the groups in which a prepared transaction may write keys in the directory. */
 static void exclude_locked(struct request *request, uint64_t *groups)
 {
     const struct looking *looking = request->looking;
@@ -77,7 +84,7 @@ static void exclude_locked(struct request *request, uint64_t *groups)
     }
 }
 
-/* NULL: there is no replica here. */
+/* Returns any local replica of a partition, or NULL if there is none. */
 static struct store_replica *any_store(const struct request *request)
 {
     const struct groups *groups = request->host->groups;
@@ -88,7 +95,8 @@ static struct store_replica *any_store(const struct request *request)
     return at < groups->count ? replica_store(groups->replicas[at]) : NULL;
 }
 
-/* Takes out of `groups` those of which it can't be said whether they have keys below. */
+/* Sets response.has_more if the directory has keys. Clears the bits of the groups for which that
+ * cannot be determined. */
 static void check_below(struct request *request, const struct store_replica *store,
                         uint64_t *groups, size_t words)
 {
@@ -153,7 +161,8 @@ static void on_read(struct read_all *read, const uint64_t *groups)
     request_answer(request, 0, 0, &looking->response.base, NULL, 0);
 }
 
-/* The keys below, in the request's memory. False: there is none. */
+/* Builds the key and the directory's range in the request's memory. Returns false if out of
+ * memory. */
 static bool set_range(struct looking *looking, struct request *request, struct span key)
 {
     uint8_t *bytes = request_try_alloc(request, 2 * (key.size + 1));
@@ -171,7 +180,8 @@ static bool set_range(struct looking *looking, struct request *request, struct s
     return true;
 }
 
-/* Who may not read all of it asks by the verbs that know what to show him. */
+/* Whether the user may read the key and the whole directory. Other users must use get and scan,
+ * which filter by grants. */
 static bool may_read_all(struct request *request)
 {
     const struct looking *looking = request->looking;

@@ -1,29 +1,33 @@
-/* The verb pin: what a node does for a snapshot (snapshot.h), and what it knows of those that were taken.
+/* The verb pin: a node's part in taking a read snapshot, and its list of the existing snapshots.
+ * snapshot.h describes the protocol and its terms.
  *
- * One hold at a time: it begins with HOLD and ends with KEEP or VOID, or when its time is over. A KEEP that finds it ended, for whatever reason, is
- * refused, so what was pinned under a hold that had a gap is never read. */
+ * A node has one hold at a time. The hold begins with HOLD, and ends with KEEP, VOID or a timeout.
+ * A KEEP is refused if the hold has already ended for any reason, so the pins of an interrupted
+ * hold are never read. */
 #include "base/check.h"
 #include "request/snapshot_private.h"
 
 enum {
-    /* A snapshot that was not read from for so long gives way when there are too many, or when a replica or a node is to go. */
+    /* A snapshot that has not been read for this long is idle. It may be dropped when there are too
+     * many, and does not delay the removal of a replica or a node. */
     IDLE_US = 10 * 1000 * 1000,
     HOLD_US_MAX = 200 * 1000,
     PREPARED_MAX =
-        16 * 1024, /* transactions under way in what a node leads: their ids fit a message */
+        /* limit on pending transactions in the held groups, so that their ids fit in a message */
+        16 * 1024,
 };
 
 struct snapshot {
     struct list link;
     uint64_t id, made_us, read_us;
-    struct store_snapshot *store_snapshot; /* NULL: nothing is held here */
+    struct store_snapshot *store_snapshot; /* NULL if this node holds no part of it */
     uint32_t readers, left;
     uint8_t has_ended[SNAPSHOT_READERS / 8];
     size_t group_count;
-    uint64_t holders[]; /* by group: node id, 0: none */
+    uint64_t holders[]; /* node id by group; 0 for none */
 };
 
-/* --- What was taken */
+/* --- Existing snapshots */
 
 static struct snapshot *find(const struct snapshots *snapshots, uint64_t id)
 {
@@ -63,7 +67,7 @@ void snapshots_expire(struct snapshots *snapshots, uint64_t now_us)
     }
 }
 
-/* --- Who reads them */
+/* --- Tracking use */
 
 static void note_read(struct snapshots *snapshots, struct snapshot *snapshot, uint64_t at_us)
 {
@@ -100,9 +104,9 @@ bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t
     return lately && snapshots->read_us != 0 && now_us < snapshots->read_us + IDLE_US;
 }
 
-/* --- */
+/* --- Eviction, readers and lookup */
 
-/* Room for one more. False: all are in use. */
+/* Makes room for one more snapshot by dropping an idle one. Returns false if all are in use. */
 static bool make_room(struct snapshots *snapshots, uint64_t now_us)
 {
     struct snapshot *idle = NULL;
@@ -182,7 +186,7 @@ void snapshot_hold_end(struct snapshots *snapshots)
     hold->held = NULL;
 }
 
-/* It comes to nothing. */
+/* Ends the hold without a snapshot, and fails its request if that is still unanswered. */
 static void give_up(struct snapshots *snapshots, int status)
 {
     struct request *request = snapshots->hold.request;
@@ -245,7 +249,8 @@ static void hold(struct request *request, const Cairn__V1__PinRequest *asked)
                     asked->hold_us < HOLD_US_MAX ? asked->hold_us : HOLD_US_MAX);
 }
 
-/* Ids of transactions that are under way in the store. False: there is no memory, or they are too many. */
+/* Adds the ids of the held groups' prepared and decided transactions to the response. Returns false
+ * if out of memory or if there are too many. */
 static bool list_txns(struct request *request, const struct snapshot_hold *hold,
                       Cairn__V1__PinResponse *response)
 {
@@ -282,7 +287,8 @@ static bool list_txns(struct request *request, const struct snapshot_hold *hold,
     return (response->prepared.len + response->decided.len) / TXN_ID_BYTES <= PREPARED_MAX;
 }
 
-/* All are level: remembers what they hold. */
+/* Opens the store snapshot and answers the HOLD. All held replicas have applied their committed
+ * entries. */
 static void pin(struct snapshots *snapshots)
 {
     struct snapshot_hold *hold = &snapshots->hold;
@@ -331,7 +337,7 @@ void requests_pin(struct requests *requests)
 struct snapshot_pin {
     uint64_t id;
     bool nobody_waited;         /* the hold delayed no write */
-    struct snapshot_held *held; /* each reads: is it still led here? */
+    struct snapshot_held *held; /* each confirms by a read that the primary is still here */
     size_t count, left;
 };
 
@@ -359,7 +365,7 @@ static uint64_t holder_at(const Cairn__V1__PinRequest *asked, size_t i)
     return get_u64(asked->nodes.data + i * sizeof(uint64_t));
 }
 
-/* NULL: there is no memory. */
+/* Adds the snapshot to this node's list. Returns NULL if out of memory. */
 static struct snapshot *remember(struct request *request, const Cairn__V1__PinRequest *asked)
 {
     struct snapshots *snapshots = snapshots_of(request);
@@ -398,7 +404,8 @@ static bool is_sound(const Cairn__V1__PinRequest *asked)
     return is_sound;
 }
 
-/* With the transactions that belong to it. False: there is no memory, or a group went on though it was held: under another primary. */
+/* Begins the store snapshot with the transactions that belong to it. Returns false if out of
+ * memory, or if a held group has changed anyway, under another primary. */
 static bool begin_store_snapshot(struct request *request, const Cairn__V1__PinRequest *asked,
                                  struct store_snapshot *store_snapshot)
 {

@@ -1,7 +1,12 @@
-/* The verbs promise and hold: clients that keep what they read of folders (replica/cache_leases.h has the rules, docs/concepts/caching.md the whole).
+/* The verbs promise and hold, which serve cache leases. A "holder" is a client that caches the
+ * contents of directories under a lease. replica/cache_leases.h has the rules, and
+ * docs/concepts/caching.md an overview.
  *
- * One question of verb promise waits here for each of them, as a watcher's does. It renews the promise, says what was dropped, and takes along what is to be
- * dropped next. Verb hold adds folders. Its answer waits until all that was in the logs here is committed or replaced, for nobody was asked about that. */
+ * Each holder has one promise request waiting here, as a long poll. The request renews the lease
+ * and acknowledges earlier recalls. Its answer carries the next recalls.
+ *
+ * A hold request adds directories to the lease. Its answer waits until every entry that was already
+ * in this node's logs is committed or replaced, because no recall was sent for those entries. */
 #include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
@@ -16,7 +21,7 @@ struct holding {
     struct unsettled {
         uint32_t group;
         uint64_t index;
-    } of[]; /* entries that weren't known to be committed */
+    } of[]; /* per group, the last entry not yet known to be committed */
 };
 
 static int check_level(const struct request *request, const char **text)
@@ -29,9 +34,10 @@ static int check_level(const struct request *request, const char **text)
     return 0;
 }
 
-/* --- Promise */
+/* --- The verb promise */
 
-/* Of so many nodes' promises none is needed: whatever a majority of any group is, it has another. */
+/* Returns the number of nodes whose lease a holder can do without. Every majority of every group
+ * still includes a node from which it has a lease. */
 static uint32_t count_spare(const struct request *request)
 {
     const struct groups *groups = request->host->groups;
@@ -40,7 +46,7 @@ static uint32_t count_spare(const struct request *request)
         uint32_t of = (uint32_t)groups->topology->partitions[i].replica_count / 2;
         spare = of < spare ? of : spare;
     }
-    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members still */
+    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members than planned */
         const struct replica *replica = groups->replicas[i];
         uint32_t of = replica ? (uint32_t)replica_raft(replica)->config.replica_count / 2 : spare;
         spare = of < spare ? of : spare;
@@ -78,12 +84,12 @@ static void promise_answer(struct request *request)
     response.asked = holder->told;
     response.settled = holder_settled(cache_leases, holder);
     response.spare = count_spare(request);
-    request->started_us = env_now_us(request->host->env); /* its wait is no latency */
+    request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
     leave_holder(request);
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
-/* The request that waits for news of a holder. */
+/* Returns the holder's waiting promise request. */
 static struct request *request_of(const struct holder *holder)
 {
     return container_of(holder->question, struct promising, question)->request;
@@ -100,7 +106,7 @@ static struct holder *renew_lease(struct request *request, const Cairn__V1__Prom
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
-    if (holder && holder->reign == asked->reign) { /* also of one who is refused from now on */
+    if (holder && holder->reign == asked->reign) { /* even if the renewal is refused below */
         for (size_t at = 0; at + 8 <= asked->muted.len; at += 8) {
             holder_mute(cache_leases, holder, get_u64(asked->muted.data + at));
         }
@@ -108,7 +114,7 @@ static struct holder *renew_lease(struct request *request, const Cairn__V1__Prom
         holder_dropped(cache_leases, holder, asked->ends ? UINT64_MAX : asked->dropped);
     }
     if (holder && holder->question) {
-        promise_answer(request_of(holder)); /* he has asked anew */
+        promise_answer(request_of(holder)); /* the new request replaces the waiting one */
     }
     *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
@@ -170,7 +176,7 @@ const struct request_verb verb_promise = {
     .drop = leave_holder,
 };
 
-/* --- Hold */
+/* --- The verb hold */
 
 static bool is_settled(const struct request *request, const struct unsettled *unsettled)
 {
@@ -194,7 +200,8 @@ static void hold_check(struct request *request)
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
-/* What is in the logs and may still become visible. */
+/* Records the log entries that are uncommitted and may still become visible. Returns false if out
+ * of memory. */
 static bool note_logs(struct request *request)
 {
     const struct groups *groups = request->host->groups;

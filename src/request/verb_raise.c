@@ -1,12 +1,15 @@
-/* The verb raise: lifts the versions of all that is written from now on above a number, in every partition (but the control group). Who restores a
- * backup begins with it, so that no version that somebody holds from before names other content.
+/* The verb raise: makes all future versions greater than a given number, in every partition except
+ * the control group. A restore begins with it, so that a version obtained before the restore never
+ * matches afterwards.
  *
- * One command a partition. Each can only lift, so repeating them is harmless, and a failure in the middle needs no undoing. */
+ * Each partition gets one command. A command can only raise versions, so repeating it is harmless,
+ * and a partial failure needs no rollback. */
 #include "base/level.h"
 #include "proto/client.pb-c.h"
 #include "request/verb_txn_private.h"
 
-/* Versions are told as 64-bit numbers, with a sign in SQL; entries come on top. */
+/* Versions must fit SQL's signed 64-bit integers, with room for the log indexes that are added to
+ * this number. */
 static const uint64_t above_max = 1ull << 62;
 
 static void raised(struct request *request)
@@ -14,7 +17,7 @@ static void raised(struct request *request)
     const struct txn *txn = request->txn;
     for (uint32_t i = 0; i < txn->step_count; i++) {
         if (!txn->steps[i].is_applied) {
-            /* Some are lifted, others not, which is no other outcome than none. */
+            /* Some partitions may have been raised. That is harmless, so report a plain failure. */
             request_fail(request, ERR_UNAVAILABLE,
                          request_tell_reach(request, txn->steps[i].group));
             return;
@@ -66,7 +69,7 @@ static void raise_start(struct request *request, const struct frame *frame)
         return;
     }
     struct txn *txn = request->txn;
-    txn->is_staged = true; /* a few at a time */
+    txn->is_staged = true; /* limits the number of concurrent steps */
     txn->next = txn->expired = raised;
     for (uint32_t i = 0; i < txn->step_count; i++) {
         txn->steps[i].group = topology->partitions[i + 1].group;

@@ -1,11 +1,15 @@
-/* The verb snapshot: takes one, or gives one back (snapshot.h).
+/* The verb snapshot: takes or releases a read snapshot. This file has the coordinator's side of the
+ * protocol in snapshot.h.
  *
- *   a request → the node that leads the first partition → waits there for the next round
- *   a round     HOLDING ──pins of all groups──▶ KEEPING ──all have led them──▶ answers all who waited
- *                  └──────────── too late, refused, lost ────────┘──▶ void; another one begins after a pause
+ * A request is forwarded to the coordinator and waits there for the next "round", which is one
+ * attempt to take a snapshot:
  *
- * The pauses are longer than the rounds, so that however many ask, writes are held up for a small part of the time. A round that held up none is
- * followed by the next one at once: who reads a cluster at rest statement by statement doesn't wait. */
+ *   HOLDING ──all groups pinned──▶ KEEPING ──all primaries confirmed──▶ answer the waiting clients
+ *      └──── timeout, refusal or lost node ────┘──▶ void; another round begins after a pause
+ *
+ * The pauses are longer than the rounds, so writes are delayed for only a small part of the time,
+ * however many clients ask. A round that delayed no write needs no pause, so a client that takes
+ * one snapshot per statement on an idle cluster does not wait. */
 #include <stdlib.h>
 
 #include "base/level.h"
@@ -14,8 +18,8 @@
 enum {
     HOLD_FIRST_US = 5 * 1000,
     HOLD_MOST_US = 100 * 1000,
-    KEEP_US = 500 * 1000, /* a majority is heard far sooner, or the group has no primary any more */
-    PAUSE_TIMES = 4,      /* as long as the hold took */
+    KEEP_US = 500 * 1000, /* a group that takes longer to confirm has lost its primary */
+    PAUSE_TIMES = 4,      /* the pause, as a multiple of the hold's duration */
     PAUSE_LEAST_US = 2 * 1000,
     ROUND_MS = 2 * 1000,
 };
@@ -23,29 +27,29 @@ enum {
 static const char none_text[] =
     "no read snapshot could be taken in time; retry, and check `cairn health` if this persists";
 
-/* A client that waits for one. */
+/* A client that waits for a snapshot. */
 struct snapshot_opening {
-    struct list link; /* in the next round's list, or in a round's */
+    struct list link; /* in snapshots->openings, or in a round's readers */
     struct request *request;
 };
 
 struct snapshot_round {
     uint64_t id, began_us;
-    uint64_t held_us; /* from HOLD to KEEP; 0: not yet */
+    uint64_t held_us; /* time from HOLD to KEEP; 0 before KEEP */
     bool is_keeping;
-    bool has_delayed;  /* some write; or many readers share it, as they should the next one */
-    uint64_t *holders; /* by group: node id, 0: none yet */
+    bool has_delayed;  /* the round delayed a write or failed, so a pause follows */
+    uint64_t *holders; /* node id by group; 0 if not pinned yet */
     size_t group_count, covered;
     struct buf prepared, decided; /* ids of transactions */
     struct list readers;
-    size_t asked; /* KEEP: answers that are due */
+    size_t asked; /* outstanding answers to KEEP */
 };
 
-/* --- Asking nodes */
+/* --- Sending pin requests */
 
 static void taken_from(struct request *request, const struct frame *frame);
 
-/* This node answers itself. */
+/* Receives the answer to a request that this node sent to itself. */
 static void self_respond(struct request_origin *origin, const struct frame *frame,
                          const struct conn_piece *pieces, size_t count)
 {
@@ -64,14 +68,14 @@ static size_t self_room(struct request_origin *origin)
 
 static void self_abandon(struct request_origin *origin)
 {
-    (void)origin; /* nothing is written */
+    (void)origin; /* pin requests write nothing */
 }
 
 static void ask_self(struct request *request, const Cairn__V1__PinRequest *message)
 {
     struct snapshots *snapshots = snapshots_of(request);
     size_t size = message_size(&message->base);
-    uint8_t *packed = request_try_alloc(request, size); /* NULL: as if nobody had answered */
+    uint8_t *packed = request_try_alloc(request, size); /* on failure the round times out */
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_PIN,
                            .request_id = ++snapshots->asked,
@@ -86,7 +90,7 @@ static void ask_self(struct request *request, const Cairn__V1__PinRequest *messa
     }
 }
 
-/* False: it isn't connected, or there is no memory. */
+/* Returns false if the node is not connected, or if out of memory. */
 static bool ask_peer(struct request *request, struct peer_link *link,
                      const Cairn__V1__PinRequest *message)
 {
@@ -99,7 +103,8 @@ static bool ask_peer(struct request *request, struct peer_link *link,
     return forward != NULL;
 }
 
-/* Whoever is connected; this node last, for its answer may come at once. */
+/* Sends the message to all connected nodes. This node comes last, because it may answer during the
+ * call. */
 static void ask_all(struct request *request, const Cairn__V1__PinRequest *message)
 {
     const struct peer_links *links = request->host->links;
@@ -119,7 +124,7 @@ static bool is_holder(const struct snapshot_round *round, uint64_t node_id)
     return false;
 }
 
-/* --- A round's end */
+/* --- Ending a round */
 
 static void begin_later(struct snapshots *snapshots, uint64_t pause_us)
 {
@@ -144,7 +149,7 @@ static void end_round(struct request *request)
     begin_round(snapshots);
 }
 
-/* Who waited goes on to wait. */
+/* Voids the round. Its clients wait for the next one. */
 static void fail_round(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
@@ -152,7 +157,7 @@ static void fail_round(struct request *request)
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     round->held_us = round->held_us ? round->held_us : snapshots->hold_us;
     round->has_delayed = true;
-    snapshots->round = NULL; /* the answers are of no interest */
+    snapshots->round = NULL; /* ignore the answers to VOID */
     message.step = CAIRN__V1__PIN_REQUEST__STEP__VOID;
     message.id = round->id;
     ask_all(request, &message);
@@ -191,7 +196,8 @@ static int compare_ids(const void *left, const void *right)
     return memcmp(left, right, TXN_ID_BYTES);
 }
 
-/* Moves those that are decided to the front of what is prepared. Returns how many bytes they take. */
+/* Moves the ids of the prepared transactions that are also decided to the front of round->prepared.
+ * Returns their size in bytes. */
 static size_t find_decided(struct snapshot_round *round)
 {
     struct buf *prepared = &round->prepared;
@@ -208,7 +214,7 @@ static size_t find_decided(struct snapshot_round *round)
     return found;
 }
 
-/* Those who waited until now, as many as one snapshot can have. */
+/* Moves waiting clients to the round, up to SNAPSHOT_READERS. Returns their number. */
 static uint32_t take_readers(struct snapshots *snapshots, struct snapshot_round *round)
 {
     uint32_t count = 0;
@@ -219,7 +225,8 @@ static uint32_t take_readers(struct snapshots *snapshots, struct snapshot_round 
             list_append(&round->readers, link);
             count++;
         } else {
-            request_fail(request, ERR_CANCELLED, NULL); /* nobody would give it back */
+            /* the client is gone and would never release it */
+            request_fail(request, ERR_CANCELLED, NULL);
         }
     }
     return count;
@@ -251,7 +258,7 @@ static void keep(struct request *request)
     round->is_keeping = true;
     round->held_us = env_now_us(request->host->env) - round->began_us + 1;
     env_timer_start(request->host->env, &snapshots->timer, KEEP_US);
-    round->asked = 1; /* this node knows it in any case */
+    round->asked = 1; /* the coordinator always records the snapshot */
     for (size_t i = 0; i < links->count; i++) {
         struct peer_link *link = links->items[i];
         if (is_holder(round, link->node_id)) {
@@ -267,7 +274,8 @@ static void keep(struct request *request)
 
 /* --- HOLDING */
 
-/* False: a group is pinned twice, or there is no memory. */
+/* Adds one node's pins to the round. Returns false if they are malformed, if a group is pinned
+ * twice, or if out of memory. */
 static bool take_pins(struct request *request, const Cairn__V1__PinResponse *response)
 {
     struct snapshot_round *round = request->round;
@@ -320,10 +328,11 @@ static void round_answered(struct forward *forward, const struct frame *frame)
     bool is_keeping = forward->request->round->is_keeping;
     if (is_keeping == (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP)) {
         taken_from(forward->request, frame);
-    } /* else it leads nothing, and nobody waited for it */
+    } /* else a late answer to HOLD, from a node whose pins were not needed */
 }
 
-/* While pins are gathered, who is gone leads nothing. */
+/* A node lost during HOLD is treated as the primary of no group. One lost during KEEP voids the
+ * round. */
 static void round_lost(struct forward *forward)
 {
     if (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP) {
@@ -459,7 +468,7 @@ void snapshots_free(struct snapshots *snapshots)
 
 /* --- Clients */
 
-/* To the node that takes them, which may be this one. */
+/* Queues the request if this node is the coordinator, and forwards it otherwise. */
 static void open_snapshot(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
@@ -480,7 +489,8 @@ static void open_snapshot(struct request *request)
     }
 }
 
-/* Nobody waits for the nodes: who doesn't hear it keeps its part until that is too old. */
+/* Releases a snapshot without waiting for the nodes. A node that misses the message keeps its part
+ * until the snapshot expires. */
 static void give_back(struct request *request, uint64_t id)
 {
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;

@@ -1,23 +1,31 @@
-/* The verb txn: conditions and writes on many keys, all or nothing. The node that got it coordinates.
+/* The verb txn: checks conditions and writes many keys atomically. The node that receives the
+ * request is the coordinator. A "part" is the set of items for one partition, and the lowest
+ * partition involved is the transaction's "home". This file also has the verbs stage and outcome.
  *
- *   one partition     one entry, and the answer
- *   several           PREPARING   every partition but the lowest, home, checks its conditions and locks its keys
- *                     DECIDING    one entry at home checks and writes there: that is the commit. The client is answered
- *                     SETTLING    the others write what they prepared, or let go of it
- *                     ABORTING    instead of deciding, when it is not certain that nobody else will
+ * A transaction within one partition is a single log entry. Otherwise it is a two-phase commit:
  *
- * Parts that are too large for an entry were sent before, in pieces (the verb stage), and wait in their partitions. Then home prepares too, last of
- * all, the decision only says so, and home is settled like the others.
+ *   PREPARING  Every partition except home checks its conditions and locks its keys.
+ *   DECIDING   One entry at home checks and writes home's part. This is the commit point, after
+ *              which the client is answered.
+ *   SETTLING   The other partitions write or discard what they prepared, and unlock their keys.
+ *   ABORTING   Replaces DECIDING after a failure, if another coordinator might still commit.
  *
- * A client that hears nothing repeats the request with the same session number, perhaps at another node: two coordinators then do the same,
- * and every partition answers both alike. So a failure that a partition remembers ends the attempt for all of them. One that it doesn't
- * remember (no room, no memory, too late) might be none for the other: then home is asked to abort, and says what is true.
+ * If the parts are too large for an entry, the client first "stages" them: it sends them in pieces
+ * (the verb stage), which wait in their partitions. Home then prepares too, after all others. The
+ * decision contains no items, and home is settled like the others.
  *
- * First all partitions prepare at the same time, and whoever meets a lock gives up. The client's next attempt is patient: highest partition
- * first, one after the other, waiting for locks. All patient ones take the same way, so none waits in a circle, and of two that cross one gets
- * through.
+ * A client that gets no answer repeats the request with the same session number, perhaps at another
+ * node. Two coordinators then run the same attempt, and every partition gives both the same answer.
+ * A failure that a partition remembers therefore ends the attempt for both. A failure that it does
+ * not remember (no space, no memory, too late) might not hit the other coordinator. In that case
+ * home is asked to abort, and its answer is the outcome.
  *
- * If this node dies, or is too slow, others settle what it left: verb_txn_settle.c. */
+ * In the first attempt all partitions prepare in parallel, and any that meets a lock aborts. The
+ * client's next attempt is "patient": it prepares one partition at a time, from the highest down,
+ * and waits for locks. All patient transactions use the same order, so they cannot deadlock, and
+ * one of two conflicting transactions succeeds.
+ *
+ * If this node dies or is too slow, other nodes settle the transaction (verb_txn_settle.c). */
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -29,11 +37,11 @@
 
 enum { SETTLE_TIMEOUT_MS = 3000 };
 
-/* --- Dividing */
+/* --- Dividing the items among partitions */
 
 struct placed {
     uint32_t partition; /* index in the topology */
-    uint32_t number;    /* as the client counts */
+    uint32_t number;    /* position in the client's list of items */
     uint64_t hash;
     struct span key, bytes; /* the packed item */
     bool is_write;
@@ -49,12 +57,13 @@ static int compare_placed(const void *left, const void *right)
 }
 
 struct division {
-    struct placed *items; /* by partition */
+    struct placed *items; /* sorted by partition */
     size_t count;
     uint32_t part_count;
 };
 
-/* Whether who asks may do what the item wants: a condition alone reads, and so does one on the value. */
+/* Checks that the feature level supports the item and that the user may execute it. An item that
+ * only checks, or that has a condition on the value, needs read permission. */
 static int judge_item(struct request *request, const struct batch_item *item)
 {
     if (item->attributes.ttl != 0 &&
@@ -74,15 +83,20 @@ static int judge_item(struct request *request, const struct batch_item *item)
     return status || !batch_writes(item) ? status : request_judge_write(request, item);
 }
 
-/* References to large values on their way from key to key. */
+/* Tracks references to large values that a transaction moves between keys. */
 struct moving {
     struct span
-        taken; /* what the item before has put: the next one must take it from its old key */
+        /* the reference that the previous item put; the next item must remove it from its old
+         * key */
+        taken;
     struct span
-        owed; /* what the first item took from its key: the last one puts it elsewhere, where two keys change places */
+        /* when two keys are swapped: the reference that the first item removed, which the last item
+         * must put */
+        owed;
 };
 
-/* Whether the item takes a reference away from its key, on the condition that it still is that one. */
+/* Whether the item removes a reference from its key, on the condition that the key still holds that
+ * reference. */
 static bool gives_reference(const struct batch_item *item)
 {
     struct reference reference;
@@ -90,8 +104,9 @@ static bool gives_reference(const struct batch_item *item)
            item->condition == BATCH_IF_VALUE && reference_unpack(item->expected, &reference);
 }
 
-/* A reference to a large value changes its key by a put and, right behind it, a delete or another put on the condition that it still is that reference:
- * so that no chunk ever has two owners, or none (store_large.c, L1). */
+/* Checks that a reference to a large value is moved correctly. A move is a put of the reference,
+ * directly followed by a delete or put of the old key on the condition that it still holds that
+ * reference. Every chunk thus has exactly one owner (L1 in store/store_large.c). */
 static int judge_reference(const struct request *request, const struct batch_item *item,
                            bool is_first, struct moving *moving)
 {
@@ -111,7 +126,8 @@ static int judge_reference(const struct request *request, const struct batch_ite
     return !is_put || (may_be && reference_unpack(item->value, &reference)) ? 0 : ERR_BAD_REQUEST;
 }
 
-/* 0, ERR_BAD_REQUEST, ERR_DENIED, ERR_NO_MEMORY. */
+/* Validates the items and sorts them by partition. Returns 0, ERR_BAD_REQUEST, ERR_UNSUPPORTED,
+ * ERR_DENIED or ERR_NO_MEMORY. */
 static int divide(struct request *request, struct span payload, struct division *out)
 {
     struct moving moving = { 0 };
@@ -155,13 +171,14 @@ static int divide(struct request *request, struct span payload, struct division 
         out->part_count += before->partition != at->partition;
         if (at->is_write && before->is_write && before->hash == at->hash &&
             span_equal(before->key, at->key)) {
-            return ERR_BAD_REQUEST; /* written twice */
+            return ERR_BAD_REQUEST; /* the same key is written twice */
         }
     }
     return 0;
 }
 
-/* The command for the items from `first` on that belong to its partition. NULL: there is no memory, or (*status) it is too large. */
+/* Returns the command for one partition's items. On failure returns NULL, with ERR_LIMIT or
+ * ERR_NO_MEMORY in *status. */
 static struct blob *make_part(struct request *request, const struct command *head,
                               const struct placed *items, size_t count, enum txn_stage stage,
                               const uint32_t *groups, uint32_t group_count, int *status)
@@ -188,7 +205,8 @@ static struct blob *make_part(struct request *request, const struct command *hea
     return packed;
 }
 
-/* Steps, and a command for each: home's is the decision. 0, ERR_LIMIT, ERR_NO_MEMORY. */
+/* Sets up one step and one command per partition; home's command is the decision. Returns 0,
+ * ERR_LIMIT or ERR_NO_MEMORY. */
 static int make_parts(struct request *request, const struct command *head,
                       const struct division *division)
 {
@@ -214,7 +232,7 @@ static int make_parts(struct request *request, const struct command *head,
     }
     firsts[part] = division->count;
     for (uint32_t i = 0; i < count; i++) {
-        /* home is the first part; then from the last down */
+        /* step 0 is home; the other partitions follow from the highest down */
         uint32_t from = i == 0 ? 0 : count - i;
         enum txn_stage stage = count == 1 ? TXN_ALONE : i == 0 ? TXN_DECIDE : TXN_PREPARE;
         int status;
@@ -234,7 +252,8 @@ static int make_parts(struct request *request, const struct command *head,
 
 /* --- Answering */
 
-/* Those that a partition remembers: whoever repeats this attempt is told the same. */
+/* Whether a partition remembers this failure, so that every repetition of the attempt gets the same
+ * answer. */
 static bool is_final(int status)
 {
     return status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_CONDITION_FAILED ||
@@ -298,7 +317,8 @@ static void alone_done(struct request *request)
 
 /* --- Several partitions */
 
-/* The outcome is known: tells the client, then those that may hold locks. */
+/* Called when the outcome is known. Answers the client, then sends the outcome to the partitions
+ * that may hold locks. */
 static void settle(struct request *request)
 {
     struct txn *txn = request->txn;
@@ -316,7 +336,9 @@ static void settle(struct request *request)
     request->deadline_us = env_now_us(request->host->env) + SETTLE_TIMEOUT_MS * 1000ull;
     for (uint32_t i = txn->is_staged ? 0 : 1; i < txn->step_count; i++) {
         const struct txn_step *step = &txn->steps[i];
-        /* Who has refused to prepare has no locks; but another coordinator may have been there before. */
+        /* A partition holds no locks if it was never asked to prepare, or if it has refused and
+         * remembers that. A commit is sent to all, because another coordinator may have prepared
+         * them. */
         bool is_free =
             step->state == STEP_IDLE || (step->is_applied && is_final(step->result.status));
         if (verdict == TXN_COMMITTED || !is_free) {
@@ -332,13 +354,14 @@ static void aborted(struct request *request)
     const struct txn_step *home = &txn->steps[0];
     int status = home->result.status;
     if (home->is_applied && (status == ERR_LATE || status == ERR_UNKNOWN_OUTCOME)) {
-        txn->status = status; /* only the client knows whether it has asked others, too */
+        txn->status = status; /* only the client knows whether it used another coordinator too */
     }
     if (!home->is_applied || (status != 0 && !is_final(status))) {
-        answer(request); /* this one has not decided, and won't; what it locked is settled later */
+        /* This coordinator has not decided and never will. Its locks are settled later. */
+        answer(request);
         return;
     }
-    /* 0: another coordinator of the same attempt was quicker. */
+    /* Status 0 means that another coordinator has already committed this attempt. */
     txn->status = status == 0 ? 0 : txn->status == ERR_LATE ? ERR_ABORTED : txn->status;
     settle(request);
 }
@@ -346,7 +369,7 @@ static void aborted(struct request *request)
 static void abort_at_home(struct request *request)
 {
     struct txn *txn = request->txn;
-    CHECK(txn->status != 0); /* else it would be answered as committed */
+    CHECK(txn->status != 0); /* else the client would be told that it committed */
     txn->phase = TXN_ABORTING;
     txn->next = aborted;
     txn_step_begin(request, &txn->steps[0], txn_make_abort(request, &txn->id, txn->client_time));
@@ -370,7 +393,8 @@ static void decided(struct request *request)
     }
 }
 
-/* Begins the next one, or all. False: all were begun. */
+/* Begins the next prepare of a patient transaction, or all prepares of another. Returns false if
+ * none was left. */
 static bool prepare_more(struct request *request)
 {
     struct txn *txn = request->txn;
@@ -390,7 +414,7 @@ static void prepared(struct request *request)
 {
     struct txn *txn = request->txn;
     uint32_t failed = UINT32_MAX; /* none */
-    /* One failure that is remembered suffices: nobody can prepare all any more. */
+    /* One remembered failure ends the attempt: no coordinator can prepare all parts any more. */
     bool is_over = false;
     for (uint32_t i = txn->is_staged ? 0 : 1; i < txn->step_count && !is_over; i++) {
         const struct txn_step *step = &txn->steps[i];
@@ -422,7 +446,8 @@ static void prepared(struct request *request)
     }
 }
 
-/* Who has not decided won't any more. Locks that are left are settled by whom they are in the way of. */
+/* Called at the deadline. A coordinator that has not sent its decision by now never will. The
+ * primaries settle any remaining locks (verb_txn_settle.c). */
 static void expired(struct request *request)
 {
     struct txn *txn = request->txn;
@@ -435,14 +460,15 @@ static void expired(struct request *request)
     answer(request);
 }
 
-/* --- Beginning */
+/* --- Starting a transaction */
 
 static bool is_known_to_all(const struct request *request)
 {
     return request->host->groups->topology->feature_level >= LEVEL_TXN;
 }
 
-/* One whose parts were sent before: the message says where they are. 0, ERR_BAD_REQUEST, ERR_NO_MEMORY. */
+/* Sets up the steps of a staged transaction, whose message lists the partitions that hold its
+ * pieces. Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
 static int take_staged(struct request *request, const Cairn__V1__TxnRequest *message,
                        const struct command *head)
 {
@@ -500,7 +526,7 @@ static struct command make_head(const struct request *request, const Cairn__V1__
                              .attributes = { .mask = ATTRIBUTE_MTIME } };
 }
 
-/* Its steps, with the commands for them. 0, or why not. */
+/* Sets up the transaction's steps and their commands. Returns 0 or an error. */
 static int take_txn(struct request *request, const Cairn__V1__TxnRequest *message,
                     struct span payload)
 {
@@ -590,7 +616,7 @@ const struct request_verb verb_txn = {
     .drop = txn_drop,
 };
 
-/* --- The verb stage */
+/* --- The verb stage: stores one piece of a large transaction */
 
 static void stage_done(struct request *request)
 {
@@ -598,7 +624,7 @@ static void stage_done(struct request *request)
     Cairn__V1__StageResponse response = CAIRN__V1__STAGE_RESPONSE__INIT;
     if (step->result.status == 0) {
         request_answer(request, 0, 0, &response.base, NULL, 0);
-    } else { /* it may be repeated, whatever became of it */
+    } else { /* staging is idempotent, so an unknown outcome is safe to retry */
         request_fail(request,
                      step->result.status == ERR_UNKNOWN_OUTCOME ? ERR_UNAVAILABLE
                                                                 : step->result.status,
@@ -606,8 +632,9 @@ static void stage_done(struct request *request)
     }
 }
 
-/* The put of a moved reference and its delete come in different pieces, so nobody can hold them together here. Who may write everything can be
- * believed: he gains nothing by a lie. */
+/* The put and the delete that move a reference arrive in different pieces, so this node cannot
+ * check that they match. Only an administrator is trusted to pair them, since it may write every
+ * key anyway. Other users get ERR_LIMIT. */
 static int judge_staged_reference(const struct request *request, const struct batch_item *item)
 {
     struct reference reference;
@@ -628,7 +655,8 @@ static int judge_staged_reference(const struct request *request, const struct ba
                                                                                      : 0;
 }
 
-/* ERR_BAD_REQUEST: not all items are whole, and of the group. ERR_DENIED. ERR_LIMIT: see judge_staged_reference. */
+/* Validates the items of a piece. Returns ERR_BAD_REQUEST if one is malformed or belongs to another
+ * group, and otherwise the first error of judge_item or judge_staged_reference, or 0. */
 static int judge_items(struct request *request, struct span items, uint32_t group)
 {
     const struct topology *topology = request->host->groups->topology;
@@ -706,7 +734,7 @@ const struct request_verb verb_stage = {
     .drop = txn_drop,
 };
 
-/* --- The verb outcome */
+/* --- The verb outcome: asks home for the outcome, and aborts an undecided transaction */
 
 static void outcome_known(struct request *request)
 {
@@ -723,7 +751,8 @@ static void outcome_known(struct request *request)
 static void outcome_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(
-            request)) { /* there was a transaction: this node has not heard yet that all do */
+            request)) {
+                /* The client has run a transaction, so this node's topology must be out of date. */
         request_fail(
             request, ERR_UNAVAILABLE,
             "this node has not yet learned that the cluster supports transactions; retry shortly");

@@ -1,21 +1,25 @@
-/* What coordinators leave behind: each node looks after the transactions of the groups that it leads.
+/* Recovers transactions whose coordinator has died or stalled; verb_txn.c describes the protocol.
+ * Each node checks the groups of which it is the primary:
  *
- *   prepared here, and old        home is asked to abort. What it answers holds: the part is written or let go
- *   decided here, and old         the groups that prepared it are told, then it is confirmed
- *   confirmed                     many are forgotten in one entry
+ *   an old prepared part   Home is asked to abort. Its answer is the outcome, by which the part is
+ *                          written or discarded.
+ *   an old decision        It is sent to the groups that prepared, and then marked as confirmed.
+ *   confirmed decisions    Many are forgotten in one log entry.
  *
- * So a lock lasts for LOCK_MS and what asking home takes, whoever died; longer for large parts, for preparing all of them takes a living coordinator
- * seconds on busy nodes. Old means: by this node's clock, since it saw the transaction first, as primary or not. */
+ * Whichever node died, a lock therefore lasts for LOCK_MS plus the time to ask home. Large parts
+ * get longer, because even a live coordinator needs seconds to prepare them on busy nodes. Each
+ * node measures age by its own clock from when it first saw the transaction, whether or not it was
+ * the primary then. */
 #include "base/check.h"
 #include "request/verb_txn_private.h"
 
 enum {
-    LOCK_MS = 1000,       /* a coordinator that lives is far quicker */
-    LOCK_BYTES_A_MS = 64, /* ... and a ms later for each so many of the part */
+    LOCK_MS = 1000,       /* a live coordinator is far quicker */
+    LOCK_BYTES_A_MS = 64, /* each this many bytes of a part add 1 ms */
     LOCK_MS_MAX = 20 * 1000,
-    TRY_MS = 3000,         /* one try of settling; the next follows when it has ended */
-    FORGOTTEN_MAX = 256,   /* in one entry */
-    STAGED_MS = 60 * 1000, /* pieces that no transaction has used for so long are removed */
+    TRY_MS = 3000,         /* timeout of one attempt to settle, and time to the next */
+    FORGOTTEN_MAX = 256,   /* decisions forgotten per log entry */
+    STAGED_MS = 60 * 1000, /* staged pieces that are unused for this long are removed */
 };
 
 /* --- Prepared here */
@@ -101,9 +105,10 @@ static void forget(struct requests *requests, uint32_t group, const struct txn_i
     }
 }
 
-/* --- Looking */
+/* --- Finding work */
 
-/* Whether it is old, and its turn has come. */
+/* Whether this primary should act on an item that is at least `old_ms` old. If so, the item is due
+ * again after TRY_MS. */
 static bool is_due(uint64_t *seen_ms, uint64_t now_ms, bool is_primary, uint64_t old_ms)
 {
     *seen_ms = *seen_ms ? *seen_ms : now_ms;
@@ -114,7 +119,7 @@ static bool is_due(uint64_t *seen_ms, uint64_t now_ms, bool is_primary, uint64_t
     return true;
 }
 
-/* How old a lock is when its coordinator must have died. */
+/* Returns the age of a lock at which its coordinator is presumed dead. */
 static uint64_t lock_ms(const struct txn_prepared *prepared)
 {
     uint64_t ms = LOCK_MS + prepared->part.items.size / LOCK_BYTES_A_MS;

@@ -1,12 +1,13 @@
-/* Steps of transactions: see verb_txn_private.h. And the verb by which one node hands a step to another.
+/* Runs the steps of transactions. A step is one command for one group (verb_txn_private.h). This
+ * file also has the verb step, by which a node forwards a step to the group's primary.
  *
- *   NEW → WRITING → DONE      the group is led here
+ *   NEW → WRITING → DONE      the group's primary is here
  *   NEW → FORWARDED → DONE    another node answered
- *   … → NEW                   no primary, or the wrong one, or a lock in the way: parked, looked at again
+ *   … → NEW                   no primary, the wrong one, or a locked key: parked and retried
  *
- * A step that waits for locks goes on as soon as all its keys are free, in any order. That would
+ * A step that waits for locks continues as soon as all its keys are free, in any order. That would
  * starve a step whose keys are held by others in turn, so no patient prepare overtakes a step of
- * its group that has waited for OVERDUE_US. This closes no cycle: the holders that the overdue step
+ * its group that has waited for OVERDUE_US. This cannot deadlock: the holders that the overdue step
  * waits for are already prepared in this group, and wait only in lower ones. */
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
@@ -14,8 +15,9 @@
 
 enum {
     OVERDUE_US = 250 * 1000,
-    /* A full primary refuses every step until it has handed over. Each refusal lets the steps
-     * behind it go on, so without a pause they would retry each other for ever within one turn. */
+    /* A primary that is out of space refuses every step until it has handed over to another
+     * replica. Each refusal wakes the steps behind it, so without a pause they would retry each
+     * other for ever within one turn of the event loop. */
     REFUSED_PAUSE_US = 10 * 1000,
 };
 
@@ -127,7 +129,7 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
     }
 }
 
-/* Not proposed any more. */
+/* Called when the step is no longer being proposed to the local replica. */
 static void leave_replica(struct txn_step *step)
 {
     step->replica = NULL;
@@ -162,7 +164,8 @@ static void on_write_done(struct replica_write *write, int status,
     txn_go_on(step->request);
 }
 
-/* What was proposed may still be on its way, and proposing stamps a new time. False: there is no memory. */
+/* Copies the command if it is shared. Proposing writes a new timestamp into it, and an earlier
+ * proposal may still be using the same bytes. Returns false if out of memory. */
 static bool own_command(struct txn_step *step)
 {
     if (step->command->references > 1) {
@@ -178,7 +181,9 @@ static bool own_command(struct txn_step *step)
     return true;
 }
 
-/* Another patient one is on its way to its locks. Of those that waited together, one would get them, and all others would have to begin anew. */
+/* Whether another patient step is being proposed to this replica. They are proposed one at a time.
+ * Otherwise one of the steps that waited together would get the locks, and all others would
+ * abort. */
 static bool is_queued(const struct txn_step *step, const struct replica *replica)
 {
     LIST_FOR(link, &request_owner(step->request)->patient)
@@ -206,8 +211,9 @@ static bool is_behind_overdue(const struct txn_step *step)
     return false;
 }
 
-/* Whether it would only meet locks, or keys that are about to be removed because their end has come. A transaction of one partition holds none, so it
- * can always wait. One that is prepared here already (a repeated step, or a staged decision) would
+/* Whether the step should wait instead of being proposed, because its keys are locked or have
+ * expired and are about to be removed. A single-partition transaction holds no locks, so it can
+ * always wait. One that is already prepared here (a repeated step, or a staged decision) must not
  * wait for its own locks. */
 static bool must_wait(const struct txn_step *step, struct replica *replica)
 {
@@ -247,7 +253,7 @@ static void propose(struct txn_step *step, struct replica *replica)
     replica_write(replica, &step->write);
 }
 
-/* False: there is no memory. */
+/* Sends the step to another node. Returns false if out of memory. */
 static bool forward(struct txn_step *step, struct peer_link *link)
 {
     struct request *request = step->request;
@@ -330,7 +336,7 @@ void txn_answered(struct forward *forward, const struct frame *frame)
                                           ? message_unpack(&cairn__v1__step_response__descriptor,
                                                            &request->allocator, frame->message)
                                           : NULL;
-    if (frame->status == 0 && !answer) { /* as if it had not come */
+    if (frame->status == 0 && !answer) { /* treat an unreadable answer as lost */
         txn_lost(forward);
         return;
     }
@@ -400,7 +406,7 @@ void txn_drop(struct request *request)
     request->txn = NULL;
 }
 
-/* --- A step for another node */
+/* --- The verb step */
 
 static void step_done(struct request *request)
 {
@@ -455,7 +461,7 @@ const struct request_verb verb_step = {
     .drop = txn_drop,
 };
 
-/* --- The node's own */
+/* --- Background requests of the node itself */
 
 static const struct request_verb verb_own = {
     .look_again = txn_go_on,

@@ -1,5 +1,7 @@
-/* The verb users: who may do what. The list is one key of the control group, replaced as a whole on the condition that it is the one that the asker
- * has read: so two administrators don't undo each other's changes. node/node_users.c makes it hold on all nodes. */
+/* The verb users: reads or replaces the list of users and their grants. The list is one key of the
+ * control group. It is replaced as a whole, on the condition that it still has the version that the
+ * client read, so two administrators cannot undo each other's changes. node/node_users.c
+ * brings it into effect on all nodes. */
 #include "base/check.h"
 #include "base/level.h"
 #include "request/verb_kv_private.h"
@@ -16,7 +18,8 @@ static Cairn__Control__User *find_message(const struct rights *rights, const cha
     return NULL;
 }
 
-/* A list of who asks alone; an empty one where there are no users. */
+/* Answers with a list that contains only the requesting user, or an empty one if the cluster has no
+ * users. */
 static void answer_self(struct request *request)
 {
     Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
@@ -46,7 +49,7 @@ static void answer_self(struct request *request)
     request_answer(request, 0, 0, &response.base, &piece, 1);
 }
 
-/* 0, or what is wrong with a new list. */
+/* Validates a new list. Returns 0 or an error. */
 static int judge_list(struct span packed, struct err *err)
 {
     struct rights *rights;
@@ -68,7 +71,7 @@ static int judge_list(struct span packed, struct err *err)
 
 enum { SECRET_FIELD_BYTES_MAX = RIGHTS_SECRET_BYTES + 8 };
 
-/* The packed field, in `out`. */
+/* Packs the field into `out` and returns it. */
 static struct span pack_secret(const uint8_t *secret, uint8_t out[SECRET_FIELD_BYTES_MAX])
 {
     Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
@@ -95,7 +98,8 @@ struct span users_without_secret(struct span packed)
     return packed;
 }
 
-/* Appends the cluster's secret, or a new one, in the request's memory. False: there is none. */
+/* Replaces *packed by a copy in the request's memory that ends with the cluster's secret, or with a
+ * new secret if there is none yet. Returns false if out of memory. */
 static bool add_secret(struct request *request, struct span *packed)
 {
     const struct rights *rights = request_owner(request)->access.rights;
@@ -129,7 +133,7 @@ static Operation operation_on_users(void)
     return operation;
 }
 
-/* Replaces the list if it still has this version (0: if there is none). */
+/* Replaces the list if it still has this version. Version 0 requires that no list exists. */
 static void replace_users(struct request *request, struct span users, uint64_t version)
 {
     struct err err;

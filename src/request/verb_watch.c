@@ -1,25 +1,26 @@
 /* The verb watch: returns the changes that follow a position ("place") in each requested partition.
  *
- * Any current replica answers, from the node's ring of changes (store/changes.h). What a replica has
- * applied is committed, so a later read sees it. A request waits until there is something to report:
+ * Any current replica answers, from the node's ring of changes (store/changes.h). What a replica
+ * has applied is committed, so a later read sees it. A request waits until there is something to
+ * report:
  *
  *   start → judge each partition → a change matches, or a verdict is not WELL → answer
  *                                → wait → a turn applies a change that matches → answer
- *                                       → a flush begins, or the deadline passes → answer with places
+ *                                       → a flush begins, or time is up → answer with places
  *
- * The node keeps nothing of a watcher between two requests. The work for one answer is bounded, so a
- * watcher that is far behind asks repeatedly, and may get answers that only advance its places.
+ * The node keeps nothing of a watcher between two requests. The work for one answer is bounded, so
+ * a watcher that is far behind asks repeatedly, and may get answers that only advance its places.
  *
  * Invariants
- *   A1  The verdict WELL requires proof that the replica is current (is_current), whatever its role.
- *       It is checked when the request arrives and again at its deadline. Otherwise the verdict is
- *       ELSEWHERE, and the watcher asks another replica or reports an outage.
- *   A2  No request waits at a place that the replica has not reached. If the place does not exist in
- *       the partition's log at all, the watcher would otherwise wait silently for ever.
- *   A3  No request waits at a place that a flush has passed. A node that restarts remembers only the
- *       changes after its last flush, so the watcher must hold a later place by then.
- *   A4  "From now on" is answered by a primary that holds its lease: every write acknowledged earlier
- *       is before that place, and every write sent later is after it. */
+ *   A1  The verdict WELL requires proof that the replica is current (is_current), whatever its
+ *       role. It is checked when the request arrives and again at its deadline. Otherwise the
+ *       verdict is ELSEWHERE, and the watcher asks another replica or reports an outage.
+ *   A2  No request waits at a place that the replica has not reached. If the place does not exist
+ *       in the partition's log at all, the watcher would otherwise wait silently for ever.
+ *   A3  No request waits at a place that a flush has passed. A node that restarts remembers only
+ *       the changes after its last flush, so the watcher must hold a later place by then.
+ *   A4  "From now on" is answered by a primary that holds its lease: every write acknowledged
+ *       earlier is before that place, and every write sent later is after it. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/reference.h"
@@ -28,10 +29,10 @@
 #include "wire/change_page.h"
 
 enum {
-    EXAMINED_MAX = 8192,            /* changes that one answer looks at: some 100 µs */
+    EXAMINED_MAX = 8192,            /* changes examined per answer: a few hundred µs */
     STALENESS_MAX_MS = 3000,        /* A1; longer than an election */
-    PAGE_BYTES_FIRST = 1024,        /* it grows */
-    WAIT_MAX_US = 10 * 1000 * 1000, /* whoever is gone is forgotten by then */
+    PAGE_BYTES_FIRST = 1024,        /* initial size of a page */
+    WAIT_MAX_US = 10 * 1000 * 1000, /* bounds the life of a vanished client's request */
 };
 
 typedef Cairn__V1__WatchPlace Place;
@@ -40,26 +41,26 @@ typedef Cairn__V1__WatchPlace__Verdict Verdict;
 #define TOO_OLD CAIRN__V1__WATCH_PLACE__VERDICT__TOO_OLD
 #define ELSEWHERE CAIRN__V1__WATCH_PLACE__VERDICT__ELSEWHERE
 
-/* A partition, by its place in the question. */
+/* One watched partition. Its "slot" is its index in the request's list of places. */
 struct watched {
     Verdict verdict;
     uint64_t base;  /* the version base that `index` is relative to; it may rise meanwhile */
-    uint64_t index; /* the next change wanted: this or a later entry's, */
-    uint32_t seen;  /* after so many of it */
+    uint64_t index; /* the log entry of the next change wanted, or an earlier one */
+    uint32_t seen;  /* changes of that entry that were already seen */
 };
 
 struct watching {
-    struct list link; /* in requests->watching; zeroed: it doesn't wait */
+    struct list link; /* in requests->watching while the request waits, else zeroed */
     struct request *request;
     const Cairn__V1__WatchRequest *asked;
-    const struct changes *changes; /* NULL: no asked group is here */
+    const struct changes *changes; /* NULL if no requested group has a current replica here */
     struct watched *watched;
-    uint32_t *slots; /* by group number: place in `watched` plus 1; 0: not asked for */
+    uint32_t *slots; /* by group number: its slot plus 1, or 0 if not requested */
     size_t slot_count;
-    uint64_t at;     /* all that stands in the ring before was looked at */
+    uint64_t at;     /* ring offset before which all changes have been examined */
     uint64_t begun;  /* see changes_begun */
     uint64_t rights; /* see WatchResponse */
-    bool has_news;   /* of places: the asker waits for them */
+    bool has_news;   /* answer even if no change matches */
 };
 
 /* --- Places */
@@ -71,8 +72,9 @@ static struct store_replica *store_of(const struct watching *watching, size_t sl
     return replica ? replica_store(replica) : NULL;
 }
 
-/* Whether it may look on from where it is. Else only its places are good, as they were noted before it began to wait: an image came, or so much has changed at
- * once that the ring went over it. */
+/* Whether watching->at is still valid. It is not after a replica snapshot was installed, or after
+ * so many changes that the ring has overwritten that offset. Only the places noted before the wait
+ * are valid then. */
 static bool can_continue(const struct watching *watching)
 {
     const struct changes *changes = watching->changes;
@@ -80,7 +82,7 @@ static bool can_continue(const struct watching *watching)
            watching->at >= changes_oldest(changes);
 }
 
-/* What was looked at and did not match was seen, too. */
+/* Advances each place past the changes that were examined and did not match. */
 static void move_places(struct watching *watching)
 {
     if (!can_continue(watching)) {
@@ -99,8 +101,10 @@ static void move_places(struct watching *watching)
     }
 }
 
-/* A primary whose order to another to lead came to nothing has no lease in this term, which may last. What it has applied is a place in the log all the
- * same: if another does lead by now, the watcher hears of a change or two from before it began. */
+/* Whether this primary has told another replica to take over. If that transfer failed, it has no
+ * read lease for the rest of its term, which may be long. Its applied index is still a valid place.
+ * At worst another replica has taken over, and the watcher gets a few changes from before it
+ * began. */
 static bool has_tried_transfer(const struct replica *replica)
 {
     return replica_is_primary(replica) && replica_raft(replica)->lease.was_ordered;
@@ -149,7 +153,7 @@ static void answer(struct watching *watching, struct buf *page)
     const Cairn__V1__WatchRequest *asked = watching->asked;
     Cairn__V1__WatchResponse response = CAIRN__V1__WATCH_RESPONSE__INIT;
     move_places(watching);
-    /* What came with the question goes back with the answer. */
+    /* The answer reuses the request's list of places. */
     response.rights = watching->rights;
     response.n_places = asked->n_places;
     response.places = asked->places;
@@ -162,12 +166,13 @@ static void answer(struct watching *watching, struct buf *page)
             place->seen = watched->seen;
         }
     }
-    request->started_us = env_now_us(request->host->env); /* its wait is no latency */
+    request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
     struct conn_piece piece = { buf_span(page), NULL };
     request_answer(request, 0, 0, &response.base, &piece, page->size > 0);
 }
 
-/* What the asker may not read is no change to him, as it is no key in a listing. */
+/* Whether the change matches the watch. As in a listing, keys that the user may not read are left
+ * out. */
 static bool is_wanted(const struct watching *watching, const struct change *change)
 {
     const Cairn__V1__WatchRequest *asked = watching->asked;
@@ -180,7 +185,8 @@ static bool is_wanted(const struct watching *watching, const struct change *chan
                        rights_list(request->origin->principal->user, change->key));
 }
 
-/* The value, if it is still known what it was. */
+/* Finds the value of a change in the ring, or in the store if the key has not changed since.
+ * Returns false if it is gone. */
 static bool find_value(const struct watching *watching, const struct change *change, size_t slot,
                        struct span *out)
 {
@@ -231,7 +237,8 @@ static struct change_page_entry make_entry(const struct watching *watching,
     return made;
 }
 
-/* The place in `watched` of the change's group, if the asker has not seen it; else -1. */
+/* Returns the slot of the change's group, or -1 if the group is not watched or the client has seen
+ * the change. */
 static int64_t find_slot(const struct watching *watching, const struct change *change)
 {
     uint32_t slot = change->group < watching->slot_count ? watching->slots[change->group] : 0;
@@ -242,7 +249,8 @@ static int64_t find_slot(const struct watching *watching, const struct change *c
     return is_new ? (int64_t)slot - 1 : -1;
 }
 
-/* Adds what matches to the page. 0, or ERR_NO_MEMORY; *is_cut: there is more to look at. */
+/* Adds the matching changes to the page, and sets *is_cut if more remain to be examined. Returns 0
+ * or ERR_NO_MEMORY. */
 static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
 {
     struct mem_gate *gate = env_gate(watching->request->host->env, MEM_SCAN);
@@ -278,7 +286,8 @@ static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
     return 0;
 }
 
-/* Who was not allowed a key when it changed, and is now, would never hear of it: so he hears that his rights have changed. */
+/* Reports a change of the user's grants. Without that, the watcher would never learn of keys that
+ * changed before it was allowed to read them. */
 static void note_rights(struct watching *watching)
 {
     const struct request *request = watching->request;
@@ -289,14 +298,15 @@ static void note_rights(struct watching *watching)
     watching->has_news = watching->has_news || has_changed;
 }
 
-/* Answers if there is something to say. */
+/* Answers the request if there is something to report, and lets it wait otherwise. */
 static void poll_changes(struct watching *watching)
 {
     struct request *request = watching->request;
     struct buf page = { 0 };
     bool is_cut = false;
     const char *text = NULL;
-    int status = request_judge_asker(request, &text); /* rights may have changed while it waited */
+    /* the user may have changed during the wait */
+    int status = request_judge_asker(request, &text);
     if (status != 0) {
         request_fail(request, status, text);
         return;
@@ -305,7 +315,7 @@ static void poll_changes(struct watching *watching)
     if (can_continue(watching)) {
         status = fill_page(watching, &page, &is_cut);
     } else {
-        is_cut = true; /* it is to ask anew from the places that it had */
+        is_cut = true; /* the client must ask again from its last places */
     }
     if (status != 0) {
         request_fail(request, status, NULL);
@@ -360,9 +370,9 @@ void requests_advance_watchers(struct requests *requests)
     }
 }
 
-/* --- Beginning */
+/* --- Starting a request */
 
-/* 0, or what is wrong with the question. */
+/* Validates the request and allocates its slots. Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
 static int read_question(struct watching *watching)
 {
     const Cairn__V1__WatchRequest *asked = watching->asked;
@@ -382,7 +392,7 @@ static int read_question(struct watching *watching)
     for (size_t i = 0; i < count; i++) {
         uint32_t group = asked->places[i]->group;
         if (group == 0 || (group < watching->slot_count && watching->slots[group] != 0)) {
-            return ERR_BAD_REQUEST; /* the control group is nobody's business; or it stands there twice */
+            return ERR_BAD_REQUEST; /* the control group, or a group that is listed twice */
         }
         if (group < watching->slot_count) {
             watching->slots[group] = (uint32_t)i + 1;
@@ -391,7 +401,7 @@ static int read_question(struct watching *watching)
     return 0;
 }
 
-/* Whether the asker may read some of it. */
+/* Returns 0 if the user may read at least some of the watched keys, else ERR_DENIED. */
 static int judge_asked(struct request *request, const Cairn__V1__WatchRequest *asked)
 {
     struct span key = span_of(asked->key.data, asked->key.len);
@@ -425,7 +435,7 @@ static void watch_start(struct request *request, const struct frame *frame)
         return;
     }
     if (request_room(request) < LIMIT_SCAN_PAGE_BYTES + LIMIT_FRAME_BYTES) {
-        request_fail(request, ERR_BUSY, NULL); /* the asker does not read */
+        request_fail(request, ERR_BUSY, NULL); /* the client is not reading its answers */
         return;
     }
     status = judge_asked(request, asked);

@@ -1,12 +1,14 @@
-/* The ring of changes: see changes.h.
+/* The ring of recent changes; see changes.h.
  *
- * The rings are buffers that are written round and round. Offsets count all bytes ever written, so an offset tells whether what stood there has been
- * overwritten. Nothing is split at a buffer's end: a filler takes the rest. Each change names the one before it of its group, so that a place is found
- * by the changes that were missed, not by all.
+ * Change records and small values are in two circular buffers. An offset counts all bytes ever
+ * written, so it shows whether its data has been overwritten. A record never wraps around the end
+ * of the buffer; a filler takes the remaining space. Each change links to the previous one of its
+ * group, so a seek visits only the changes that the watcher has missed.
  *
  * Invariants
- *   C1  All changes of a group with an index above group->known_from are there, from group->first on.
- *   C2  Offsets from changes->tail to changes->head are records and fillers without gaps. */
+ *   C1  All changes of a group with an index above group->known_from are in the ring, at or after
+ *       group->first.
+ *   C2  The offsets from changes->tail to changes->head hold records and fillers without gaps. */
 #include "store/changes.h"
 
 #include "base/check.h"
@@ -15,36 +17,36 @@
 #include "store/overlay.h"
 
 enum {
-    RECORDS_SHARE = 2, /* the ring of records has one part of so many, */
-    VALUES_SHARE = 4,  /* that of small values, and so do those that are held */
+    RECORDS_SHARE = 2, /* records get 1/2 of the memory */
+    VALUES_SHARE = 4,  /* copied values get 1/4, and so do referenced ("held") blobs */
     ALIGNMENT = 8,
-    BYTES_MIN = 4 << 10, /* a record fits several times */
-    FILLER = UINT32_MAX, /* as group */
+    BYTES_MIN = 4 << 10, /* room for several records */
+    FILLER = UINT32_MAX, /* the group number of a filler */
 };
 
-enum place { PLACE_RING, PLACE_HELD }; /* of a value */
+enum place { PLACE_RING, PLACE_HELD }; /* where a value is stored */
 
 struct slot {
-    uint32_t size;   /* with all that follows, a multiple of ALIGNMENT */
-    uint32_t group;  /* FILLER: what follows isn't there */
-    uint64_t before; /* offset of the group's change before this one, plus 1; 0: none */
+    uint32_t size;   /* of the whole slot; a multiple of ALIGNMENT */
+    uint32_t group;  /* if FILLER, the fields below do not exist */
+    uint64_t before; /* offset of the group's previous change plus 1; 0 if none */
     uint64_t index;
     uint32_t ordinal;
     uint16_t key_size;
     uint8_t kind;
     bool has_attributes;
     uint64_t time, value_size;
-    uint64_t value_at;    /* offset in the ring of values; or how many were held before this one */
-    const uint8_t *value; /* PLACE_HELD: where it is, as long as it is held */
+    uint64_t value_at; /* PLACE_RING: offset in `values`; PLACE_HELD: sequence number of the blob */
+    const uint8_t *value; /* PLACE_HELD: the bytes, valid while the blob is held */
     uint8_t place;
     uint8_t rest[]; /* attributes, key */
 };
 
 struct group_state {
     uint64_t known_from; /* C1 */
-    uint64_t first;      /* what stands before is of an earlier life */
-    uint64_t last;       /* offset of its last change, plus 1; 0: none */
-    uint64_t last_index; /* and which that was */
+    uint64_t first;      /* offset at the last changes_begin; earlier changes are obsolete */
+    uint64_t last;       /* offset of the group's last change plus 1; 0 if none */
+    uint64_t last_index; /* the log index of that change */
     uint32_t last_ordinal;
 };
 
@@ -53,11 +55,11 @@ struct changes {
     uint8_t *records, *values;          /* NULL until something changes */
     uint64_t tail, head;                /* C2 */
     uint64_t values_head;
-    /* Blobs, the newest `held_last - held_first` of all that ever were held, round and round. */
+    /* A circular array of referenced blobs, with the sequence numbers [held_first, held_last). */
     struct blob **held;
     uint64_t held_capacity, held_first, held_last, held_bytes;
     uint64_t begun;
-    struct group_state *groups; /* by number */
+    struct group_state *groups; /* indexed by group number */
     size_t group_count;
 };
 
@@ -117,7 +119,7 @@ static const struct slot *slot_at(const struct changes *changes, uint64_t at)
                                                (at & (changes->record_bytes - 1)));
 }
 
-/* The change at `last` (an offset plus 1) if it is still there and of the group's present life. */
+/* Returns the change at `last` (an offset plus 1), or NULL if it is overwritten or obsolete. */
 static const struct slot *slot_of_group(const struct changes *changes,
                                         const struct group_state *group, uint64_t last)
 {
@@ -146,17 +148,17 @@ static void drop_until(struct changes *changes, uint64_t size)
     }
 }
 
-/* What is left of the buffer is too little for a record. */
+/* Fills the rest of the buffer, which is too small for the next record. */
 static void fill_up(struct changes *changes, uint64_t left)
 {
     drop_until(changes, left);
     struct slot *slot = (struct slot *)(uintptr_t)slot_at(changes, changes->head);
-    slot->size = (uint32_t)left; /* as large as ALIGNMENT at least: both fit */
+    slot->size = (uint32_t)left; /* left >= ALIGNMENT, so `size` and `group` fit */
     slot->group = FILLER;
     changes->head += left;
 }
 
-/* Room for so many bytes in one piece. */
+/* Returns `size` contiguous bytes at the head, dropping the oldest changes as needed. */
 static struct slot *make_room(struct changes *changes, size_t size)
 {
     uint64_t left = changes->record_bytes - (changes->head & (changes->record_bytes - 1));
@@ -167,7 +169,7 @@ static struct slot *make_room(struct changes *changes, size_t size)
     return (struct slot *)(uintptr_t)slot_at(changes, changes->head);
 }
 
-/* Copies a value that no blob holds: it is small (overlay.h). */
+/* Copies a value that has no blob. Such a value is small (overlay.h). */
 static void copy_value(struct changes *changes, struct span value, struct slot *slot)
 {
     CHECK(value.size < BLOB_SUM_MIN);
@@ -184,7 +186,8 @@ static void copy_value(struct changes *changes, struct span value, struct slot *
     changes->values_head += value.size;
 }
 
-/* The newest is held, however large it is. */
+/* Takes a reference to the value's blob, and releases older blobs to stay within the limits. The
+ * newest blob is always held, however large it is. */
 static void hold_value(struct changes *changes, const struct overlay_entry *entry,
                        struct slot *slot)
 {
@@ -300,7 +303,7 @@ bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t 
     return group < changes->group_count && changes->groups[group].last > at;
 }
 
-/* Its value, if that is still there. */
+/* Returns the change's value, or an empty span if it is no longer stored. */
 static struct span value_of(const struct changes *changes, const struct slot *slot)
 {
     if (slot->place == PLACE_HELD) {
@@ -314,7 +317,8 @@ static struct span value_of(const struct changes *changes, const struct slot *sl
                    slot->value_size);
 }
 
-/* A filler, or of a group's earlier life: that would come before its time, or twice. */
+/* Whether the slot is a filler or predates the group's last changes_begin. Such a change would be
+ * reported too early or twice. */
 static bool is_void(const struct changes *changes, uint64_t at)
 {
     uint32_t group = slot_at(changes, at)->group;

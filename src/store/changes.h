@@ -1,14 +1,19 @@
-/* What changed last: a bounded ring of all changes of keys that were applied on this node, in memory, from which watchers are told. Nobody waits
- * for a watcher, and none costs memory here: it is a position, and who comes too late finds that out (changes_seek).
+/* A bounded in-memory ring of the most recent key changes applied on this node, from which watches
+ * are served. Writers never wait for a watcher, and a watcher uses no memory here: it only has a
+ * position. A watcher that has fallen too far behind learns that from changes_seek.
  *
- * Changes of one group stand in the order of its log. A place in that order is an index and how many changes of that entry were seen: the same on
- * all replicas, so who is told by one may go on at another.
+ * The changes of a group are in log order. A position in that order is a log index and the number
+ * of that entry's changes already seen. Positions are the same on all replicas, so a watcher can
+ * continue on another one.
  *
- * Why not the log on disk, behind the ring: it holds what was asked for, not what became of it (conditions, repetitions, transactions that were
- * aborted). What is applied again after a start fills the ring again, from where the store was flushed to.
+ * The log on disk cannot serve older changes, because it holds commands and not their effects: a
+ * command may fail its condition, be a repetition, or belong to an aborted transaction. After a
+ * restart, replaying the log refills the ring from the last flush on.
  *
- * Values are kept apart, so that large ones don't push out the news that something changed: small ones in a ring of their own, others by reference to
- * the blob that holds them, up to a number of bytes. One that is gone there still stands in the store, unless the key has changed again. */
+ * Values are stored separately, so that large ones do not push out the change records. Small values
+ * are copied to a second ring. Larger ones are kept by a reference to their blob, up to a limit in
+ * bytes. A value that has been dropped here is still in the store, unless the key has changed
+ * again. */
 #ifndef STORE_CHANGES_H
 #define STORE_CHANGES_H
 
@@ -18,42 +23,50 @@
 struct changes;
 struct overlay_entry; /* overlay.h */
 
-enum change_kind { CHANGE_PUT = 1, CHANGE_DELETE = 2, CHANGE_SETATTR = 3, CHANGE_EXPIRE = 4 /* removed because its end had come */ };
+enum change_kind { CHANGE_PUT = 1, CHANGE_DELETE = 2, CHANGE_SETATTR = 3, CHANGE_EXPIRE = 4 /* the key expired */ };
 
 struct change {
     uint32_t group;
     enum change_kind kind;
     uint64_t index;   /* of the log entry */
-    uint32_t ordinal; /* of the change in it, from 0 */
-    uint64_t time;    /* the one to show (record.h) */
+    uint32_t ordinal; /* position among the entry's changes, from 0 */
+    uint64_t time;    /* the time shown to clients (record.h) */
     struct attributes attributes;
-    struct span key, value; /* value: empty if it isn't there; its size is value_size */
+    /* `value` is empty if it has been dropped; value_size is its true size */
+    struct span key, value;
     uint64_t value_size;
 };
 
-/* bytes: of all that it will take, about; taken with the first change. */
+/* Returns an empty ring of about `bytes` bytes. That memory is allocated at the first change. */
 struct changes *changes_new(uint64_t bytes);
 void changes_free(struct changes *changes); /* NULL allowed */
 
-/* The group's state is now that after `index`, by other means than entries: opened, or an image took its place. What came before is forgotten. */
+/* Restarts the group's history after `index` and forgets its earlier changes. Call when a replica
+ * is opened or installs a replica snapshot. */
 void changes_begin(struct changes *changes, uint32_t group, uint64_t index);
-/* What the key became by an entry: value, index and time count. attributes: NULL: none. All is copied, but for the value's blob, which gets a reference more.
- * The group was begun. Can't fail: without memory the change counts as one that was too long ago. */
+/* Records a change, with the value, index and time of `entry`. `attributes` may be NULL. Everything
+ * is copied except the value's blob, which gets another reference. changes_begin must have been
+ * called for the group. This cannot fail: if out of memory, the change counts as already dropped
+ * from the ring. */
 void changes_note(struct changes *changes, uint32_t group, enum change_kind kind, struct span key, const struct overlay_entry *entry,
                   const struct attributes *attributes);
 
-/* Where the next change will stand. Grows, and never repeats. */
+/* Returns the offset of the next change. Offsets only grow. */
 uint64_t changes_end(const struct changes *changes);
-/* Where the oldest stands that is still there. Who stands before it has missed some. */
+/* Returns the offset of the oldest change in the ring. A reader at a lower offset has missed
+ * changes. */
 uint64_t changes_oldest(const struct changes *changes);
-/* Counts changes_begin: a place that was found before may be wrong since. */
+/* Returns the number of calls of changes_begin. When it changes, offsets found earlier may be
+ * invalid. */
 uint64_t changes_begun(const struct changes *changes);
-/* Where the first change of the group stands that is not before (index, ordinal); the end: there is none yet. False: changes behind that place are
- * gone, or were never here. */
+/* Sets *at to the offset of the group's first change at or after (index, ordinal), or to
+ * changes_end if there is none yet. Returns false if changes after that position have been dropped
+ * or were never in this ring. */
 bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index, uint32_t ordinal, uint64_t *at);
-/* Whether the group has changed at this place or behind it. */
+/* Whether the group has a change at or after offset `at`. */
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at);
-/* Takes the change at *at, or the next one behind that is still there, and moves on. Key and value are borrowed until the next change. False: the end. */
+/* Returns in *out the first change that remains at or after *at, and advances *at. Its key and
+ * value are borrowed until the next change is recorded. Returns false at the end. */
 bool changes_next(const struct changes *changes, uint64_t *at, struct change *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* Parts of transactions as commands carry them: see command_txn.h. */
+/* Packs and unpacks the values of transaction commands. command_txn.h has the formats. */
 #include "store/command_txn.h"
 
 uint8_t *txn_part_begin(uint8_t *at, enum txn_stage stage, uint32_t group_count)

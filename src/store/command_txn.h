@@ -1,31 +1,34 @@
-/* What the commands of transactions carry as their value.
+/* The formats of the log commands for transactions. request/verb_txn.c describes the protocol.
  *
- * COMMAND_TXN: a partition's part of a transaction.
+ * A "part" is one partition's share of a transaction. A transaction over several partitions is
+ * prepared in all of them except one, its "home". There a single entry, the "decision", checks and
+ * writes home's part. The result that home's session table remembers for that entry is the
+ * transaction's outcome. A node or client that cannot wait any longer sends an abort with the same
+ * session number. The abort returns the outcome if there is one; otherwise it makes "aborted" the
+ * outcome.
+ *
+ * A part that is too large for one entry is first "staged": stored piece by piece, without locks.
+ * Then every partition prepares, including home, and the decision contains no items.
+ *
+ * COMMAND_TXN carries a part:
  *   offset size field
  *        0    1 stage (enum txn_stage)
- *        1    3 zero
+ *        1    3 zero, except for the flag TXN_STAGED
  *        4    4 number of groups
- *        8    … groups, 4 each: of a prepare, the home; of a decision, those that are prepared
- *        …      items (base/batch.h); or with TXN_STAGED added to the stage, instead of them:
- *        …    8 number under which the session has stored them
- *        …    4 pieces
+ *        8    … groups, 4 bytes each: home in a prepare, the prepared groups in a decision
+ *        …      items (base/batch.h); with TXN_STAGED, these two fields instead:
+ *        …    8 number under which the session has staged the pieces
+ *        …    4 number of pieces
  *
- * COMMAND_SETTLE: a transaction, or any number that are forgotten; 32 bytes each.
+ * COMMAND_SETTLE carries one transaction, or any number with TXN_FORGOTTEN, in 32 bytes each:
  *        0   24 id: session 16, number 8
  *       24    1 verdict (enum txn_verdict)
  *       25    7 zero
  *
- * COMMAND_STAGE: a piece of a part.
+ * COMMAND_STAGE carries a piece of a part:
  *        0   24 id: session 16, number 8
- *       24    4 piece, counted from 0
- *       28      items
- *
- * Parts that no entry can hold are stored first, piece by piece, without locks. Then every partition prepares them, home too, and the decision
- * only says so.
- *
- * Who decides. A transaction over several partitions is prepared in all but one, its *home*. There one entry, the decision, checks and writes
- * what belongs to home, and the answer that home's session remembers of it is the transaction's outcome. Who can't wait for it any longer asks by
- * an abort under the same session number: the answer is the known one, or from then on there is none but "aborted". */
+ *       24    4 number of the piece, from 0
+ *       28      items */
 #ifndef STORE_COMMAND_TXN_H
 #define STORE_COMMAND_TXN_H
 
@@ -33,16 +36,16 @@
 #include "store/command.h"
 
 enum txn_stage {
-    TXN_ALONE,   /* no other partition has a part in it */
-    TXN_PREPARE, /* conditions are checked and keys are locked until it is settled */
-    TXN_DECIDE,  /* at home: as TXN_ALONE, and the groups are to be told */
+    TXN_ALONE,   /* the transaction involves only this partition */
+    TXN_PREPARE, /* checks the conditions, and locks the keys until the part is settled */
+    TXN_DECIDE,  /* at home: like TXN_ALONE, and records a decision for the other groups */
 };
 
 enum txn_verdict {
     TXN_ABORTED,
     TXN_COMMITTED,
-    TXN_FORGOTTEN, /* at home: all groups know */
-    TXN_UNSTAGED,  /* pieces that nobody prepares any more; the number is theirs */
+    TXN_FORGOTTEN, /* at home: all groups know the outcome, so drop the decision */
+    TXN_UNSTAGED,  /* drop unused pieces; the id has the number they were staged under */
 };
 
 enum { TXN_STAGED = 256 };
@@ -63,7 +66,7 @@ struct txn_part {
     uint32_t group_count;
     const uint8_t *groups; /* packed; see txn_group */
     struct span items;
-    bool is_staged;        /* then there are no items, but these */
+    bool is_staged;        /* if set, the two fields below replace `items` */
     uint64_t staged;
     uint32_t pieces;
 };
@@ -79,19 +82,21 @@ enum {
     TXN_ID_BYTES = 24,
     TXN_SETTLED_BYTES = 32,
     TXN_PIECE_HEAD_BYTES = 28,
-    TXN_PIECES_MAX = 1024, /* of a part */
+    TXN_PIECES_MAX = 1024, /* per part */
 };
 
-/* Writes the head for this many groups, whose numbers the caller puts behind it; returns where. */
+/* Writes the header of a part. Returns the address at which the caller must write the `group_count`
+ * group numbers. */
 uint8_t *txn_part_begin(uint8_t *at, enum txn_stage stage, uint32_t group_count);
-/* False: malformed. Items are looked at when they are taken. */
+/* Returns false if the part is malformed. It does not validate the items. */
 bool txn_part_unpack(struct span value, struct txn_part *out);
 
 void txn_id_pack(const struct txn_id *id, uint8_t *at);
 struct txn_id txn_id_unpack(const uint8_t *at);
 
 void txn_settled_pack(const struct txn_id *id, enum txn_verdict verdict, uint8_t *at);
-/* Takes the first one. False: nothing is left, or (and then *rest is not empty) it is malformed. */
+/* Takes the first transaction from *rest. Returns false at the end, or if it is malformed; in that
+ * case *rest is not empty. */
 bool txn_settled_next(struct span *rest, struct txn_id *id, enum txn_verdict *verdict);
 
 #endif

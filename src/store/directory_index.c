@@ -1,4 +1,5 @@
-/* See directory_index.h. */
+/* The hash table of bitmaps that says which groups may have keys in a directory. See
+ * directory_index.h. */
 #include "store/directory_index.h"
 
 #include <string.h>

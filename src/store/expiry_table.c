@@ -1,4 +1,5 @@
-/* See expiry_table.h. A hash table by key, and a binary heap by time of those that end. */
+/* The table of expiries and fences; see expiry_table.h. All entries are in a hash table by key.
+ * Those that expire are also in a binary heap by due time. */
 #include "store/expiry_table.h"
 
 #include "base/check.h"
@@ -70,7 +71,7 @@ bool expiry_table_reserve(struct expiry_table *table, struct mem_gate *gate, siz
                                    table->heap_count + count, sizeof *table->heap);
     table->heap_capacity = capacity ? capacity : table->heap_capacity;
     bool has_buckets = table->count + count <= table->bucket_count || grow(table, gate) ||
-                       table->bucket_count > 0; /* without more its chains are longer */
+                       table->bucket_count > 0; /* if it cannot grow, the chains get longer */
     return capacity != 0 && has_buckets;
 }
 
@@ -113,7 +114,7 @@ static void heap_set(struct expiry_table *table, size_t at, struct expiry *expir
     expiry->heap_at = at;
 }
 
-/* The place `at` is free: puts it there, or below, in front of those that come later. */
+/* Puts `expiry` into the free heap position `at`, or sifts it down from there. */
 static void heap_sink(struct expiry_table *table, size_t at, struct expiry *expiry)
 {
     for (size_t child = 2 * at + 1; child < table->heap_count; child = 2 * at + 1) {
@@ -156,7 +157,7 @@ static void heap_take(struct expiry_table *table, const struct expiry *expiry)
 void expiry_table_visit(const struct expiry_table *table, uint64_t by_us,
                         bool (*visit)(void *ctx, const struct expiry *expiry), void *ctx)
 {
-    /* In order of the heap's tree, without a stack: below what isn't due nothing is. */
+    /* Walks the heap in preorder without a stack. Nothing is due below an entry that is not due. */
     size_t at = 0;
     while (at < table->heap_count) {
         bool is_due = table->heap[at]->due_us <= by_us;
@@ -192,11 +193,11 @@ void expiry_table_date(struct expiry_table *table, int64_t date_us)
         expiry->due_us = expiry->is_dated ? expiry_due_us(expiry, date_us) : expiry->due_us;
     }
     for (size_t i = table->heap_count / 2; i-- > 0;) {
-        heap_sink(table, i, table->heap[i]); /* above it nothing is in order yet */
+        heap_sink(table, i, table->heap[i]); /* bottom-up heap construction */
     }
 }
 
-/* --- Both */
+/* --- Adding and removing */
 
 void expiry_table_remove(struct expiry_table *table, struct expiry *expiry)
 {
@@ -228,7 +229,7 @@ void expiry_table_put(struct expiry_table *table, struct expiry *expiry)
     }
 }
 
-/* --- Packed */
+/* --- The value of COMMAND_EXPIRE */
 
 void expiry_pack(struct buf *out, const struct expiry *expiry)
 {

@@ -1,12 +1,17 @@
-/* What a replica remembers of keys beside their records: when they end, and the greatest fence that they have seen. In memory, for all such
- * keys; it stands in the replica's state as well (store_expiry.c), from which this is made when a replica is opened or gets an image.
+/* A replica's in-memory table of the keys that have an expiry or a fence. A key's "fence" is the
+ * greatest fencing token with which it was written. The same data is in the replica's state
+ * (store_expiry.c), from which the table is rebuilt when the replica is opened or installs a
+ * replica snapshot.
  *
- * When a key ends is replicated as a date. Whether that moment has come, each replica measures for itself: by its own monotonic clock from when it
- * applied the write, so that no wall clock shortens or lengthens a life. Only where it wasn't there then, after a start, an image or an absence, and
- * where somebody gave a date rather than a time to live, the date is held against the wall clock.
+ * An expiry is replicated as a date, but each replica decides for itself when it is due. Normally
+ * it measures the TTL on its monotonic clock from when it applied the write, so that the wall clock
+ * cannot shorten or lengthen a key's life. It compares the date with the wall clock in two cases:
+ * if it did not apply the write when it was made (after a restart, a replica snapshot or an
+ * absence), and if the client gave a date instead of a TTL.
  *
- * COMMAND_EXPIRE's value names keys whose end has come, one after another:
- *        0    8 index of the entry that set the end: a key that got another one since stays
+ * The value of COMMAND_EXPIRE is a sequence of expired keys:
+ *   offset size field
+ *        0    8 index of the entry that set the expiry; a key that has a newer expiry stays
  *        8    2 key size
  *       10    … key */
 #ifndef STORE_EXPIRY_TABLE_H
@@ -24,16 +29,16 @@ enum { EXPIRY_MARGIN_US = 250 * 1000 };
 struct expiry {
     struct expiry *next;    /* in its bucket */
     uint64_t hash;
-    size_t heap_at;         /* while due_us says a time */
-    uint64_t due_us;        /* by the own monotonic clock; EXPIRY_NEVER */
-    bool is_dated;          /* due_us follows from expires_at_us, */
-    bool is_exact;          /* without EXPIRY_MARGIN_US, because the client gave that date, */
-    uint64_t latest_us;     /* and is no later than this */
-    /* What is replicated. */
-    bool is_gone;           /* the key was deleted: its fence is remembered until then */
-    uint64_t index;         /* of the entry that set the end */
-    uint64_t expires_at_us; /* 0: it doesn't end */
-    uint64_t fence;         /* 0: none was seen */
+    size_t heap_at;         /* position in the heap, unless due_us is EXPIRY_NEVER */
+    uint64_t due_us;        /* on this node's monotonic clock, or EXPIRY_NEVER */
+    bool is_dated;          /* due_us is derived from expires_at_us and the wall clock */
+    bool is_exact;          /* the client gave the date, so EXPIRY_MARGIN_US is not added */
+    uint64_t latest_us;     /* upper bound for due_us */
+    /* The fields below are replicated. */
+    bool is_gone;           /* the key was deleted; only its fence is kept, until the expiry */
+    uint64_t index;         /* of the entry that set the expiry */
+    uint64_t expires_at_us; /* 0 if the key does not expire */
+    uint64_t fence;         /* 0 if there is none */
     size_t key_size;
     uint8_t key[];
 };
@@ -41,26 +46,28 @@ struct expiry {
 struct expiry_table {
     struct expiry **buckets;
     size_t bucket_count, count;
-    struct expiry **heap; /* those that end; the next one first */
+    struct expiry **heap; /* the entries that expire, earliest first */
     size_t heap_count, heap_capacity;
-    uint64_t asked_us; /* the owner's to set: since when a COMMAND_EXPIRE is under way; 0: none is */
+    /* set by the owner: when the pending COMMAND_EXPIRE was proposed; 0 if there is none */
+    uint64_t asked_us;
 };
 
 void expiry_table_init(struct expiry_table *table);
 void expiry_table_fini(struct expiry_table *table);
 
-/* Zeroed but for the key. NULL: there is no memory. */
+/* Returns a new entry with a copy of the key, no expiry and no fence, or NULL if out of memory. */
 struct expiry *expiry_new(struct mem_gate *gate, struct span key);
 static inline struct span expiry_key(const struct expiry *expiry)
 {
     return span_of(expiry->key, expiry->key_size);
 }
 
-/* Room for `count` more. False: there is no memory. */
+/* Reserves room for `count` more entries. Returns false if out of memory. */
 bool expiry_table_reserve(struct expiry_table *table, struct mem_gate *gate, size_t count);
-/* Adds it, after a reserve; takes the place of what is there for the key. The table owns it then. */
+/* Adds an entry, replacing any other for its key, and takes ownership. Room must have been
+ * reserved. */
 void expiry_table_put(struct expiry_table *table, struct expiry *expiry);
-/* Frees it. */
+/* Removes the entry and frees it. */
 void expiry_table_remove(struct expiry_table *table, struct expiry *expiry);
 struct expiry *expiry_table_find(const struct expiry_table *table, struct span key);
 
@@ -70,18 +77,21 @@ struct expiry *expiry_table_find(const struct expiry_table *table, struct span k
  * another size. */
 const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor);
 
-/* When the next one is due; EXPIRY_NEVER. */
+/* Returns the earliest due time, or EXPIRY_NEVER. */
 static inline uint64_t expiry_table_next_us(const struct expiry_table *table)
 {
     return table->heap_count > 0 ? table->heap[0]->due_us : EXPIRY_NEVER;
 }
-/* All that are due at that time, in no order, until the visitor returns false. */
+/* Visits the entries that are due by `by_us`, in no particular order, until `visit` returns
+ * false. */
 void expiry_table_visit(const struct expiry_table *table, uint64_t by_us, bool (*visit)(void *ctx, const struct expiry *expiry), void *ctx);
-/* The wall clock shows another time: those that are dated are due when `date_us`, what it shows when the monotonic clock is 0, says so. */
+/* Recomputes the due times of dated entries after the wall clock has changed. `date_us` is the wall
+ * clock minus the monotonic clock. */
 void expiry_table_date(struct expiry_table *table, int64_t date_us);
 uint64_t expiry_due_us(const struct expiry *expiry, int64_t date_us);
 
-/* As entries of COMMAND_EXPIRE. Next: false at the end, or (then *rest is not empty) where it is malformed. */
+/* These write and read one key of COMMAND_EXPIRE. expiry_next returns false at the end, or if the
+ * data is malformed; in that case *rest is not empty. */
 void expiry_pack(struct buf *out, const struct expiry *expiry);
 bool expiry_next(struct span *rest, uint64_t *index, struct span *key);
 

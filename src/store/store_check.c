@@ -1,5 +1,6 @@
-/* The invariants of the store (store_private.h) that its state shows: of the store, where a turn ends; of a replica, where that one's turn
- * does. What LMDB holds is looked at by scrubs, and by the simulator. */
+/* Checks those invariants of store_private.h that can be seen in memory. The store is checked at
+ * the end of each turn of the event loop, and a replica at the end of its own turn. Scrubs and the
+ * simulator check the contents of LMDB. */
 #include "base/check.h"
 #include "store/store_private.h"
 

@@ -1,10 +1,12 @@
-/* The index of directories of a store: begun when somebody asks for it first, filled by a walk over all keys, bit by bit, and kept by applying.
+/* Maintains the store's directory index (directory_index.h). The index is created at the first
+ * lookup, filled by an incremental walk over all keys, and updated as entries are applied.
  *
- * A replica is known when the walk has seen all of it; what is applied meanwhile is noted, whether the walk has passed that place or not. Whatever replaces a
- * replica's content (an image, another replica of the group) makes it unknown again.
+ * A replica becomes "known" when the walk has covered all its keys. Keys applied during the walk
+ * are added too, whether or not the walk has passed them. A replica becomes unknown again when its
+ * content is replaced, by a replica snapshot or by another replica of the same group.
  *
- * Nothing is taken out when keys go. So when the table is crowded, or has said "perhaps" in vain very often, another one takes its place and is filled anew: a
- * larger one, up to INDEX_BYTES_MAX. */
+ * Deleting keys clears no bits. The index is therefore rebuilt after many false positives. When it
+ * is crowded, it is rebuilt with a larger table, up to INDEX_BYTES_MAX. */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -12,9 +14,9 @@
 enum {
     INDEX_BYTES_FIRST = 1 << 20,
     INDEX_BYTES_MAX = 64 << 20,
-    CROWDED_PART = 4, /* of the rows */
+    CROWDED_PART = 4, /* crowded means that more than 1/4 of the rows are used */
     STEP_KEYS = 2048,
-    FALSE_POSITIVES_MAX = 100 * 1000, /* looks that found nothing, since it was begun */
+    FALSE_POSITIVES_MAX = 100 * 1000, /* since the index was last rebuilt */
 };
 
 static void begin(struct store *store, size_t bytes)
@@ -59,7 +61,8 @@ static struct store_replica *find_unknown(const struct store *store)
     return NULL;
 }
 
-/* Goes on with one replica. False: it can't be read now. */
+/* Continues the walk of one replica for up to *left keys. Returns false if it cannot be read
+ * now. */
 static bool walk(struct store *store, struct store_replica *replica, size_t *left)
 {
     struct store_directories *directories = &store->folders;
@@ -72,7 +75,7 @@ static bool walk(struct store *store, struct store_replica *replica, size_t *lef
     store_cursor_keys_only(cursor);
     int status;
     while ((status = store_cursor_next(cursor, &key, NULL, &err)) == 1) {
-        if (*left == 0) { /* the next step begins with this one */
+        if (*left == 0) { /* the next step resumes at this key */
             memcpy(directories->from, key.data, key.size);
             directories->from_size = key.size;
             break;

@@ -1,20 +1,25 @@
-/* Keys that end, and fences: what a replica keeps of keys beside their records, and who finds an end that has come (store.h says what follows).
+/* Applies changes to the expiries and fences of keys, and finds the keys that have expired.
+ * expiry_table.h defines the terms, and store.h describes the effect on requests.
  *
- * In the replica's state, by a hash of the key behind the kind's byte:
+ * Each such key has an entry in the replica's state (store_state.c). The entry's key is the kind
+ * byte and a hash of the key. Its value is:
  *   offset size field
- *        0    8 index of the entry that set the end
- *        8    8 the end, µs since 1970; 0: there is none
+ *        0    8 index of the log entry that set the expiry
+ *        8    8 the expiry in µs since 1970; 0 if there is none
  *       16    8 greatest fence
- *       24    1 1: the key was deleted, and only its fence is remembered until the end
+ *       24    1 1 if the key was deleted and only its fence is kept, until the expiry
  *       25    … key
- * Records carry the end, too, for readers; what counts stands here.
  *
- * A deleted key's fence is remembered for FENCE_US. So a writer who was stopped for less finds that he is late, whether the key is there or not; and who
- * fences many keys and deletes them costs bounded memory.
+ * Records also carry the expiry, for readers, but this entry is authoritative.
+ *
+ * The fence of a deleted key is kept for FENCE_US. A stale writer that was paused for less than
+ * that is refused whether or not the key exists. The time limit bounds the memory used when many
+ * fenced keys are deleted.
  *
  * Invariants
- *   E1  What stands in the state stands in replica->expiries, and the other way round.
- *   E2  Only what is replicated decides what applying does. due_us is for those who propose and for readers. */
+ *   E1  The replica's state and replica->expiries have the same entries.
+ *   E2  The effect of applying an entry depends only on replicated data. due_us is used only to
+ *       propose removals and to serve reads. */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -24,12 +29,12 @@
 enum {
     HEAD_BYTES = 25,
     STATE_KEY_BYTES = 17,
-    /* The store's date lags the one that it is told by up to LAG_MAX_US and is never ahead. Each
-     * change sorts all keys again, so it leaves LAG_US of room for jitter. */
+    /* store->date_us lags the value reported to store_tell_date by up to LAG_MAX_US, and is never
+     * ahead of it. Each update rebuilds the heaps, so it leaves LAG_US of room for jitter. */
     LAG_US = 2 * 1000,
     LAG_MAX_US = 20 * 1000,
-    ASK_US = 1000 * 1000,  /* an expiry that wasn't applied in that time is proposed again */
-    TAKE_BYTES = 64 << 10, /* about, of one entry */
+    ASK_US = 1000 * 1000,  /* a removal not applied by then is proposed again */
+    TAKE_BYTES = 64 << 10, /* approximate size limit of one COMMAND_EXPIRE */
 };
 static const uint64_t FENCE_US = 24ull * 60 * 60 * 1000 * 1000;
 
@@ -104,7 +109,9 @@ int store_expiry_judge(const struct store_replica *replica, const struct command
     return old && command->fence < old->fence ? ERR_FENCED : 0;
 }
 
-/* So does a put that says so, or that names the date which the key has: the end stays measured as it was, whatever clocks show. */
+/* Whether the command leaves the key's expiry unchanged. That is so for a setattr that does not set
+ * it, and for a write that gives ATTRIBUTE_END_KEPT or the key's current date. The due time is then
+ * not measured again, whatever the clocks show. */
 static bool keeps_expiry(const struct expiry *old, const struct command *command)
 {
     if (!(command->attributes.mask & ATTRIBUTE_EXPIRES)) {
@@ -115,7 +122,7 @@ static bool keeps_expiry(const struct expiry *old, const struct command *command
             command->attributes.expires_at_us == ATTRIBUTE_END_KEPT);
 }
 
-/* What is known of the key after the command. */
+/* Computes the key's expiry and fence after the command. */
 static void find_next(const struct expiry *old, uint64_t index, const struct command *command,
                       struct expiry *out)
 {
@@ -140,7 +147,7 @@ static void find_next(const struct expiry *old, uint64_t index, const struct com
     }
 }
 
-/* When the end that an entry has just set will come, by the own clock. */
+/* Computes the local due time of an expiry that the command has just set. */
 static void measure(const struct store_replica *replica, const struct command *command,
                     struct expiry *expiry)
 {
@@ -229,8 +236,9 @@ void store_expiry_install(struct store_replica *replica, struct store_planned *p
     planned->expiry_state = NULL;
 }
 
-/* A key's removal, or the end of what is remembered of a deleted one. What got another end meanwhile stays, and what a transaction holds, which is
- * proposed again when that has ended. */
+/* Plans the removal of an expired key, or of the fence of a deleted key. It skips a key whose
+ * expiry has changed since the proposal. It also skips a key that a transaction has locked; that
+ * removal is proposed again later. */
 static int plan_expiry(struct store_replica *replica, uint64_t index, const struct command *whole,
                        uint64_t set_index, struct span key, struct store_planned *out,
                        struct err *err)
@@ -250,7 +258,7 @@ static int plan_expiry(struct store_replica *replica, uint64_t index, const stru
         return 0;
     }
     int rc = store_plan(replica, index, &command, true, out, err);
-    out->command.type = COMMAND_EXPIRE; /* so that watchers hear why */
+    out->command.type = COMMAND_EXPIRE; /* so that watchers see the reason */
     return rc;
 }
 
@@ -395,7 +403,8 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
         return false;
     }
     if (part.is_staged) {
-        /* Its items are in the state. Rather than look there it waits for all. */
+        /* The items are in the replica's state. Instead of reading them, wait for any expired
+         * key. */
         return store_range_is_due(replica, span_of(NULL, 0), span_of(NULL, 0), by_us);
     }
     for (struct span rest = part.items; batch_next(&rest, &item);) {

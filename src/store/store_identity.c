@@ -1,8 +1,11 @@
-/* The store's identity: whose it is, and of which format. Its number is judged before anything else is read, and an older build that meets a
- * higher one than it knows stops there.
+/* The store's identity record: the cluster and node that own the store, and its format number. The
+ * number is checked before anything else is read, so an older build stops there if it does not know
+ * the format.
  *
- * So the number rises first: in the transaction that writes something of the new format, if that comes before, else by a job of its own as soon as
- * the cluster's level has risen. Without the job a node to which nobody writes would keep the old one, and start as an older build. */
+ * The number must therefore rise no later than the data. A background job rewrites the record as
+ * soon as the cluster's feature level rises. If data of the new format is written before that job
+ * runs, the same LMDB transaction updates the record. Without the job, a node that receives no
+ * writes would keep the old number, and an older build could start on it. */
 #include "store/store_private.h"
 
 #include "base/hash.h"
@@ -70,7 +73,9 @@ static int write_now(struct store *store, MDB_txn *txn, struct err *err)
     return rc == 0 ? 0 : store_lmdb_error(err, rc, "writing the store's identity record");
 }
 
-/* A newer one than the level asks for says that the level has risen, though this node's topology may not say so yet. */
+/* Checks the stored identity, and upgrades it if its format is too old for the feature level. A
+ * newer format proves that the level has risen, even if this node's topology does not say so
+ * yet. */
 static int compare(struct store *store, struct span stored, MDB_txn *txn, struct err *err)
 {
     int rc = check_identity(&store->config, stored, err);
@@ -103,14 +108,14 @@ int store_identify(struct store *store, MDB_txn *txn, struct err *err)
     return write_now(store, txn, err);
 }
 
-/* --- The level rises */
+/* --- Raising the feature level */
 
 struct renewal {
     struct store_job job;
     MDB_env *lmdb;
     MDB_dbi meta;
     struct store_identity identity;
-    int status; /* LMDB's */
+    int status; /* an LMDB return code */
 };
 
 static void free_job(struct store_job *job)
@@ -118,7 +123,7 @@ static void free_job(struct store_job *job)
     mem_free(container_of(job, struct renewal, job));
 }
 
-/* On the flush thread. */
+/* Runs on the flush thread. */
 static void renew_work(struct store_job *job)
 {
     struct renewal *renewal = container_of(job, struct renewal, job);
@@ -135,7 +140,7 @@ static void renew_work(struct store_job *job)
     }
 }
 
-/* If it failed, whoever writes next tries it again, and says what is wrong. */
+/* After a failure, the next write to LMDB tries again and reports any error. */
 static void renew_done(struct store_job *job)
 {
     struct renewal *renewal = container_of(job, struct renewal, job);
@@ -154,7 +159,7 @@ void store_raise_level(struct store *store, uint32_t level)
     pack_identity(&store->config, store->identity.bytes);
     store->identity.is_due = true;
     struct renewal *renewal = MEM_TRY_NEW(env_gate(store->config.env, MEM_STORE), struct renewal);
-    if (renewal) { /* else the next flush brings it */
+    if (renewal) { /* otherwise the next flush writes the identity */
         store_job_init(&renewal->job, store);
         renewal->job.work = renew_work;
         renewal->job.done = renew_done;

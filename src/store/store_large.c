@@ -1,36 +1,46 @@
-/* Large values, as replicas keep them. A record holds a reference (base/reference.h); the bytes stand in chunks, each in the partition to which its
- * own key hashes, as state of that partition: no door shows them, while the log, flushes, images and scrubs treat them as all else.
+/* Stores large values in replicas. The key's record holds a reference (base/reference.h), and the
+ * bytes are in chunks. Each chunk is part of the state (store_state.c) of the partition to which
+ * its own key hashes. No interface lists chunks, but the log, flushes, replica snapshots and scrubs
+ * treat them like all other data.
  *
- *   COMMAND_UPLOAD   a client says that it will bring chunks for a key. The key's partition remembers that
- *   COMMAND_CHUNK    the chunks come, each to its partition
- *   COMMAND_PUT      the record gets the reference, and the upload ends: one entry, so readers see all of the value or nothing
- *   COMMAND_DROP     chunks that nothing refers to are removed
- *   COMMAND_FREED    ... and the note that asked for it, or the word that an upload is over
+ *   COMMAND_UPLOAD  A client announces chunks for a key. The key's partition records the upload.
+ *   COMMAND_CHUNK   Stores one chunk in its partition.
+ *   COMMAND_PUT     Stores the reference and ends the upload. This is one entry, so readers see the
+ *                   whole value or none of it.
+ *   COMMAND_DROP    Removes unreferenced chunks.
+ *   COMMAND_FREED   Removes a finished note, or the marker of an ended upload.
  *
- * Who frees what. The entry that takes a reference away (a delete, an overwrite, whatever else changes the record) leaves a *note* of the chunks that
- * the new value doesn't share. The key's primary works off its notes, once they are old enough that nobody reads those bytes any more
- * (request/verb_large.c). An upload that its client has left alone is given up by one entry, which makes a note of all that it may have brought. All
- * of this may be done twice, so any primary can go on where another one died.
+ * An entry that removes a reference (a delete, an overwrite or any other change of the record)
+ * leaves a "note", which lists the chunks that the new value does not share. The key's primary
+ * frees those chunks once the note is old enough that no client still reads them
+ * (request/verb_large.c). An abandoned upload is aborted by one entry, which leaves a note of all
+ * chunks that it may have written. All of this is idempotent, so a new primary can continue where
+ * the old one stopped.
  *
- * A chunk may come after all that: its client stood still, or the network did. So where a chunk is to be dropped that isn't there, the partition
- * remembers for a day that its upload is over, and refuses what comes of it.
+ * A chunk may still arrive after that, if its client or the network stalled. So a partition that is
+ * told to drop a chunk it does not have remembers for a day that the upload has ended, and refuses
+ * its chunks.
  *
- * In the replica's state:
- *   'U'  an upload       key: id 16. Value: how many numbers it may give to chunks 4, the key
- *   'V'  a note          key: index of the entry 8, hash of the key 8. Value: ranges: upload 16, first number 4, count 4
- *   'W'  an upload that is over, in partitions in which a chunk of it may still arrive. Key: id 16. No value
- *   255  a chunk         key: upload 16, number 4. Value: its bytes
+ * Entries in the replica's state, with sizes in bytes:
+ *   kind  meaning       key                           value
+ *   'U'   upload        id 16                         limit on chunk numbers 4, the user's key
+ *   'V'   note          log index 8, key's hash 8     ranges: upload 16, first number 4, count 4
+ *   'W'   ended upload  id 16                         none
+ *   255   chunk         upload 16, number 4           its bytes
  *
  * Invariants
- *   L1  A chunk is named by one reference, or by one upload, or by one note; never by two references. So a new reference may have a chunk only from the
- *       upload that it ends, or from the value that it replaces, at the same place; and a transaction may move a whole reference to another key, when
- *       it deletes the old one on the condition that it is this one (request/verb_txn.c sees to that).
- *   L2  What gives chunks a new owner and what takes them from the old one stands in one entry, or one transaction.
- *   L3  An upload that was given up is never taken up again: a client that goes on with it is told so.
- *   L4  Uploads, notes and what is over stand in replica->txns as well, and the other way round, but for those whose entry found no memory and is
- *       applied again.
- *   L5  An entry changes state and record at once, or nothing: what it had changed when it found no memory would be lost with the next flush, which
- *       takes replicas only that have applied something. */
+ *   L1  A chunk is owned by one reference, one upload or one note, and never by two references. A
+ *       new reference may take a chunk only from the upload that it ends, or from the same position
+ *       in the value that it replaces. A transaction may move a whole reference to another key if
+ *       it deletes the old key on the condition that it holds this reference (request/verb_txn.c).
+ *   L2  A chunk gets its new owner and loses its old one in the same entry or transaction.
+ *   L3  An aborted upload is never resumed. A client that continues it gets ERR_ABORTED.
+ *   L4  The state and replica->txns have the same uploads, notes and ended uploads, except for
+ *       those of an entry that ran out of memory and will be applied again.
+ *   L5  An entry changes both state and record, or nothing. A partial change made before running
+ *       out of memory would be lost at the next flush, which skips replicas that have applied
+ *       nothing.
+ */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -77,7 +87,7 @@ static int refuse_starved(struct err *err)
     return err_set(err, ERR_NO_MEMORY, "no memory to track the chunks of a large value");
 }
 
-/* --- What is to be freed */
+/* --- Collecting chunks to free */
 
 /* Ranges of chunks, in the order in which they are added. */
 struct ranges {
@@ -117,7 +127,7 @@ static bool is_same_piece(const struct reference *a, const struct reference *b, 
                   b->pieces + (size_t)index * REFERENCE_PIECE_BYTES, CHUNK_KEY_BYTES) == 0;
 }
 
-/* The chunks of `old` that `new` (NULL: there is none) doesn't keep. */
+/* Adds the chunks of `old` that `new` does not share. `new` may be NULL. */
 static void add_replaced(struct ranges *ranges, const struct reference *old,
                          const struct reference *new)
 {
@@ -130,7 +140,8 @@ static void add_replaced(struct ranges *ranges, const struct reference *old,
     }
 }
 
-/* What an upload brought and its reference doesn't name: replaced before anybody saw it. `named` has a bit for each number. */
+/* Adds the uploaded chunks that the reference does not use, because the client replaced them before
+ * publishing the value. `named` has one bit per chunk number. */
 static void add_unnamed(struct ranges *ranges, const struct reference *new, const uint8_t *named)
 {
     for (uint32_t i = 0; i < new->used; i++) {
@@ -142,7 +153,8 @@ static void add_unnamed(struct ranges *ranges, const struct reference *new, cons
 
 /* --- A new reference */
 
-/* Whether the record may have it: L1. Sets `named`. */
+/* Whether L1 allows the new reference to own all its chunks. Sets a bit in `named` for each chunk
+ * that it takes from the upload. */
 static bool is_entitled(const struct reference *new, const struct reference *old, uint8_t *named)
 {
     for (uint32_t i = 0; i < new->count; i++) {
@@ -161,7 +173,8 @@ static bool is_entitled(const struct reference *new, const struct reference *old
     return true;
 }
 
-/* 0: the upload is under way for this key, and may have given out so many numbers. ERR_NOT_FOUND, or an error. */
+/* Returns 0 if the upload is in progress for this key and may use at least `used` chunk numbers.
+ * Otherwise returns ERR_NOT_FOUND or another error. */
 static int find_upload(struct store_replica *replica, const uint8_t *id, struct span key,
                        uint32_t used, struct span *value, struct err *err)
 {
@@ -172,7 +185,8 @@ static int find_upload(struct store_replica *replica, const uint8_t *id, struct 
     return rc == 0 && !fits ? ERR_NOT_FOUND : rc;
 }
 
-/* What the write gives and takes. planned->status: ERR_ABORTED if it may not have its chunks. */
+/* Adds the chunks that the write releases to `freed`. Sets planned->status to ERR_ABORTED if the
+ * new reference may not own its chunks. */
 static int judge(struct store_replica *replica, struct store_planned *planned, struct ranges *freed,
                  struct err *err)
 {
@@ -219,7 +233,8 @@ static struct ranges begin_ranges(const struct store_replica *replica)
     return (struct ranges){ .gate = env_gate(replica->store->config.env, MEM_STORE) };
 }
 
-/* Makes the note, and its place among those to be worked off: that does no harm if the entry has to be applied again. Frees the ranges. */
+/* Builds the note and adds it to replica->txns, which is harmless if the entry has to be applied
+ * again. Frees the ranges. */
 static int plan_note(struct store_replica *replica, struct store_planned *planned,
                      struct ranges *freed, struct err *err)
 {
@@ -280,7 +295,7 @@ void store_large_install(struct store_replica *replica, struct store_planned *pl
 
 /* --- Uploads */
 
-/* All that it may have brought goes. */
+/* Aborts an upload, and leaves a note of all chunks that it may have written. */
 static int give_up(struct store_replica *replica, uint64_t index, const struct command *command,
                    const uint8_t *id, struct err *err)
 {
@@ -288,7 +303,7 @@ static int give_up(struct store_replica *replica, uint64_t index, const struct c
     struct store_planned planned = { .command = { .key = command->key }, .entry.index = index };
     int rc = store_state_get(replica, upload_key(id, &room), &planned.upload, err);
     if (rc != 0) {
-        return rc == ERR_NOT_FOUND ? 0 : rc; /* published, or given up before */
+        return rc == ERR_NOT_FOUND ? 0 : rc; /* already published or aborted */
     }
     struct ranges freed = begin_ranges(replica);
     memcpy(planned.upload_id, id, sizeof planned.upload_id);
@@ -316,7 +331,7 @@ static int apply_upload(struct store_replica *replica, uint64_t index,
     int rc = store_get_to_apply(replica, command->key, &record, err);
     if (rc == 0 && attributes_are_name(&record.attributes)) {
         result->status =
-            ERR_LINKED; /* the reference is to stand under the content's key, and so must this */
+            ERR_LINKED; /* a hard link: the upload must use the linked inode's key */
         return 0;
     }
     if (rc != 0 && rc != ERR_NOT_FOUND) {
@@ -371,7 +386,7 @@ int store_chunk_get(struct store_replica *replica, struct span key, struct recor
     return rc == ERR_NOT_FOUND ? err_set(err, rc, "no such chunk of a large value") : rc;
 }
 
-/* Of a chunk, and of what is remembered where it isn't there. */
+/* The state keys of a chunk, and of the marker to store if the chunk is missing. */
 struct drop_keys {
     struct chunk_key chunk;
     struct item_key ended;
@@ -395,7 +410,7 @@ static int apply_drop(struct store_replica *replica, const struct command *comma
         gone[gone_count] = chunk_key(key, &rooms[i].chunk);
         rc = store_state_has(replica, gone[gone_count], err);
         gone_count += rc == 0;
-        if (rc == ERR_NOT_FOUND) { /* it may still come; or it is dropped for the second time */
+        if (rc == ERR_NOT_FOUND) { /* it may still arrive, or was dropped before */
             struct span upload = id_key(KIND_ENDED, key.data, &rooms[i].ended);
             bool is_noted = txn_table_add_item(replica->txns, &replica->txns->ended, upload);
             ended[ended_count++] = upload;
@@ -460,7 +475,7 @@ int store_large_apply(struct store_replica *replica, uint64_t index, const struc
     }
 }
 
-/* --- For who sees them to the end */
+/* --- Loading, and queries for request/verb_large.c */
 
 bool store_large_load(struct txn_table *table, struct span key)
 {

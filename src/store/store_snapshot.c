@@ -1,53 +1,59 @@
-/* Moments (store_snapshot.h).
+/* Copy-on-write read snapshots of replicas; see store_snapshot.h.
  *
- * Each has an overlay for each of its replicas, with keys as they were: `kept`. A change leaves the old record in the newest open moment only. Who reads
- * an older one looks into its own overlay, then into those of the newer ones, then where everybody reads.
+ * A snapshot has one "part" per replica. The part's overlay, `saved`, holds the old records of keys
+ * that have changed. A change saves the old record only in the newest open snapshot. A read of an
+ * older snapshot searches its own overlay, then those of the newer snapshots, and then the store.
  *
- *     oldest ── kept ──▶ … ──▶ newest ── kept ──▶ the store
+ *   oldest.saved ──▶ … ──▶ newest.saved ──▶ the store
  *
- * A moment that is closed while an older one is open goes on being looked into. So that many short ones beside a long one cost no more than the long
- * one alone, what it kept is copied into the one before, bit by bit, and then it goes.
+ * A closed snapshot is still searched while an older one is open. Its records are merged into the
+ * previous snapshot in small steps, and then it is freed. Many short snapshots next to a long one
+ * therefore cost no more than the long one alone.
  *
  * Invariants
- *   M1  A key that has changed since a moment stands in its overlay or in that of a newer one: the first that has it, from there on, says what it was.
- *       Where that can't be kept, the moment is lost, and all older ones with it.
- *   M2  What a transaction writes that belongs to a moment (store_snapshot_begin) is no change since: its keys were locked from before the moment until it
- *       was settled. Older moments to which it doesn't belong keep what was there.
- *   M3  The oldest moment is open.
- *   M4  A moment that has not begun keeps nothing: nobody knows yet which transactions belong to it, and older ones look into it.
- *   M5  A key whose end had come, and which was still to be removed, doesn't belong to a moment.
- *   M6  A part whose replica is gone, or has other content now, names no replica and stands in no list: who reads that part has lost it, others read on. */
+ *   M1  A key that has changed since a snapshot is in its overlay or in that of a newer snapshot.
+ *       The first of these that has the key holds its old record. If a record cannot be saved, the
+ *       snapshot is lost, and so are all older ones.
+ *   M2  The writes of a transaction that belongs to a snapshot (store_snapshot_begin) do not count
+ *       as later changes, because its keys were locked from before the snapshot until it was
+ *       settled. Older snapshots to which it does not belong save the old records.
+ *   M3  The oldest snapshot is open.
+ *   M4  A snapshot that has not begun saves nothing, because its transactions are not known yet and
+ *       older snapshots search its overlay.
+ *   M5  A key that had expired but was not yet removed is not in the snapshot.
+ *   M6  If a replica is closed or its content is replaced, its part has no replica and is in no
+ *       list. Reads of that part fail with ERR_SNAPSHOT_LOST; the other parts stay readable. */
 #include "store/store_private.h"
 
 #include "base/check.h"
 #include "base/limits.h"
 
 enum {
-    /* Keys that are copied, or freed, in one go: a fraction of a millisecond. */
+    /* Keys that are merged or freed per step, which takes a fraction of a millisecond. */
     TIDY_KEYS = 1000,
     TIDY_US = 1000,
-    SNAPSHOTS_MAX = 2 * LIMIT_SNAPSHOTS, /* with those that are closed and not tidied away yet */
+    SNAPSHOTS_MAX = 2 * LIMIT_SNAPSHOTS, /* includes closed ones that are not merged yet */
 };
 
 struct snapshot_part {
-    struct list link; /* in the replica's moments, oldest first */
+    struct list link; /* in replica->moments, oldest first */
     struct store_snapshot *snapshot;
-    struct store_replica *replica; /* NULL: M6 */
-    struct overlay *saved;         /* NULL: nothing */
+    struct store_replica *replica; /* NULL in the case of M6 */
+    struct overlay *saved;         /* NULL until a record is saved */
     struct expiry_table expired;   /* M5 */
-    uint64_t applied;              /* what the replica held then: all up to this entry */
+    uint64_t applied;              /* the replica's applied index when the snapshot was opened */
 };
 
 struct store_snapshot {
-    struct list link; /* in the store's moments, oldest first, or in its old ones */
+    struct list link; /* in store->moments, oldest first, or in store->old_moments */
     struct store *store;
-    struct generation *generation; /* of what was kept; NULL: nothing was */
+    struct generation *generation; /* memory of the saved records; NULL if there are none */
     bool is_closed, is_lost;
-    bool has_begun;      /* else nothing has changed since, */
-    bool is_too_late;    /* or something has, and it never will begin */
+    bool has_begun;      /* store_snapshot_begin has succeeded */
+    bool is_too_late;    /* a replica changed before that, so it can never begin */
     struct txn_id *txns; /* M2 */
     size_t txn_count;
-    /* Copied into the moment before so far. */
+    /* How far the merge into the previous snapshot has come. */
     size_t part;
     const struct overlay_node *node;
     size_t part_count;
@@ -59,7 +65,7 @@ static struct snapshot_part *part_of(struct list *link)
     return container_of(link, struct snapshot_part, link);
 }
 
-/* --- Ending */
+/* --- Dropping snapshots */
 
 static void free_snapshot(struct store_snapshot *snapshot)
 {
@@ -75,7 +81,7 @@ static void tidy_soon(struct store *store)
     env_timer_start(store->config.env, &store->moment_timer, TIDY_US);
 }
 
-/* Nobody looks into it any more. */
+/* Unlinks a snapshot that reads no longer need, and arranges for its memory to be freed. */
 static void retire(struct store_snapshot *snapshot)
 {
     struct store *store = snapshot->store;
@@ -106,7 +112,7 @@ static void drop_closed(struct store *store)
     }
 }
 
-/* With all that are older: they look into it. */
+/* Marks a snapshot as lost, along with all older ones, which depend on its overlay. */
 static void lose(struct store_snapshot *snapshot)
 {
     struct store *store = snapshot->store;
@@ -140,9 +146,9 @@ void store_snapshots_forget(struct store_replica *replica)
     }
 }
 
-/* --- Keeping */
+/* --- Saving old records */
 
-/* Room in the part for a key that isn't there. False: there is no memory. */
+/* Reserves room for a key that is not yet in the part. Returns false if out of memory. */
 static bool make_room(struct snapshot_part *part, struct span key, size_t value_size,
                       struct overlay_place *place)
 {
@@ -152,7 +158,7 @@ static bool make_room(struct snapshot_part *part, struct span key, size_t value_
         if (!snapshot->generation) {
             return false;
         }
-        snapshot->generation->arena.is_large = false; /* most hold little */
+        snapshot->generation->arena.is_large = false; /* most snapshots save little */
     }
     part->saved = part->saved ? part->saved : overlay_new(snapshot->generation);
     if (!part->saved) {
@@ -162,7 +168,8 @@ static bool make_room(struct snapshot_part *part, struct span key, size_t value_
     return overlay_reserve(part->saved, place, key, value_size);
 }
 
-/* Adds what a key was; takes the reference to entry->blob, also when there is no memory (false). */
+/* Saves a key's old record. Takes over the reference to entry->blob, even on failure. Returns false
+ * if out of memory. */
 static bool put(struct snapshot_part *part, struct span key, struct overlay_entry *entry,
                 const struct attributes *attributes)
 {
@@ -183,7 +190,7 @@ static bool put(struct snapshot_part *part, struct span key, struct overlay_entr
     return has_room;
 }
 
-/* What stands in an overlay, for another one: small values are copied there, large ones shared. */
+/* Saves a record from another overlay. Small values are copied, and large ones are shared. */
 static bool put_node(struct snapshot_part *part, const struct overlay_node *node)
 {
     static const struct attributes none;
@@ -192,7 +199,7 @@ static bool put_node(struct snapshot_part *part, const struct overlay_node *node
     return put(part, overlay_key(node), &entry, entry.attributes ? entry.attributes : &none);
 }
 
-/* What LMDB holds, or that it holds nothing. */
+/* Saves the record that LMDB has for the key, or the fact that it has none. */
 static bool put_flushed(struct snapshot_part *part, struct span key)
 {
     struct store_replica *replica = part->replica;
@@ -231,7 +238,8 @@ static bool has_txn(const struct store_snapshot *snapshot, const struct txn_id *
     return false;
 }
 
-/* Where the key is to be kept; NULL: nowhere, or it is already. */
+/* Returns the part that must save the key's old record, or NULL if none needs it or it is already
+ * saved. */
 static struct snapshot_part *find_saving_part(const struct store_replica *replica, struct span key)
 {
     for (struct list *at = replica->moments.prev; at != &replica->moments; at = at->prev) {
@@ -262,16 +270,17 @@ void store_snapshot_keep(struct store_replica *replica, const struct overlay_nod
     keep_within_bounds(replica->store);
 }
 
-/* --- Tidying */
+/* --- Merging and freeing in the background */
 
-/* Copies into the moments before what they lack. True: that was all, or (*is_starved) there is no memory now. */
+/* Copies a closed snapshot's records to the previous snapshots that lack them. Returns false if the
+ * budget ran out. Returns true when finished, or with *is_starved set if out of memory. */
 static bool merge_some(struct store_snapshot *snapshot, size_t *budget, bool *is_starved)
 {
     for (; snapshot->part < snapshot->part_count; snapshot->part++) {
         struct snapshot_part *part = &snapshot->parts[snapshot->part];
         if (!part->replica || part->link.prev == &part->replica->moments) {
             snapshot->node = NULL;
-            continue; /* none before has the replica, any more */
+            continue; /* no older snapshot has this replica */
         }
         struct snapshot_part *before = part_of(part->link.prev);
         const struct overlay_node *node =
@@ -291,7 +300,7 @@ static bool merge_some(struct store_snapshot *snapshot, size_t *budget, bool *is
     return true;
 }
 
-/* The oldest one that is closed; all before it are open. */
+/* Returns the oldest closed snapshot, or NULL. */
 static struct store_snapshot *first_closed(struct store *store)
 {
     LIST_FOR(link, &store->moments)
@@ -304,7 +313,7 @@ static struct store_snapshot *first_closed(struct store *store)
     return NULL;
 }
 
-/* False: there is more. */
+/* Frees some memory of retired snapshots. Returns true if none is left. */
 static bool free_some(struct store *store)
 {
     if (list_is_empty(&store->old_moments)) {
@@ -353,7 +362,7 @@ void store_snapshots_fini(struct store *store)
     }
 }
 
-/* --- From outside */
+/* --- Public functions */
 
 static bool note_expired(void *ctx, const struct expiry *expiry)
 {
@@ -365,7 +374,7 @@ static bool note_expired(void *ctx, const struct expiry *expiry)
         return true;
     }
     mem_free(own);
-    part->expired.asked_us = !expiry->is_gone; /* it is incomplete */
+    part->expired.asked_us = !expiry->is_gone; /* borrowed as a flag for "out of memory" */
     return expiry->is_gone;
 }
 
@@ -430,10 +439,11 @@ void store_snapshot_close(struct store_snapshot *snapshot)
         }
     } else if (!snapshot->generation) {
         free_snapshot(snapshot);
-    } /* else what it kept is being freed, and it with that */
+    } /* else free_some frees it along with its saved records */
 }
 
-/* Transactions write what belongs to the moment later, and hidden keys are none of the replica's state: then it has no name. */
+/* The view has no identity (applied is 0) if the snapshot includes transactions that write later,
+ * or hides expired keys. Its content then differs from the replica's state at any one index. */
 struct store_view store_snapshot_view(const struct store_snapshot *snapshot,
                                       const struct store_replica *replica)
 {
@@ -511,7 +521,7 @@ bool store_snapshot_is_settled(const struct store_snapshot *snapshot,
 bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot,
                                   const struct store_replica *replica, struct span key)
 {
-    uint8_t next[LIMIT_KEY_BYTES + 1]; /* the least key above it */
+    uint8_t next[LIMIT_KEY_BYTES + 1]; /* the smallest key that is greater than `key` */
     if (!replica->has_locks || snapshot->txn_count == 0) {
         return false;
     }

@@ -1,8 +1,11 @@
-/* Moments: what replicas held at one time, to be read while they go on.
+/* A node's part of a read snapshot (request/snapshot.h): the content of some replicas at one point
+ * in time, readable while they continue to change.
  *
- * Nothing is copied for one. From then on the first change of a key leaves what was there before in the moment (store_snapshot.c), and who reads there
- * looks into that first. So a moment costs memory for what has changed since, and lives through flushes and changes of primary. It is lost when there
- * is no room for it; its part of a replica, when that one ends or an image takes its place. */
+ * Opening a snapshot copies no records. Afterwards, the first change of each key saves the old
+ * record in the snapshot, and reads look there first (store_snapshot.c). A snapshot thus uses
+ * memory only for what has changed since, and survives flushes and changes of primary. It is lost
+ * when it runs out of memory. Its part for one replica is lost when that replica is closed or
+ * installs a replica snapshot. */
 #ifndef STORE_STORE_SNAPSHOT_H
 #define STORE_STORE_SNAPSHOT_H
 
@@ -11,25 +14,30 @@
 
 struct store_snapshot;
 
-/* Of these replicas, as they are now; one at least. NULL: there is no memory. Where there are too many, the oldest is lost. */
+/* Opens a snapshot of the current state of these replicas; `count` must be at least 1. Returns NULL
+ * if out of memory. If there are too many snapshots, the oldest is lost. */
 struct store_snapshot *store_snapshot_open(struct store_replica *const *replicas, size_t count);
-/* From now on it keeps what changes. Before that it can't be read, and is too late (false) once anything has changed: for it must know the transactions
- * that were prepared at that moment and had been decided at their home. What they write belongs to it, and is waited for until they are settled here.
- * False, too: there is no memory. */
+/* Makes the snapshot readable and starts saving old records. `ids` are the transactions that were
+ * prepared here, and already decided in their home partition, when it was opened. Their writes
+ * belong to the snapshot, so reads must wait until they are settled here. Returns false if a
+ * replica has changed since store_snapshot_open, or if out of memory. */
 bool store_snapshot_begin(struct store_snapshot *snapshot, const struct txn_id *ids, size_t count);
-/* The store must still be there. NULL allowed. */
+/* Releases the snapshot, which may be NULL. The store must still be open. */
 void store_snapshot_close(struct store_snapshot *snapshot);
 
-/* Whether it can be read to its end though the replica applies nothing any more: not where transactions are still to write what belongs to it. */
+/* Whether the replica's part can be read completely even if the replica applies no more entries.
+ * That is not so while a transaction of the snapshot has yet to write there. */
 bool store_snapshot_is_settled(const struct store_snapshot *snapshot, const struct store_replica *replica);
-/* As store_get. ERR_SNAPSHOT_LOST: the moment is, or the replica isn't part of it. */
+/* Like store_get. Returns ERR_SNAPSHOT_LOST if the snapshot is lost or does not include the
+ * replica. */
 int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica, struct span key, struct record *out, struct err *err);
-/* What store_snapshot_cursor shows of it; see struct store_view. */
+/* Identifies the state that store_snapshot_cursor shows; see struct store_view. */
 struct store_view store_snapshot_view(const struct store_snapshot *snapshot, const struct store_replica *replica);
-/* Is a key of [from, to) still to be written by a transaction of the moment? Empty spans are open ends. */
+/* Whether a transaction of the snapshot has yet to write a key in [from, to). An empty bound means
+ * unbounded. */
 bool store_snapshot_is_locked(const struct store_snapshot *snapshot, const struct store_replica *replica, struct span from, struct span to);
 bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot, const struct store_replica *replica, struct span key);
-/* As store_cursor_open. */
+/* Like store_cursor_open, but reads the snapshot. */
 int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica *replica, struct span from, struct span to, bool reverse,
                         struct store_cursor **out, struct err *err);
 

@@ -1,8 +1,10 @@
-/* State: what a replica keeps that is neither a record nor a session. Each entry has a key, whose first byte is its kind, and a value. Like
- * records they change in the overlay's active generation, come into LMDB with a flush, and belong to a generation of the replica's data (I2,
- * I3, I7).
+/* A replica's "state": replicated data that is neither a record nor a session, such as prepared
+ * transactions, expiries and chunks. Each entry has a key, whose first byte is its kind, and a
+ * value. Like records, entries are changed in the overlay's active generation, are written to LMDB
+ * by a flush, and belong to one generation of the replica's data (I2, I3 and I7 in
+ * store_private.h).
  *
- * In LMDB a value stands behind its checksum: CRC32C 4 of kind, rest and value. */
+ * In LMDB each value is preceded by a 4-byte CRC32C of the entry's key and value. */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -11,7 +13,7 @@
 
 enum { STATE_HEAD_BYTES = 4 };
 
-/* A key as LMDB has it. */
+/* An entry's key in LMDB: the replica's prefix, then the key. */
 struct state_key {
     uint8_t bytes[SESSION_KEY_PREFIX_BYTES + STORE_STATE_KEY_BYTES];
 };
@@ -49,7 +51,8 @@ struct found {
     uint32_t checksum;
 };
 
-/* As store_state_get. Who only removes it, or compares sums, needs no value that is whole: is_read false. */
+/* Finds an entry, like store_state_get. With `is_read` false, only out->checksum is reliable and
+ * the value is not verified, which is enough to replace or remove the entry. */
 static int find(struct store_replica *replica, struct span key, bool is_read, struct found *out,
                 struct err *err)
 {
@@ -79,7 +82,7 @@ static int find(struct store_replica *replica, struct span key, bool is_read, st
         rc = store_state_check(key, span_of_val(value), &out->value, err);
     }
     if (rc != 0) {
-        /* A chunk that is damaged keeps nothing else from being applied. */
+        /* A damaged chunk does not stop the replica from applying entries. */
         return store_read_failed(replica, rc, key.data[0] != STORE_STATE_CHUNK, err);
     }
     out->checksum = get_u32(value.mv_data);
@@ -99,8 +102,9 @@ int store_state_get(struct store_replica *replica, struct span key, struct span 
     return rc;
 }
 
-/* Makes the entry, with a copy of the value: the node's own where it fits. holder: the blob in which the value lies, which is kept instead; or NULL.
- * False: there is no memory. */
+/* Builds the overlay entry and reserves room for it. If `holder` is not NULL, it is the blob that
+ * contains the value, and gets another reference. Otherwise the value is copied, into the overlay
+ * node if it fits. Returns false if out of memory. */
 static bool make_entry(struct store_replica *replica, const struct overlay_place *place,
                        struct span key, const struct span *value, struct blob *holder,
                        struct overlay_entry *out)
@@ -203,7 +207,7 @@ void store_state_replace(struct store_replica *replica, struct span key, const s
     store_raise_level(replica->store, LEVEL_STATE);
 }
 
-/* There is memory for it. */
+/* Removes an entry. The caller has reserved the memory. */
 static void remove_one(struct store_replica *replica, struct span key, uint32_t checksum)
 {
     struct overlay_place place;
@@ -216,7 +220,8 @@ static void remove_one(struct store_replica *replica, struct span key, uint32_t 
     replica->states.digest -= digest_of(key, checksum);
 }
 
-/* The same. A key that came twice is there by now. */
+/* Adds an entry with an empty value, unless the same key was just added. The caller has reserved
+ * the memory. */
 static void add_one(struct store_replica *replica, struct span key)
 {
     struct span nothing = { 0 };
@@ -289,7 +294,7 @@ int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
                 value = { STATE_HEAD_BYTES + entry->value.size, NULL };
         if (entry->is_deleted) {
             rc = mdb_del(txn, dbi, &key, NULL);
-            rc = rc == MDB_NOTFOUND ? 0 : rc; /* made and deleted within the generation */
+            rc = rc == MDB_NOTFOUND ? 0 : rc; /* created and deleted since the last flush */
             continue;
         }
         rc = mdb_put(txn, dbi, &key, &value, MDB_RESERVE);
@@ -304,7 +309,7 @@ int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
     return rc;
 }
 
-/* Checks one entry; returns how many bytes were read, or ERR_CORRUPT. */
+/* Verifies one entry. Returns the number of bytes read, or ERR_CORRUPT. */
 static int64_t walk_entry(struct store_state_walk *walk, struct span key, MDB_val value,
                           struct err *err)
 {

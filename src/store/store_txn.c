@@ -1,17 +1,20 @@
-/* Transactions, as replicas apply them (command_txn.h says what the commands mean). All keys of an entry are looked at and planned before the
- * first one changes, so an entry is applied whole or, where memory is missing, not at all.
+/* Applies the commands of transactions to a replica. command_txn.h defines the commands and terms.
+ * All keys of an entry are checked and planned before the first one changes, so an entry is applied
+ * completely or, if memory runs out, not at all.
  *
- * In the replica's state, by the id behind the kind's byte:
- *   'P'  a prepared one   index of the entry 8, the command's value
- *   'D'  a decision       groups that are to hear of it, 4 each
- *   'S'  a piece          items; the key ends with the piece's number, 4
- * (and beside them what store_expiry.c keeps)
+ * Entries in the replica's state (store_state.c), keyed by the kind byte and the transaction id:
+ *   'P'  prepared part  the log index (8 bytes), then the command's value
+ *   'D'  decision       the groups that must learn the outcome (4 bytes each)
+ *   'S'  staged piece   its items; the key ends with the piece's number (4 bytes)
+ *
+ * When a replica is opened, this file also loads the entries of store_expiry.c and store_large.c.
  *
  * Invariants
- *   T1  What stands in the state stands in replica->txns, and the other way round.
- *   T2  A key is locked for writing by one transaction, or for conditions by any number.
- *   T3  A decision is remembered until all its groups have settled it: who holds a lock and asks finds it. So "unknown" means that it never was
- *       made, and the session sees to it that it never will be. */
+ *   T1  The replica's state and replica->txns have the same transactions.
+ *   T2  A key is locked by one transaction for writing, or by any number for conditions.
+ *   T3  A decision is kept until all its groups have settled it, so a group that still holds a lock
+ *       will find it. A missing decision therefore was never made, and after an abort the session
+ *       table ensures that it never will be. */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -46,7 +49,7 @@ static struct span make_piece_key(const struct txn_id *id, uint32_t piece, struc
     return span_of(room->bytes, PIECE_KEY_BYTES);
 }
 
-/* Under which the pieces of a part stand. */
+/* Returns the id under which the pieces of a part are stored. */
 static struct txn_id staged_id(const struct txn_id *id, const struct txn_part *part)
 {
     return (struct txn_id){ id->session, part->staged };
@@ -77,7 +80,9 @@ static void plan_free(struct plan *plan)
     mem_free(plan->items);
 }
 
-/* The moment of a put that names none, where the log's time is no date to show; and of one that asks for the moment (0). */
+/* Fills in an item's times from the transaction's date. The date becomes the mtime of an item that
+ * asks for "now" (0), and of a put without an mtime if hlc_is_dated says that the log's time cannot
+ * be shown as a date. A TTL counts from the same date. */
 static void date(const struct command *whole, struct command *out)
 {
     uint64_t date_us = whole->attributes.mtime_us;
@@ -93,7 +98,8 @@ static void date(const struct command *whole, struct command *out)
     }
 }
 
-/* An item as a command of its own. A mere condition is a delete that will not be installed. */
+/* Converts an item to a single-key command. A pure condition becomes a delete that is never
+ * installed. */
 static struct command command_of(const struct command *whole, const struct batch_item *item,
                                  bool has_condition)
 {
@@ -112,7 +118,8 @@ static struct command command_of(const struct command *whole, const struct batch
     if (item->kind == BATCH_DELETE) {
         command.attributes = (struct attributes){ 0 }; /* they are a condition: see judge */
     }
-    /* Who means a name itself says so by its version (base/name.h), which a prepared one still has. */
+    /* A version with NAME_VERSION addresses a hard link itself instead of its inode (base/name.h).
+     * That flag is needed even when settling, where conditions are otherwise skipped. */
     if (has_condition || (item->version & NAME_VERSION)) {
         command.condition = item->condition != BATCH_IF_VALUE ? item->condition
                             : item->version != 0              ? CONDITION_VERSION
@@ -133,8 +140,10 @@ static int judge(const struct store_planned *planned, const struct batch_item *i
     return is_other ? ERR_CONDITION_FAILED : planned->status;
 }
 
-/* Plans all items. *status: 0, or why not, and *failed the number of the item; then nothing is to be installed. settles: the conditions were
- * checked, and the keys locked, when it was prepared. writes: something may be installed. */
+/* Plans all items. If one fails, result->status is its error and result->version its position, and
+ * the plan must not be installed. `settles` means that the conditions were checked and the keys
+ * locked by an earlier prepare. `writes` means that the plan may be installed. Returns 0, or an
+ * error that prevents applying the entry. */
 static int make_plan(struct store_replica *replica, uint64_t index, const struct command *whole,
                      struct span items, bool settles, bool writes, struct plan *plan,
                      struct store_result *result, struct err *err)
@@ -167,7 +176,8 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
             planned->is_moved = (item.kind == BATCH_DELETE || item.kind == BATCH_PUT) &&
                                 item.condition == BATCH_IF_VALUE;
             plan->count++;
-            /* A setattr of what was prepared finds what its condition found. */
+            /* The keys were locked since the prepare, so the conditions still hold when
+             * settling. */
             result->status = settles ? 0 : judge(planned, &item);
         }
         if (result->status != 0) {
@@ -187,11 +197,11 @@ static void install(struct store_replica *replica, struct plan *plan)
 
 /* --- Pieces */
 
-/* Where pieces are read: 0, ERR_NOT_FOUND, or an error. */
+/* Reads one staged piece. Returns 0, ERR_NOT_FOUND or another error. */
 typedef int piece_reader(void *ctx, struct span key, struct span *value, struct err *err);
 
-/* A prepare's value with all items, as if it had come in one. NULL with *rc: ERR_NOT_FOUND: a piece is missing; ERR_NO_MEMORY, or what the reader
- * said. */
+/* Joins the staged pieces into the value that an unstaged prepare would have. On failure returns
+ * NULL and sets *rc to ERR_NOT_FOUND (a piece is missing), ERR_NO_MEMORY or the reader's error. */
 static struct blob *assemble(const struct txn_id *id, const struct txn_part *part,
                              struct mem_gate *gate, piece_reader *read, void *ctx, int *rc,
                              struct err *err)
@@ -233,7 +243,7 @@ static int read_piece(void *ctx, struct span key, struct span *value, struct err
     return store_state_get(ctx, key, value, err);
 }
 
-/* Removes the pieces, and the prepared one (NULL: there is none), all at once. */
+/* Atomically removes the staged pieces and, unless `prepared` is NULL, that prepared part. */
 static int remove_staged(struct store_replica *replica, const struct txn_id *staged,
                          const struct txn_id *prepared, struct err *err)
 {
@@ -252,7 +262,7 @@ static int remove_staged(struct store_replica *replica, const struct txn_id *sta
         keys[count] = make_piece_key(staged, i, &rooms[count]);
         rc = store_state_get(replica, keys[count], &value, err);
         count += rc == 0;
-        rc = rc == ERR_NOT_FOUND ? 0 : rc; /* that piece never came */
+        rc = rc == ERR_NOT_FOUND ? 0 : rc; /* that piece never arrived */
     }
     if (prepared) {
         keys[count] = make_key(KIND_PREPARED, prepared, &rooms[count]);
@@ -278,7 +288,7 @@ static int stage(struct store_replica *replica, const struct command *command, u
     struct txn_key key;
     struct span items =
         span_of(value.data + TXN_PIECE_HEAD_BYTES, value.size - TXN_PIECE_HEAD_BYTES);
-    /* First what can be done twice. */
+    /* Update the table first: that is safe to repeat if the second step fails. */
     return txn_table_stage(replica->txns, &id, piece)
                ? store_state_set(replica, make_piece_key(&id, piece, &key), &items, err)
                : refuse_starved(err);
@@ -293,7 +303,8 @@ static int set_state(struct store_replica *replica, uint8_t kind, const struct t
     return store_state_set(replica, make_key(kind, id, &key), value, err);
 }
 
-/* part: of the command; bytes and whole: where all items are. */
+/* Stores a prepared part and locks its keys. `part` is from the command. `whole` is the part with
+ * all its items, and lies in `bytes`. */
 static int prepare(struct store_replica *replica, uint64_t index, const struct command *command,
                    const struct txn_part *part, struct blob *bytes, struct span whole,
                    struct err *err)
@@ -329,7 +340,7 @@ static int prepare(struct store_replica *replica, uint64_t index, const struct c
     return 0;
 }
 
-/* Writes what was planned; a decision is remembered. */
+/* Installs the planned writes. For TXN_DECIDE it also stores the decision. */
 static int decide(struct store_replica *replica, const struct command *command,
                   const struct txn_part *part, struct plan *plan, struct err *err)
 {
@@ -370,7 +381,8 @@ static int apply_part(struct store_replica *replica, uint64_t index, const struc
     struct txn_id id = id_of(command);
     bool is_prepared = txn_table_find(replica->txns, &id) != NULL;
     bool is_home = part.stage == TXN_PREPARE && txn_group(&part, 0) == replica->group;
-    /* Home's answer to this number is to be the outcome. */
+    /* At home, the session must remember the decision's result for this number, not the
+     * prepare's. */
     result->is_open = is_home;
     if (is_home && is_prepared) {
         return 0;
@@ -385,7 +397,7 @@ static int apply_part(struct store_replica *replica, uint64_t index, const struc
     if (part.is_staged && part.stage == TXN_PREPARE) {
         whole = assemble(&id, &part, env_gate(replica->store->config.env, MEM_STORE), read_piece,
                          replica, &rc, err);
-        if (rc == ERR_NOT_FOUND) { /* they were left alone for too long */
+        if (rc == ERR_NOT_FOUND) { /* the pieces were unused for too long and removed */
             result->status = ERR_ABORTED;
             result->is_open = false;
             return 0;
@@ -406,7 +418,7 @@ static int apply_part(struct store_replica *replica, uint64_t index, const struc
         return rc;
     }
     if (result->status == ERR_LOCKED && part.stage != TXN_ALONE) {
-        result->status = ERR_ABORTED; /* remembered: this attempt is over, whoever may repeat it */
+        result->status = ERR_ABORTED; /* remembered, so that repetitions of this attempt fail too */
     }
     if (result->status == 0) {
         result->version = version;
@@ -428,7 +440,7 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     struct plan plan = { 0 };
     int rc = 0;
     if (!prepared) {
-        return 0; /* it is settled, or never was prepared */
+        return 0; /* already settled, or never prepared */
     }
     if (verdict == TXN_COMMITTED) {
         rc = make_plan(replica, index, command, prepared->part.items, true, true, &plan, &ignored,
@@ -438,7 +450,8 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     if (rc != 0) {
         return rc;
     }
-    /* What was staged may be prepared once more after an abort; and before that one is settled, where it holds conditions only. */
+    /* Staged pieces can be prepared again by a retry after an abort. If they hold only conditions,
+     * that can happen before the aborted attempt is settled. */
     struct txn_id pieces = staged_id(id, &prepared->part);
     struct txn_staged *staged =
         prepared->part.is_staged ? txn_table_find_staged(replica->txns, &pieces) : NULL;
@@ -477,7 +490,7 @@ struct forgotten {
     struct txn_key key;
 };
 
-/* Many decisions at once, which are there or not. */
+/* Removes the listed decisions, ignoring those that do not exist. */
 static int forget(struct store_replica *replica, struct span settled, struct err *err)
 {
     size_t most = settled.size / TXN_SETTLED_BYTES, count = 0;
@@ -559,7 +572,7 @@ bool store_txn_is_decided(const struct store_replica *replica, const struct comm
     return txn_table_find_decision(replica->txns, &id) != NULL;
 }
 
-/* --- Asked from outside */
+/* --- Queries */
 
 struct txn_table *store_replica_txns(struct store_replica *replica)
 {

@@ -1,5 +1,6 @@
-/* Prepared and decided transactions of a replica: see txn_table.h. One hash table for locks, prepared ones and decisions. It grows when there is
- * memory; without, its chains are longer, so adding never fails. */
+/* A replica's table of pending transactions; see txn_table.h. One hash table holds all kinds of
+ * entries. If it cannot grow for lack of memory, its chains get longer, so inserting never
+ * fails. */
 #include "store/txn_table.h"
 
 #include "base/check.h"
@@ -125,7 +126,7 @@ static uint64_t hash_of_key(struct span key)
     return hash_key(0, key);
 }
 
-/* --- Prepared ones */
+/* --- Prepared parts */
 
 struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id,
                                       uint64_t index, struct blob *bytes, struct span value)
@@ -237,7 +238,7 @@ bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is
     return false;
 }
 
-/* --- Staged ones */
+/* --- Staged pieces */
 
 struct txn_staged *txn_table_find_staged(const struct txn_table *table, const struct txn_id *id)
 {

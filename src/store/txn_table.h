@@ -1,9 +1,13 @@
-/* What a replica knows of transactions over several partitions, in memory: those that are prepared here with the keys that they lock, and
- * those that were decided here and not everybody knows of yet. Both stand in the replica's state (store_txn.c), from which this is made when
- * a replica is opened or gets an image. So do the uploads and notes of large values, and the uploads that are over (store_large.c): like
- * transactions they are what a primary has to see to the end.
+/* A replica's in-memory table of pending multi-partition transactions (command_txn.h defines the
+ * terms). It holds the parts prepared here with their locks, staged pieces, and the decisions made
+ * here that some group may not know yet. It also holds the uploads, notes and ended uploads of
+ * large values (store_large.c), because a primary must bring those to an end as well.
  *
- * Locks are shared where a transaction only has a condition on a key, else exclusive. */
+ * The same data is in the replica's state (store_txn.c), from which the table is rebuilt when the
+ * replica is opened or installs a replica snapshot. Fields marked "local" are not replicated; the
+ * code in src/request sets them.
+ *
+ * A lock is shared if the transaction only has a condition on the key, and exclusive otherwise. */
 #ifndef STORE_TXN_TABLE_H
 #define STORE_TXN_TABLE_H
 
@@ -11,7 +15,7 @@
 #include "base/mem.h"
 #include "store/command_txn.h"
 
-/* Beginning of whatever stands in the table. */
+/* The first member of every entry in the table. */
 struct txn_node {
     struct txn_node *next; /* in its bucket */
     uint64_t hash;
@@ -21,7 +25,7 @@ struct txn_node {
 struct txn_lock {
     struct txn_node node;
     const struct txn_prepared *owner;
-    struct span key; /* in the owner's part */
+    struct span key; /* points into the owner's part */
     bool is_write;
 };
 
@@ -30,22 +34,22 @@ struct txn_prepared {
     struct list link;
     struct txn_id id;
     uint64_t index;   /* of the entry that prepared it */
-    uint64_t seen_ms; /* the owner's to set, 0 at first: since when it knows of it */
+    uint64_t seen_ms; /* local: when this node first saw it; 0 at first */
     uint32_t home;
     struct blob *bytes; /* holds the part */
-    struct txn_part part; /* with the items, also of one that was staged */
+    struct txn_part part; /* includes the items, even if they were staged */
     size_t lock_count;
     struct txn_lock locks[];
 };
 
-/* Pieces that were stored for a part (command_txn.h). */
+/* The staged pieces of one part. */
 struct txn_staged {
     struct txn_node node;
     struct list link;
     struct txn_id id;
-    uint32_t pieces; /* the highest that came, plus 1 */
-    uint64_t seen_ms; /* the owner's to set; 0 again with each piece */
-    uint32_t prepared_count; /* of transactions that need the pieces */
+    uint32_t pieces; /* the highest piece number received, plus 1 */
+    uint64_t seen_ms; /* local; reset to 0 by each new piece */
+    uint32_t prepared_count; /* prepared transactions that use the pieces */
 };
 
 struct txn_decision {
@@ -53,29 +57,30 @@ struct txn_decision {
     struct list link;
     struct txn_id id;
     uint64_t seen_ms;
-    bool is_confirmed; /* the owner's to set: all groups know */
+    bool is_confirmed; /* local: all groups have settled it */
     uint32_t group_count;
     uint32_t groups[];
 };
 
-/* An upload, one that is over, or a note of chunks that are to be freed: the key under which the replica's state has it. */
+/* An upload, an ended upload, or a note of chunks to free. `key` is its key in the replica's
+ * state. */
 enum { LARGE_ITEM_KEY_BYTES = 17 };
 struct large_item {
     struct txn_node node;
     struct list link;
     uint8_t key[LARGE_ITEM_KEY_BYTES];
-    uint64_t seen_ms; /* the owner's to set; 0 again when an upload goes on */
-    uint32_t done;    /* the owner's, of a note: so many of its chunks are freed */
-    bool is_busy;     /* the owner's */
+    uint64_t seen_ms; /* local; reset to 0 when an upload continues */
+    uint32_t done;    /* local, for a note: chunks freed so far */
+    bool is_busy;     /* local: its chunks are being freed */
 };
 
 enum { TXN_BUCKETS_FIRST = 8 };
 
 struct txn_table {
-    struct txn_node **buckets; /* NULL: `first` */
+    struct txn_node **buckets; /* NULL while `first` is used */
     size_t bucket_count, count;
     size_t lock_count;
-    size_t *all; /* counts what stands in several tables; NULL: nobody wants to know */
+    size_t *all; /* a count of entries shared by several tables, or NULL */
     struct list prepared, decisions, staged;
     struct list uploads, ended, notes; /* struct large_item */
     struct txn_node *first[TXN_BUCKETS_FIRST];
@@ -83,33 +88,35 @@ struct txn_table {
 
 void txn_table_init(struct txn_table *table);
 void txn_table_fini(struct txn_table *table);
-/* From now on *all counts what stands in it, too. */
+/* Adds the table's entries to the counter *all, and keeps that up to date from now on. */
 void txn_table_join(struct txn_table *table, size_t *all);
 
-/* Makes one that can be added; `value` is a prepare's, and lies in `bytes`, which is referenced. NULL: there is no memory. The items must be
- * sound (CHECK). */
+/* Returns a prepared part for txn_table_add, or NULL if out of memory. `value` is the value of a
+ * prepare and must be well formed (CHECK). It lies in `bytes`, which gets another reference. */
 struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id, uint64_t index,
                                       struct blob *bytes, struct span value);
 void txn_prepared_free(struct txn_prepared *prepared); /* NULL allowed */
-/* NULL: there is no memory. groups: packed. */
+/* Returns a decision for txn_table_add_decision, or NULL if out of memory. `groups` holds `count`
+ * packed group numbers. */
 struct txn_decision *txn_decision_new(struct mem_gate *gate, const struct txn_id *id,
                                       const uint8_t *groups, uint32_t count);
 
-/* Will it write a key of [from, to)? Empty spans are open ends. */
+/* Whether the part will write a key in [from, to). An empty bound means unbounded. */
 bool txn_prepared_writes(const struct txn_prepared *prepared, struct span from, struct span to);
 
-/* The table owns what is added; remove frees it. */
+/* The add functions take ownership of the entry, and the remove functions free it. */
 void txn_table_add(struct txn_table *table, struct txn_prepared *prepared);
 void txn_table_remove(struct txn_table *table, struct txn_prepared *prepared);
 void txn_table_add_decision(struct txn_table *table, struct txn_decision *decision);
 void txn_table_remove_decision(struct txn_table *table, struct txn_decision *decision);
 
-/* Notes a piece. False: there is no memory. */
+/* Records that a piece was staged. Returns false if out of memory. */
 bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece);
 void txn_table_remove_staged(struct txn_table *table, struct txn_staged *staged);
 struct txn_staged *txn_table_find_staged(const struct txn_table *table, const struct txn_id *id);
 
-/* Finds it or adds one. NULL: there is no memory. */
+/* Returns the item with this key, after adding it to the table and to `list` if it is new. Returns
+ * NULL if out of memory. */
 struct large_item *txn_table_add_item(struct txn_table *table, struct list *list, struct span key);
 struct large_item *txn_table_find_item(const struct txn_table *table, struct span key);
 void txn_table_remove_item(struct txn_table *table, struct large_item *item);
@@ -117,8 +124,8 @@ void txn_table_remove_item(struct txn_table *table, struct large_item *item);
 struct txn_prepared *txn_table_find(const struct txn_table *table, const struct txn_id *id);
 struct txn_decision *txn_table_find_decision(const struct txn_table *table, const struct txn_id *id);
 
-/* Does a transaction that was prepared at or before `index` keep others from the key? is_write: from writing it, else from reading what it
- * will have written. */
+/* Whether a transaction prepared at or before `index` blocks access to the key. Any lock blocks a
+ * write (`is_write`); only an exclusive lock blocks a read. */
 bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is_write, uint64_t index);
 
 #endif

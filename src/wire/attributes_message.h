@@ -1,4 +1,5 @@
-/* Attributes (base/attributes.h) in messages, for both sides of a connection. */
+/* Converts attributes (base/attributes.h) to and from their protobuf message. Nodes and clients
+ * both use it. */
 #ifndef WIRE_ATTRIBUTES_MESSAGE_H
 #define WIRE_ATTRIBUTES_MESSAGE_H
 
@@ -21,7 +22,7 @@ static inline void attributes_message_pack(const struct attributes *from, Cairn_
     to->form = from->form;
 }
 
-/* Attributes that this build doesn't know are left out; NULL leaves all as it is. */
+/* Ignores attributes that this build does not know. If `from` is NULL, *to is unchanged. */
 static inline void attributes_message_unpack(const Cairn__V1__Attributes *from, struct attributes *to)
 {
     if (from) {

@@ -1,4 +1,4 @@
-/* Packing and unpacking of changes; the layout stands in change_page.h. */
+/* Packs and unpacks the changes in the answer to a watch. change_page.h has the layout. */
 #include "wire/change_page.h"
 
 enum { HEAD_BYTES = 12 };

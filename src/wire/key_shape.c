@@ -1,4 +1,4 @@
-/* See key_shape.h. */
+/* Tests whether a key has a given shape. key_shape.h defines the shapes. */
 #include "wire/key_shape.h"
 
 static bool is_digit(uint8_t c)
@@ -56,7 +56,8 @@ static bool is_hex_bytes(struct span part)
     return is_one;
 }
 
-/* '0' in the form stands for a digit, 'x' for a hexadecimal one, everything else for itself. */
+/* Whether the part matches `form`, in which '0' stands for a decimal digit, 'x' for a hexadecimal
+ * digit, and any other character for itself. */
 static bool has_form(struct span part, const char *form)
 {
     if (part.size != strlen(form)) {
@@ -76,7 +77,8 @@ static int two_digits(const uint8_t *at)
     return (at[0] - '0') * 10 + at[1] - '0';
 }
 
-/* Of digits at their places. Days that some months lack are left to others. */
+/* Whether YYYY-MM-DD, whose digits were already checked, is certainly a valid date. For simplicity
+ * it rejects 29 February and the 31st; the client checks those keys. */
 static bool is_day(const uint8_t *at)
 {
     int month = two_digits(at + 5), day = two_digits(at + 8);

@@ -1,20 +1,21 @@
-/* A key's shape: how it is made, as far as its bytes tell. Who only wants to know how many keys there are names the shape of those that he
- * need not see: nodes count them and deliver the others (ScanRequest.shape).
+/* Key shapes. A shape is a pattern for the syntax of a key. A client that only needs the number of
+ * keys sends a shape with its scan (ScanRequest.shape). Nodes then count the keys that match and
+ * return only the others.
  *
- * One letter for each part of the key between slashes:
+ * A shape has one letter for each slash-separated part of the key:
  *
- *   s i l  a whole number in decimal of at most 4, 9, 18 digits, as one writes it: no leading zero, no "-0"
- *   t      text without control characters and '%', neither empty nor "." or ".."
+ *   s i l  a decimal integer of at most 4, 9 or 18 digits, without leading zeros and not "-0"
+ *   t      text without control characters or '%', and not empty, "." or ".."
  *   b      t or f
- *   h      bytes in hexadecimal, lower case, at least one
- *   g      a UUID, lower case
- *   d      a date, years 0001 to 9999: 2026-11-20
+ *   h      one or more bytes in lower-case hexadecimal
+ *   g      a UUID in lower case
+ *   d      a date in the years 0001 to 9999: 2026-11-20
  *   z      a time in UTC: 2026-11-20T22:44:41.000000Z
  *
- * or one alone, for the whole key with its slashes:
+ * Or it is one of these letters, which describe the whole key including its slashes:
  *
- *   U      UTF-8 without zero bytes, at least one byte
- *   A      any bytes, at least one */
+ *   U      non-empty UTF-8 without zero bytes
+ *   A      any non-empty bytes */
 #ifndef WIRE_KEY_SHAPE_H
 #define WIRE_KEY_SHAPE_H
 
@@ -24,9 +25,10 @@
 
 enum { KEY_SHAPE_MAX = 32 };
 
-/* Is it a shape? */
+/* Whether `shape` is well formed. */
 bool key_shape_is_valid(const char *shape);
-/* Has the key this (valid) shape? False also for some that have: 29 February, say. */
+/* Whether the key certainly has this shape, which must be valid. There are false negatives, such as
+ * 29 February. */
 bool key_has_shape(struct span key, const char *shape);
 
 #endif

@@ -1,4 +1,4 @@
-/* See secret.h. */
+/* Formats and hashes authentication tokens. See secret.h. */
 #include "wire/secret.h"
 
 #include <openssl/sha.h>

@@ -1,4 +1,5 @@
-/* Tokens: random, told once; what is kept in place of one is its hash. */
+/* Authentication tokens. A token is random and is shown to its user once. Only its hash is
+ * stored. */
 #ifndef WIRE_SECRET_H
 #define WIRE_SECRET_H
 
@@ -10,10 +11,12 @@ enum {
     SECRET_TEXT_BYTES = 6 + 2 * SECRET_RANDOM_BYTES + 1, /* with the NUL */
 };
 
-/* "cairn_" and the random bytes in hexadecimal digits: whoever finds one in a log or a repository knows what it is. */
+/* Formats a token as "cairn_" and the random bytes in hexadecimal. The prefix makes a leaked token
+ * recognizable in a log or a repository. */
 void secret_text(const uint8_t random[SECRET_RANDOM_BYTES], char out[SECRET_TEXT_BYTES]);
 
-/* SHA-256. Tokens are 256 random bits: there is nothing to guess, so a slow hash would only cost time. */
+/* Computes the SHA-256 hash. A token has 256 random bits and cannot be guessed, so a slow password
+ * hash is not needed. */
 void secret_hash(struct span secret, uint8_t out[SECRET_HASH_BYTES]);
 
 #endif

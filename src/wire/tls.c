@@ -1,11 +1,14 @@
-/* See tls.h. OpenSSL with a memory BIO for each direction.
+/* The TLS filter of tls.h, implemented with OpenSSL and one memory BIO for each direction.
  *
- * Sessions are never resumed: each handshake looks at the certificates as they are now, so one that has expired or whose authority was
- * taken out of the file is refused from the next connection on.
+ * Sessions are never resumed, so every handshake verifies the certificates. A certificate that has
+ * expired, or whose CA was removed from the CA file, is refused from the next connection on.
  *
- *   T1  What OpenSSL wants to send is in `out` when a call returns; the BIO behind it is empty, so it holds one record at most.
- *   T2  After a failure (has_failed) OpenSSL isn't asked again.
- *   T3  OpenSSL's queue of errors is empty before each call of it, and left empty: PostgreSQL uses the same library in the same thread. */
+ * Invariants
+ *   T1  When a call returns, all of OpenSSL's output has been moved to `out`. The outgoing BIO is
+ *       then empty, so it never holds more than one record.
+ *   T2  After a failure (has_failed), OpenSSL is not called again for that session.
+ *   T3  OpenSSL's error queue is empty before each call and is left empty, because PostgreSQL uses
+ *       the same library in the same thread. */
 #include "wire/tls.h"
 
 #include <arpa/inet.h>
@@ -23,7 +26,7 @@
 enum {
     RECORD_ALERT = 21,
     RECORD_HANDSHAKE = 22,
-    RECORD_MORE_BYTES = 5 + 256, /* of a record beside its text, at most (RFC 8446, 5.2) */
+    RECORD_MORE_BYTES = 5 + 256, /* maximum overhead of a record (RFC 8446, 5.2) */
     NAMES_BYTES = TLS_NAMES_BYTES,
     CHAIN_MAX = 16, /* issuers that are followed; cross-signed CAs form cycles */
 };
@@ -38,14 +41,14 @@ struct tls {
 
 struct tls_session {
     SSL *ssl;
-    BIO *from_net, *to_net; /* the SSL's */
+    BIO *from_net, *to_net; /* owned by `ssl` */
     struct mem_gate *gate;
     struct buf out;
     bool is_client, has_begun, is_open, has_failed;
     char host[256];
-    struct err complaint; /* what is wrong with the other side's certificate; code 0: nothing */
+    struct err complaint; /* why the peer's certificate was refused; code 0 if it was not */
     uint64_t expires_us;  /* see tls_session_expires_us */
-    bool (*is_revoked)(void *ctx, X509 *certificate); /* NULL: nothing is */
+    bool (*is_revoked)(void *ctx, X509 *certificate); /* may be NULL */
     void *revoked_ctx;
 };
 
@@ -53,10 +56,10 @@ struct tls_session {
 
 static int no_password(char *out, int size, int is_writing, void *arg)
 {
-    return -1; /* nobody is asked on a terminal */
+    return -1; /* never prompt on a terminal */
 }
 
-/* What OpenSSL says went wrong last. */
+/* Returns the text of OpenSSL's last error. */
 static const char *last_reason(void)
 {
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());
@@ -86,7 +89,7 @@ static int load_authorities(SSL_CTX *context, struct span text, struct err *err)
     bool is_good = true;
 
     while (is_good && (certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL))) {
-        /* What clients are told of whom this side believes: they choose by it. */
+        /* Clients receive the list of trusted CAs and choose their certificate by it. */
         is_good =
             X509_STORE_add_cert(store, certificate) && SSL_CTX_add_client_CA(context, certificate);
         X509_free(certificate);
@@ -125,7 +128,7 @@ static int load_certificate(struct tls *tls, struct span text, struct err *err)
     return status;
 }
 
-/* Of the candidates that issued the certificate, the one that expires last; NULL: none did. */
+/* Returns the candidate that issued the certificate and expires last, or NULL if none issued it. */
 static X509 *find_issuer(X509 *certificate, STACK_OF(X509) * candidates)
 {
     X509 *best = NULL;
@@ -188,7 +191,8 @@ static int load_key(SSL_CTX *context, struct span text, struct err *err)
     return status;
 }
 
-/* HTTP's two versions share a port, and clients want to hear which one is spoken; the framed protocol asks for nothing. */
+/* The ALPN callback. HTTP/1.1 and HTTP/2 share a port, and their clients negotiate the version.
+ * Cairn's own protocol does not use ALPN. */
 static int choose_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_size,
                            const unsigned char *asked, unsigned asked_size, void *arg)
 {
@@ -208,7 +212,8 @@ static int judge_certificate(int is_good, X509_STORE_CTX *judging);
 static SSL_CTX *context_new(void)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_method());
-    /* Without a word on groups OpenSSL may begin with one that it computes slowly: four milliseconds a handshake instead of one. */
+    /* Name the key exchange groups. By default OpenSSL may start with a slow one, and a handshake
+     * then takes 4 ms instead of 1 ms. */
     if (!context || !SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) ||
         !SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384") ||
         !SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
@@ -300,7 +305,7 @@ uint64_t tls_authorities_hash(const struct tls *tls)
     return tls->authorities_hash;
 }
 
-/* --- What went wrong, for people */
+/* --- Error messages */
 
 static void format_end(const X509 *certificate, bool is_over, char out[NAMES_BYTES])
 {
@@ -348,7 +353,8 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
     }
 }
 
-/* Called by OpenSSL for each certificate that it looks at: the only place that has the one it refuses. */
+/* OpenSSL calls this for each certificate that it verifies. Only here is a refused certificate
+ * available for the error message. */
 static int judge_certificate(int is_good, X509_STORE_CTX *judging)
 {
     SSL *ssl = X509_STORE_CTX_get_ex_data(judging, SSL_get_ex_data_X509_STORE_CTX_idx());
@@ -367,7 +373,8 @@ static int judge_certificate(int is_good, X509_STORE_CTX *judging)
     return is_good;
 }
 
-/* What the other side's alert says of this one; NULL: it is about something else. */
+/* Returns the message for an alert by which the peer refuses this side, or NULL for any other
+ * error. */
 static const char *refusal_text(int reason)
 {
     switch (reason) {
@@ -390,7 +397,8 @@ static const char *refusal_text(int reason)
     }
 }
 
-/* T2, T3. */
+/* Marks the session as failed (T2), describes the cause in *err, and clears OpenSSL's errors
+ * (T3). */
 static int session_fail(struct tls_session *session, struct err *err)
 {
     int reason = ERR_GET_REASON(ERR_peek_error());
@@ -537,7 +545,7 @@ int tls_check_node(const struct tls *tls, const struct tls *current, const char 
 
 /* --- Sessions */
 
-/* T1. False: there is no memory. */
+/* Moves OpenSSL's output to session->out (T1). Returns false if out of memory. */
 static bool take_out(struct tls_session *session)
 {
     size_t size = BIO_ctrl_pending(session->to_net);
@@ -546,7 +554,7 @@ static bool take_out(struct tls_session *session)
         return true;
     }
     if (!buf_try_reserve(&session->out, session->gate, size)) {
-        session->has_failed = true; /* a gap in the stream: the other side could not read on */
+        session->has_failed = true; /* the peer could not read past a gap in the stream */
         return false;
     }
     CHECK(BIO_read(session->to_net, buf_extend(&session->out, size), (int)size) == (int)size);
@@ -573,7 +581,7 @@ static struct tls_session *session_new(struct tls *tls, struct mem_gate *gate, u
         ERR_clear_error();
         return NULL;
     }
-    BIO_set_mem_eof_return(session->from_net, -1); /* empty: more will come */
+    BIO_set_mem_eof_return(session->from_net, -1); /* an empty BIO means "retry", not end of file */
     SSL_set_bio(session->ssl, session->from_net, session->to_net);
     SSL_set_app_data(session->ssl, session);
     X509_VERIFY_PARAM_set_time(SSL_get0_param(session->ssl), (time_t)(wall_us / 1000000));
@@ -641,7 +649,7 @@ void tls_check_revocation(struct tls_session *session,
     session->revoked_ctx = ctx;
 }
 
-/* When the certificate expires that this side sent. */
+/* Returns the expiry of the certificate that this side sent. */
 static uint64_t own_expiry(const struct tls_session *session)
 {
     X509 *own = SSL_get_certificate(session->ssl);
@@ -694,7 +702,8 @@ bool tls_is_open(const struct tls_session *session)
     return session->is_open && !session->has_failed;
 }
 
-/* The first byte tells TLS from plain text. Who speaks plain text is answered with an alert, by which Cairn's clients know what they met. */
+/* Tells TLS from plain text by the first byte received. A plain-text peer is sent a TLS alert, from
+ * which Cairn's clients can report the mismatch. */
 static int judge_beginning(struct tls_session *session, uint8_t first, struct err *err)
 {
     static const uint8_t alert[] = { RECORD_ALERT, 3, 3, 0, 2, 2, SSL_AD_PROTOCOL_VERSION };
@@ -710,7 +719,8 @@ static int judge_beginning(struct tls_session *session, uint8_t first, struct er
     return err_set(err, ERR_TLS, "the peer uses plain text, but this side uses TLS");
 }
 
-/* 1: done, 0: more bytes are needed, or what is wrong. */
+/* Continues the handshake. Returns 1 when it is complete, 0 if more bytes are needed, or an
+ * error. */
 static int handshake(struct tls_session *session, struct err *err)
 {
     int result = SSL_do_handshake(session->ssl);
@@ -725,8 +735,8 @@ static int handshake(struct tls_session *session, struct err *err)
                : session_fail(session, err);
 }
 
-/* Opens what is whole. The plain text is shorter than what came, so room for that is enough, and for the record that OpenSSL has the
- * beginning of. */
+/* Decrypts all complete records. Plain text is shorter than its ciphertext, so the buffer needs
+ * room only for the pending bytes and for one record that OpenSSL has partly read. */
 static int read_records(struct tls_session *session, struct buf *plain, struct err *err)
 {
     size_t most = BIO_ctrl_pending(session->from_net) + TLS_SEND_BYTES + RECORD_MORE_BYTES;

@@ -1,10 +1,12 @@
-/* TLS 1.3 as a pure filter: what came from the network goes in, plain text comes out, and the other way. No socket, no file: who uses it
- * carries the bytes (wire/tls_env.h for nodes, client/transport/sockets.c for clients). Both sides show certificates, and judge them.
+/* TLS 1.3 as a pure filter between ciphertext and plain text. It does no I/O; the caller moves the
+ * bytes (wire/tls_env.h for nodes, client/transport/sockets.c for clients). Both sides present a
+ * certificate and verify the other's.
  *
- * Life of a session: tls_session_connect or tls_session_accept → { tls_receive, tls_send }* → (tls_finish) → tls_session_free. After each
- * call the caller sends what stands in tls_out and clears it.
+ * A session's life is: tls_session_connect or tls_session_accept, any number of tls_receive and
+ * tls_send, optionally tls_finish, and tls_session_free. After each call, the caller sends the
+ * bytes in tls_out and clears that buffer.
  *
- * One thread at a time for a struct tls and all its sessions. */
+ * Only one thread at a time may use a struct tls and its sessions. */
 #ifndef WIRE_TLS_H
 #define WIRE_TLS_H
 
@@ -13,30 +15,33 @@
 #include "base/fingerprint.h"
 #include "base/mem.h"
 
-struct tls;         /* who this side is, and whom it believes */
-struct tls_session; /* one connection; outlives its struct tls */
+struct tls;         /* this side's certificate and key, and the CAs that it trusts */
+struct tls_session; /* one connection; may outlive its struct tls */
 struct x509_st;     /* see tls_certificate.h */
 
 enum {
-    TLS_SEND_BYTES = 16 << 10, /* of plain text in one record, at most */
-    TLS_FILE_BYTES = 1 << 20,  /* of certificates or a key; larger files are none */
+    TLS_SEND_BYTES = 16 << 10, /* maximum plain text per record */
+    TLS_FILE_BYTES = 1 << 20,  /* maximum size of a certificate or key file */
 };
 
-/* Texts in PEM, borrowed for the call. */
+/* PEM texts, borrowed for the call. */
 struct tls_material {
-    struct span ca;        /* certificates of authorities; whoever shows one that they signed is believed */
-    struct span cert, key; /* this side's certificate, with those between it and the authority behind it, and its key; both empty: it has none */
+    struct span ca;        /* the certificates of the trusted CAs */
+    /* this side's certificate followed by any intermediates, and its key; both empty if it has
+     * none */
+    struct span cert, key;
 };
 
-/* ERR_USAGE with what is wrong with which of the texts. */
+/* Creates a context, to be freed with tls_free. ERR_USAGE says which text is wrong, and why. */
 int tls_new(const struct tls_material *material, struct tls **out, struct err *err);
 void tls_free(struct tls *tls); /* NULL allowed */
-/* The earliest expiry in this side's chain, CA included, in µs since 1970; 0: it has no
- * certificate. */
+/* Returns the earliest expiry in this side's chain, including the CA, in µs since 1970. Returns 0
+ * if this side has no certificate. */
 uint64_t tls_expires_us(const struct tls *tls);
 /* The subject of the CA that expires then, as "/CN=team"; "" if it is this side's certificate. */
 const char *tls_expiring_ca(const struct tls *tls);
-/* This side's certificate, borrowed; NULL: it has none. Its fingerprints are zero then. */
+/* Returns this side's certificate, borrowed. If it has none, the result is NULL and the
+ * fingerprints are zero. */
 struct x509_st *tls_own_certificate(const struct tls *tls);
 const struct fingerprints *tls_fingerprints(const struct tls *tls);
 /* How many CA certificates it trusts, and a number that changes when they do. */
@@ -49,8 +54,9 @@ uint64_t tls_authorities_hash(const struct tls *tls);
 int tls_check_node(const struct tls *tls, const struct tls *current, const char *address,
                    uint64_t wall_us, struct err *err);
 
-/* host: as in the address that was called; the other side's certificate must be for it. wall_us: the time that certificates are held
- * against. NULL: there is no memory. The first bytes to send stand in tls_out. */
+/* These create a client or a server session, and return NULL if out of memory. The server's
+ * certificate must be valid for `host`, the host of the dialed address. Certificate dates are
+ * checked against `wall_us`. A client's first bytes to send are in tls_out. */
 struct tls_session *tls_session_connect(struct tls *tls, struct mem_gate *gate, const char *host, uint64_t wall_us);
 struct tls_session *tls_session_accept(struct tls *tls, struct mem_gate *gate, uint64_t wall_us);
 /* Lets the client of an accepted session complete the handshake without a certificate. One that it
@@ -58,27 +64,30 @@ struct tls_session *tls_session_accept(struct tls *tls, struct mem_gate *gate, u
 void tls_session_make_certificate_optional(struct tls_session *session);
 void tls_session_free(struct tls_session *session); /* NULL allowed */
 
-/* Takes what arrived, however it is cut; the plain text is appended to *plain. ERR_TLS: the text names the cause, and tls_out may hold what
- * tells the other side; ERR_NO_MEMORY. After a failure the session takes nothing more. */
+/* Processes received bytes, which may be split anywhere, and appends the plain text to *plain.
+ * Returns 0, ERR_NO_MEMORY or ERR_TLS. After ERR_TLS, *err names the cause and tls_out may hold an
+ * alert for the peer. A failed session accepts no more data. */
 int tls_receive(struct tls_session *session, struct span bytes, struct buf *plain, struct err *err);
-/* The handshake is done: from now on tls_send may be called. A client learns only later whether its own certificate was accepted. */
+/* Whether the handshake is complete, so that tls_send may be called. A client learns only later
+ * whether its own certificate was accepted. */
 bool tls_is_open(const struct tls_session *session);
 int tls_send(struct tls_session *session, struct span plain, struct err *err);
-/* The other side's verified certificate, borrowed; NULL: it sent none. Of an open session. */
+/* Returns the peer's verified certificate, borrowed, or NULL if it sent none. The session must be
+ * open. */
 struct x509_st *tls_other_side(const struct tls_session *session);
 /* Makes the handshake fail with "certificate revoked" if `is_revoked` returns true for the other
  * side's certificate. Call before the first tls_receive. */
 void tls_check_revocation(struct tls_session *session,
                           bool (*is_revoked)(void *ctx, struct x509_st *certificate), void *ctx);
-/* From when on an open session needs tls_verify_again, in µs since 1970: a certificate of either
- * side expires then. */
+/* Returns the time from which an open session needs tls_verify_again, in µs since 1970. A
+ * certificate of either side expires then. */
 uint64_t tls_session_expires_us(const struct tls_session *session);
-/* Checks an open session against the CAs of `tls` and the time. ERR_TLS: it must be closed. */
+/* Checks an open session against the CAs of `tls` and the time. After ERR_TLS it must be closed. */
 int tls_verify_again(struct tls_session *session, const struct tls *tls, uint64_t wall_us,
                      struct err *err);
-/* Tells the other side that nothing more comes. */
+/* Queues the alert that announces the end of the data (close_notify). */
 void tls_finish(struct tls_session *session);
-/* What is to be sent to the other side, in order; the caller consumes it. */
+/* Returns the buffer of bytes to send to the peer. The caller removes what it has sent. */
 struct buf *tls_out(struct tls_session *session);
 
 #endif

@@ -1,4 +1,5 @@
-/* See tls_certificate.h. */
+/* Reads names, uses and fingerprints from X.509 certificates with OpenSSL. See
+ * tls_certificate.h. */
 #include "wire/tls_certificate.h"
 
 #include <arpa/inet.h>

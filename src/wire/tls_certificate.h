@@ -1,4 +1,5 @@
-/* What one X.509 certificate says. Nothing here checks signatures or dates; tls.h does that.
+/* Reads the fields of an X.509 certificate. Nothing here checks signatures or dates; tls.h does
+ * that.
  *
  * Every function leaves OpenSSL's error queue empty. */
 #ifndef WIRE_TLS_CERTIFICATE_H
@@ -17,11 +18,12 @@ struct x509_st;
 
 /* The first certificate in a PEM text; NULL if there is none. */
 struct x509_st *tls_certificate_read(struct span pem);
-/* How many certificates in a PEM text are not CAs'. */
+/* Returns the number of certificates in a PEM text that are not CA certificates. */
 size_t tls_certificate_count_leaves(struct span pem);
 void tls_certificate_free(struct x509_st *certificate); /* NULL allowed */
 
-/* False if there is no memory. */
+/* Computes the SHA-256 hashes of the certificate and its public key. Returns false if out of
+ * memory. */
 bool tls_certificate_fingerprints(struct x509_st *certificate, struct fingerprints *out);
 /* The common name; "" if there is none or it does not fit. */
 void tls_certificate_name(struct x509_st *certificate, char *out, size_t room);

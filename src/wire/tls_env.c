@@ -1,14 +1,20 @@
-/* See tls_env.h.
+/* An env that adds TLS to the connections of another env; see tls_env.h. "Below" is the wrapped
+ * env, and a connection's "owner" is the code that uses it.
  *
- * Out: an owner's write is encrypted by and by, PUMP_BYTES at a time, each when the one before is gone: the ciphertext of a large write
- * needs little memory, and the loop has its turn. Its parts stay the owner's until on_written, as with any env.
- * In: what one read brought is opened and told in one piece, in memory that all connections share.
+ * Sending: the owner's write is encrypted in steps of PUMP_BYTES, each after the previous one has
+ * been sent. A large write thus needs little memory for ciphertext and does not block the event
+ * loop. As with any env, the owner must keep the write's parts valid until on_written.
  *
- *   E1  At most one write is in flight below (is_flying); its bytes are `flying`.
- *   E2  The owner's write is done when all its parts were encrypted and all ciphertext is gone; only then is it told.
- *   E3  After is_closing nothing is told but the close, exactly once; then the conn is freed.
- *   E4  An open connection passes check_trust before its owner hears of it, and again once a second
- *       and after each change of the trust. */
+ * Receiving: the data of one read is decrypted into a buffer that all connections share, and passed
+ * to the owner in one piece.
+ *
+ * Invariants
+ *   E1  At most one write is in flight below (is_flying). Its bytes are in `flying`.
+ *   E2  on_written is called only when all parts of the owner's write are encrypted and all
+ *       ciphertext is sent.
+ *   E3  After is_closing is set, the only event is on_close, exactly once. Then the conn is freed.
+ *   E4  An open connection passes check_trust before its owner gets any data or on_open. It is
+ *       checked again once a second and after each change of the trust. */
 #include "wire/tls_env.h"
 
 #include <stdio.h>
@@ -22,8 +28,8 @@
 
 enum {
     PUMP_BYTES = 256 << 10,
-    KEEP_BYTES = 256 << 10,        /* a larger buffer is given back when it has become empty */
-    NOTICE_US = 600 * 1000 * 1000, /* the same is logged again after */
+    KEEP_BYTES = 256 << 10,        /* a larger buffer is freed once it is empty */
+    NOTICE_US = 600 * 1000 * 1000, /* interval between identical log lines */
     NOTICES = 16,
     HOST_BYTES = TLS_HOST_BYTES,
     SWEEP_US = 1000 * 1000,
@@ -32,14 +38,14 @@ enum {
 };
 
 struct tls_env {
-    struct env env; /* first */
+    struct env env; /* must be the first member */
     struct env *below;
     struct logger *logger;
     struct tls_files *files;
     struct list listeners;
     struct list conns;
     struct tls_trust trust;
-    uint64_t trust_version; /* counts its changes, from 1 */
+    uint64_t trust_version; /* counts changes of `trust`, starting at 1 */
     bool lets_revoked_servers_connect;
     struct env_timer sweep;
     struct buf plain;
@@ -50,7 +56,7 @@ struct tls_env {
     bool is_certificate_optional; /* for accepted connections */
 };
 
-/* What the env below tells of connections on one of its listeners; lasts as long as the tls_env. */
+/* The context of the accept callback of a listener below. It lives as long as the tls_env. */
 struct tls_listener {
     struct list link;
     struct tls_env *env;
@@ -58,22 +64,23 @@ struct tls_listener {
     void *ctx;
 };
 
-/* What owners know as a struct env_conn, which each env defines for itself. */
+/* A TLS connection. Owners see it as the opaque struct env_conn. */
 struct tls_conn {
     struct list link;
     struct tls_env *env;
     struct env_conn *below;
-    struct tls_session *session; /* NULL: still to be connected */
+    struct tls_session *session; /* NULL until the connection below is open */
     const struct env_conn_events *events;
     void *ctx;
     struct buf flying;
-    struct span *parts; /* the owner's write: what is still to be encrypted from part_at on */
+    struct span *parts; /* the owner's write; the parts from part_at on are not encrypted yet */
     size_t part_at, part_count, part_capacity;
     bool is_flying, is_owner_writing, is_closing, has_failed;
-    char host[HOST_BYTES]; /* that was called; "" when it was accepted */
-    /* The trust and the CAs that check_trust saw last; trust_version 0: it has not run. */
+    char host[HOST_BYTES]; /* the dialed host; "" for an accepted connection */
+    /* The trust and the CAs at the last check_trust. trust_version is 0 before the first check. */
     uint64_t trust_version, authorities_hash;
-    struct env_identity identity; /* as of identity_version; 0: none */
+    /* valid for the trust_version in identity_version, if that is not 0 */
+    struct env_identity identity;
     uint64_t identity_version;
     bool was_node, opened_revoked;
 };
@@ -93,9 +100,9 @@ static struct env_conn *conn_shown(struct tls_conn *conn)
     return (struct env_conn *)(void *)conn;
 }
 
-/* --- What went wrong */
+/* --- Logging failures */
 
-/* Whether it was not said of late. */
+/* Returns true unless the same message was recently logged for the same peer. */
 static bool should_log(struct tls_env *env, const char *peer_name, const char *text)
 {
     uint64_t hash =
@@ -116,7 +123,7 @@ static void conn_log_failure(struct tls_conn *conn, const char *text)
     const char *peer = env_conn_peer(conn->env->below, conn->below);
     char peer_name[HOST_BYTES];
     const char *colon =
-        conn->host[0] ? NULL : strrchr(peer, ':'); /* a caller's port says nothing */
+        conn->host[0] ? NULL : strrchr(peer, ':'); /* omit a client's ephemeral port */
 
     snprintf(peer_name, sizeof peer_name, "%.*s", colon ? (int)(colon - peer) : (int)strlen(peer),
              peer);
@@ -126,7 +133,7 @@ static void conn_log_failure(struct tls_conn *conn, const char *text)
     }
 }
 
-/* --- Out */
+/* --- Sending */
 
 static void write_below(struct tls_conn *conn)
 {
@@ -138,7 +145,7 @@ static void write_below(struct tls_conn *conn)
     conn->flying = *out;
     *out = empty;
     conn->is_flying = true;
-    /* A failure is followed by below_close, which tells it. */
+    /* A failure is reported later, by below_close. */
     env_conn_write(conn->env->below, conn->below, &span, span.size != 0);
 }
 
@@ -150,7 +157,7 @@ static void conn_fail(struct tls_conn *conn, const struct err *err)
     conn_log_failure(conn, err->text);
     conn->has_failed = conn->is_closing = true;
     if (!conn->is_flying && tls_out(conn->session)->size) {
-        write_below(conn); /* the alert, as far as it goes now */
+        write_below(conn); /* try to send the alert before closing */
     }
     env_conn_close(conn->env->below, conn->below);
 }
@@ -244,7 +251,7 @@ static bool identify(const struct tls_env *env, struct x509_st *certificate,
                               out);
 }
 
-/* Brings conn->identity up to date. False: the other side sent no certificate, or there is no
+/* Brings conn->identity up to date. Returns false if the peer sent no certificate, or if out of
  * memory. */
 static bool update_identity(struct tls_conn *conn)
 {
@@ -265,7 +272,7 @@ static bool may_open_revoked(const struct tls_conn *conn, const struct env_ident
     return conn->env->lets_revoked_servers_connect && !conn->host[0] && identity->is_server;
 }
 
-/* Asked during the handshake, so that the other side gets an alert that names the cause. */
+/* Called during the handshake, so that the peer gets an alert that names the cause. */
 static bool is_revoked(void *ctx, struct x509_st *certificate)
 {
     struct tls_conn *conn = ctx;
@@ -275,7 +282,7 @@ static bool is_revoked(void *ctx, struct x509_st *certificate)
            identity.is_revoked && !may_open_revoked(conn, &identity);
 }
 
-/* The connection has its session now. */
+/* Subjects a connection to the trust checks. Call once it has a session. */
 static void watch_trust(struct tls_conn *conn)
 {
     conn->authorities_hash = tls_authorities_hash(tls_env_current(conn->env));
@@ -289,7 +296,7 @@ static bool needs_verifying(const struct tls_conn *conn, uint64_t wall_us)
            tls_session_expires_us(conn->session) <= wall_us;
 }
 
-/* E4. ERR_TLS: the connection must be closed. */
+/* Checks that the peer is still trusted (E4). After ERR_TLS the connection must be closed. */
 static int check_trust(struct tls_conn *conn, uint64_t wall_us, struct err *err)
 {
     const struct tls *tls = tls_env_current(conn->env);
@@ -322,7 +329,7 @@ static void sweep_conns(struct env_timer *timer)
     uint64_t wall_us = env_wall_us(env->below);
     int checks = 0;
 
-    LIST_FOR(at, &env->conns) /* a connection is freed in a later event */
+    LIST_FOR(at, &env->conns) /* safe: a failed connection is freed only in a later event */
     {
         struct tls_conn *conn = container_of(at, struct tls_conn, link);
         struct err err;
@@ -356,9 +363,10 @@ void tls_env_let_revoked_servers_connect(struct tls_env *env)
     env->lets_revoked_servers_connect = true;
 }
 
-/* --- In */
+/* --- Receiving */
 
-/* What the session has made of the bytes: told, answered, or the end. */
+/* Decrypts received bytes, passes the plain text to the owner, and sends any reply of the TLS
+ * protocol. Closes the connection on failure. */
 static void below_data(void *ctx, struct env_conn *below, struct span data)
 {
     struct tls_conn *conn = ctx;
@@ -381,7 +389,7 @@ static void below_data(void *ctx, struct env_conn *below, struct span data)
     if (tls_is_open(conn->session) && !was_open && conn->host[0]) {
         conn->events->on_open(conn->ctx, conn_shown(conn));
     }
-    /* What came before a failure is whole and true. */
+    /* Data that was decrypted before a failure is authentic, so deliver it. */
     if (plain->size && !conn->is_closing) {
         conn->events->on_data(conn->ctx, conn_shown(conn), buf_span(plain));
     }
@@ -391,7 +399,7 @@ static void below_data(void *ctx, struct env_conn *below, struct span data)
     conn_pump(conn);
 }
 
-/* --- Life */
+/* --- Opening and closing connections */
 
 static void conn_free(struct tls_conn *conn)
 {
@@ -559,7 +567,7 @@ static int listen_tls(struct env *shown, const char *address,
     return 0;
 }
 
-/* --- The rest is the env's below */
+/* --- Operations that are passed to the env below */
 
 static uint64_t now_below(struct env *env)
 {
@@ -648,7 +656,8 @@ static void descriptors_below(struct env *env, struct env_descriptors *out)
     env_descriptors(env_of(env)->below, out);
 }
 
-/* What takes an open file doesn't pass the env by which it was opened. */
+/* Operations on an open file take no env argument, so they are copied from the env below
+ * unchanged. */
 static const struct env_ops *make_ops(const struct env_ops *below)
 {
     struct env_ops *ops = mem_dup(below, sizeof *below);
@@ -682,7 +691,7 @@ static const struct env_ops *make_ops(const struct env_ops *below)
     return ops;
 }
 
-/* --- Beginning and end */
+/* --- Public functions */
 
 int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths,
                 struct tls_env **out, struct err *err)

@@ -1,4 +1,6 @@
-/* See tls_files.h. The files are read by a job, because that blocks, and compared as a whole: times of files tell less. */
+/* Loads and reloads a node's TLS files; see tls_files.h. A background job reads the files, because
+ * reading blocks. Changes are detected by comparing contents, which is more reliable than
+ * modification times. */
 #include "wire/tls_files.h"
 
 #include "base/check.h"
@@ -10,12 +12,12 @@
 enum { WATCH_US = 5 * 1000 * 1000 };
 static const uint64_t day_us = 24ull * 3600 * 1000 * 1000;
 static const uint64_t soon_us =
-    14 * 24ull * 3600 * 1000 * 1000; /* a certificate that ends so soon is told */
+    14 * 24ull * 3600 * 1000 * 1000; /* warn this long before a certificate expires */
 
 enum { FILES = 3 };
 static const char *const file_options[FILES] = { "tls-ca", "tls-cert", "tls-key" };
 
-/* The files' texts, as they were read at one time. */
+/* The contents of the three files from one reading. */
 struct texts {
     struct buf of[FILES];
 };
@@ -24,19 +26,22 @@ struct tls_files {
     struct env *env;
     struct logger *logger;
     char *paths[FILES];
-    char *address; /* NULL: any */
+    char *address; /* see struct tls_paths */
     const struct tls_trust *trust;
     struct tls *tls;
-    struct texts texts; /* that tls was made of */
+    struct texts texts; /* the contents from which `tls` was made */
     struct env_timer watch;
     struct env_job reading;
     struct texts read;
     struct err read_err;
-    bool is_reading, is_requested; /* asked: what is wrong is told at once */
+    /* is_requested: an explicit reload, whose failure is logged at once */
+    bool is_reading, is_requested;
     uint64_t
-        refused_hash;   /* of texts that were refused or half replaced when they were seen last */
-    uint64_t logged_hash; /* of those that a warning was about */
-    uint64_t warned_us; /* of the certificate's end */
+        /* hash of the contents refused at the last reading; they may have been only partly
+         * replaced */
+        refused_hash;
+    uint64_t logged_hash; /* hash of the contents for which a warning was logged */
+    uint64_t warned_us; /* time of the last warning about expiry */
     bool warned_expired; /* that warning said that it has expired */
 };
 
@@ -144,7 +149,8 @@ static void read_work(struct env_job *job)
     read_files(files->env, (const char *const *)files->paths, &files->read, &files->read_err);
 }
 
-/* Files are replaced one after another: what doesn't fit is looked at once more before it is told, and told once. */
+/* Logs once that the new files are unusable. Files are replaced one at a time, so the warning waits
+ * until the same contents are refused twice, unless the reload was requested. */
 static void refuse_texts(struct tls_files *files, uint64_t hash, const struct err *err)
 {
     if ((files->is_requested || hash == files->refused_hash) && hash != files->logged_hash) {
@@ -234,7 +240,7 @@ void tls_files_reload(struct tls_files *files)
     read_soon(files);
 }
 
-/* --- Beginning and end */
+/* --- Opening and closing */
 
 static int load(struct env *env, const char *const *paths, struct texts *texts, struct tls **out,
                 struct err *err)

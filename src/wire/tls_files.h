@@ -11,7 +11,7 @@ struct tls;
 struct tls_files;
 struct tls_trust;
 
-/* See struct tls_material for what they hold. */
+/* Paths of the files. struct tls_material describes their contents. */
 struct tls_paths {
     const char *ca, *cert, *key;
     const char *address; /* HOST:PORT for which the certificate must be valid; NULL: any */
@@ -21,15 +21,16 @@ struct tls_paths {
  * ERR_USAGE, ERR_IO and the like name the file. */
 int tls_files_open(struct env *env, struct logger *logger, const struct tls_paths *paths,
                    const struct tls_trust *trust, struct tls_files **out, struct err *err);
-/* For connections that begin now; borrowed until the loop's next turn. */
+/* Returns the context for new connections, borrowed until the next turn of the event loop. */
 struct tls *tls_files_current(struct tls_files *files);
-/* Reads them soon. Loop thread only. */
+/* Schedules a reload of the files. Loop thread only. */
 void tls_files_reload(struct tls_files *files);
-/* Doesn't look at them any more; before the env is freed, after its loop has ended. */
+/* Stops polling the files. Call after the env's loop has ended, and before the env is freed. */
 void tls_files_stop(struct tls_files *files);
-/* After the env was freed. */
+/* Call after the env has been freed. */
 void tls_files_free(struct tls_files *files);
-/* Whether they can be read and fit each other: for checks of a configuration. */
+/* Checks that the files can be read and that the key matches the certificate, to validate a
+ * configuration. Returns 0 or an error. */
 int tls_files_check(struct env *env, const struct tls_paths *paths, struct err *err);
 
 #endif

@@ -1,4 +1,5 @@
-/* See tls_issue.h. Keys lie on the curve P-256, which browsers know, too. */
+/* Generates keys and certificates with OpenSSL; see tls_issue.h. Keys use the curve P-256, which
+ * browsers support too. */
 #include "wire/tls_issue.h"
 
 #include <arpa/inet.h>
@@ -22,7 +23,8 @@ static int fail(struct err *err, const char *what)
     return status;
 }
 
-/* "a.example,127.0.0.1" to "DNS:a.example,IP:127.0.0.1"; to be freed. NULL: one is empty or has a letter that hosts don't have. */
+/* Converts "a.example,127.0.0.1" to "DNS:a.example,IP:127.0.0.1". The caller frees the result.
+ * Returns NULL if a host is empty, too long or has an invalid character. */
 static char *alternative_names(const char *hosts)
 {
     struct buf out = { 0 };
@@ -104,7 +106,7 @@ static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key, const struct tl
            add_extensions(certificate, signer, wish->purpose, names);
 }
 
-/* Appends what is in the BIO. */
+/* Appends the contents of a memory BIO to `to`. */
 static void take(BIO *from, struct buf *to)
 {
     char *data;
@@ -126,7 +128,8 @@ static bool write_out(X509 *certificate, EVP_PKEY *key, struct buf *cert_out, st
     return is_good;
 }
 
-/* Both NULL when there is no signer. */
+/* Parses the CA's certificate and key. For a self-signed certificate it leaves *cert and *key
+ * unchanged. */
 static int read_signer(const struct tls_signer *signer, X509 **cert, EVP_PKEY **key,
                        struct err *err)
 {

@@ -1,5 +1,6 @@
-/* A small authority: makes keys and signs certificates, for `cairn cert` and for tests. Texts in and out; who keeps them in files sees to
- * their modes. */
+/* A minimal certificate authority (CA) for `cairn cert` and for tests. It generates keys and signs
+ * certificates. Input and output are PEM texts; a caller that writes them to files must set safe
+ * permissions. */
 #ifndef WIRE_TLS_ISSUE_H
 #define WIRE_TLS_ISSUE_H
 
@@ -7,24 +8,25 @@
 #include "base/err.h"
 
 enum tls_purpose {
-    TLS_AUTHORITY, /* signs others */
-    TLS_NODE,      /* is called and calls */
-    TLS_CLIENT,    /* calls */
+    TLS_AUTHORITY, /* a CA, which signs other certificates */
+    TLS_NODE,      /* server and client authentication */
+    TLS_CLIENT,    /* client authentication only */
 };
 
 struct tls_wish {
     enum tls_purpose purpose;
-    const char *name;  /* told to people */
-    const char *hosts; /* "HOST[,HOST…]", names and numbers by which a node is called; NULL: none */
-    uint64_t from_us, to_us; /* when it is valid, since 1970 */
+    const char *name;  /* the common name */
+    const char *hosts; /* "HOST[,HOST…]": a node's DNS names and IP addresses; may be NULL */
+    uint64_t from_us, to_us; /* validity period, in µs since 1970 */
 };
 
-/* Who signs, in PEM; both empty: the certificate signs itself. */
+/* The signing CA, in PEM. If both are empty, the new certificate is self-signed. */
 struct tls_signer {
     struct span cert, key;
 };
 
-/* Appends a new certificate and its key to *cert and *key, in PEM. ERR_USAGE: a name, a host or the signer is none. */
+/* Appends a new certificate to *cert and its key to *key, in PEM. Returns ERR_USAGE if the name, a
+ * host or the signer is invalid. */
 int tls_issue(const struct tls_wish *wish, const struct tls_signer *signer, struct buf *cert, struct buf *key, struct err *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* See tls_trust.h. */
+/* Decides whether a verified certificate is a node's, a client's or revoked. See tls_trust.h. */
 #include "wire/tls_trust.h"
 
 #include "wire/tls_certificate.h"

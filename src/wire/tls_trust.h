@@ -1,6 +1,7 @@
 /* What the cluster knows about certificates beyond their signatures: where its members are, and
- * which certificates are revoked. The node derives this from the topology (node/membership/trust.c). Each TLS
- * env has a copy, by which it identifies the other side of its connections.
+ * which certificates are revoked. The node derives this from the topology
+ * (node/membership/trust.c). Each TLS env has a copy, by which it identifies the other side of its
+ * connections.
  *
  * A certificate is a node's if it is not revoked, permits the server use, and is valid for the host
  * of a member. A plain certificate (tls_certificate_is_plain) is a client's whatever its name,
