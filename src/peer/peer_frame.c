@@ -364,9 +364,10 @@ bool peer_may_wait(const struct peer *peer)
 void peer_flush(struct peer *peer, uint64_t epoch, uint64_t time, uint64_t changes)
 {
     if (!peer->conn || (peer->message_count == 0 && peer->beat_count == 0 &&
-                        peer->round_to_answer == 0 && !peer->round_opened)) {
+                        peer->round_to_answer == 0 && !peer->round_opened && !peer->owes_clock)) {
         return;
     }
+    peer->owes_clock = false;
     /* One frame normally; more when a turn gathered more than a frame may hold. Reads are confirmed
      * by the frame that opened the round only if their messages are in it, so the round's number
      * travels in the last one. */

@@ -83,6 +83,7 @@ struct peer {
     bool is_urgent;                  /* something was gathered that may not wait, see peer_may_wait */
     uint64_t frames_sent, messages_sent;
     uint64_t own_wall_us; /* what the own wall clock shows as frames leave, 0: they don't tell */
+    bool owes_clock;      /* send a frame even if it is empty, to report own_wall_us */
     struct peer_disk {
         uint32_t log_us, flush_us; /* 0: not known */
         bool is_slow;

@@ -156,6 +156,7 @@ size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LI
 void peer_link_open(struct peer_link *link)
 {
     peer_up(&link->peer, link->conn);
+    link->peer.owes_clock = true;
     link->notice.hash = 0;
     LOG_INFO(link->links->logger, "peer=%s up", link->name);
 }
@@ -331,6 +332,7 @@ static void dial(struct env_timer *timer)
     uint64_t greet_us = link->greet_us ? link->greet_us : GREET_MIN_US;
     link->greet_us = greet_us < GREET_MAX_US / 2 ? 2 * greet_us : GREET_MAX_US;
     bool is_second = link->attempts++ % 2 != 0 && link->listed;
+    link->connected_us = env_now_us(links->env);
     int status = conn_connect(links->env, is_second ? link->listed : link->address, &link_events,
                               link, &link->conn, &err);
     if (status != 0) {
@@ -403,6 +405,7 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
             on_close(link, old, ERR_CLOSED, "replaced by a new connection");
         }
         link->conn = conn;
+        link->connected_us = env_now_us(links->env);
         link->is_joining = hello->joins;
         conn_attach(conn, &link_events, link);
         send_hello(links, link, conn, FRAME_HELLO_OK, NULL, frame->request_id);

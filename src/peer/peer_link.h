@@ -43,6 +43,8 @@ struct peer_link {
     uint64_t away_us;  /* the owner's to set: since when it is seen to be away, 0: it isn't */
     struct peer peer;   /* peer.conn is set only while the link is open */
     struct conn *conn;  /* from dialling or accepting on, greeting included */
+    /* When conn was dialled or accepted. No Raft frame on it was sent before that. */
+    uint64_t connected_us;
     bool dials;         /* we dial */
     bool is_seed;       /* only its address is known: whoever answers there gives it a name */
     bool is_joining;    /* the other node has no cluster yet, and is to hear who is in this one */

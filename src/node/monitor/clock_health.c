@@ -59,10 +59,14 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
 }
 
 void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us,
-                       uint64_t own_wall_us, uint64_t wall_us)
+                       uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us)
 {
     note_leap(clocks, now_us, own_wall_us);
-    CHECK(other < LIMIT_NODES);
+    CHECK(other < LIMIT_NODES && connected_us <= now_us);
+    int64_t ceiling_us = (int64_t)(wall_us - connected_us);
+    if (clocks->ceilings_us[other] == 0 || ceiling_us < clocks->ceilings_us[other]) {
+        clocks->ceilings_us[other] = ceiling_us;
+    }
     struct clock_ear *ear = &clocks->ears[other];
     int64_t behind_us = (int64_t)(own_wall_us - wall_us);
     turn_period(ear, now_us);
@@ -187,9 +191,11 @@ void clock_health_remove(struct clock_health *clocks, size_t other, size_t count
     clocks->ears[other] = clocks->ears[last];
     clocks->others[other] = clocks->others[last];
     clocks->agrees[other] = clocks->agrees[last];
+    clocks->ceilings_us[other] = clocks->ceilings_us[last];
     clocks->ears[last] = (struct clock_ear){ 0 };
     clocks->others[last] = (struct clock_verdict){ 0 };
     clocks->agrees[last] = false;
+    clocks->ceilings_us[last] = 0;
 }
 
 /* Remembers the range of a majority of clocks. It contains at least one that is right, and the
@@ -255,6 +261,11 @@ static void vote(struct votes *votes, struct clock_date date)
     votes->count++;
 }
 
+static int64_t earlier(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
 static int64_t later(int64_t a, int64_t b)
 {
     return a > b ? a : b;
@@ -285,17 +296,22 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
     for (size_t i = 0; i < count; i++) {
         struct clock_ear *ear = &clocks->ears[i];
         turn_period(ear, now_us);
-        if (ear->is_known[0] || ear->is_known[1]) {
-            vote(&votes, date_heard(ear, own_us));
+        if (!is_heard(ear)) {
+            continue;
         }
+        struct clock_date date = date_heard(ear, own_us);
+        if (!has_agreed) {
+            /* Delayed frames make a clock look slow. It may be as late as the own one, unless its
+             * ceiling proves otherwise. */
+            date.latest_us = later(date.latest_us, earlier(own_us, clocks->ceilings_us[i]));
+        }
+        vote(&votes, date);
     }
     if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
         return (struct clock_date){ 0, later(own_us, clocks->told_latest_us) };
     }
-    int64_t latest_us = votes.latest_us[votes.count / 2];
-    /* Delayed frames make all other clocks look slow. Only an agreement overrules the own one. */
     return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
-                                has_agreed ? latest_us : later(latest_us, own_us) };
+                                votes.latest_us[votes.count / 2] };
 }
 
 struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us,
@@ -306,7 +322,7 @@ struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us
     int64_t own_us = (int64_t)clocks->own_began_us;
     struct clock_date date = clocks->agreed;
     if (clocks->is_confirmed) {
-        date.earliest_us = own_us < date.earliest_us ? own_us : date.earliest_us;
+        date.earliest_us = earlier(own_us, date.earliest_us);
         date.latest_us = later(own_us, date.latest_us);
     } else {
         date = date_by_vote(clocks, now_us, count, needs_witness);

@@ -37,6 +37,10 @@ struct clock_verdict {
 /* Zeroed: nothing is known. */
 struct clock_health {
     struct clock_ear ears[LIMIT_NODES];
+    /* For each other clock, an upper bound on its date that holds however long frames were delayed;
+     * 0 if unknown. It is the date of a frame, assuming that the frame left when its connection
+     * began. */
+    int64_t ceilings_us[LIMIT_NODES];
     uint64_t own_began_us; /* by the own wall clock: when the monotonic one was 0 */
     struct clock_verdict others[LIMIT_NODES], own;
     struct clock_verdict split; /* clocks differ, and no majority says which is right */
@@ -48,8 +52,11 @@ struct clock_health {
     int64_t told_latest_us;     /* the last result of clock_health_date */
 };
 
-/* Another node's clock showed wall_us when it sent what arrives now. */
-void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us, uint64_t own_wall_us, uint64_t wall_us);
+/* Records that another node's clock showed wall_us when it sent the frame that arrives now.
+ * connected_us is the own monotonic time at which the frame's connection was dialled or
+ * accepted. */
+void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us, uint64_t own_wall_us,
+                       uint64_t wall_us, uint64_t connected_us);
 
 /* The other node is gone; the last of `count` takes its place. */
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count);

@@ -11,7 +11,7 @@ enum {
 void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t wall_us)
 {
     clock_health_hear(&node->clocks, link->slot, env_now_us(node->env), env_wall_us(node->env),
-                      wall_us);
+                      wall_us, link->connected_us);
     /* At once, because the own clock may just have been put right. */
     node->hlc.ahead_us = node->clocks.correct_us;
 }
@@ -22,7 +22,8 @@ void node_tell_clock(struct node *node)
     uint64_t wall_us = is_time ? env_wall_us(node->env) : 0;
     node->clock_told_ms = node->now_ms;
     for (size_t i = 0; i < node->links.count; i++) {
-        node->links.items[i]->peer.own_wall_us = wall_us;
+        struct peer *peer = &node->links.items[i]->peer;
+        peer->own_wall_us = peer->owes_clock ? env_wall_us(node->env) : wall_us;
     }
 }
 

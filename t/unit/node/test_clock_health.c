@@ -18,7 +18,7 @@ static const uint64_t wall_us = 1700000000000000;
 
 struct play {
     struct clock_health clocks;
-    uint64_t now_us;
+    uint64_t now_us, connected_us;
     size_t count;                       /* of others */
     int64_t own_us, off_us[OTHERS_MAX]; /* by which clocks are off */
     uint64_t way_us[OTHERS_MAX];        /* what frames take */
@@ -28,8 +28,10 @@ struct play {
 
 static struct play begin(size_t count)
 {
-    return (
-        struct play){ .now_us = 77 * SECOND_US, .count = count, .way_us = { 300, 500, 900, 200 } };
+    return (struct play){ .now_us = 77 * SECOND_US,
+                          .connected_us = 77 * SECOND_US - 1000,
+                          .count = count,
+                          .way_us = { 300, 500, 900, 200 } };
 }
 
 static void pass(struct play *play, uint64_t us)
@@ -39,7 +41,8 @@ static void pass(struct play *play, uint64_t us)
             if (!play->is_silent[i]) {
                 clock_health_hear(
                     &play->clocks, i, play->now_us, wall_us + play->now_us + (uint64_t)play->own_us,
-                    wall_us + play->now_us + (uint64_t)play->off_us[i] - play->way_us[i]);
+                    wall_us + play->now_us + (uint64_t)play->off_us[i] - play->way_us[i],
+                    play->connected_us);
             }
         }
         play->news[clock_health_update(&play->clocks, play->now_us, play->count)]++;
@@ -211,6 +214,33 @@ static void a_node_that_starts_alone_knows_no_date(void **state)
     assert_date_is_exact(&play);
 }
 
+/* Of four nodes one is away and this one is fast, so no majority agrees. A TTL that started by the
+ * own clock would be an hour too long after the next restart. */
+static void two_clocks_overrule_a_fast_one_without_a_majority(void **state)
+{
+    (void)state;
+    struct play play = begin(3);
+    play.own_us = HOUR_US;
+    play.is_silent[2] = true;
+    for (int step = 0; step < 100; step++) {
+        pass(&play, STEP_US);
+        assert_date_is_safe(&play);
+        assert_true(date_error(&play).latest_us <= 1000);
+    }
+}
+
+/* The same frames can come from right clocks, if they waited that long on their connections. */
+static void delayed_frames_do_not_overrule_the_own_clock(void **state)
+{
+    (void)state;
+    struct play play = begin(3);
+    play.way_us[0] = play.way_us[1] = 30 * SECOND_US;
+    play.connected_us -= 30 * SECOND_US;
+    play.is_silent[2] = true;
+    pass(&play, STEP_US);
+    assert_date_is_safe(&play);
+}
+
 /* For some seconds both look fast, because the least delay of each is remembered. */
 static void two_clocks_that_are_fast_in_turn_are_no_majority(void **state)
 {
@@ -273,6 +303,8 @@ int main(void)
         cmocka_unit_test(what_comes_late_is_no_offset),
         cmocka_unit_test(one_wrong_clock_never_moves_the_date_to_the_unsafe_side),
         cmocka_unit_test(a_node_that_starts_alone_knows_no_date),
+        cmocka_unit_test(two_clocks_overrule_a_fast_one_without_a_majority),
+        cmocka_unit_test(delayed_frames_do_not_overrule_the_own_clock),
         cmocka_unit_test(two_clocks_that_are_fast_in_turn_are_no_majority),
         cmocka_unit_test(the_date_follows_when_all_clocks_are_set),
         cmocka_unit_test(a_verdict_about_an_unheard_node_lapses),
