@@ -1,7 +1,12 @@
-/* The verbs promise and hold: clients that keep what they read of folders (replica/cache_leases.h has the rules, docs/concepts/caching.md the whole).
+/* The verbs promise and hold, which serve cache leases. A "holder" is a client that caches the
+ * contents of directories under a lease. replica/cache_leases.h has the rules, and
+ * docs/concepts/caching.md an overview.
  *
- * One question of verb promise waits here for each of them, as a watcher's does. It renews the promise, says what was dropped, and takes along what is to be
- * dropped next. Verb hold adds folders. Its answer waits until all that was in the logs here is committed or replaced, for nobody was asked about that. */
+ * Each holder has one promise request waiting here, as a long poll. The request renews the lease
+ * and acknowledges earlier recalls. Its answer carries the next recalls.
+ *
+ * A hold request adds directories to the lease. Its answer waits until every entry that was already
+ * in this node's logs is committed or replaced, because no recall was sent for those entries. */
 #include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
@@ -16,22 +21,23 @@ struct holding {
     struct unsettled {
         uint32_t group;
         uint64_t index;
-    } of[]; /* entries that weren't known to be committed */
+    } of[]; /* per group, the last entry not yet known to be committed */
 };
 
-static int judge(const struct request *request, const char **text)
+static int check_level(const struct request *request, const char **text)
 {
     *text = NULL;
     if (request->host->groups->topology->feature_level < LEVEL_PROMISE) {
-        *text = "promises need nodes that all run a version of Cairn that knows them";
+        *text = "cache leases require a newer version of Cairn; upgrade all nodes";
         return ERR_UNSUPPORTED;
     }
     return 0;
 }
 
-/* --- Promise */
+/* --- The verb promise */
 
-/* Of so many nodes' promises none is needed: whatever a majority of any group is, it has another. */
+/* Returns the number of nodes whose lease a holder can do without. Every majority of every group
+ * still includes a node from which it has a lease. */
 static uint32_t count_spare(const struct request *request)
 {
     const struct groups *groups = request->host->groups;
@@ -40,7 +46,7 @@ static uint32_t count_spare(const struct request *request)
         uint32_t of = (uint32_t)groups->topology->partitions[i].replica_count / 2;
         spare = of < spare ? of : spare;
     }
-    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members still */
+    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members than planned */
         const struct replica *replica = groups->replicas[i];
         uint32_t of = replica ? (uint32_t)replica_raft(replica)->config.replica_count / 2 : spare;
         spare = of < spare ? of : spare;
@@ -78,13 +84,13 @@ static void promise_answer(struct request *request)
     response.asked = holder->told;
     response.settled = holder_settled(cache_leases, holder);
     response.spare = count_spare(request);
-    request->started_us = env_now_us(request->host->env); /* its wait is no latency */
+    request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
     leave_holder(request);
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
-/* The request that waits for news of a holder. */
-static struct request *asker_of(const struct holder *holder)
+/* Returns the holder's waiting promise request. */
+static struct request *request_of(const struct holder *holder)
 {
     return container_of(holder->question, struct promising, question)->request;
 }
@@ -95,12 +101,12 @@ static uint64_t rights_of(const struct request *request)
                                       : 0;
 }
 
-static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequest *asked,
-                           int *status)
+static struct holder *renew_lease(struct request *request, const Cairn__V1__PromiseRequest *asked,
+                                  int *status)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
-    if (holder && holder->reign == asked->reign) { /* also of one who is refused from now on */
+    if (holder && holder->reign == asked->reign) { /* even if the renewal is refused below */
         for (size_t at = 0; at + 8 <= asked->muted.len; at += 8) {
             holder_mute(cache_leases, holder, get_u64(asked->muted.data + at));
         }
@@ -108,7 +114,7 @@ static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequ
         holder_dropped(cache_leases, holder, asked->ends ? UINT64_MAX : asked->dropped);
     }
     if (holder && holder->question) {
-        promise_answer(asker_of(holder)); /* he has asked anew */
+        promise_answer(request_of(holder)); /* the new request replaces the waiting one */
     }
     *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
@@ -121,7 +127,7 @@ static struct holder *hear(struct request *request, const Cairn__V1__PromiseRequ
 static void promise_start(struct request *request, const struct frame *frame)
 {
     const char *text;
-    int status = judge(request, &text);
+    int status = check_level(request, &text);
     const Cairn__V1__PromiseRequest *asked = message_unpack(&cairn__v1__promise_request__descriptor,
                                                             &request->allocator, frame->message);
     request->promising = asked ? request_try_alloc(request, sizeof *request->promising) : NULL;
@@ -129,7 +135,7 @@ static void promise_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    struct holder *holder = status == 0 ? hear(request, asked, &status) : NULL;
+    struct holder *holder = status == 0 ? renew_lease(request, asked, &status) : NULL;
     if (!holder) {
         request_fail(request, status, text);
         return;
@@ -159,7 +165,7 @@ void requests_tell_holders(struct requests *requests)
     {
         const struct holder *holder = container_of(at, struct holder, link);
         if (holder->question && holder_has_news(holder)) {
-            promise_answer(asker_of(holder));
+            promise_answer(request_of(holder));
         }
     }
 }
@@ -170,7 +176,7 @@ const struct request_verb verb_promise = {
     .drop = leave_holder,
 };
 
-/* --- Hold */
+/* --- The verb hold */
 
 static bool is_settled(const struct request *request, const struct unsettled *unsettled)
 {
@@ -179,7 +185,7 @@ static bool is_settled(const struct request *request, const struct unsettled *un
     return !raft || raft->commit >= unsettled->index || raft->last_index < unsettled->index;
 }
 
-static void hold_look(struct request *request)
+static void hold_check(struct request *request)
 {
     struct holding *holding = request->holding;
     while (holding->count > 0 && is_settled(request, &holding->of[holding->count - 1])) {
@@ -194,7 +200,8 @@ static void hold_look(struct request *request)
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
-/* What is in the logs and may still become visible. */
+/* Records the log entries that are uncommitted and may still become visible. Returns false if out
+ * of memory. */
 static bool note_logs(struct request *request)
 {
     const struct groups *groups = request->host->groups;
@@ -221,22 +228,22 @@ static bool note_logs(struct request *request)
     return true;
 }
 
-static int take_folders(struct request *request, const Cairn__V1__HoldRequest *asked)
+static int update_directories(struct request *request, const Cairn__V1__HoldRequest *asked)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     if (!holder || holder->reign != asked->reign) {
         return ERR_NOT_FOUND;
     }
-    struct span folder, left = span_of(asked->left.data, asked->left.len);
+    struct span directory, left = span_of(asked->left.data, asked->left.len);
     struct span folders = span_of(asked->folders.data, asked->folders.len);
-    while (promise_next_folder(&left, &folder)) {
-        holder_leave(cache_leases, holder, folder);
+    while (promise_next_folder(&left, &directory)) {
+        holder_leave(cache_leases, holder, directory);
     }
-    while (promise_next_folder(&folders, &folder)) {
+    while (promise_next_folder(&folders, &directory)) {
         bool may = !request_is_judged(request) ||
-                   rights_list_some(request->origin->principal->user, folder);
-        int status = may ? holder_hold(cache_leases, holder, folder) : ERR_DENIED;
+                   rights_list_some(request->origin->principal->user, directory);
+        int status = may ? holder_hold(cache_leases, holder, directory) : ERR_DENIED;
         if (status != 0) {
             return status;
         }
@@ -247,14 +254,14 @@ static int take_folders(struct request *request, const Cairn__V1__HoldRequest *a
 static void hold_start(struct request *request, const struct frame *frame)
 {
     const char *text;
-    int status = judge(request, &text);
+    int status = check_level(request, &text);
     const Cairn__V1__HoldRequest *asked =
         message_unpack(&cairn__v1__hold_request__descriptor, &request->allocator, frame->message);
     if (!asked) {
         request_fail_unpack(request);
         return;
     }
-    status = status == 0 ? take_folders(request, asked) : status;
+    status = status == 0 ? update_directories(request, asked) : status;
     if (status == 0 && !note_logs(request)) {
         status = ERR_NO_MEMORY;
     }
@@ -262,7 +269,7 @@ static void hold_start(struct request *request, const struct frame *frame)
         request_fail(request, status, text);
         return;
     }
-    hold_look(request);
+    hold_check(request);
 }
 
 static void hold_expire(struct request *request)
@@ -272,6 +279,6 @@ static void hold_expire(struct request *request)
 
 const struct request_verb verb_hold = {
     .start = hold_start,
-    .look_again = hold_look,
+    .look_again = hold_check,
     .expire = hold_expire,
 };

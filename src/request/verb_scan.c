@@ -131,11 +131,11 @@ static void scan_start(struct request *request, const struct frame *frame)
         return;
     }
     if (asked->consistency > CAIRN__V1__CONSISTENCY__SNAPSHOT) {
-        request_fail(request, ERR_BAD_REQUEST, "unknown consistency");
+        request_fail(request, ERR_BAD_REQUEST, "unknown consistency level");
         return;
     }
     if (asked->from.len > LIMIT_KEY_BYTES + 1 || asked->to.len > LIMIT_KEY_BYTES + 1) {
-        request_fail(request, ERR_KEY_TOO_LONG, "a bound of the scan is too long");
+        request_fail(request, ERR_KEY_TOO_LONG, "the start or end key of the scan is too long");
         return;
     }
     request->scan = request_try_alloc(request, sizeof *request->scan);
@@ -484,7 +484,7 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     struct span begin = span_of(asked->from.data, asked->from.len);
     struct span end = span_of(asked->to.data, asked->to.len);
     struct store_snapshot *moment =
-        is_of_snapshot(request->scan) ? snapshot_moment(request, asked->max_staleness_ms) : NULL;
+        is_of_snapshot(request->scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL;
     int status = !source  ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
                  : moment ? store_snapshot_cursor(moment, from, begin, end, asked->reverse,
                                                   &source->cursor, err)
@@ -631,7 +631,7 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         return 0;
     }
     if (!filling_reserve(filling, size)) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     if (is_bare) {
         scan_page_add_key(filling->page, source->key);
@@ -737,7 +737,7 @@ static bool is_countable(const struct request *request)
     const Cairn__V1__ScanRequest *asked = scan->asked;
     return asked->shape[0] && key_shape_is_valid(asked->shape) && asked->meta_only &&
            !asked->keys_only && !asked->reverse && scan->page_count == 0 &&
-           (!is_of_snapshot(scan) || snapshot_moment(request, asked->max_staleness_ms));
+           (!is_of_snapshot(scan) || snapshot_local(request, asked->max_staleness_ms));
 }
 
 /* The page with all that was asked for. 1: more is left; 0: all; or an error. */
@@ -775,7 +775,8 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
         .to = span_of(asked->to.data, asked->to.len),
         .shape = asked->shape,
         .shape_from = asked->shape_from,
-        .moment = is_of_snapshot(scan) ? snapshot_moment(request, asked->max_staleness_ms) : NULL,
+        .store_snapshot =
+            is_of_snapshot(scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL,
         .hidden_us = asked->consistency == CAIRN__V1__CONSISTENCY__STALE ? request->started_us : 0,
         .limit =
             asked->limit && asked->limit < LIMIT_SCAN_COUNTED ? asked->limit : LIMIT_SCAN_COUNTED,
@@ -792,7 +793,7 @@ static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanR
                      struct err *err)
 {
     if (!buf_begin_blob(page, env_gate(request->host->env, MEM_SCAN), PAGE_BYTES_FIRST)) {
-        return err_set(err, ERR_NO_MEMORY, "no memory for a scan's page");
+        return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     int status = is_countable(request) ? count_parts(request, page, response, err) : ERR_LIMIT;
     return status == ERR_LIMIT ? merge_page(request, page, err) : status;
@@ -806,7 +807,7 @@ static bool pass_locks(struct request *request)
     struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
     struct span to = span_of(scan->asked->to.data, scan->asked->to.len);
     const struct store_snapshot *moment =
-        is_of_snapshot(scan) ? snapshot_moment(request, scan->asked->max_staleness_ms) : NULL;
+        is_of_snapshot(scan) ? snapshot_local(request, scan->asked->max_staleness_ms) : NULL;
     bool is_free = true;
     for (size_t i = 0; i < scan->part_count; i++) {
         struct scan_part *part = &scan->parts[i];
