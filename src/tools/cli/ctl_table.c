@@ -905,7 +905,7 @@ const struct ctl_command ctl_commands[] = {
         .summary = "list the users and their permissions",
         .arguments = "",
         .run = ctl_user_list,
-        .examples = { "cairn user list" },
+        .examples = { "cairn --token-file root.token user list" },
     },
     {
         .name = "user show",
@@ -915,7 +915,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = 1,
         .run = ctl_user_show,
         .details = "Without NAME, shows the user that this command authenticates as.",
-        .examples = { "cairn user show alice" },
+        .examples = { "cairn --token-file root.token user show alice" },
     },
     {
         .name = "user grant",
@@ -930,7 +930,7 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "The change takes effect on all nodes within a second, including on open connections.",
-        .examples = { "cairn user grant alice --read logs/ --write logs/" },
+        .examples = { "cairn --token-file root.token user grant alice --read logs/ --write logs/" },
     },
     {
         .name = "user revoke",
@@ -945,7 +945,7 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Each PREFIX must be exactly as it was granted; `cairn user show NAME` lists them.",
-        .examples = { "cairn user revoke alice --write logs/" },
+        .examples = { "cairn --token-file root.token user revoke alice --write logs/" },
     },
     {
         .name = "user token",
@@ -960,7 +960,7 @@ const struct ctl_command ctl_commands[] = {
             { "no-token", 0, NULL, "revoke the old token without creating a new one" },
         },
         .details = "Prints the new token. The old token stops working.",
-        .examples = { "cairn user token alice --save alice.token" },
+        .examples = { "cairn --token-file root.token user token alice --save alice.token" },
     },
     {
         .name = "user remove",
@@ -973,7 +973,7 @@ const struct ctl_command ctl_commands[] = {
         .options = {
             { "yes", 0, NULL, "confirm removing the last user, which turns off access control" },
         },
-        .examples = { "cairn user remove anonymous" },
+        .examples = { "cairn --token-file root.token user remove anonymous" },
     },
     {
         .name = "dev",
