@@ -47,8 +47,8 @@ static int check_name(const char *option, const char *name, struct err *err)
     size_t size = strlen(name);
 
     if (size > LIMIT_NAME_BYTES) {
-        return err_set(err, ERR_USAGE, "%s: '%.80s': a name has %d bytes at most", option, name,
-                       LIMIT_NAME_BYTES);
+        return err_set(err, ERR_USAGE, "%s: '%.80s' is too long: a name has %d bytes at most",
+                       option, name, LIMIT_NAME_BYTES);
     }
     for (size_t i = 0; i < size; i++) {
         if (!isalnum((unsigned char)name[i]) && !strchr("-_.", name[i])) {
@@ -89,7 +89,7 @@ static int bootstrap_item(char *item, struct listed *list, size_t count, struct 
     }
     for (size_t i = 0; i < count; i++) {
         if (strcmp(list[i].name, item) == 0) {
-            return err_set(err, ERR_USAGE, "--bootstrap: %s stands there twice", item);
+            return err_set(err, ERR_USAGE, "--bootstrap: %s is listed twice", item);
         }
         if (is_same_address(list[i].address, equals + 1)) {
             return err_set(err, ERR_USAGE, "--bootstrap: %s and %s have the same address, %.80s",
@@ -163,8 +163,8 @@ static int check_loopback(const struct config *config, const char *option, const
         return 0;
     }
     return err_set(err, ERR_USAGE,
-                   "%s %.80s is not a loopback address: without %s --insecure must allow it, and "
-                   "everybody who reaches it may do everything",
+                   "%s %.80s is not a loopback address: use TLS (%s), or pass --insecure to accept "
+                   "unencrypted connections from anyone who can reach it",
                    option, address,
                    strcmp(option, "--http") == 0 ? "--http-tls"
                                                  : "--tls-ca, --tls-cert, --tls-key");
@@ -209,8 +209,8 @@ static int check_addresses(struct config *config, struct err *err)
     const char *told = config->advertise ? config->advertise : config->listen;
     if (strncmp(told, "0.0.0.0:", 8) == 0 || strncmp(told, "[::]:", 5) == 0) {
         config_warn(config,
-                    "others are told to connect to %s, which is no address; name one: --advertise "
-                    "HOST:PORT",
+                    "this node advertises %s, which clients and other nodes cannot connect to; set "
+                    "--advertise HOST:PORT",
                     told);
     }
     int status = check_tls(config, err);
@@ -242,9 +242,9 @@ static int check_cluster(struct config *config, struct err *err)
     if (config->in_process) {
         if (config->bootstrap || config->standalone || config->join || config->name ||
             config->advertise || config->sources[CONFIG_listen] != CONFIG_DEFAULT) {
-            return err_set(
-                err, ERR_USAGE,
-                "--in-process chooses --name, --listen, --advertise and --bootstrap itself");
+            return err_set(err, ERR_USAGE,
+                           "--in-process sets --name, --listen, --advertise and --bootstrap "
+                           "itself; do not combine it with them, --join or --standalone");
         }
         return 0;
     }
@@ -295,7 +295,7 @@ int config_check(struct config *config, struct err *err)
         return status;
     }
     if (!config->data) {
-        return err_set(err, ERR_USAGE, "--data is needed: the folder of this node's data");
+        return err_set(err, ERR_USAGE, "--data is needed: it names this node's data directory");
     }
     if (config->partitions & (config->partitions - 1)) {
         return err_set(err, ERR_USAGE, "--partitions: %llu is not a power of two",

@@ -131,8 +131,7 @@ static int set_line(struct config *config, char *line, const char *where, struct
     }
     char *name = trim(line), *plain = trim(equals + 1), *value = plain;
     if (!config_unquote(&value)) {
-        return err_set(err, ERR_USAGE,
-                       "%s%.60s: the quoted value has no end, or text follows its closing quote",
+        return err_set(err, ERR_USAGE, "%s%.60s: the closing quote is missing, or text follows it",
                        where, name);
     }
     bool is_quoted = value != plain;
@@ -145,7 +144,7 @@ static int set_line(struct config *config, char *line, const char *where, struct
         return index;
     }
     if (config->sources[index] == CONFIG_FILE) {
-        return err_set(err, ERR_USAGE, "%s%s: stands in the file twice", where, name);
+        return err_set(err, ERR_USAGE, "%s%s: is set twice in the file", where, name);
     }
     const char *argument = config_rows[index].argument;
     bool is_path = argument && (strcmp(argument, "DIR") == 0 || strcmp(argument, "FILE") == 0);
@@ -211,7 +210,7 @@ int config_load_file(struct config *config, struct env *env, const char *path, s
         status =
             err_set(err, ERR_USAGE, "--config %s: larger than %u bytes", path, LIMIT_CONFIG_BYTES);
     } else if (memchr(text, '\0', size)) {
-        status = err_set(err, ERR_USAGE, "--config %s: is not text", path);
+        status = err_set(err, ERR_USAGE, "--config %s: is not text (it contains a NUL byte)", path);
     } else {
         text[size] = '\0';
         bool has_mark = strncmp(text, "\xef\xbb\xbf", 3) == 0;

@@ -52,7 +52,7 @@ int config_find_name(const char *name, const char *where, struct err *err)
     }
     for (size_t i = 0; i < CONFIG_COMMANDS; i++) {
         if (strcmp(config_commands[i], name) == 0) {
-            return err_set(err, ERR_USAGE, "%s%s: belongs on the command line, as --%s", where,
+            return err_set(err, ERR_USAGE, "%s%s: allowed only on the command line, as --%s", where,
                            name, name);
         }
     }

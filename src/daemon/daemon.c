@@ -154,7 +154,8 @@ static void host_stop_late(struct env_timer *timer)
 {
     struct host *host = container_of(timer, struct host, stop_deadline);
 
-    LOG_ERROR(&host->logger, "did not stop in time; its log is durable, the next start recovers");
+    LOG_ERROR(&host->logger,
+              "did not stop in time; its log is durable, and the next start recovers from it");
     atomic_store(&host->daemon->exit_code, 1);
     env_uv_stop(host->env);
 }
@@ -308,10 +309,10 @@ static int host_start(struct host *host, struct err *err)
         return status;
     }
     if (config.insecure && !host->tls) {
-        LOG_WARN(
-            &host->logger,
-            "insecure listen=%s: no encryption; whoever reaches it can listen, and pose as a node",
-            config.listen);
+        LOG_WARN(&host->logger,
+                 "insecure listen=%s: no encryption; anyone who can reach this address can read "
+                 "the traffic and impersonate a node",
+                 config.listen);
     }
     /* First: an address that is taken is noticed before any data is made. */
     if (host->config.http &&
@@ -394,7 +395,7 @@ static void on_terminate(void *ctx, int signal_number)
     struct daemon *daemon = ctx;
 
     if (daemon->is_stopping) {
-        LOG_WARN(&daemon->hosts[0].logger, "signal %d again: ending at once", signal_number);
+        LOG_WARN(&daemon->hosts[0].logger, "signal %d again: exiting immediately", signal_number);
         _exit(1);
     }
     daemon->is_stopping = true;
@@ -600,7 +601,7 @@ static int check_config(struct daemon *daemon)
         fprintf(stderr, "cairnd: %s (%s)\n", err.text, err_info(status)->name);
         return 2;
     }
-    printf("# the options are right\n");
+    printf("# the options are valid\n");
     return 0;
 }
 

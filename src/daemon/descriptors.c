@@ -21,8 +21,8 @@ void descriptors_raise_limit(struct config *config)
     limit.rlim_cur = limit.rlim_max;
     if (setrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_max < DESCRIPTORS_FEW) {
         config_warn(config,
-                    "only %llu descriptors, and each connection takes one: raise the limit "
-                    "(ulimit -Hn, LimitNOFILE=)",
+                    "only %llu descriptors are allowed, and each connection needs one: raise the "
+                    "open file limit (ulimit -Hn, LimitNOFILE=)",
                     (unsigned long long)limit.rlim_max);
     }
 }
@@ -44,7 +44,7 @@ static void watch(struct env_timer *timer)
     if (refused > descriptors->refused) {
         descriptors->refused_us = now_us;
     } else if (descriptors->refused_us && now_us - descriptors->refused_us > CALM_US) {
-        LOG_INFO(descriptors->logger, "connections are taken again refused=%llu",
+        LOG_INFO(descriptors->logger, "connections are accepted again refused=%llu",
                  (unsigned long long)refused);
         descriptors->refused_us = 0;
     }

@@ -11,11 +11,11 @@
 static int refuse_standalone(struct config *config, const struct data_directory *folder,
                              struct err *err)
 {
-    config_warn(config, "%s: its node starts with --name %s --bootstrap %s", config->data,
+    config_warn(config, "%s: start this node with --name %s --bootstrap %s", config->data,
                 folder->name, folder->nodes);
     return err_set(err, ERR_CLUSTER_MISMATCH,
-                   "%s belongs to %s of the cluster '%s' of %zu nodes: it needs a majority of "
-                   "them, so --standalone can't serve it",
+                   "%s belongs to %s of the cluster '%s' of %zu nodes; it needs a majority of them "
+                   "and cannot run with --standalone",
                    config->data, folder->name, folder->cluster, folder->node_count);
 }
 
@@ -39,8 +39,10 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
         return 0;
     }
     if (config->standalone && folder.node_count > 1 && folder.began_alone) {
-        config_warn(config, "other nodes have joined: replace --standalone by --join and their "
-                            "addresses, or a start with an empty folder makes a new cluster");
+        config_warn(
+            config,
+            "other nodes have joined: replace --standalone with --join and their addresses; "
+            "otherwise a start with an empty data directory would form a new cluster");
     }
     bool is_named = config->sources[CONFIG_name] != CONFIG_DEFAULT || config->bootstrap;
     /* One that others have joined since goes on with the command that it always had. */

@@ -32,7 +32,7 @@ void local_token_save(struct env *env, struct logger *logger, const char *direct
     char *path = mem_printf("%s/admin-token", directory);
     struct err err;
     if (save(env, path, token, &err)) {
-        LOG_WARN(logger, "no token for local administrators: %s", err.text);
+        LOG_WARN(logger, "cannot write admin-token for local administrators: %s", err.text);
     }
     mem_free(path);
 }

@@ -21,12 +21,11 @@ struct folder {
 };
 
 static const char usage[] =
-    "usage: cairnd recover DIR… [--accept-loss]\n"
-    "\n"
-    "When most nodes of a cluster are lost for good: makes a new cluster of the data folders DIR…\n"
-    "of all nodes that are left. They must not run; bring the folders to one machine, and back.\n"
-    "\n"
-    "Says first what is lost, and changes nothing. With --accept-loss it goes on.\n";
+    "usage: cairnd recover DIR… [--accept-loss]\n\n"
+    "Forms a new cluster from the surviving nodes after a majority is permanently lost.\n"
+    "Stop all surviving nodes, bring their data directories to one machine, and pass them all\n"
+    "as DIR…. Afterwards, move each directory back to its node.\n\n"
+    "Without --accept-loss, it only reports what would be lost and changes nothing.\n";
 
 static void write_line(void *ctx, enum logger_level level, const char *line)
 {
@@ -96,12 +95,15 @@ static int recover(struct salvage *salvage, struct folder *folders, char **paths
     buf_fini(&text);
     if (status == 0) {
         puts(is_accepted
-                 ? "\nThis is a new cluster now. Start its nodes as before, with these folders. "
-                   "Lost nodes come "
-                   "back\nwith an empty folder and --join; never start them with their old one."
-                 : "\nNothing was changed. If the lost nodes can't come back, copy these folders, "
-                   "then say "
-                   "--accept-loss,\nand there will be a new cluster without them.");
+                 ? "\n"
+                   "This is a new cluster now. Start its nodes as before, with these data "
+                   "directories.\n"
+                   "To bring a lost node back, use --join and an empty data directory, never its "
+                   "old one."
+                 : "\n"
+                   "Nothing was changed. If the lost nodes cannot come back, make a copy of these\n"
+                   "directories, then repeat with --accept-loss to form a new cluster without "
+                   "those nodes.");
     }
     return status;
 }
