@@ -349,7 +349,10 @@ static void table_read(void *arg, struct cairn_result *result)
     }
     task->has_read = true;
     if (is_there && !lock_table_parse(&file->table, result->value, result->value_size)) {
-        syslog(LOG_ERR, "not a table of locks key=%s advice=\"delete it\"", file->key);
+        syslog(LOG_ERR,
+               "not a table of locks key=%s advice=\"the key does not hold a valid lock table; "
+               "delete it\"",
+               file->key);
         end(task, ENOLCK, NULL);
     }
     run(locks);
@@ -519,7 +522,7 @@ static void peer_seen(void *arg, struct cairn_result *result)
     } else if (result->status == 0 && now_us >= peer->since_us + locks->times.dead_us) {
         char key[KEY_MAX];
         name_session(peer->session, key);
-        syslog(LOG_NOTICE, "locks of a mount that is gone are free session=%016llx",
+        syslog(LOG_NOTICE, "released the locks of a mount that stopped responding session=%016llx",
                (unsigned long long)peer->session);
         ask(task, key,
             (struct cairn_request){

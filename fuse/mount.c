@@ -196,14 +196,14 @@ static bool find_mountpoint(struct daemon *daemon)
     struct stat found;
     daemon->mountpoint = realpath(given, NULL);
     if (daemon->mountpoint == NULL || stat(daemon->mountpoint, &found) != 0) {
-        const char *advice = errno == ENOTCONN ? " (a dead mount: umount it first)"
-                             : errno == ENOENT ? " (make the folder first)"
+        const char *advice = errno == ENOTCONN ? " (stale mount: umount it first)"
+                             : errno == ENOENT ? " (create the directory first)"
                                                : "";
         fprintf(stderr, "cairn-fuse: %s: %s%s\n", given, strerror(errno), advice);
         return false;
     }
     if (!S_ISDIR(found.st_mode)) {
-        fprintf(stderr, "cairn-fuse: %s: not a folder\n", given);
+        fprintf(stderr, "cairn-fuse: %s: not a directory\n", given);
         return false;
     }
     return true;
@@ -368,7 +368,7 @@ static void report(struct daemon *daemon, int code)
     unsigned char byte = (unsigned char)code;
     if (daemon->parent_fd >= 0) {
         if (write(daemon->parent_fd, &byte, 1) != 1) {
-            syslog(LOG_WARNING, "the starting process is gone");
+            syslog(LOG_WARNING, "cannot report the mount result: the parent process has exited");
         }
         close(daemon->parent_fd);
         daemon->parent_fd = -1;
@@ -434,7 +434,10 @@ static int await_child(int fd, pid_t child)
         got = read(fd, &code, 1);
     } while (got < 0 && errno == EINTR);
     if (got != 1) {
-        fprintf(stderr, "cairn-fuse: the serving process %ld ended early\n", (long)child);
+        fprintf(stderr,
+                "cairn-fuse: the background process %ld exited before the mount was ready; see "
+                "syslog\n",
+                (long)child);
     }
     return code;
 }

@@ -16,39 +16,34 @@
 const char mount_options_usage[] =
     "usage: cairn-fuse [-f] [-d] [-o OPTIONS] [SOURCE] MOUNTPOINT\n"
     "\n"
-    "Mounts the keys of a Cairn cluster as files. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX]; "
-    "without it\n"
-    "CAIRN_ENDPOINTS, else 127.0.0.1:7400.\n"
+    "Mounts the keys of a Cairn cluster as files. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX].\n"
+    "The default is CAIRN_ENDPOINTS, or else 127.0.0.1:7400. With a PREFIX, only the keys below\n"
+    "it are shown. Unmount with `fusermount3 -u MOUNTPOINT`.\n"
     "\n"
     "  -f               stay in the foreground\n"
-    "  -d               like -f, and show what the kernel asks\n"
-    "  -o timeout=5s    longest wait for the cluster; then EIO\n"
-    "  -o allow_other   serve other users too (default: the mounting user only)\n"
-    "  -o uid=N,gid=N   owner of keys that name none (default: the mounting user)\n"
-    "  -o umask=OCTAL   permissions of keys that name none: 0666 and 0777 without these (default: "
-    "022)\n"
+    "  -d               like -f, and print each request from the kernel\n"
+    "  -o timeout=5s    how long to wait for the cluster before an operation fails with EIO\n"
+    "  -o allow_other   let other local users access the mount (default: the mounting user only)\n"
+    "  -o uid=N,gid=N   owner of keys that have no stored owner (default: the mounting user)\n"
+    "  -o umask=OCTAL   for keys that have no stored mode: the bits to clear from 0666 (files)\n"
+    "                   and 0777 (directories) (default: 022)\n"
     "  -o tls_ca=FILE,tls_cert=FILE,tls_key=FILE\n"
-    "                   speak TLS: whom to believe, what to show (default: CAIRN_TLS_CA, "
-    "CAIRN_TLS_CERT,\n"
-    "                   CAIRN_TLS_KEY)\n"
+    "                   use TLS with this CA, client certificate and key (default:\n"
+    "                   CAIRN_TLS_CA, CAIRN_TLS_CERT, CAIRN_TLS_KEY)\n"
     "  -o credentials=FILE\n"
-    "                   token of the user who asks, where there are users; only its owner may "
-    "read it\n"
-    "                   (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
-    "  -o ac, -o noac   keep names and attributes while the cluster promises to say when they "
-    "change, or\n"
-    "                   ask each time (default)\n"
-    "  -o ahead         read folders ahead for who lists one after the other (ls -R, find): "
-    "quicker, "
-    "and\n"
-    "                   up to 0.1 s old\n"
-    "  -o nlink         count the folders in each folder as its links: every look at one lists it\n"
-    "  -o ro,nosuid,…   what mount(8) knows\n"
-    "  -h, -V           this text; the version\n"
+    "                   authenticate with the token in FILE, which only its owner may be able\n"
+    "                   to read (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
+    "  -o ac, -o noac   ac caches names, attributes and small files under cache leases, which\n"
+    "                   the cluster recalls before a change; noac asks each time (default)\n"
+    "  -o ahead         prefetch directories during a tree walk (ls -R, find); this is faster,\n"
+    "                   but a listing can be up to 0.1 s old\n"
+    "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
+    "                   lookup of a directory then lists it\n"
+    "  -o ro,nosuid,…   the generic options of mount(8)\n"
+    "  -h, -V           print this help, or the version\n"
     "\n"
-    "Exit codes: 0 mounted; 1 failed; 2 wrong option; 5 the cluster can't be reached. Called by "
-    "mount(8)\n"
-    "as mount.cairn: 1 wrong option, 32 not mounted.\n";
+    "Exit codes: 0 mounted; 1 failed; 2 invalid option; 5 the cluster cannot be reached.\n"
+    "When mount(8) runs it as mount.cairn: 1 invalid option, 32 not mounted.\n";
 
 static bool fail(char *error, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
@@ -97,7 +92,7 @@ static bool parse_source(const char *source, struct mount_options *out, char *er
         size -= prefix[size - 2] == '/' ? 2 : 1;
         /* One byte for the slash, one at least for a name. */
         if (size > CAIRN_KEY_BYTES_MAX - 2) {
-            return fail(error, "SOURCE: the prefix is longer than a key may be");
+            return fail(error, "SOURCE: the prefix is longer than 509 bytes");
         }
         memcpy(out->mapping.prefix, prefix, size);
         out->mapping.prefix[size] = '/';
@@ -236,12 +231,14 @@ static const char *refusal(const char *option)
         const char *names[6], *reason;
     } refused[] = {
         { { "remount" }, "unmount, then mount again" },
-        { { "acl", "posixacl" }, "there are no access control lists here" },
-        { { "quota", "usrquota", "grpquota" }, "there are no quotas here" },
-        { { "writeback_cache" }, "it would hide what other hosts write" },
+        { { "acl", "posixacl" }, "access control lists are not supported" },
+        { { "quota", "usrquota", "grpquota" }, "quotas are not supported" },
+        { { "writeback_cache" }, "not supported, because it would hide writes from other hosts" },
         { { "direct_io" },
-          "programs could not map files; nothing is cached beyond an open anyway" },
-        { { "bind", "rbind", "move" }, "that is for mount(8) with a folder as source" },
+          "not supported, because it would break mmap; each open reads the current content "
+          "anyway" },
+        { { "bind", "rbind", "move" },
+          "this is an option of mount(8) itself, with a directory as the source" },
     };
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
         if (is_among(option, refused[i].names)) {
@@ -294,7 +291,8 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     unsigned long number = 0;
     if (strncmp(option, "timeout=", 8) == 0) {
         return parse_duration(option + 8, &out->timeout_ms) ||
-               fail(error, "timeout=%s: not a time like 5s or 500ms", option + 8);
+               fail(error, "timeout=%s: not a duration from 1ms to 24h, such as 5s or 500ms",
+                    option + 8);
     }
     if (strncmp(option, "uid=", 4) == 0 || strncmp(option, "gid=", 4) == 0) {
         bool is_uid = option[0] == 'u';
@@ -415,7 +413,8 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
              (is_mount_helper && (strncmp(word, "-t", 2) == 0 || strncmp(word, "-N", 2) == 0)));
         if (is_end || word[0] != '-' || word[1] == 0) {
             if (word_count == 2) {
-                return fail(error, "one SOURCE and one MOUNTPOINT, not \"%s\" too", word);
+                return fail(error, "unexpected argument \"%s\": give one SOURCE and one MOUNTPOINT",
+                            word);
             }
             words[word_count++] = word;
         } else if (takes_value) {

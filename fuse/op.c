@@ -79,8 +79,8 @@ static void note_in_vain(const struct op *op)
     if (mount->silent_us == 0) {
         mount->silent_us = last->ended_us;
         syslog(LOG_ERR,
-               "no answer from the cluster, operations end with EIO waited_ms=%llu "
-               "advice=\"look at cairn status\" last_error=\"%s\"",
+               "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
+               "cairn status\" last_error=\"%s\"",
                (unsigned long long)(last->ended_us - op->started_us) / 1000,
                client_trouble(mount->cairn));
     }

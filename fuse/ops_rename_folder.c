@@ -270,7 +270,7 @@ static bool wait_for_claims(struct op *op)
 static void finish(struct op *op)
 {
     if (op->tree.count > 0 && !has_own_marker(op)) {
-        syslog(LOG_WARNING, "a renamed folder is still being filled path=%.*s",
+        syslog(LOG_WARNING, "files are still being created in a renamed directory path=%.*s",
                (int)op->source.path.size, op->source.path.text);
     }
     rename_finish(op, true);

@@ -42,7 +42,7 @@ int layer_new_id(uint64_t *out, struct err *err)
 {
     do {
         if (getrandom(out, sizeof *out, 0) != sizeof *out) {
-            return err_set(err, ERR_FAILED, "no random numbers: %s", strerror(errno));
+            return err_set(err, ERR_FAILED, "cannot get random numbers: %s", strerror(errno));
         }
     } while (*out == 0);
     return 0;
@@ -197,7 +197,7 @@ static int read_head(struct layer_reader *reader, struct err *err)
         return code;
     }
     if (memcmp(packed, magic, sizeof magic) != 0) {
-        return damaged(reader, "it is no part of a backup", err);
+        return damaged(reader, "it is not a backup file", err);
     }
     if (get_u32(packed + 16) != FORMAT) {
         return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
@@ -222,7 +222,7 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     uint32_t size = code == 0 ? get_u32(packed) : 0;
     if (code == 0 &&
         (size < RECORD_HEAD_BYTES + END_BYTES || size > sizeof packed || size > all - HEAD_BYTES)) {
-        return damaged(reader, "it has no end", err);
+        return damaged(reader, "its end record is missing", err);
     }
     reader->end_at = all - size;
     stream_seek(&reader->keys, reader->end_at);
@@ -232,7 +232,7 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     }
     const uint8_t *body = packed + RECORD_HEAD_BYTES;
     if (packed[0] != LAYER_END) {
-        return damaged(reader, "it has no end", err);
+        return damaged(reader, "its end record is missing", err);
     }
     *end = (struct layer_end){ .moment_us = get_u64(body),
                                .keys = get_u64(body + 8),
@@ -265,7 +265,8 @@ int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
         err->code = code = ERR_CORRUPT; /* its keys are there */
     }
     if (code == 0 && reader->values.size != end->values_size) {
-        code = err_set(err, ERR_CORRUPT, "%s is damaged: it has another size", reader->values.path);
+        code =
+            err_set(err, ERR_CORRUPT, "%s is damaged: it has the wrong size", reader->values.path);
     }
     return code;
 }
@@ -314,7 +315,7 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
 {
     size_t key_size = get_u16(head + 2), body_size = get_u32(head + 4);
     if (key_size > CAIRN_KEY_BYTES_MAX || body_size > BODY_BYTES_MAX) {
-        return damaged(reader, "it holds an impossible record", err);
+        return damaged(reader, "it contains an invalid record", err);
     }
     struct buf before = reader->before;
     reader->before = reader->key;
@@ -331,7 +332,7 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
         return damaged(reader, "its keys are out of order", err);
     }
     if (layer_is_key(record) && !take_value(reader, record)) {
-        return damaged(reader, "it holds an impossible record", err);
+        return damaged(reader, "it contains an invalid record", err);
     }
     return 1;
 }

@@ -77,8 +77,9 @@ static int count_names(struct backup_links *links, const struct backup_set *set,
         }
         struct backup_content *content = backup_links_find(links, &record.meta);
         if (!content) {
-            return err_set(err, ERR_CORRUPT, "%s is damaged: it lacks the content of %.*s",
-                           set->folder, (int)(record.key.size < 100 ? record.key.size : 100),
+            return err_set(err, ERR_CORRUPT,
+                           "%s is damaged: it lacks the content of the hard link %.*s", set->folder,
+                           (int)(record.key.size < 100 ? record.key.size : 100),
                            (const char *)record.key.data);
         }
         content->names += span_has_prefix(record.key, prefix);

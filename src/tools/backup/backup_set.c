@@ -88,7 +88,7 @@ int backup_set_lock(struct backup_set *set, const char *folder, struct err *err)
 {
     *set = (struct backup_set){ .lock = -1 };
     if (mkdir(folder, 0700) != 0 && errno != EEXIST) {
-        return fail(err, "making the folder", folder);
+        return fail(err, "creating the directory", folder);
     }
     char *path = mem_printf("%s/lock", folder);
     set->lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
@@ -96,7 +96,7 @@ int backup_set_lock(struct backup_set *set, const char *folder, struct err *err)
     mem_free(path);
     if (code == 0 && flock(set->lock, LOCK_EX | LOCK_NB) != 0) {
         code = errno == EWOULDBLOCK
-                   ? err_set(err, ERR_BUSY, "another backup into %s is under way", folder)
+                   ? err_set(err, ERR_BUSY, "another backup into %s is in progress", folder)
                    : fail(err, "locking", folder);
     }
     return code ? code : clean(folder, err);
@@ -196,7 +196,7 @@ int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, s
         }
         if (i == 0 || (set->layers[i - 1].err.code == 0 &&
                        set->layers[i - 1].head.id != layer->head.before)) {
-            return err_set(err, ERR_CORRUPT, "%s: what came before %06u.keys is missing",
+            return err_set(err, ERR_CORRUPT, "%s: the backup that %06u.keys depends on is missing",
                            set->folder, layer->number);
         }
     }

@@ -113,7 +113,7 @@ static int read_block(struct stream_reader *reader, uint64_t number, struct err 
         return refuse(reader, number, "is missing", err);
     }
     if (get_u32(block) != hash_crc32c(0, block + 4, got - 4)) {
-        return refuse(reader, number, "has another checksum", err);
+        return refuse(reader, number, "has a wrong checksum", err);
     }
     bool is_last = get_u32(block + 4) & last_bit;
     reader->id = reader->id ? reader->id : get_u64(block + 8);
@@ -121,7 +121,7 @@ static int read_block(struct stream_reader *reader, uint64_t number, struct err 
     if ((get_u32(block + 4) & ~last_bit) != reader->filled || get_u64(block + 8) != reader->id ||
         get_u64(block + 16) != number ||
         is_last != (reader->size <= number * STREAM_BLOCK_BYTES + reader->filled)) {
-        return refuse(reader, number, "belongs elsewhere, or others are missing", err);
+        return refuse(reader, number, "is misplaced, or other blocks are missing", err);
     }
     reader->held = number;
     return 0;
@@ -142,7 +142,7 @@ int stream_open(struct stream_reader *reader, const char *path, uint64_t id, str
                    (rest > STREAM_HEAD_BYTES ? rest - STREAM_HEAD_BYTES : 0);
     reader->block = mem_alloc(WHOLE);
     if (bytes > WHOLE && rest > 0 && rest <= STREAM_HEAD_BYTES) {
-        return refuse(reader, bytes / WHOLE, "is none", err);
+        return refuse(reader, bytes / WHOLE, "is truncated", err);
     }
     return read_block(reader, 0, err);
 }
@@ -174,7 +174,7 @@ int stream_read(struct stream_reader *reader, void *out, size_t size, struct err
             return code;
         }
         if (span.size == 0) {
-            return err_set(err, ERR_CORRUPT, "%s is damaged: it ends too soon", reader->path);
+            return err_set(err, ERR_CORRUPT, "%s is damaged: it is truncated", reader->path);
         }
         memcpy(at, span.data, span.size);
         at += span.size;

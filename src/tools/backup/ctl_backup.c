@@ -154,7 +154,8 @@ static int add_value(struct run *run, struct span key, const struct cairn_meta *
 {
     if (size != meta->size) { /* a kind of record that this client can't read whole */
         char text[100];
-        return local(run, err_set(&run->err, ERR_UNSUPPORTED, "the value of %s did not come whole",
+        return local(run, err_set(&run->err, ERR_UNSUPPORTED,
+                                  "the value of %s was not received completely",
                                   ctl_escape(key.data, key.size, text, sizeof text)));
     }
     run->end.added++;
@@ -326,14 +327,14 @@ static int choose_base(struct run *run)
     }
     int code = backup_set_chain(set, set->count - 1, &first, &run->err);
     if (code != 0) {
-        return ctl_fail(code, "%s; --full begins anew", run->err.text);
+        return ctl_fail(code, "%s; use --full to take a new full backup", run->err.text);
     }
     const struct layer_head *last = &set->layers[set->count - 1].head;
     if (memcmp(last->cluster_id, run->head.cluster_id, sizeof last->cluster_id) != 0) {
-        return ctl_fail(
-            CAIRN_FAILED,
-            "%s holds backups of another cluster (%s); --full goes on there with this one",
-            run->folder, last->cluster_name);
+        return ctl_fail(CAIRN_FAILED,
+                        "%s holds backups of another cluster (%s); use --full to back up this "
+                        "cluster there too",
+                        run->folder, last->cluster_name);
     }
     run->head.is_full = set->count - first >= LAYERS_MAX;
     return 0;
@@ -394,7 +395,7 @@ static int thin_out(struct run *run, uint64_t keep)
     int code = keep ? backup_set_read(&set, run->folder, true, &run->err) : 0;
     code = code || !keep ? code : backup_retain(&set, keep, &run->err);
     backup_set_fini(&set);
-    return code ? ctl_fail(code, "the backup is there, but old ones could not be removed: %s",
+    return code ? ctl_fail(code, "the backup succeeded, but old ones could not be removed: %s",
                            run->err.text)
                 : 0;
 }
@@ -437,9 +438,8 @@ static int fail_run(struct run *run, int status)
         return ctl_fail(status, "%s", run->err.text);
     }
     if (status == CAIRN_CANCELLED && follow_is_over()) {
-        return ctl_fail(status,
-                        "interrupted; the last backup is as it was, and the next run need not "
-                        "fetch again what this one has");
+        return ctl_fail(status, "interrupted; the last backup is unchanged, and the next run "
+                                "reuses what this one fetched");
     }
     if (status == ERR_UNKNOWN_VERB || status == CAIRN_UNSUPPORTED) {
         return ctl_fail(status, "cannot back up: a node runs a version of Cairn without snapshots; "
@@ -503,7 +503,7 @@ int ctl_backup(struct ctl *ctl)
     const char *keep = ctl_option(ctl, "keep");
     if (keep && (!units_parse_number(keep, &run->keep) || run->keep == 0)) {
         free(run);
-        return ctl_usage("--keep: \"%s\" is no number of backups", keep);
+        return ctl_usage("--keep: \"%s\" is not a positive number of backups", keep);
     }
     int exit_code, status = read_cluster(run);
     if (status) {

@@ -79,7 +79,7 @@ static int choose_moment(const struct ctl *ctl, const struct backup_set *set, si
     uint64_t number = 0;
     int64_t until = INT64_MAX;
     if (at && !units_parse_number(at, &number) && !iso_time_parse(at, &until)) {
-        return ctl_usage("--at: \"%s\" is neither a number of --list nor a time such as "
+        return ctl_usage("--at: \"%s\" is neither a backup number (see --list) nor a time such as "
                          "2026-01-31T12:34:56Z",
                          at);
     }
@@ -130,8 +130,8 @@ static int check_target(struct restore *restore)
     }
     return status < 0 ? ctl_fail_last(restore->ctl, status)
            : status == 1
-               ? ctl_fail(CAIRN_EXISTS, "the cluster holds keys already; --merge replaces "
-                                        "those that the backup has, and leaves the others")
+               ? ctl_fail(CAIRN_EXISTS, "the cluster is not empty; use --merge to overwrite the "
+                                        "keys that are in the backup and keep the others")
                : 0;
 }
 
@@ -387,7 +387,8 @@ static int run(struct restore *restore)
     if (exit_code == 0 && !ctl_flag(restore->ctl, "skip-damaged")) {
         exit_code = verify_layers(&restore->set, first, last, NULL);
         if (exit_code != 0 && !follow_is_over()) {
-            fprintf(stderr, "cairn: nothing was restored; --skip-damaged restores what is whole\n");
+            fprintf(stderr,
+                    "cairn: nothing was restored; --skip-damaged restores the intact values\n");
         }
     }
     if (exit_code != 0) {
@@ -414,15 +415,16 @@ static int run(struct restore *restore)
     exit_code = restore_all(restore);
     if (exit_code != 0) {
         fprintf(stderr,
-                "cairn: %llu keys were restored; the same command with --merge does it all\n",
+                "cairn: %llu keys were restored; to finish, repeat the command with --merge\n",
                 (unsigned long long)restore->load.stored);
     }
     if (exit_code == 0 && restore->damaged > 0) {
-        exit_code = ctl_fail(ERR_CORRUPT, "%llu damaged values were left out, all others restored",
-                             (unsigned long long)restore->damaged);
+        exit_code =
+            ctl_fail(ERR_CORRUPT, "%llu damaged values were left out; all others were restored",
+                     (unsigned long long)restore->damaged);
     }
     if (restore->expired > 0) {
-        fprintf(stderr, "cairn: %llu keys have expired since\n",
+        fprintf(stderr, "cairn: %llu keys have expired since the backup and were not restored\n",
                 (unsigned long long)restore->expired);
     }
     load_fini(&restore->load);

@@ -42,13 +42,13 @@ static void report_restored(const Users *present, const Users *merged)
     if (merged->n_users == present->n_users) {
         return;
     }
-    fprintf(stderr, "cairn: restored users, with their tokens and rights: ");
+    fprintf(stderr, "cairn: restored users, with their tokens and grants: ");
     print_names(merged, present->n_users);
     fputc('\n', stderr);
     if (find_user(merged, rights_anonymous)) {
         fprintf(stderr,
-                "cairn: warning: clients without a token %s the rights of user anonymous; "
-                "`cairn user remove anonymous` locks them out\n",
+                "cairn: warning: clients without a token %s the grants of user anonymous; `cairn "
+                "user remove anonymous` locks them out\n",
                 present->n_users > 0 && !find_user(present, rights_anonymous) ? "now get"
                                                                               : "still get");
     } else if (present->n_users == 0) {

@@ -120,9 +120,9 @@ static void print_damage(const char *folder, const json_t *good, const json_t *b
                          bool is_newest_bad)
 {
     print_numbers("good backups", good);
-    print_numbers("damaged, or resting on what is", bad);
+    print_numbers("damaged, or dependent on a damaged one", bad);
     if (is_newest_bad) {
-        printf("take a new one first: cairn backup --full %s\n", folder);
+        printf("take a new backup first: cairn backup --full %s\n", folder);
     }
     printf("no good backup needs these files of %s; delete them:", folder);
     for (size_t i = 0; i < json_array_size(bad); i++) {
@@ -146,7 +146,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
                                  bad, "bytes", (json_int_t)bytes),
                        ctl->output == CTL_JSON);
     } else if (is_whole) {
-        printf("%zu backup%s, %s of values: whole\n", count, count == 1 ? "" : "s",
+        printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
         print_damage(set->folder, good, bad, is_bad[set->count - 1]);

@@ -113,7 +113,7 @@ static int dev_status(struct dev *dev, const struct dev_options *options, struct
         mem_free(pid_path);
     }
     printf("  %-9s http://127.0.0.1:%u/%s\n", "http", dev->port_base + DEV_HTTP_AFTER,
-           dev->nodes > 1 ? " is n1, and so on" : "");
+           dev->nodes > 1 ? " (n1; the other nodes use the following ports)" : "");
     if (dev_mount_is_present(mount) || process_is_running(mount_pid)) {
         print_process("mount", mount, mount_pid);
     }
@@ -138,14 +138,15 @@ static int up_settle(struct dev *dev, const struct dev_options *options, struct 
         return dev_choose_ports(dev, err);
     }
     if (options->nodes && options->nodes != dev->nodes) {
-        return err_set(
-            err, ERR_USAGE,
-            "the cluster in %.150s has %u nodes; `cairn dev destroy` first to make another",
-            dev->dir, dev->nodes);
+        return err_set(err, ERR_USAGE,
+                       "the cluster in %.150s has %u nodes; run `cairn dev destroy` first to "
+                       "create a different one",
+                       dev->dir, dev->nodes);
     }
     if (options->port_base && options->port_base != dev->port_base) {
-        printf("the cluster exists with ports from %u; --port-base is for new ones\n",
-               dev->port_base);
+        printf(
+            "the existing cluster keeps its ports from %u; --port-base applies only to a new one\n",
+            dev->port_base);
     }
     if (options->in_process != dev->in_process || (options->tls && !dev->tls)) {
         bool is_running = false;
@@ -155,14 +156,15 @@ static int up_settle(struct dev *dev, const struct dev_options *options, struct 
             mem_free(path);
         }
         if (is_running && options->tls && !dev->tls) {
-            return err_set(
-                err, ERR_USAGE,
-                "the nodes run without TLS, and can't change all at once; `cairn dev down` first");
+            return err_set(err, ERR_USAGE,
+                           "the nodes are running without TLS and must all restart to enable it; "
+                           "run `cairn dev down` first");
         }
         dev->tls |= options->tls;
         if (is_running && options->in_process) {
-            return err_set(err, ERR_USAGE,
-                           "the nodes run in processes of their own; `cairn dev down` first");
+            return err_set(
+                err, ERR_USAGE,
+                "the nodes are running as separate processes; run `cairn dev down` first");
         }
         if (!is_running) {
             dev->in_process = options->in_process;
@@ -174,9 +176,8 @@ static int up_settle(struct dev *dev, const struct dev_options *options, struct 
         mem_free(path);
         if (is_taken) {
             return err_set(err, ERR_IO,
-                           "port %u is taken by another program, and the addresses of an existing "
-                           "cluster can't move; end that "
-                           "program, or `cairn dev destroy`",
+                           "port %u is taken by another program, and an existing cluster cannot "
+                           "change its ports; stop that program, or run `cairn dev destroy`",
                            dev->port_base + number - 1);
         }
     }
@@ -218,7 +219,7 @@ static int dev_up(struct dev *dev, const struct dev_options *options, struct err
     }
     if (!status) {
         status = dev_status(dev, options, err);
-        printf("go on with:  . %s/env\n", options->dir);
+        printf("to use it, run:  . %s/env\n", options->dir);
     }
     return status;
 }
@@ -246,7 +247,10 @@ static int dev_destroy(struct dev *dev, const struct dev_options *options, struc
     dev_mount_down(dev);
     dev_nodes_stop(dev);
     if (dev_mount_is_present(mount)) {
-        status = err_set(err, ERR_IO, "%.200s is still mounted; nothing more is removed", mount);
+        status = err_set(
+            err, ERR_IO,
+            "%.200s is still mounted, so the rest was not removed; unmount it and try again",
+            mount);
         goto out;
     }
     rmdir(mount); /* never a tree: what lies below is the cluster's */
@@ -300,7 +304,7 @@ static int dev_start(struct dev *dev, const struct dev_options *options, struct 
         status = dev_nodes_start(dev, number, number, err);
     }
     if (!status) {
-        printf("n%u runs\n", number);
+        printf("n%u is running\n", number);
     }
     return status;
 }
@@ -318,7 +322,8 @@ static int dev_kill(struct dev *dev, const struct dev_options *options, struct e
     mem_free(path);
     if (status) {
         return err_set(err, status, "n%u %s", number,
-                       status == ERR_TIMEOUT ? "was killed and still exists" : "does not run");
+                       status == ERR_TIMEOUT ? "was killed but has not exited yet"
+                                             : "is not running");
     }
     printf("n%u was killed\n", number);
     return 0;
@@ -335,7 +340,7 @@ static int node_signal(struct dev *dev, const struct dev_options *options, int s
     }
     char *path = dev_node_pid_path(dev, number);
     if (!process_signal(path, signal_number)) {
-        status = err_set(err, ERR_NOT_FOUND, "n%u does not run", number);
+        status = err_set(err, ERR_NOT_FOUND, "n%u is not running", number);
     } else {
         printf("n%u %s\n", number, done);
     }
@@ -350,7 +355,7 @@ static int dev_pause(struct dev *dev, const struct dev_options *options, struct 
 
 static int dev_resume(struct dev *dev, const struct dev_options *options, struct err *err)
 {
-    return node_signal(dev, options, SIGCONT, "goes on", err);
+    return node_signal(dev, options, SIGCONT, "is resumed", err);
 }
 
 static const struct command {
@@ -359,30 +364,33 @@ static const struct command {
     bool takes_node, makes_folder, locks;
     const char *help;
 } commands[] = {
-    { "up", dev_up, false, true, true,
-      "starts what does not run: [--nodes 3] [--mount] [--pg] [--port-base 7401] [--in-process] "
-      "[--tls]" },
-    { "down", dev_down, false, false, true, "stops everything; the data stays" },
-    { "status", dev_status, false, false, false, "says what runs" },
-    { "destroy", dev_destroy, false, false, true, "stops everything and removes it, the data too" },
-    { "kill", dev_kill, true, false, true, "NODE: kills a node, as a crash would (SIGKILL)" },
-    { "start", dev_start, true, false, true,
-      "NODE: starts a node again and waits until it is ready" },
-    { "pause", dev_pause, true, false, true, "NODE: stops its process for a while (SIGSTOP)" },
-    { "resume", dev_resume, true, false, true, "NODE: lets it go on" },
+    { "up", dev_up, false, true, true, "start whatever is not running yet" },
+    { "down", dev_down, false, false, true, "stop everything and keep the data" },
+    { "status", dev_status, false, false, false, "show what is running" },
+    { "destroy", dev_destroy, false, false, true, "stop everything and delete the data" },
+    { "kill", dev_kill, true, false, true, "NODE: kill a node, as a crash would (SIGKILL)" },
+    { "start", dev_start, true, false, true, "NODE: restart a node and wait until it is ready" },
+    { "pause", dev_pause, true, false, true, "NODE: suspend a node's process (SIGSTOP)" },
+    { "resume", dev_resume, true, false, true, "NODE: resume a paused node" },
 };
 
 static void print_help(void)
 {
-    printf("cairn dev COMMAND [--dir .cairn] …: local clusters for development\n\n");
+    printf("usage: cairn dev COMMAND [--dir DIR] [OPTIONS]\n\n"
+           "Runs a local cluster for development. Its files are in DIR (default: .cairn).\n\n");
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         printf("  %-8s %s\n", commands[i].name, commands[i].help);
     }
-    printf("\n--mount mounts the cluster on DIR/mnt, --pg starts a private PostgreSQL with the "
-           "tables (DIR/pg is its socket's folder).\n"
-           "--tls makes an authority in DIR/tls; everything but HTTP is encrypted then.\n"
-           "`. DIR/env` sets CAIRN_ENDPOINTS, PATH and, with --pg, PGHOST, PGPORT, PGUSER, "
-           "PGDATABASE.\n");
+    printf("\n"
+           "Options of `up`:\n"
+           "  --nodes N         number of nodes (default: 3)\n"
+           "  --mount           mount the cluster on DIR/mnt\n"
+           "  --pg              start a private PostgreSQL with Cairn's tables, socket in DIR/pg\n"
+           "  --port-base PORT  port of the first node (default: 7401)\n"
+           "  --in-process      run all nodes in one process\n"
+           "  --tls             create a CA in DIR/tls and encrypt everything except HTTP\n\n"
+           "`. DIR/env` sets CAIRN_ENDPOINTS and PATH. With --pg it also sets PGHOST, PGPORT,\n"
+           "PGUSER and PGDATABASE.\n");
 }
 
 /* --- The command line */
@@ -477,18 +485,18 @@ static int find_command(const struct dev_options *options, const struct command 
         }
         if (command->takes_node != (options->argument != NULL)) {
             return err_set(err, ERR_USAGE, "dev %s: %s", command->name,
-                           command->takes_node ? "which node? e.g. n1" : "takes no argument");
+                           command->takes_node ? "needs a node name, such as n1"
+                                               : "takes no argument");
         }
         if (!command->makes_folder && (options->nodes || options->port_base || options->mount ||
                                        options->pg || options->in_process || options->tls)) {
-            return err_set(err, ERR_USAGE, "dev %s: of the options it knows --dir only",
-                           command->name);
+            return err_set(err, ERR_USAGE, "dev %s: the only option is --dir", command->name);
         }
         *out = command;
         return 0;
     }
     return err_set(err, ERR_USAGE, "dev: %s%.40s; see cairn dev --help",
-                   options->command ? "no such command: " : "which command?",
+                   options->command ? "no such command: " : "a command is needed",
                    options->command ? options->command : "");
 }
 

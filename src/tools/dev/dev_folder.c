@@ -108,7 +108,7 @@ int dev_state_read(struct dev *dev, struct err *err)
     mem_free(path);
     if (dev->exists && (dev->nodes < 1 || dev->nodes > LIMIT_PROCESS_NODES || dev->port_base < 1 ||
                         dev->port_base > 65535 - LIMIT_PROCESS_NODES)) {
-        return err_set(err, ERR_FORMAT, "%.200s/state is not understood", dev->dir);
+        return err_set(err, ERR_FORMAT, "%.200s/state is malformed", dev->dir);
     }
     return 0;
 }
@@ -121,7 +121,7 @@ static int file_replace(const char *path, const struct buf *text, struct err *er
 
     if (!file || fwrite(text->data, 1, text->size, file) != text->size || fflush(file) != 0 ||
         rename(temporary, path) < 0) {
-        status = err_set(err, ERR_IO, "write %.200s: %s", path, strerror(errno));
+        status = err_set(err, ERR_IO, "cannot write %.200s: %s", path, strerror(errno));
     }
     if (file) {
         fclose(file);
@@ -199,7 +199,7 @@ int dev_env_write(const struct dev *dev, struct err *err)
 int dev_dir_make(const char *path, mode_t mode, struct err *err)
 {
     if (mkdir(path, mode) < 0 && errno != EEXIST) {
-        return err_set(err, ERR_IO, "make %.200s: %s", path, strerror(errno));
+        return err_set(err, ERR_IO, "cannot create %.200s: %s", path, strerror(errno));
     }
     return 0;
 }
@@ -230,7 +230,7 @@ int dev_open(struct dev *dev, const char *dir, bool make, struct err *err)
         return status;
     }
     if (!realpath(dir, path)) {
-        return err_set(err, ERR_NOT_FOUND, "%.200s: %s; `cairn dev up` makes a cluster", dir,
+        return err_set(err, ERR_NOT_FOUND, "%.200s: %s; `cairn dev up` creates a cluster", dir,
                        strerror(errno));
     }
     dev->dir = mem_strdup(path);
@@ -244,7 +244,7 @@ int dev_open(struct dev *dev, const char *dir, bool make, struct err *err)
     status = dev_state_read(dev, err);
     if (!status && !make && !dev->exists) {
         status = err_set(err, ERR_NOT_FOUND,
-                         "there is no cluster in %.200s; `cairn dev up` makes one", dev->dir);
+                         "there is no cluster in %.200s; `cairn dev up` creates one", dev->dir);
     }
     return status;
 }
@@ -256,7 +256,7 @@ int dev_take_lock(struct dev *dev, struct err *err)
 
     dev->lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
     if (dev->lock < 0 || flock(dev->lock, LOCK_EX) < 0) {
-        status = err_set(err, ERR_IO, "lock %.200s: %s", path, strerror(errno));
+        status = err_set(err, ERR_IO, "cannot lock %.200s: %s", path, strerror(errno));
     }
     mem_free(path);
     return status;
@@ -317,5 +317,7 @@ int dev_choose_ports(struct dev *dev, struct err *err)
             return 0;
         }
     }
-    return err_set(err, ERR_IO, "no %u free ports in a row from %u on", dev->nodes, wanted);
+    return err_set(err, ERR_IO,
+                   "cannot find %u consecutive free ports from %u; choose others with --port-base",
+                   dev->nodes, wanted);
 }

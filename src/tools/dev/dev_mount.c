@@ -65,7 +65,8 @@ static void unmount(const struct dev *dev, const char *path)
     if (geteuid() == 0) {
         if (umount2(path, 0) < 0) {
             fprintf(stderr,
-                    "%s is in use; it is taken out of sight now and ends with its last user\n",
+                    "%s is in use; it is detached now, and unmounted when the last process stops "
+                    "using it\n",
                     path);
             umount2(path, MNT_DETACH);
         }
@@ -86,7 +87,7 @@ static int mount_wait(const char *path, const char *pid_path, const char *log_pa
     while (!dev_mount_is_present(path)) {
         if (!process_is_running(pid_path)) {
             dev_print_log_end(log_path);
-            return err_set(err, ERR_FAILED, "cairn-fuse ended; see %.200s", log_path);
+            return err_set(err, ERR_FAILED, "cairn-fuse exited; see %.200s", log_path);
         }
         if (process_now_ms() > deadline) {
             return err_set(err, ERR_TIMEOUT, "%.200s was not mounted in time", path);

@@ -25,7 +25,7 @@ static char *node_http(const struct dev *dev, unsigned number)
 
     for (unsigned port = first; port < first + (dev->in_process ? dev->nodes : 1); port++) {
         if (port > 65535 || !dev_port_is_free(port)) {
-            printf("port %u is taken: n%u has no HTTP\n", port, port - first + number);
+            printf("port %u is taken: n%u runs without HTTP\n", port, port - first + number);
             return NULL;
         }
     }
@@ -191,7 +191,8 @@ static int wait_ready(const struct dev *dev, int fd, const char *const *pid_path
         without = status == ERR_TIMEOUT && missing ? count_without_majority(dev, numbers[0]) : 0;
     } while (status == ERR_TIMEOUT && without == 0 && process_now_ms() < deadline);
     if (without > 0) {
-        printf("%lld partitions have none: they are served when more nodes run\n", without);
+        printf("%lld partitions have no majority: they are unavailable until more nodes run\n",
+               without);
         status = 0;
     }
     mem_free(missing);
@@ -275,7 +276,7 @@ void dev_nodes_stop(const struct dev *dev)
     for (unsigned number = 1; number <= dev_process_count(dev); number++) {
         char *path = dev_node_pid_path(dev, number);
         if (!process_wait_end(path, DEV_STOP_MS)) {
-            fprintf(stderr, "n%u does not stop; it is killed (its log is durable)\n", number);
+            fprintf(stderr, "n%u did not stop in time; killing it (its log is durable)\n", number);
             process_signal(path, SIGKILL);
             process_wait_end(path, 5000);
         }

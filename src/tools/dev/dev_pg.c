@@ -90,7 +90,7 @@ static int make_dirs(const char *path, struct err *err)
         if (ends == '/' || ends == '\0') {
             *at = '\0';
             if (mkdir(copy, 0755) < 0 && errno != EEXIST) {
-                status = err_set(err, ERR_IO, "make %.200s: %s", copy, strerror(errno));
+                status = err_set(err, ERR_IO, "cannot create %.200s: %s", copy, strerror(errno));
             }
             *at = ends;
         }
@@ -119,7 +119,8 @@ static int copy_file(const char *from, const char *to, mode_t mode, struct err *
     }
     /* By rename: a running server keeps the file that it has mapped. */
     if (in < 0 || out < 0 || size < 0 || fchmod(out, mode) < 0 || rename(temporary, to) < 0) {
-        status = err_set(err, ERR_IO, "copy %.100s to %.100s: %s", from, to, strerror(errno));
+        status =
+            err_set(err, ERR_IO, "cannot copy %.100s to %.100s: %s", from, to, strerror(errno));
     }
     if (in >= 0) {
         close(in);
@@ -155,7 +156,7 @@ static int link_entries(const char *from, const char *to, const char *except, st
         char *source = mem_printf("%s/%s", from, entry->d_name);
         char *target = mem_printf("%s/%s", to, entry->d_name);
         if (symlink(source, target) < 0 && errno != EEXIST) {
-            status = err_set(err, ERR_IO, "link %.200s: %s", target, strerror(errno));
+            status = err_set(err, ERR_IO, "cannot link %.200s: %s", target, strerror(errno));
         }
         mem_free(source);
         mem_free(target);
@@ -202,13 +203,13 @@ static int give_to_user(const char *path, struct err *err)
     struct passwd *entry = user ? getpwnam(user) : NULL;
 
     if (user && !entry) {
-        return err_set(
-            err, ERR_NOT_FOUND,
-            "there is no user %s, as whom the server would run; is postgresql-%s installed?", user,
-            PG_VERSION_TEXT);
+        return err_set(err, ERR_NOT_FOUND,
+                       "there is no user %s to run PostgreSQL as; is postgresql-%s installed?",
+                       user, PG_VERSION_TEXT);
     }
     if (entry && chown(path, entry->pw_uid, entry->pw_gid) < 0) {
-        return err_set(err, ERR_IO, "give %.200s to %s: %s", path, user, strerror(errno));
+        return err_set(err, ERR_IO, "cannot change the owner of %.200s to %s: %s", path, user,
+                       strerror(errno));
     }
     return 0;
 }
@@ -230,7 +231,7 @@ static int make_temp(struct dev_pg *pg, struct err *err)
     if (!pg->temp) {
         char made[] = "/tmp/cairn-dev-XXXXXX";
         if (!mkdtemp(made)) {
-            status = err_set(err, ERR_IO, "make %s: %s", made, strerror(errno));
+            status = err_set(err, ERR_IO, "cannot create %s: %s", made, strerror(errno));
             goto out;
         }
         pg->temp = mem_strdup(made);
@@ -238,7 +239,7 @@ static int make_temp(struct dev_pg *pg, struct err *err)
     }
     unlink(link);
     if (!status && symlink(pg->temp, link) < 0) {
-        status = err_set(err, ERR_IO, "link %.200s: %s", link, strerror(errno));
+        status = err_set(err, ERR_IO, "cannot link %.200s: %s", link, strerror(errno));
     }
 out:
     mem_free(link);
@@ -263,9 +264,9 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
     if (!pg->extension) { /* the links lead to it */
         return access(PG_SYSTEM "/" PG_LIB "/cairn_fdw.so", R_OK) == 0
                    ? 0
-                   : err_set(
-                         err, ERR_NOT_FOUND,
-                         "cairn_fdw.so is neither beside this program nor installed: make pgext");
+                   : err_set(err, ERR_NOT_FOUND,
+                             "cairn_fdw.so is neither beside this program nor installed: run `make "
+                             "pgext`");
     }
     for (size_t i = 0; !status && i < sizeof files / sizeof files[0]; i++) {
         char *from = mem_printf("%s/%s", pg->extension, files[i].name);
@@ -362,7 +363,7 @@ static int make_data(const struct dev_pg *pg, const char *root, struct err *err)
     }
     dev_remove_tree(data); /* of an initdb that was interrupted */
     if (mkdir(data, 0700) < 0) {
-        status = err_set(err, ERR_IO, "make %.200s: %s", data, strerror(errno));
+        status = err_set(err, ERR_IO, "cannot create %.200s: %s", data, strerror(errno));
         goto out;
     }
     status = give_to_user(data, err);
@@ -433,7 +434,7 @@ static int wait_for_server(const struct dev_pg *pg, struct err *err)
     while (!status && pq.PQping(url) != PQPING_OK) {
         if (!server_is_running(pg)) {
             status =
-                err_set(err, ERR_FAILED, "PostgreSQL ended; see %.200s/log/postgres.log", pg->dir);
+                err_set(err, ERR_FAILED, "PostgreSQL exited; see %.200s/log/postgres.log", pg->dir);
         } else if (process_now_ms() > deadline) {
             status = err_set(err, ERR_TIMEOUT,
                              "PostgreSQL does not answer; see %.200s/log/postgres.log", pg->dir);

@@ -317,7 +317,7 @@ static int process_fork(const struct process_spec *spec, bool is_background, pid
         if (is_background) {
             unlink(spec->pid_path);
         }
-        return err_set(err, ERR_IO, "start %.100s: %.120s", spec->argv[0], text);
+        return err_set(err, ERR_IO, "cannot start %.100s: %.120s", spec->argv[0], text);
     }
     *out = pid;
     return 0;
@@ -403,7 +403,7 @@ int process_notify_wait(int fd, const char *const *pid_paths, unsigned count, bo
         struct pollfd wait = { .fd = fd, .events = POLLIN };
         for (unsigned i = 0; i < count; i++) {
             if (!is_ready[i] && !process_is_running(pid_paths[i])) {
-                return err_set(err, ERR_FAILED, "%s: the process ended", pid_paths[i]);
+                return err_set(err, ERR_FAILED, "%s: the process exited", pid_paths[i]);
             }
             waiting += !is_ready[i];
         }
@@ -411,7 +411,7 @@ int process_notify_wait(int fd, const char *const *pid_paths, unsigned count, bo
             return 0;
         }
         if (process_now_ms() > deadline_ms) {
-            return err_set(err, ERR_TIMEOUT, "%u of %u are not ready", waiting, count);
+            return err_set(err, ERR_TIMEOUT, "%u of %u processes are not ready", waiting, count);
         }
         if (poll(&wait, 1, 100) > 0) {
             pid_t sender = notify_take(fd);

@@ -68,7 +68,7 @@ static int take_quoted(struct csv *csv, struct err *err)
     for (;;) {
         int byte = take(csv);
         if (byte == at_end) {
-            return err_set(err, ERR_USAGE, "line %llu: a quote is opened there and never closed",
+            return err_set(err, ERR_USAGE, "line %llu: a quote is opened and never closed",
                            (unsigned long long)csv->line);
         }
         if (byte == '"' && peek(csv) != '"') {
@@ -124,8 +124,8 @@ static int take_row(struct csv *csv, struct err *err)
             was_quoted = false;
         } else if (was_quoted && byte != ' ') {
             return err_set(err, ERR_USAGE,
-                           "line %llu: something stands behind a closing quote; quotes within a "
-                           "cell are doubled",
+                           "line %llu: text follows a closing quote; write a quote inside a cell "
+                           "as two quotes",
                            (unsigned long long)csv->next);
         } else if (byte == '"' && !was_quoted && take_back_spaces(csv)) {
             int code = take_quoted(csv, err);

@@ -66,7 +66,7 @@ static int write_note(const struct export *export)
     FILE *file = fopen(export->note, "we");
     bool is_written = file && fprintf(file, "%s\n%s", format_name(export), export->prefix) > 0;
     bool is_closed = file && fclose(file) == 0;
-    return is_written && is_closed ? 0 : fail_file(export, "writing the note beside");
+    return is_written && is_closed ? 0 : fail_file(export, "writing the resume information for");
 }
 
 /* Whether the part was begun by the same command: else the file would pass for whole, and hold other keys. 0 or an exit code. */
@@ -86,8 +86,8 @@ static int check_note(const struct export *export)
     if (strcmp(text, format_name(export)) == 0 && strcmp(prefix, export->prefix) == 0) {
         return 0;
     }
-    return ctl_usage("%s was begun as %s with the prefix \"%s\"; --resume needs the same, and "
-                     "without it the export begins anew",
+    return ctl_usage("%s was started as %s with the prefix \"%s\"; use the same with --resume, or "
+                     "omit --resume to start again",
                      export->part, text, ctl_escape(prefix, strlen(prefix), shown, sizeof shown));
 }
 
@@ -116,12 +116,12 @@ static int find_last(struct export *export)
     if (export->rows == 0) {
         good = 0;
     } else if (!span_has_prefix(buf_span(&export->last), span_of_string(export->prefix))) {
-        return ctl_usage("%s has keys of another prefix; without --resume the export begins anew",
+        return ctl_usage("%s has keys of another prefix; omit --resume to start again",
                          export->part);
     }
     if (ftruncate(fileno(export->file), (off_t)good) != 0 ||
         fseeko(export->file, (off_t)good, SEEK_SET) != 0) {
-        return fail_file(export, "cutting");
+        return fail_file(export, "truncating");
     }
     return 0;
 }
@@ -148,7 +148,7 @@ static int open_file(struct export *export)
     export->file = fopen(export->part, is_resumed ? "r+" : "w");
     if (!export->file) {
         return is_resumed && errno == ENOENT
-                   ? ctl_fail(CAIRN_NOT_FOUND, "there is no %s to go on with", export->part)
+                   ? ctl_fail(CAIRN_NOT_FOUND, "cannot resume: %s does not exist", export->part)
                    : fail_file(export, "opening");
     }
     if (!is_resumed) {
@@ -269,7 +269,7 @@ static int run(struct export *export)
     while (status == CAIRN_SNAPSHOT_LOST && exit_code == 0) {
         if (is_begun) {
             progress_end(&export->progress);
-            fprintf(stderr, "cairn: what follows the first %llu keys is of a later moment\n",
+            fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
                     (unsigned long long)export->rows);
         }
         status = write_rows(export, &exit_code);
@@ -285,7 +285,7 @@ static int run(struct export *export)
         (fsync(fileno(export->file)) != 0 || rename(export->part, export->place) != 0)) {
         exit_code = fail_file(export, "finishing");
     } else if (export->part && exit_code != 0) {
-        fprintf(stderr, "cairn: %s has %llu keys; with --resume the same command goes on there\n",
+        fprintf(stderr, "cairn: %s has %llu keys; to continue, repeat the command with --resume\n",
                 export->part, (unsigned long long)export->rows);
     }
     return exit_code;

@@ -59,7 +59,7 @@ static int store(struct import *import, const struct table_row *row)
     size_t prefix_size = strlen(import->prefix);
     char key[CAIRN_KEY_BYTES_MAX];
     if (prefix_size + row->put.key_size > sizeof key) {
-        return ctl_fail(CAIRN_KEY_TOO_LONG, "line %llu: with the prefix %s",
+        return ctl_fail(CAIRN_KEY_TOO_LONG, "line %llu: with the prefix, %s",
                         (unsigned long long)import->reader.line,
                         cairn_error(CAIRN_KEY_TOO_LONG)->text);
     }
@@ -138,7 +138,8 @@ static int run(struct import *import, FILE *file, enum table_format format)
     } else if (exit_code && !import->is_check && import->rows == 0) {
         fprintf(stderr, "cairn: nothing was stored\n");
     } else if (exit_code && !import->is_check && import->open_line > 1) {
-        fprintf(stderr, "cairn: all before line %llu is stored; --from-line %llu goes on there\n",
+        fprintf(stderr,
+                "cairn: all rows before line %llu are stored; continue with --from-line %llu\n",
                 (unsigned long long)import->open_line, (unsigned long long)import->open_line);
     }
     return exit_code;

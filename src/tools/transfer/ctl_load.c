@@ -27,7 +27,7 @@ static uint64_t draw_number(void)
 {
     uint64_t number;
     if (getrandom(&number, sizeof number, 0) != sizeof number) {
-        exit(ctl_fail(CAIRN_FAILED, "no random numbers: %s", strerror(errno)));
+        exit(ctl_fail(CAIRN_FAILED, "cannot get random numbers: %s", strerror(errno)));
     }
     return number;
 }

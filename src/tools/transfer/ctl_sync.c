@@ -56,7 +56,7 @@ static void run_command(struct syncing *syncing)
     int status = follow_run(syncing->command, variables, "", 0);
     mem_free(directory);
     if (status != 0 && !follow_is_over()) {
-        fprintf(stderr, "cairn: the command ended with status %d\n", status);
+        fprintf(stderr, "cairn: the command exited with status %d\n", status);
     }
 }
 
@@ -76,7 +76,7 @@ static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *w
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watch);
     if (silence_ms > SILENCE_MS && !syncing->is_silent) {
-        fprintf(stderr, "cairn: the cluster is out of reach; %s stays as it is until it is back\n",
+        fprintf(stderr, "cairn: the cluster is unreachable; %s is not updated until it is back\n",
                 syncing->directory);
         syncing->is_silent = true;
     } else if (silence_ms < SILENCE_MS / 2 && syncing->is_silent) {
@@ -95,8 +95,10 @@ static void look_at_rights(struct syncing *syncing)
     if (users_read(syncing->ctl->cairn, true, &list, &version) == 0 &&
         rights_unpack(buf_span(&list), version, &rights, &ignored) == 0 && rights->count > 0 &&
         !rights_allow(&rights->users[0], RIGHTS_READ, span_of_string(syncing->prefix))) {
-        fprintf(stderr, "cairn: %s may not read all keys below \"%s\": %s lacks the others\n",
-                rights->users[0].name, syncing->prefix, syncing->directory);
+        fprintf(
+            stderr,
+            "cairn: %s may not read all keys below \"%s\": %s contains only the readable ones\n",
+            rights->users[0].name, syncing->prefix, syncing->directory);
         syncing->is_partial = true;
     }
     rights_free(rights);
@@ -179,7 +181,7 @@ static bool run_once(struct syncing *syncing)
     }
     if (status != CAIRN_TOO_OLD) {
         if (!is_folder && !syncing->is_silent) {
-            fprintf(stderr, "cairn: %s; tries again\n", cairn_last_error(syncing->ctl->cairn));
+            fprintf(stderr, "cairn: %s; retrying\n", cairn_last_error(syncing->ctl->cairn));
             syncing->is_silent = true;
         }
         wait_a_little();

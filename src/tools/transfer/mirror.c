@@ -95,7 +95,8 @@ static int fail(const char *path, const char *what)
 static int leave(const char *path)
 {
     char text[300];
-    fprintf(stderr, "cairn: %s is not from here and stays; --take-over replaces it\n",
+    fprintf(stderr,
+            "cairn: %s was not created by sync and is left unchanged; --take-over replaces it\n",
             ctl_escape(path, strlen(path), text, sizeof text));
     return 0;
 }
@@ -325,7 +326,7 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
         return leave(path);
     }
     if (!own(mirror, path, KIND_FILE)) {
-        return fail(path, "noting it");
+        return fail(path, "recording it in the journal");
     }
     if (is_equal && (is_link(change) || (found.st_mode & 0777) == mode_of(&change->meta))) {
         return 0;
@@ -349,7 +350,7 @@ static int put_folder(struct mirror *mirror, struct mapping_path *path)
     }
     /* What leads to something in it leads to it. */
     if (enter(mirror, path->text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "making its folder");
+        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "creating its directory");
     }
     close(spot.folder);
     *slash = '\0';
@@ -388,7 +389,8 @@ static bool can_be_here(const struct mapping_path *path, const struct cairn_chan
     }
     bool is_inside = read_target(change, target) && stays_inside(path->text, target);
     if (!is_inside) {
-        fprintf(stderr, "cairn: %s is a link that leads out of the folder, and left out\n",
+        fprintf(stderr,
+                "cairn: %s is skipped: it is a symbolic link that points outside the directory\n",
                 ctl_escape(path->text, path->size, text, sizeof text));
     }
     return is_inside;
@@ -413,7 +415,7 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
         return mirror_delete(mirror, change->key, change->key_size);
     }
     if (enter(mirror, path.text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "making its folder");
+        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
     }
     int status = put_file(mirror, path.text, &spot, change);
     close(spot.folder);
@@ -487,7 +489,7 @@ int mirror_end(struct mirror *mirror)
     json_t *value;
     int status = 0;
     if (!paths) {
-        return fail(".", "looking for what is left over");
+        return fail(".", "looking for obsolete files");
     }
     json_object_foreach(mirror->owned, path, value)
     {
@@ -593,7 +595,7 @@ struct mirror *mirror_open(const char *directory, const char *prefix, bool takes
     }
     if (mirror->root < 0 || open_journal(mirror) != 0) {
         snprintf(error_text, 256, "%s: %s", directory,
-                 errno == EWOULDBLOCK ? "another sync works there" : strerror(errno));
+                 errno == EWOULDBLOCK ? "another sync is using this directory" : strerror(errno));
         mirror_close(mirror);
         return NULL;
     }

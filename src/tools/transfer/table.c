@@ -137,10 +137,9 @@ static int refuse(const struct table_reader *reader, struct err *err, const char
 static int refuse_head(struct table_reader *reader, uint64_t line, struct err *err)
 {
     reader->line = line;
-    return refuse(
-        reader, err,
-        "the first row must name the columns, among them \"key\" and \"value\"; --key and "
-        "--value say what they are called");
+    return refuse(reader, err,
+                  "the first row must name the columns, among them \"key\" and \"value\"; use "
+                  "--key and --value if they have other names");
 }
 
 static bool is_named(struct span cell, const char *name)
@@ -229,8 +228,8 @@ static int take_names(struct table_reader *reader, struct err *err)
             return strange.size == 0 || is_chosen
                        ? 1
                        : err_set(err, ERR_USAGE,
-                                 "line %llu: there is no place for a column \"%.*s\"; --key and "
-                                 "--value choose columns, and leave out the others",
+                                 "line %llu: unknown column \"%.*s\"; use --key and --value to "
+                                 "choose columns and ignore the others",
                                  (unsigned long long)reader->line,
                                  (int)(strange.size < 60 ? strange.size : 60),
                                  (const char *)strange.data);
@@ -256,10 +255,9 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
     }
     reader->format = format;
     if (format == TABLE_JSONL && input_begins_with(&reader->input, '[')) {
-        return err_set(
-            err, ERR_USAGE,
-            "the file is one JSON array; `cairn mput --format json` takes it, or `jq -c .[]` "
-            "makes lines of it");
+        return err_set(err, ERR_USAGE,
+                       "the file is one JSON array; load it with `cairn mput --format json`, or "
+                       "convert it to lines with `jq -c .[]`");
     }
     if (format == TABLE_JSONL) {
         return 0;
@@ -322,10 +320,9 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
         const char *name = i < reader->name_count ? reader->names[i] : NULL;
         if (i >= reader->name_count && cell.size > 0) {
             json_decref(row);
-            return refuse(
-                reader, err,
-                "it has more cells than the first row; a cell with a separator in it must "
-                "stand in quotes");
+            return refuse(reader, err,
+                          "the row has more cells than the header; put quotes around a cell that "
+                          "contains the separator");
         }
         if (name && (cell.size > 0 || strcmp(name, "value") == 0)) {
             json_t *text = json_stringn((const char *)cell.data, cell.size);
@@ -383,8 +380,8 @@ static bool take_time(const json_t *row, const char *name, uint64_t *out, struct
         return true;
     }
     char *text = json_dumps(value, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
-    err_set(err, ERR_USAGE, "%s is no time such as 2026-01-31T12:34:56Z: %.*s", name, SHOWN_BYTES,
-            text ? text : "");
+    err_set(err, ERR_USAGE, "%s is not a time such as 2026-01-31T12:34:56Z: %.*s", name,
+            SHOWN_BYTES, text ? text : "");
     free(text);
     return false;
 }
@@ -415,14 +412,14 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
                 (gid ? CAIRN_ATTR_GID : 0) | (find_field(row, mtime) ? CAIRN_ATTR_MTIME : 0) |
                 (find_field(row, "expires_at") ? CAIRN_ATTR_EXPIRES : 0);
     if (mode && (!take_number(mode, 8, &out->mode) || out->mode > 07777)) {
-        return err_set(err, ERR_USAGE, "mode is no octal number such as 0644");
+        return err_set(err, ERR_USAGE, "mode is not an octal number such as 0644");
     }
     if (type && !take_type(type, &out->mode)) {
-        return err_set(err, ERR_USAGE, "its type is not known; a file needs none");
+        return err_set(err, ERR_USAGE, "unknown type; omit it for a regular file");
     }
     out->mask |= type ? CAIRN_ATTR_MODE : 0;
     if ((uid && !take_number(uid, 10, &out->uid)) || (gid && !take_number(gid, 10, &out->gid))) {
-        return err_set(err, ERR_USAGE, "uid or gid is no number");
+        return err_set(err, ERR_USAGE, "uid or gid is not a number");
     }
     if (!take_time(row, mtime, &out->mtime_us, err) ||
         !take_time(row, "expires_at", &out->expires_at_us, err)) {
@@ -435,8 +432,9 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
     out->mask |= is_directory ? CAIRN_ATTR_FLAGS : 0;
     out->flags = is_directory ? CAIRN_FLAG_DIRECTORY : 0;
     *xattrs = (json_t *)(uintptr_t)find_field(row, "xattrs");
-    return *xattrs && !json_is_object(*xattrs) ? err_set(err, ERR_USAGE, "xattrs is no JSON object")
-                                               : 0;
+    return *xattrs && !json_is_object(*xattrs)
+               ? err_set(err, ERR_USAGE, "xattrs is not a JSON object")
+               : 0;
 }
 
 void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
@@ -456,7 +454,7 @@ void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
         }
         *told = *told ? *told : json_object();
         json_object_set_new(*told, name, json_true());
-        fprintf(stderr, "cairn: line %llu: there is no place for \"%.60s\": it is left out\n",
+        fprintf(stderr, "cairn: line %llu: unknown field \"%.60s\" is ignored\n",
                 (unsigned long long)line, name);
     }
 }
@@ -479,12 +477,12 @@ static int refuse_field(const struct table_reader *reader, const json_t *object,
     snprintf(encoded, sizeof encoded, "%s_b64", name);
     if (field && !json_is_string(field)) {
         snprintf(text, sizeof text,
-                 "its %s is JSON, not a text in quotes; `jq -c '.%s |= tostring'` makes it one",
-                 name, name);
+                 "the %s is not a JSON string; convert it with `jq -c '.%s |= tostring'`", name,
+                 name);
     } else if (!field && find_field(object, encoded)) {
-        snprintf(text, sizeof text, "%s is empty or no base64", encoded);
+        snprintf(text, sizeof text, "%s is empty or not valid base64", encoded);
     } else {
-        snprintf(text, sizeof text, "it has no %s", name);
+        snprintf(text, sizeof text, "the row has no %s", name);
     }
     return refuse(reader, err, text);
 }
@@ -509,7 +507,7 @@ static int take_row(struct table_reader *reader, const json_t *object, struct ta
     int code = table_take_attributes(object, &put->attributes, &row->xattrs, &wrong);
     json_incref(row->xattrs);
     if (code == 0 && !take_link(object, &row->link)) {
-        return refuse(reader, err, "link is not one that export writes: 16 hexadecimal digits");
+        return refuse(reader, err, "link must be 16 hexadecimal digits, as export writes it");
     }
     return code ? refuse(reader, err, wrong.text) : 1;
 }

@@ -45,7 +45,7 @@ static json_t *to_json(const uint8_t *list, size_t size)
             ctl_json_bytes(text, "value", value, value_size);
         }
         if (json_object_set_new(out, name, text) != 0) {
-            fprintf(stderr, "cairn: an extended attribute whose name is no text is left out\n");
+            fprintf(stderr, "cairn: skipped an extended attribute whose name is not valid UTF-8\n");
         }
     }
     free(names);
