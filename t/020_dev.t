@@ -32,7 +32,7 @@ END {
 
 my ($exit, $out, $err) = dev('status');
 is($exit, 3, 'no folder, no status');
-like($err, qr/`cairn dev up` makes/, 'and it says what to do');
+like($err, qr/`cairn dev up` creates/, 'and it says what to do');
 
 ($exit, $out, $err) = dev('up', '--port-base', $base);
 is($exit, 0, 'a cluster of three starts') or diag($out, $err);
@@ -77,7 +77,7 @@ dev('kill', $_) for 1 .. 3;
 my $began = time;
 ($exit, $out) = dev('start', 'n2');
 is($exit, 0, 'the first of three nodes starts');
-like($out, qr/without n1, n3.*\d+ partitions have none.*n2 runs/s, 'and it says what is missing');
+like($out, qr/without n1, n3.*\d+ partitions have no majority.*n2 is running/s, 'and it says what is missing');
 cmp_ok(time - $began, '<', 30, 'soon');
 is((dev('start', $_))[0], 0, "n$_ starts") for 1, 3;
 

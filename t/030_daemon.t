@@ -91,7 +91,7 @@ isnt($exit, 0, 'a node does not wait for itself to let it in');
 like($err, qr/names only this node itself/, 'and says so');
 ($exit, $out, $err) = run_command([ $cairnd, '--help' ]);
 is($exit, 0, '--help');
-like($out, qr/--election-timeout-ms MS.*\n.*CAIRN_ELECTION_TIMEOUT_MS; default 600/, 'names options, variables, defaults');
+like($out, qr/--election-timeout-ms MS +\[CAIRN_ELECTION_TIMEOUT_MS; default 600ms\]\n +How long/, 'names options, variables, defaults');
 open my $file, '>', "$temp/conf" or die;
 print $file "cluster-name = file\nreplicas = 5 # of some\n";
 close $file;

@@ -87,7 +87,7 @@ unlike(slurp("$temp/n1.log"), qr/ignored/, 'the others have no reason to');
 stop(@pids);
 
 for my $case (
-    [ qr/n2 of the cluster 'cairn' of 3 nodes: .*--standalone can't/, '--standalone', '--data', "$temp/n2" ],
+    [ qr/n2 of the cluster 'cairn' of 3 nodes; .*cannot run with --standalone/, '--standalone', '--data', "$temp/n2" ],
     [ qr/belongs to n2 of the cluster 'cairn', not to n1/, '--name', 'n1', '--data', "$temp/n2", '--bootstrap', $bootstrap ],
   )
 {

@@ -21,7 +21,7 @@ is((txn("if a absent\nput a 1\nput b two words\nput\tc d\t\n"))[0], 0, 'a transa
 is_deeply([ map { value($_) } 'a', 'b', 'c d' ], [ 1, 'two words', '' ], 'all are written');
 my ($exit, $out, $err) = txn("if a absent\nput a 2\nput e 5\nelse a\nelse b\nelse none\n");
 is_deeply([ $exit, $out ], [ 4, "a\t1\nb\ttwo words\n" ], 'a condition fails, and others are read');
-like($err, qr/exists already: a /, 'it says which');
+like($err, qr/already exists: a /, 'it says which');
 is_deeply([ value('a'), value('e') ], [ 1, undef ], 'nothing is written');
 like((txn("if a value 2\nput e 5\n"))[2], qr/another value: a /, 'the error names what differs');
 is((txn("if a value 1\nif e absent\ndelete a\nput e 5\n"))[0], 0, 'values are compared');

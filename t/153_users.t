@@ -80,7 +80,7 @@ subtest 'the command line' => sub {
         is(exit_of('alice', @node, 'get', 'users/bob/1'), 1, 'her own');
     }
     my ($exit, undef, $err) = as('alice', 'get', 'users/bob/1');
-    like($err, qr{no right to do this: users/bob/1 \(ERR_DENIED\)}, 'it says what is missing');
+    like($err, qr{permission denied: users/bob/1 \(ERR_DENIED\)}, 'it says what is missing');
     is(exit_of('alice', 'put', 'users/alice/2', 'x'), 0, 'she writes there');
     is(exit_of('alice', 'put', 'public/1', 'x'), 1, 'not where she reads');
     is(exit_of('alice', 'del', 'public/1'), 1, 'nor deletes');
@@ -99,8 +99,8 @@ subtest 'the command line' => sub {
     is($txn->("put users/alice/5 x\nput users/bob/5 x\n"), 1, 'a write outside');
     is(exit_of('root', 'get', 'users/alice/5'), 3, 'writes nothing');
     like(($cluster->cairn('--token-file', "$folder/alice", 'txn', { input => "put users/alice/5 x\nput users/bob/5 x\n" }))[2],
-        qr{no right to do this: users/bob/5 \(ERR_DENIED\)}, 'and says which it was');
-    like((as('alice', 'scan', 'users/bob/'))[2], qr{no right to do this: users/bob/ \(ERR_DENIED\)}, 'as a scan does');
+        qr{permission denied: users/bob/5 \(ERR_DENIED\)}, 'and says which it was');
+    like((as('alice', 'scan', 'users/bob/'))[2], qr{permission denied: users/bob/ \(ERR_DENIED\)}, 'as a scan does');
     my $large = 'x' x 3_000_000; # twice: more than goes in one frame
     is($txn->("put\tusers/alice/5\t$large\nput\tusers/bob/5\t$large\n"), 1, 'nor does a large one');
     is(exit_of('root', 'get', 'users/bob/5'), 3, 'in pieces');

@@ -108,7 +108,7 @@ becomes($m, \%expected, 'and the last one stays');
 # --- An outage, and a process that dies
 
 $cluster->kill9($_) for $cluster->nodes;
-wait_until('it says so', sub { (slurp("$folder/err") // '') =~ /out of reach/ });
+wait_until('it says so', sub { (slurp("$folder/err") // '') =~ /cluster is unreachable/ });
 is_deeply(tree($m), \%expected, 'without the cluster the last state stays');
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;

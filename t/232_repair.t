@@ -95,7 +95,7 @@ $cluster->start(3);
 $cluster->wait_settled;
 my ($lost, undef, $why) = $cluster->cairn('mget', '--snapshot', $led);
 is($lost, 5, 'the snapshot is lost, not the data');
-like($why, qr/the snapshot is gone/, 'and that is said');
+like($why, qr/a node lost its part of it/, 'and that is said');
 wait_until('the next snapshot to have it', sub { ($cluster->cairn('mget', '--snapshot', $led))[1] eq "$led\t$seen\n" });
 
 # --- All of it

@@ -58,7 +58,7 @@ cairn('put', 'k/1', 'of later');
     flock $lock, 2 or die;
     my ($exit, undef, $err) = cairn('backup', $backups);
     is($exit, 5, 'a second one at the same time is refused');
-    like($err, qr/under way.*ERR_BUSY/, 'which it says');
+    like($err, qr/in progress.*ERR_BUSY/, 'which it says');
 }
 my $deaths = 0;
 for my $after (1 .. 20) {

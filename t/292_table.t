@@ -77,8 +77,8 @@ refuses("key,value,Value\na,1,2\n", qr/two columns are named "value"/, 'a column
 like((import_text(''))[2], qr/warning: .*no rows/, 'an empty file gets a warning');
 refuses("\x1f\x8b\x08\0\xe9", qr/compressed.*zcat/, 'what gzip has packed');
 refuses("PK\3\4\xe9", qr/workbook.*as CSV/, 'a workbook');
-refuses(qq({"key":"a","value":5}\n), qr/line 1: its value is JSON.*tostring.*\ncairn: nothing was stored\n\z/, 'a number');
-refuses(qq({"key":"a","value_b64":"?"}\n), qr/line 1: value_b64 .*no base64/, 'wrong base64');
+refuses(qq({"key":"a","value":5}\n), qr/line 1: the value is not a JSON string.*tostring.*\ncairn: nothing was stored\n\z/, 'a number');
+refuses(qq({"key":"a","value_b64":"?"}\n), qr/line 1: value_b64 .*not valid base64/, 'wrong base64');
 refuses("a,1\nb,2\n", qr/line 1: .*--key/, 'a table without names');
 refuses("key,value,town\na,1,x\n", qr/column "town"/, 'a column too many');
 refuses("key,value\na,1,5\n", qr/line 2: .*quotes/, 'a cell too many');
@@ -90,7 +90,7 @@ refuses(qq({"key":"a","value":{"b":1}}\n), qr/line 1: /, 'a value that is no tex
 refuses(qq([{"key":"a","value":"1"}]\n), qr/mput/, 'one document');
 refuses(qq({"key":"a","value":"1"}\n{"key":\n), qr/line 2/, 'half a line');
 my ($exit, $out, $err) = import_text("key,value\na,1\nb,2\n,3\nd,4\n");
-like($err, qr/all before line 4 is stored; --from-line 4/, 'what came before a wrong row is stored');
+like($err, qr/all rows before line 4 are stored; continue with --from-line 4/, 'what came before a wrong row is stored');
 is($out, 'a=1 b=2', 'indeed');
 takes("key,value\na,1\nb,2\n,3\nd,4\n", 'd=4', 'and one goes on behind it', '--from-line', 5);
 ($exit, $out) = import_text("key,value\na,1\n", '--check');
@@ -172,12 +172,12 @@ for my $format (qw(jsonl csv)) {
         truncate "$path.part", (-s "$path.part") - 5;    # as a full disk or a crash leaves it
         my $part = content("$path.part");
         for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
-            like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*begun as $format with the prefix "many/"}, "not with @$other");
+            like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
         }
         ok(content("$path.part") eq $part, 'which leaves the part alone');
         my ($status, undef, $said) = cairn('export', '--resume', $path, 'many/');
         is($status, 0, "$format goes on");
-        like($said, qr/later moment/, 'and says what that means');
+        like($said, qr/later snapshot/, 'and says what that means');
     }
     cairn('export', "$folder/whole.$format", 'many/');
     ok(content($path) eq content("$folder/whole.$format"), 'the file is as if nothing had been');

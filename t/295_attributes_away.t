@@ -71,7 +71,7 @@ is((cairn('mput', '--format', 'jsonl', { input => $row =~ s/"p\/f"/"again"/r }))
 is(attributes("$m/again"), $all, '... reads the same');
 is((stat "$m/again")[2] & 07777, (stat "$m/p/f")[2] & 07777, '... and the mode');
 my (undef, undef, $said) = cairn('import', '-', { input => qq({"key":"x/1","value":"1","colour":"red"}\n{"key":"x/2","value":"2","colour":"red"}\n) });
-is($said, qq(cairn: line 1: there is no place for "colour": it is left out\n), 'a field that means nothing is told, once');
+is($said, qq(cairn: line 1: unknown field "colour" is ignored\n), 'a field that means nothing is told, once');
 is((cairn('mput', '--format', 'jsonl', { input => qq({"key":"x/1","value":"1","mode":"rw"}\n) }))[0], 2, 'what is no mode is refused');
 
 # --- Deleted keys

@@ -75,7 +75,7 @@ is(sh('mkdir t t/in && echo v >t/in/f && ln -s in/f t/a && ln -s ../a t/in/b && 
 my ($exit, undef, $said) = $cluster->cairn('sync', '--once', 't', "$folder/t");
 is($exit, 0, 'sync mirrors it');
 is(join(' ', map { substr($_, length "$folder/t/") . '=' . (readlink($_) // "file") } glob "$folder/t/* $folder/t/in/*"), 'a=in/f in=file in/b=../a in/f=file', 'with links, unless they lead out');
-is(() = $said =~ /leads out/g, 3, 'and names those');
+is(() = $said =~ /points outside/g, 3, 'and names those');
 is(read_bytes("$folder/t/in/b"), "v\n", 'which work there');
 
 SKIP: {

@@ -282,7 +282,7 @@ static void a_node_comes_to_its_cluster_in_one_way(void **state)
                    "0123456789012345678901234567890123456789012345678901234567890123=h:2",
                    no_environment, ERR_USAGE, "a name has 63 bytes at most");
     assert_refused(*state, "--data /d --name n1 --bootstrap n1=h:1,n2=h:2,n1=h:3", no_environment,
-                   ERR_USAGE, "n1 stands there twice");
+                   ERR_USAGE, "n1 is listed twice");
     assert_refused(*state, "--data /d --name n1 --bootstrap n1=localhost:1,n2=127.0.0.1:1",
                    no_environment, ERR_USAGE, "n1 and n2 have the same address");
     assert_refused(*state, "--data /d --name n1 --bootstrap n1=h:1,n/2=h:2", no_environment,
@@ -292,7 +292,7 @@ static void a_node_comes_to_its_cluster_in_one_way(void **state)
     assert_refused(*state, "--data /d --name n1 --bootstrap =h:1", no_environment, ERR_USAGE,
                    "NAME=HOST:PORT");
     assert_refused(*state, "--data /d --in-process 3 --standalone", no_environment, ERR_USAGE,
-                   "--in-process chooses");
+                   "--in-process sets");
     assert_refused(*state, "--data /d --in-process 10", no_environment, ERR_USAGE, "0 to 9");
 }
 
@@ -339,13 +339,13 @@ static void the_file_is_judged_with_its_line(void **state)
     } bad[] = {
         { "standalone = yes\nname\n", ":2: must be `name = value`" },
         { "naem = z\n", ":1: naem: no such option; did you mean name?" },
-        { "name = a\nname = b\n", ":2: name: stands in the file twice" },
-        { "name = \"a\n", ":1: name: the quoted value has no end" },
+        { "name = a\nname = b\n", ":2: name: is set twice in the file" },
+        { "name = \"a\n", ":1: name: the closing quote is missing" },
         { "\n\nreplicas = 12\n", ":3: replicas: '12'" },
         { "name =\n", ":1: name: must be 1 to" },
         { "= x\n", ":1: " },
         { "name = a # = b\nname # = b\n", ":2: must be `name = value`" },
-        { "config = other\n", ":1: config: belongs on the command line, as --config" },
+        { "config = other\n", ":1: config: allowed only on the command line, as --config" },
         { "# \r# \r\nnaem = x\r\n", ":3: naem" },
     };
     struct fixture *fixture = *state;

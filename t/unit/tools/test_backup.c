@@ -370,7 +370,7 @@ static void names_lead_to_their_content(void **state)
     layer_writer_fini(&writer);
     read_set(fixture, &set);
     assert_int_equal(backup_links_open(&links, &set, 2, span_of(NULL, 0), &err), ERR_CORRUPT);
-    assert_non_null(strstr(err.text, "content of -first"));
+    assert_non_null(strstr(err.text, "content of the hard link -first"));
     backup_links_fini(&links);
     backup_set_fini(&set);
     buf_fini(&value);
