@@ -18,13 +18,13 @@ for package in $packages; do
 done
 [ -n "$missing" ] || exit 0
 
-echo "missing packages; this installs them:"
+echo "some packages are missing; this command installs them:"
 echo "    apt-get install -y --no-install-recommends$missing"
 
 as_root=
 if [ "$(id -u)" != 0 ]; then
     if [ ! -t 0 ] || ! command -v sudo >/dev/null; then
-        echo "not root and no terminal to ask on: run the line above as root, then again" >&2
+        echo "cannot install them without root, or sudo and a terminal: run the command above as root, then try again" >&2
         exit 2
     fi
     printf 'run it with sudo? [y/N] '

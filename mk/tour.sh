@@ -24,27 +24,27 @@ show() {
 cairn del --prefix tour/ >/dev/null
 
 echo
-echo "== A key that the command line stores is a file."
+echo "== Write a key with the command line, and read it as a file."
 show "cairn put tour/hello 'from the command line'"
 show "cat $mnt/tour/hello; echo"
 
 echo
-echo "== A file is a key, and a row."
+echo "== Write a file, and read it as a row in PostgreSQL."
 show "echo 'from a file' > $mnt/tour/file"
 show "psql -X -c \"SELECT key, value, version FROM kv WHERE key LIKE 'tour/%' ORDER BY key\""
 
 echo
-echo "== A row is a key."
+echo "== Insert a row, and read it with the command line."
 show "psql -X -c \"INSERT INTO kv (key, value) VALUES ('tour/row', 'from SQL')\""
 show "cairn get tour/row; echo"
 
 echo
-echo "== A key is a page of HTTP; $CAIRN_URL/ shows the cluster to a browser."
+echo "== Read a key over HTTP. The status page is at $CAIRN_URL/"
 # shellcheck disable=SC2016 # the line is to be seen as it is typed
 show 'curl -sS $CAIRN_URL/v1/kv/tour/hello; echo'
 
 echo
-echo "== The primary of a key dies; the next write succeeds."
+echo "== Kill the node that is the key's primary. The next write still succeeds."
 primary=$(cairn locate tour/hello)
 show "cairn locate tour/hello"
 show "cairn dev kill $primary --dir $dir"
@@ -54,11 +54,11 @@ show "cairn dev start $primary --dir $dir"
 
 cat <<TEXT
 
-The cluster, the mount and PostgreSQL are running. Go on with:
+The cluster, the mount and PostgreSQL are running. To continue:
 
     . $dir/env          # PATH, CAIRN_ENDPOINTS, PGHOST, PGUSER, PGDATABASE
     cairn ls -l
     ls -l $mnt
     psql
-    make stop           # ends all of it; the data stays
+    make stop           # stops everything and keeps the data
 TEXT
