@@ -1,5 +1,5 @@
-/* What must hold between options, judged once all of them are known: what the start would refuse is refused here, so that --check-config
- * says it, too. */
+/* Checks the rules that involve several options, after all options have been read. Whatever would
+ * stop the node from starting should be refused here, so that --check-config reports it too. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,7 @@ static bool address_is_loopback(const char *address)
            strncmp(address, "[::1]:", 6) == 0;
 }
 
-/* "HOST:PORT" or "[V6]:PORT"; env judges the host, this finds what is plainly no address. */
+/* Checks for the form "HOST:PORT" or "[V6]:PORT". The host itself is validated later, by env. */
 static bool address_is_plausible(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -36,12 +36,13 @@ static bool address_is_plausible(const char *address)
     return strcspn(address, ":") == (size_t)(colon - address);
 }
 
-/* One node of --bootstrap; the strings are the list's. */
+/* One node in --bootstrap. The strings point into the list's text. */
 struct listed {
     const char *name, *address;
 };
 
-/* Letters, digits and three marks: names stand in lists, paths and log lines. */
+/* A name may contain only letters, digits, '-', '_' and '.', because it appears in lists, paths and
+ * log lines. */
 static int check_name(const char *option, const char *name, struct err *err)
 {
     size_t size = strlen(name);
@@ -59,7 +60,7 @@ static int check_name(const char *option, const char *name, struct err *err)
     return 0;
 }
 
-/* Whether two addresses are the same place, as far as text can tell. */
+/* Compares two addresses as text, without DNS. "localhost" equals 127.0.0.1. */
 static bool is_same_address(const char *a, const char *b)
 {
     static const char name[] = "localhost:", number[] = "127.0.0.1:";
@@ -70,7 +71,8 @@ static bool is_same_address(const char *a, const char *b)
     return strcasecmp(a, b) == 0;
 }
 
-/* Cuts "NAME=HOST:PORT", which others of the list may not share. */
+/* Splits "NAME=HOST:PORT" into list[count], and checks that no earlier item has the same name or
+ * address. */
 static int bootstrap_item(char *item, struct listed *list, size_t count, struct err *err)
 {
     char *equals = strchr(item, '=');
@@ -99,7 +101,8 @@ static int bootstrap_item(char *item, struct listed *list, size_t count, struct 
     return 0;
 }
 
-/* Takes out what people write into lists and the node doesn't expect: blanks, a comma at the end. */
+/* Removes white space and empty items (such as after a trailing comma), which the node's parser
+ * does not accept. */
 static void bootstrap_tidy(char *text)
 {
     char *to = text;
@@ -114,7 +117,7 @@ static void bootstrap_tidy(char *text)
     *to = '\0';
 }
 
-/* list: of LIMIT_NODES. The text is cut in pieces. */
+/* `list` has room for LIMIT_NODES items. `text` is split in place. */
 static int bootstrap_judge(struct config *config, char *text, struct listed *list, struct err *err)
 {
     const char *own = NULL;
@@ -135,7 +138,8 @@ static int bootstrap_judge(struct config *config, char *text, struct listed *lis
     if (!own) {
         return err_set(err, ERR_USAGE, "--bootstrap does not list this node, %s", config->name);
     }
-    /* The others were told where this node is. */
+    /* The other nodes know this node by its address in the list, so that is the default to
+     * advertise. */
     return config->advertise ? 0
                              : config_set(config, CONFIG_advertise, own, CONFIG_DEFAULT, "", err);
 }
@@ -170,7 +174,7 @@ static int check_loopback(const struct config *config, const char *option, const
                                                  : "--tls-ca, --tls-cert, --tls-key");
 }
 
-/* All three or none. */
+/* The three TLS files must be given together or not at all. */
 static int check_tls(const struct config *config, struct err *err)
 {
     const char *const files[] = { config->tls_ca, config->tls_cert, config->tls_key };
@@ -220,7 +224,7 @@ static int check_addresses(struct config *config, struct err *err)
     return status || !config->http ? status : check_http(config, err);
 }
 
-/* The addresses of --join. */
+/* Checks the addresses in --join. */
 static int join_check(struct config *config, struct err *err)
 {
     char *text = mem_strdup(config->join), *rest = text, *item;
@@ -236,7 +240,7 @@ static int join_check(struct config *config, struct err *err)
     return status;
 }
 
-/* How the node comes to its cluster: exactly one of four ways. */
+/* Exactly one of --bootstrap, --join, --standalone and --in-process must be given. */
 static int check_cluster(struct config *config, struct err *err)
 {
     if (config->in_process) {

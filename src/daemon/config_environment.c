@@ -1,4 +1,5 @@
-/* Options from the environment. An empty variable counts as absent: that is how scripts and unit files take one away. */
+/* Reads options from environment variables. An empty variable counts as unset, because that is how
+ * scripts and systemd units remove one. */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,7 +18,8 @@ const char *config_find_variable(char *const *environment, const char *name)
     return NULL;
 }
 
-/* Files of variables, as containers and units read them, keep quotes and carriage returns as part of the value. */
+/* Environment files of containers and systemd units can leave quotes and carriage returns in the
+ * value, so these are stripped. */
 static int set_variable(struct config *config, int index, const char *name, const char *text,
                         struct err *err)
 {
@@ -26,14 +28,15 @@ static int set_variable(struct config *config, int index, const char *name, cons
 
     snprintf(where, sizeof where, "environment %s: ", name);
     if (!config_unquote(&value)) {
-        value = copy; /* a quote that is one */
+        value = copy; /* an unmatched quote is part of the value */
     }
     int status = config_set(config, index, value, CONFIG_ENVIRONMENT, where, err);
     mem_free(copy);
     return status;
 }
 
-/* A misspelt variable would be an option that is ignored without a word. No error: other programs may have names that begin alike. */
+/* Warns about misspelled variables, which would otherwise be ignored silently. This is not an
+ * error, because other programs may use similar names. */
 static void warn_of_misspelt(struct config *config, char *const *environment)
 {
     char meant[CONFIG_VARIABLE_BYTES];

@@ -1,10 +1,12 @@
-/* The configuration file: one `name = value` a line; `#` begins a comment at a line's beginning or after a blank; a value in quotes is
- * taken as it stands between them. A name may stand once.
+/* Parses the configuration file, which has one `name = value` per line. `#` starts a comment at the
+ * start of a line or after white space. A quoted value is taken literally. Each name may appear
+ * once.
  *
- * Files come from many editors: a byte order mark is skipped, lines end with LF, CRLF or CR. UTF-16 is named and not converted: what
- * wrote it will write it again. Names may be in any case, and a line may also be commented out with `;`.
+ * The parser accepts what common editors write: it skips a byte order mark, and lines may end with
+ * LF, CRLF or CR. UTF-16 is reported instead of converted, because the editor would save it that
+ * way again. Names are case-insensitive, and a line may also be commented out with `;`.
  *
- * A text value that seems to include another format's syntax gets a warning and stays as it is: a
+ * A text value that seems to include another format's syntax gets a warning but is not changed. A
  * running node may depend on it, for example as the name of its data directory. */
 #include <ctype.h>
 #include <stdio.h>
@@ -14,7 +16,7 @@
 #include "base/mem.h"
 #include "daemon/config_private.h"
 
-/* Cuts blanks off both ends, in place. */
+/* Removes white space from both ends, in place. */
 static char *trim(char *text)
 {
     char *end = text + strlen(text);
@@ -28,7 +30,7 @@ static char *trim(char *text)
     return text;
 }
 
-/* Ends a line where its comment begins, if it does. */
+/* Truncates the line at its comment, if it has one. */
 static void cut_comment(char *line)
 {
     for (char *at = line; *at; at++) {
@@ -39,14 +41,14 @@ static void cut_comment(char *line)
     }
 }
 
-/* Whether nothing but blanks and a comment follows. */
+/* Returns whether the text holds only white space and perhaps a comment. */
 static bool is_rest_empty(const char *text)
 {
     text += strspn(text, " \t\r\n\v\f");
     return *text == '\0' || *text == '#';
 }
 
-/* Word processors turn the quotes that were typed. */
+/* Word processors replace straight quotes with typographic ones. */
 static const char *const quotes[][2] = {
     { "\"", "\"" },
     { "'", "'" },
@@ -71,12 +73,12 @@ bool config_unquote(char **value)
                 return true;
             }
         }
-        return i != 0; /* an apostrophe may be just that */
+        return i != 0; /* a leading apostrophe need not be a quote */
     }
     return true;
 }
 
-static const char no_break_space[] = "\xc2\xa0"; /* text copied from a web page has them */
+static const char no_break_space[] = "\xc2\xa0"; /* common in text copied from a web page */
 
 static void replace_no_break_spaces(char *text)
 {
@@ -85,7 +87,7 @@ static void replace_no_break_spaces(char *text)
     }
 }
 
-/* What is probably not meant to be part of a text value; NULL: nothing. */
+/* Describes a part of a text value that is probably unintended. Returns NULL if there is none. */
 static const char *find_doubt(const char *value, bool is_quoted)
 {
     size_t size = strlen(value);
@@ -135,7 +137,7 @@ static int set_line(struct config *config, char *line, const char *where, struct
                        where, name);
     }
     bool is_quoted = value != plain;
-    if (!is_quoted) { /* no quotes protect it */
+    if (!is_quoted) { /* only an unquoted value can still hold a comment */
         cut_comment(value);
         value = trim(value);
     }
@@ -183,7 +185,7 @@ static int set_lines(struct config *config, const char *path, char *text, struct
     return 0;
 }
 
-/* By its mark, or by the zeroes that Latin letters have there. */
+/* Detects UTF-16 by its byte order mark, or by the zero byte in its first Latin letter. */
 static bool is_utf16(const char *text, size_t size)
 {
     return size >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0 ||

@@ -1,4 +1,5 @@
-/* Names of options: finding them, what was probably meant by one that isn't there, their variables. */
+/* Looks up options by name, suggests corrections for misspelled names, and derives the names of
+ * environment variables. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,7 +24,7 @@ const char *config_later_name(size_t index)
     return index < COUNT(rows_later) ? rows_later[index].name : NULL;
 }
 
-/* The known name that is most like this one; NULL when none is like it. */
+/* Returns the most similar option name, or NULL if none is similar. */
 static const char *name_nearest(const char *name)
 {
     struct nearest nearest = nearest_to(name);
@@ -74,8 +75,9 @@ void config_name_variable(const char *name, char out[CONFIG_VARIABLE_BYTES])
     out[at] = '\0';
 }
 
-/* Variables that another program than the daemon reads, or that a container's manager sets for a service of the name `cairn`
- * (CAIRN_PORT=tcp://…, CAIRN_SERVICE_HOST, CAIRN_PORT_7400_TCP_ADDR). */
+/* Recognizes variables that are not meant for the daemon: those that other Cairn programs read, and
+ * those that a container manager sets for a service named `cairn` (CAIRN_PORT=tcp://…,
+ * CAIRN_SERVICE_HOST, CAIRN_PORT_7400_TCP_ADDR). */
 static bool variable_is_foreign(const char *name, size_t size, const char *value)
 {
     static const char endpoints[] = "ENDPOINTS";

@@ -1,4 +1,4 @@
-/* What the files of the configuration share; for nobody else. */
+/* Declarations shared by the config*.c files. Other code uses config.h. */
 #ifndef DAEMON_CONFIG_PRIVATE_H
 #define DAEMON_CONFIG_PRIVATE_H
 
@@ -21,41 +21,45 @@ struct config_row {
 
 extern const struct config_row config_rows[CONFIG_PARAMS];
 
-/* Judges the text and writes the field; the text stays the caller's. `where` goes before the error's text: "--", "FILE:3: ". */
+/* Validates `text` and stores it in the option's field. The text is copied. `where` is the prefix
+ * of an error message, such as "--" or "FILE:3: ". */
 int config_set(struct config *config, int index, const char *text, enum config_source source,
                const char *where, struct err *err);
 
 /* --- config_names.c */
 
-/* Options of the command line alone, in the order of enum config_action behind CONFIG_RUN; the last, "config", takes a file. */
+/* Options that exist only on the command line, in the order of enum config_action after CONFIG_RUN.
+ * The last one, "config", takes a file name. */
 enum { CONFIG_COMMANDS = 4 };
 extern const char *const config_commands[CONFIG_COMMANDS];
 
-/* The option's index, or ERR_UNSUPPORTED for a surface to come, ERR_USAGE with the nearest name. */
+/* Returns the option's index. Fails with ERR_UNSUPPORTED for an option that is not implemented, or
+ * with ERR_USAGE and the most similar name. */
 int config_find_name(const char *name, const char *where, struct err *err);
-/* Names of surfaces to come, from 0; NULL behind the last. */
+/* Returns the name of an unimplemented option (PARAM_LATER), or NULL if index is past the last. */
 const char *config_later_name(size_t index);
 enum { CONFIG_VARIABLE_BYTES = 80 };
-/* "election-timeout-ms" to "CAIRN_ELECTION_TIMEOUT_MS". */
+/* Converts "election-timeout-ms" to "CAIRN_ELECTION_TIMEOUT_MS". */
 void config_name_variable(const char *name, char out[CONFIG_VARIABLE_BYTES]);
 
-/* The variable that was probably meant by "CAIRN_X=value", written to out; NULL when X is an option, or like none. */
+/* Given "CAIRN_X=value", writes the variable that was probably meant to `out` and returns it.
+ * Returns NULL if X is a valid option or resembles none. */
 const char *config_guess_variable(const char *variable, char out[CONFIG_VARIABLE_BYTES]);
 
 /* --- config_file.c, config_environment.c: one source each */
 
 int config_load_file(struct config *config, struct env *env, const char *path, struct err *err);
 int config_load_environment(struct config *config, char *const *environment, struct err *err);
-/* The value of a variable; NULL when it isn't there. */
+/* Returns the value of a variable, or NULL if it is not set. */
 const char *config_find_variable(char *const *environment, const char *name);
 
-/* Takes blanks, and a pair of quotes, from around a value, in place. False: a quote is opened and not closed. Behind the closing one
- * a comment may stand. */
+/* Strips white space and one pair of quotes from a value, in place. A comment may follow the
+ * closing quote. Returns false if a double quote is not closed. */
 bool config_unquote(char **value);
 
 /* --- config_check.c */
 
-/* What must hold between options; fills in what follows from others. */
+/* Checks the rules that involve several options, and fills in defaults that depend on others. */
 int config_check(struct config *config, struct err *err);
 
 #endif

@@ -7,7 +7,7 @@
 
 enum {
     WATCH_US = 1000 * 1000,
-    CALM_US = 10 * 1000 * 1000, /* so long no connection was refused: it is over */
+    CALM_US = 10 * 1000 * 1000, /* the shortage is over after this long without a refusal */
     DESCRIPTORS_FEW = 4096,
 };
 

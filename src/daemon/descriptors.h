@@ -1,21 +1,23 @@
-/* File descriptors: each connection takes one, and a node's files some forty. */
+/* Manages the limit on file descriptors. Each connection needs one, and a node's files need about
+ * forty. */
 #ifndef DAEMON_DESCRIPTORS_H
 #define DAEMON_DESCRIPTORS_H
 
 #include "daemon/config.h"
 
-/* Zeroed until watched. */
+/* Zero-initialize it before descriptors_watch. */
 struct descriptors {
-    struct env_timer timer; /* to be stopped by the owner */
+    struct env_timer timer; /* the owner must stop it */
     struct env *env;
     struct logger *logger;
-    uint64_t refused;    /* connections until now */
-    uint64_t refused_us; /* when the last one was seen; 0: it is over */
+    uint64_t refused;    /* connections refused so far */
+    uint64_t refused_us; /* time of the last refusal; 0 if there is no shortage */
 };
 
-/* Raises the process's limit as far as it may go; a warning where that is low. */
+/* Raises the soft limit to the hard limit, and adds a warning to `config` if that is low. */
 void descriptors_raise_limit(struct config *config);
-/* Says so in the log when connections begin to be refused for want of descriptors, and when it is over. */
+/* Starts a timer that logs when the process begins to refuse connections for lack of descriptors,
+ * and when it accepts them again. */
 void descriptors_watch(struct descriptors *descriptors, struct env *env, struct logger *logger);
 
 #endif

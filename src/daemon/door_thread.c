@@ -17,12 +17,12 @@
 
 struct door_thread {
     struct env *env;
-    struct tls_env *tls; /* over env; NULL: HTTP is plain */
+    struct tls_env *tls; /* wraps env; NULL for plain HTTP */
     struct logger logger;
     struct door *door;
     struct node_report *report;
     pthread_t thread;
-    enum logger_level new_level; /* written before the post that takes it over */
+    enum logger_level new_level; /* set before take_level is posted */
     void (*on_stopped)(void *ctx);
     void *ctx;
 };
@@ -44,8 +44,9 @@ static void door_stopped(void *ctx)
     thread->on_stopped(thread->ctx);
 }
 
-/* Where the node itself is reached: a node that listens on all addresses listens on loopback, too. With TLS it is where others reach it,
- * because its certificate is for that. */
+/* Returns the address at which the gateway connects to its own node; the caller frees it. A node
+ * that listens on all addresses is reached on loopback. With TLS the advertised address is used,
+ * because the certificate is issued for it. */
 static char *own_endpoint(const struct config *config)
 {
     const char *listen = config->listen;
@@ -78,7 +79,7 @@ static int open_door(struct door_thread *thread, const struct config *config, st
         .ctx = thread,
     };
     if (!status && thread->tls) {
-        tls_env_make_certificate_optional(thread->tls); /* the door checks each request */
+        tls_env_make_certificate_optional(thread->tls); /* the gateway checks each request */
     }
     if (!status) {
         struct env *env = thread->tls ? tls_env_base(thread->tls) : thread->env;

@@ -1,4 +1,5 @@
-/* The thread of a node's HTTP door (src/door), with its own loop. Used by the thread of the node that it belongs to. */
+/* Runs a node's HTTP gateway (src/door) on its own thread and event loop. Call these functions from
+ * the node's thread unless noted otherwise. */
 #ifndef DAEMON_DOOR_THREAD_H
 #define DAEMON_DOOR_THREAD_H
 
@@ -6,19 +7,20 @@
 
 struct door_thread;
 
-/* Opens the door and starts its thread. The logger is copied; its sink must bear several threads. */
+/* Opens the gateway and starts its thread. The logger is copied; its sink must be thread-safe. */
 int door_thread_start(const struct config *config, const struct logger *logger, struct door_thread **out, struct err *err);
-/* Lets requests that are under way end; then on_stopped(ctx) comes, on the door's thread. */
+/* Lets running requests finish, then calls on_stopped(ctx) on the gateway's thread. */
 void door_thread_stop(struct door_thread *thread, void (*on_stopped)(void *ctx), void *ctx);
-/* What the node tells of itself, for its pages; now and then. */
+/* Passes the node's current state to the metrics and health pages. The node calls it
+ * periodically. */
 struct node_facts;
 void door_thread_tell(struct door_thread *thread, const struct node_facts *facts);
-/* Certificates are read again soon. Any thread. */
+/* Asks the gateway to reload its certificates. May be called from any thread. */
 void door_thread_reload_tls(struct door_thread *thread);
 /* Hands a copy to the TLS layer of the HTTP listener, if it has one. */
 void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *trust);
 void door_thread_set_level(struct door_thread *thread, enum logger_level level);
-/* Ends it, stopped or not. */
+/* Ends the thread and frees it, whether or not door_thread_stop was called. */
 void door_thread_free(struct door_thread *thread);
 
 #endif

@@ -1,5 +1,5 @@
-/* See existing.h. How a cluster was formed stands in each node's folder for good: --partitions, --replicas and --cluster-name are read only
- * when there is none yet. */
+/* See existing.h. The settings that a cluster was formed with are stored permanently in each data
+ * directory. --partitions, --replicas and --cluster-name apply only if there is no data yet. */
 #include "daemon/existing.h"
 
 #include <string.h>
@@ -45,7 +45,7 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
             "otherwise a start with an empty data directory would form a new cluster");
     }
     bool is_named = config->sources[CONFIG_name] != CONFIG_DEFAULT || config->bootstrap;
-    /* One that others have joined since goes on with the command that it always had. */
+    /* A node that began standalone may keep using --standalone after other nodes have joined it. */
     if (config->standalone && folder.node_count > 1 && !folder.began_alone) {
         status = refuse_standalone(config, &folder, err);
     } else if (!is_named) {

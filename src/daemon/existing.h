@@ -1,12 +1,16 @@
-/* Options against data that is there already. */
+/* Checks the options against an existing data directory. */
 #ifndef DAEMON_EXISTING_H
 #define DAEMON_EXISTING_H
 
 #include "daemon/config.h"
 
-/* Refuses options that would mislead (another node's folder, --standalone on a cluster's), and adds warnings to the configuration for those
- * that count for a new cluster only and say something else than this one has. A node that was started without a name gets its folder's.
- * *exists: there was a cluster's data to look at. 0 where there is no data yet, or none that can be read: the start itself says that better. */
+/* Refuses options that contradict the data directory: another node's name, or --standalone for a
+ * member of a larger cluster. Adds a warning to `config` for each option that applies only to a new
+ * cluster and differs from the stored value. A node that was started without a name gets the stored
+ * one.
+ *
+ * Sets *exists if the directory holds a cluster's data. Returns 0 if there is no data or it cannot
+ * be read, because starting the node gives a better error for that. */
 int existing_check(struct env *env, struct config *config, bool *exists, struct err *err);
 
 #endif

@@ -1,5 +1,6 @@
-/* The token of a node's folder, DIR/admin-token: whoever can read it is an administrator at this node, whatever the users say. So nobody who owns the
- * machine is locked out. Another one at each start. */
+/* The local admin token, DIR/admin-token in the data directory. A client that presents it is an
+ * administrator on this node, regardless of the user list, so the machine's owner cannot be locked
+ * out. The node creates a new token at each start. */
 #ifndef DAEMON_LOCAL_TOKEN_H
 #define DAEMON_LOCAL_TOKEN_H
 
@@ -8,7 +9,8 @@
 #include "wire/secret.h"
 
 void local_token_make(struct env *env, char out[SECRET_TEXT_BYTES]);
-/* Only its owner may read the file. Without room the node does without it, and says so. */
+/* Writes the token to a file that only its owner can read. If that fails, for example on a full
+ * disk, it logs a warning and the node runs without the file. */
 void local_token_save(struct env *env, struct logger *logger, const char *directory, const char *token);
 
 #endif

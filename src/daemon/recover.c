@@ -1,5 +1,6 @@
-/* See recover.h, and node/repair/salvage.h for what happens. Each folder is opened as its node would open it, on an env whose loop doesn't run: so it is locked,
- * and nobody is called. */
+/* See recover.h, and node/repair/salvage.h for the algorithm. Each data directory is opened as its
+ * node would open it, but on an env whose loop never runs. This locks the directory without
+ * contacting any other node. */
 #include "daemon/recover.h"
 
 #include <stdio.h>

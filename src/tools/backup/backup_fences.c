@@ -105,7 +105,7 @@ int fences_write_layer(const struct fences *fences, struct layer_writer *writer,
     if (!fences->is_known) {
         return 0;
     }
-    do { /* at least one record: an empty one says that there are no fences */
+    do { /* write at least one record: an empty one means that there are no fences */
         buf_clear(&body);
         for (; at < fences->count && body.size < RECORD_BYTES; at++) {
             const struct fence *fence = &fences->items[at];

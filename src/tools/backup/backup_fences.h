@@ -1,8 +1,9 @@
-/* A set of fences by key, in memory, and its place in a backup layer.
+/* An in-memory set of fences by key, and its format in a backup layer. A key's fence is the
+ * greatest lock number under which the key has been written; writes with a lower one are refused.
  *
- * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records,
- * behind its keys. A record's body has the format in which nodes list fences: for each key, fence
- * u64, key size u16, key. A layer without any such record was written without knowing the fences. */
+ * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records, after
+ * its keys. A record's body has the format in which nodes list fences: for each key, fence u64, key
+ * size u16, key. If a layer has no such record, its writer could not list the fences. */
 #ifndef TOOLS_BACKUP_FENCES_H
 #define TOOLS_BACKUP_FENCES_H
 
@@ -15,7 +16,7 @@ struct fence {
     bool is_linked;     /* the key is a hard link in the cluster, and its inode has a fence */
 };
 
-/* Zeroed at the start. */
+/* Zero-initialize it before use. */
 struct fences {
     struct fence *items;
     size_t count, capacity;
@@ -24,11 +25,12 @@ struct fences {
 
 /* Copies the key. Call fences_sort before the set is used. */
 void fences_add(struct fences *fences, struct fence fence);
-/* Adds the entries of a page or of a record's body. False: it is malformed. */
+/* Adds the entries of a page from a node, or of a record's body. Returns false if it is
+ * malformed. */
 bool fences_add_packed(struct fences *fences, struct span packed, bool is_in_cluster);
 /* Sorts by key, and keeps only the greatest fence of each key. */
 void fences_sort(struct fences *fences);
-/* NULL: the key has no fence. */
+/* Returns NULL if the key has no fence. */
 struct fence *fences_find(const struct fences *fences, struct span key);
 void fences_fini(struct fences *fences);
 

@@ -20,7 +20,7 @@ enum {
     RECORD_MAY_SKIP = 1,
     VALUE_BYTES = 32 + ATTRIBUTES_PACKED_BYTES,
     END_BYTES = 64,
-    END_SIZE_MAX = 4096, /* of ends to come */
+    END_SIZE_MAX = 4096, /* leaves room for larger end records in future versions */
     BODY_BYTES_MAX = 64 << 20,
 };
 
@@ -68,7 +68,8 @@ int layer_create(struct layer_writer *writer, const char *folder, uint32_t numbe
     }
     char *values = layer_values_path(folder, number, stream),
          *keys = mem_printf("%s/keys.part", folder);
-    /* Keys come first and go last, so that values without either file of keys tell of a loss. */
+    /* The keys file is created first and removed last, so a values file without keys.part or a
+     * .keys file shows that the keys were lost. */
     code = stream_create(&writer->keys, keys, stream, err);
     code = code ? code : stream_create(&writer->values, values, stream, err);
     mem_free(values);
@@ -262,7 +263,7 @@ int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
     code = stream_open(&reader->values, path, reader->keys.id, err);
     mem_free(path);
     if (code == ERR_NOT_FOUND) {
-        err->code = code = ERR_CORRUPT; /* its keys are there */
+        err->code = code = ERR_CORRUPT; /* the keys file exists, so missing values are damage */
     }
     if (code == 0 && reader->values.size != end->values_size) {
         code =
@@ -309,7 +310,7 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
     return true;
 }
 
-/* 1, or an error. */
+/* Returns 1 or an error. */
 static int take_record(struct layer_reader *reader, const uint8_t *head,
                        struct layer_record *record, struct err *err)
 {
@@ -365,7 +366,7 @@ int layer_next(struct layer_reader *reader, struct layer_record *record, struct 
 void layer_seek(struct layer_reader *reader, uint64_t at)
 {
     stream_seek(&reader->keys, at);
-    buf_clear(&reader->key); /* whose order is no matter then */
+    buf_clear(&reader->key); /* disables the key order check for the next record */
 }
 
 void layer_reader_fini(struct layer_reader *reader)

@@ -1,4 +1,5 @@
-/* See backup_links.h. What is shared stands together, and most keys behind it, but not all: so they are gone over twice. 32 bytes are kept of each content. */
+/* See backup_links.h. The shared records are adjacent and sort before most keys, but not before
+ * all, so the backup is read in two passes. The index takes 32 bytes for each shared record. */
 #include "tools/backup/backup_links.h"
 
 #include <stdlib.h>
@@ -32,7 +33,7 @@ static struct backup_content *find(const struct backup_contents *contents, uint6
                                : NULL;
 }
 
-/* Of a key that xattr_key makes; 0: it is none. */
+/* Returns the id in a key made by xattr_key, or 0 for any other key. */
 static uint32_t read_id(struct span key)
 {
     static const char folder[] = XATTRS_FOLDER "/";
@@ -46,7 +47,7 @@ static uint32_t read_id(struct span key)
     return strspn(digits, "0123456789abcdef") == DIGITS ? (uint32_t)strtoul(digits, NULL, 16) : 0;
 }
 
-/* Both folders' records stand in the order of their numbers. */
+/* Both kinds of records sort by their number, so the two arrays come out sorted. */
 static int find_contents(struct backup_links *links, struct err *err)
 {
     struct span last = span_of_string(XATTRS_FOLDER "/");

@@ -1,19 +1,20 @@
-/* What keys of a moment of a backup share, or have elsewhere: the contents of files with several names (backup_layer.h), and extended attributes (xattrs.h). */
+/* An index of the records in a backup that other keys refer to: the linked inodes of hard links
+ * (backup_layer.h), and extended attributes (transfer/xattrs.h). Both are called contents here. */
 #ifndef TOOLS_BACKUP_LINKS_H
 #define TOOLS_BACKUP_LINKS_H
 
 #include "tools/backup/backup_set.h"
 
 struct backup_content {
-    uint64_t number; /* by which keys mean it */
+    uint64_t number; /* the number by which keys refer to it */
     uint64_t at;     /* for backup_walk_return */
     uint32_t layer;
-    uint32_t names; /* of a file: those that were asked for */
-    bool is_stored; /* the caller's */
+    uint32_t names; /* of an inode: its hard links that match the prefix */
+    bool is_stored; /* for the caller's use */
 };
 
 struct backup_contents {
-    struct backup_content *items; /* by number */
+    struct backup_content *items; /* sorted by number */
     size_t count;
 };
 
@@ -22,16 +23,18 @@ struct backup_links {
     struct backup_contents files, xattrs;
 };
 
-/* Goes over all keys, and counts the names that begin with the prefix. ERR_CORRUPT: there is a name without a content. Call backup_links_fini also after an
+/* Builds the index for the backup at set->layers[last], and counts the hard links that start with
+ * the prefix. Returns ERR_CORRUPT if a link has no inode. Call backup_links_fini even after an
  * error. */
 int backup_links_open(struct backup_links *links, const struct backup_set *set, size_t last,
                       struct span prefix, struct err *err);
-/* That of a name; NULL: there is none. */
+/* Returns the inode of a hard link, or NULL if it is missing. */
 struct backup_content *backup_links_find(const struct backup_links *links,
                                          const struct cairn_meta *name);
-/* Extended attributes, by xattr_id of whose they are; NULL: there are none. */
+/* Returns the extended attributes with this xattr_id, or NULL if there are none. */
 struct backup_content *backup_links_find_xattrs(const struct backup_links *links, uint32_t id);
-/* Its record, borrowed until the next call; the value is appended. */
+/* Reads a content's record, which is borrowed until the next call, and appends its value to
+ * `value`. */
 int backup_links_read(struct backup_links *links, const struct backup_content *content,
                       struct layer_record *record, struct buf *value, struct err *err);
 void backup_links_fini(struct backup_links *links);

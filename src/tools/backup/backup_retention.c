@@ -1,5 +1,6 @@
-/* See backup_retention.h. A death at any point leaves all moments that stay: the whole layer takes the place of the one that was an addition in one step, and
- * what came before is removed from the newest on, so that what is left of it makes sense, too. */
+/* See backup_retention.h. A crash at any point leaves all retained backups intact. The new full
+ * layer replaces the incremental one atomically. The older layers are then removed from newest to
+ * oldest, so those that remain are usable too. */
 #include "tools/backup/backup_retention.h"
 
 #include <errno.h>
@@ -28,7 +29,7 @@ static int copy_keys(struct layer_writer *writer, struct backup_walk *walk, uint
     return code ? code : got;
 }
 
-/* The layer holds all of its moment from now on. */
+/* Rewrites an incremental layer as a full one. */
 static int make_full(const struct backup_set *set, size_t at, struct err *err)
 {
     const struct backup_layer *layer = &set->layers[at];
@@ -50,7 +51,7 @@ static int make_full(const struct backup_set *set, size_t at, struct err *err)
     code = code ? code : layer_finish(&writer, &end, err);
     if (code == 0) {
         char *path = layer_values_path(set->folder, layer->number, old);
-        unlink(path); /* else the next run does */
+        unlink(path); /* if this fails, the next run removes the file */
         mem_free(path);
     }
     layer_writer_fini(&writer);
@@ -58,7 +59,7 @@ static int make_full(const struct backup_set *set, size_t at, struct err *err)
     return code;
 }
 
-/* Its values go with the next run's rubbish if this one dies. */
+/* Removes the keys file first. After a crash, the next run removes the orphaned values file. */
 static int remove_layer(const struct backup_set *set, const struct backup_layer *layer,
                         struct err *err)
 {

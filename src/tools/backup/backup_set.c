@@ -22,7 +22,7 @@ static int fail(struct err *err, const char *doing, const char *path)
 
 /* --- Files */
 
-/* The number of a file of keys, 0: it is something else. */
+/* Returns the layer number in the name of a keys file, or 0 for any other name. */
 static uint32_t parse_keys(const char *name)
 {
     unsigned number;
@@ -32,7 +32,7 @@ static uint32_t parse_keys(const char *name)
                : 0;
 }
 
-/* The same of a file of values, and the stream that it is. */
+/* Does the same for a values file, and also returns its stream id. */
 static uint32_t parse_values(const char *name, unsigned long long *stream)
 {
     unsigned number;
@@ -51,7 +51,8 @@ static bool has_file(const char *folder, const char *name)
     return is_there;
 }
 
-/* Does nobody miss it? What a run was writing, or values that no keys name. */
+/* Returns whether the file is a leftover: an unfinished keys file, or values that no keys file
+ * refers to. */
 static bool is_rubbish(const char *folder, const char *name)
 {
     unsigned long long stream;
@@ -62,7 +63,8 @@ static bool is_rubbish(const char *folder, const char *name)
     struct stream_reader keys;
     struct err err;
     char *path = layer_keys_path(folder, number);
-    int code = stream_open(&keys, path, 0, &err); /* damaged: perhaps somebody can still use them */
+    /* if the keys are damaged, keep the values for recovery */
+    int code = stream_open(&keys, path, 0, &err);
     bool is_named = code == 0 ? keys.id == stream : code != ERR_NOT_FOUND;
     stream_reader_fini(&keys);
     mem_free(path);
@@ -127,8 +129,9 @@ static void add_layer(struct backup_set *set, uint32_t number)
     set->layers[set->count++] = (struct backup_layer){ .number = number };
 }
 
-/* No later layer misses the newest one, but its values do: they count as a layer, which can't be opened. A run that is under way, or has died, has
- * keys.part beside its values. */
+/* Detects that the newest layer has lost its keys file. No later layer refers to it, so only its
+ * values file reveals the loss. It is added as a layer that cannot be opened. A run that is active
+ * or has crashed is different: it has keys.part beside its values. */
 static void add_lost_layer(struct backup_set *set, DIR *directory)
 {
     uint32_t newest = 0;
@@ -204,7 +207,7 @@ int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, s
 
 /* --- Walks */
 
-/* Each layer takes two descriptors. */
+/* Raises the open file limit if necessary. Each layer needs two descriptors. */
 static void allow_files(size_t layers)
 {
     struct rlimit limit;
@@ -226,11 +229,11 @@ static int advance(struct backup_walk *walk, size_t at, struct err *err)
     return code < 0 ? code : 0;
 }
 
-/* Users stand before all keys. */
+/* The record with the users precedes all keys. */
 static int take_users(struct backup_walk *walk, size_t at, struct err *err)
 {
     const struct layer_record *head = &walk->heads[at];
-    buf_clear(&walk->users); /* each layer tells all of them */
+    buf_clear(&walk->users); /* each layer has the complete list */
     if (head->kind != LAYER_USERS) {
         return 0;
     }
@@ -261,7 +264,7 @@ int backup_walk_open(struct backup_walk *walk, const struct backup_set *set, siz
     return code;
 }
 
-/* The newest of the readers that hold the lowest key; count: all are at their ends. */
+/* Returns the newest reader that is at the lowest key, or walk->count if all are at their end. */
 static size_t find_lowest(const struct backup_walk *walk)
 {
     size_t found = walk->count;
@@ -275,7 +278,7 @@ static size_t find_lowest(const struct backup_walk *walk)
     return found;
 }
 
-/* Leaves the key that was given last, in all readers. */
+/* Advances all readers past the key that was returned last. */
 static int leave_current(struct backup_walk *walk, struct err *err)
 {
     int code = 0;
@@ -283,7 +286,7 @@ static int leave_current(struct backup_walk *walk, struct err *err)
         return 0;
     }
     struct span key = walk->heads[walk->current].key;
-    for (size_t i = 0; i < walk->current && code == 0; i++) { /* newer ones don't have it */
+    for (size_t i = 0; i < walk->current && code == 0; i++) { /* newer layers do not have the key */
         if (walk->heads[i].kind != LAYER_END && span_equal(walk->heads[i].key, key)) {
             code = advance(walk, i, err);
         }

@@ -93,7 +93,7 @@ static int refuse(struct stream_reader *reader, uint64_t number, const char *why
                    (unsigned long long)at, why);
 }
 
-/* Into reader->block, verified. */
+/* Reads a block into reader->block and verifies it. */
 static int read_block(struct stream_reader *reader, uint64_t number, struct err *err)
 {
     enum { WHOLE = STREAM_HEAD_BYTES + STREAM_BLOCK_BYTES };

@@ -1,12 +1,12 @@
-/* A file of checked blocks, as backups consist of them: bytes go in at the end and come out in order or from any position, and no bit of the file can
- * change unnoticed.
+/* A stream is a file of checksummed blocks; all files of a backup are streams. A writer appends
+ * bytes. A reader reads them in order or from any position, and detects any changed bit.
  *
- * All blocks but the last hold STREAM_BLOCK_BYTES, so a position leads to its block:
+ * Every block but the last holds STREAM_BLOCK_BYTES of content, so a position determines its block:
  *
  *   offset size field
- *        0    4 CRC32C of all that follows
- *        4    4 size of the content; the highest bit: this is the last block
- *        8    8 the file's name for itself, so that a block of another file is none of this one
+ *        0    4 CRC32C of the rest of the block
+ *        4    4 size of the content; the highest bit marks the last block
+ *        8    8 id of the stream, so that a block from another file is detected
  *       16    8 number of the block
  *       24      content */
 #ifndef TOOLS_BACKUP_STREAM_H
@@ -22,17 +22,17 @@ enum { STREAM_BLOCK_BYTES = 64 << 10, STREAM_HEAD_BYTES = 24 };
 struct stream_writer {
     int fd; /* -1: closed */
     char *path;
-    uint64_t id, number, size; /* of the block to come; of all that was written */
+    uint64_t id, number, size; /* number: of the next block; size: content written so far */
     size_t filled;
     uint8_t *block;
 };
 
-/* A new file; one of this name is replaced. All: 0 or ERR_IO with a text. */
+/* Creates the file, or truncates an existing one. All writing functions return 0 or ERR_IO. */
 int stream_create(struct stream_writer *writer, const char *path, uint64_t id, struct err *err);
 int stream_write(struct stream_writer *writer, const void *data, size_t size, struct err *err);
-/* Writes what is left, durably. */
+/* Writes the last block and syncs the file. */
 int stream_end(struct stream_writer *writer, struct err *err);
-/* Frees; the file stays as it is. Harmless on a zeroed one. */
+/* Frees the writer and leaves the file. Safe on a zeroed writer. */
 void stream_writer_fini(struct stream_writer *writer);
 
 /* --- Reading */
@@ -40,20 +40,22 @@ void stream_writer_fini(struct stream_writer *writer);
 struct stream_reader {
     int fd; /* -1: closed */
     char *path;
-    uint64_t id, size; /* of the content of all blocks, by the file's size */
+    uint64_t id, size; /* size: total content, computed from the file's size */
     uint64_t position; /* of the next byte */
     uint64_t held;     /* number of the block in `block`; UINT64_MAX: none */
     size_t filled;
     uint8_t *block;
 };
 
-/* id 0: any, which is taken from the first block. ERR_NOT_FOUND: no such file; ERR_IO; ERR_CORRUPT, which names file and byte. */
+/* Opens a stream. If id is 0, it is taken from the first block. Fails with ERR_NOT_FOUND, ERR_IO,
+ * or ERR_CORRUPT, whose text names the file and offset. */
 int stream_open(struct stream_reader *reader, const char *path, uint64_t id, struct err *err);
-/* All of the bytes, or an error: ERR_CORRUPT also where the file ends before. */
+/* Reads exactly `size` bytes. Returns ERR_CORRUPT if the file ends earlier. */
 int stream_read(struct stream_reader *reader, void *out, size_t size, struct err *err);
-/* The next bytes, at most so many, borrowed until the next call. Empty: the end. */
+/* Consumes up to size_max bytes without copying. *out is borrowed until the next call, and is empty
+ * at the end. */
 int stream_peek(struct stream_reader *reader, size_t size_max, struct span *out, struct err *err);
-/* Goes there without reading what lies between. */
+/* Sets the position without reading the blocks in between. */
 void stream_seek(struct stream_reader *reader, uint64_t position);
 void stream_reader_fini(struct stream_reader *reader);
 

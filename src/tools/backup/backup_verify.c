@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-/* Reads the bytes between what was read and `to`, so that they are compared with their checksums. */
+/* Reads up to position `to`, which verifies the checksums of the blocks on the way. */
 static int read_to(struct stream_reader *reader, uint64_t to, struct err *err)
 {
     int code = 0;
@@ -15,7 +15,7 @@ static int read_to(struct stream_reader *reader, uint64_t to, struct err *err)
     return code;
 }
 
-/* Puts the key behind an error that its value has. */
+/* Appends the key to the text of an error about its value. */
 static int name_key(int code, struct span key, struct err *err)
 {
     enum { SHOWN = 60 };

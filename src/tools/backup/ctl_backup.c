@@ -1,11 +1,14 @@
-/* `cairn backup`: one moment of the cluster, as a layer on top of what the folder holds (backup_set.h).
+/* `cairn backup`: writes a read snapshot of the cluster as a new layer in a backup directory
+ * (backup_set.h).
  *
- * A snapshot is walked beside the folder's last moment, both in the order of their keys. Where version, time and size are the same, the key has not changed:
- * a version never names two contents of a key within one cluster. A first run takes the values along; later ones take versions only, and then fetch the
- * values that have changed.
+ * It compares the snapshot with the base, which is the directory's existing layers, in key order. A
+ * key with the same version, time and size has not changed, because within one cluster a version
+ * identifies one value of a key. A full backup scans the keys with their values. An incremental one
+ * scans only metadata, and then fetches the changed values.
  *
- * If the snapshot is lost on the way, or the run is ended, the layer is closed as it is. It makes no moment, but the next run finds there what it
- * need not fetch again: so a cluster that is too large for one snapshot is taken by several. */
+ * If the snapshot is lost or the run is interrupted, the partial layer is committed. It does not
+ * complete a backup, but the next attempt need not fetch its values again. A cluster that is too
+ * large to read within one snapshot's lifetime is thus backed up in several attempts. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -26,24 +29,24 @@
 #include "tools/cli/ctl_progress.h"
 
 enum {
-    LAYERS_MAX = 400, /* that count for a moment: reading it opens them all */
-    PATIENCE_S = 60,  /* without anything new, while a majority is there */
+    LAYERS_MAX = 400, /* per backup, because reading it opens them all */
+    PATIENCE_S = 60,  /* how long to retry without progress, while there is a majority */
     PAUSE_US = 300 * 1000,
     FETCH_KEYS = 1024,
     FETCH_BYTES = 8 << 20,
 };
 
-/* A key that is to be written when its value is there. */
+/* A changed key that is written once the values of its batch have been fetched. */
 struct change {
     struct span key; /* owned */
     enum layer_kind kind;
-    struct cairn_meta name; /* LAYER_NAME */
+    struct cairn_meta name; /* for LAYER_NAME */
 };
 
 struct run {
     struct ctl *ctl;
     const char *folder;
-    uint64_t keep; /* moments; 0: all */
+    uint64_t keep; /* number of backups to retain; 0 keeps all */
     json_t *cluster;
     struct layer_head head;
     struct backup_set set;
@@ -56,13 +59,13 @@ struct run {
     size_t change_count;
     uint64_t change_bytes;
     struct progress progress;
-    bool is_local;                  /* what failed was the folder */
-    bool has_begun;                 /* a layer of this run is there */
-    struct layer_end all;           /* what all of its layers have added */
+    bool is_local;                  /* the error came from the backup directory */
+    bool has_begun;                 /* this run has committed a layer */
+    struct layer_end all;           /* totals over all layers of this run */
     uint64_t file_bytes;            /* the size of their files */
     bool lacks_fences;              /* the cluster could not list them */
-    time_t until;                   /* the cluster is waited for */
-    char outage[OUTAGE_TEXT_BYTES]; /* why it is not; empty: no such reason is known */
+    time_t until;                   /* deadline for retries */
+    char outage[OUTAGE_TEXT_BYTES]; /* why the cluster is unavailable; empty if unknown */
     struct err err;
 };
 
@@ -73,7 +76,7 @@ static uint64_t now_us(void)
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
 }
 
-/* An error of the folder. */
+/* Records that `code`, if it is an error, came from the backup directory. Returns `code`. */
 static int local(struct run *run, int code)
 {
     run->is_local = run->is_local || code < 0;
@@ -82,7 +85,7 @@ static int local(struct run *run, int code)
 
 /* --- The cluster */
 
-/* So that the progress is a share of something. */
+/* Estimates the number of keys, for the progress display. */
 static uint64_t count_keys(const json_t *cluster)
 {
     uint64_t count = 0;
@@ -119,7 +122,8 @@ static int read_cluster(struct run *run)
     return 0;
 }
 
-/* Only an administrator is told who the users are, and only he sees all keys: others would store a part of the cluster, and not know it. */
+/* Only an administrator may read the user list, so this also stops other users. They cannot see all
+ * keys, and would make a partial backup without noticing. */
 static int add_users(struct run *run)
 {
     struct buf users = { 0 };
@@ -152,7 +156,7 @@ static int add_fences(struct run *run)
 static int add_value(struct run *run, struct span key, const struct cairn_meta *meta,
                      const void *value, size_t size)
 {
-    if (size != meta->size) { /* a kind of record that this client can't read whole */
+    if (size != meta->size) { /* a kind of record that this client cannot read completely */
         char text[100];
         return local(run, err_set(&run->err, ERR_UNSUPPORTED,
                                   "the value of %s was not received completely",
@@ -185,7 +189,7 @@ static int add_fetched(struct run *run, struct cairn_result *results)
     return status;
 }
 
-/* Writes what has changed so far. */
+/* Fetches the values of the pending changes, and writes the changes. */
 static int fetch(struct run *run)
 {
     struct cairn_request *requests = calloc(FETCH_KEYS, sizeof *requests);
@@ -217,7 +221,7 @@ static int fetch(struct run *run)
     return status;
 }
 
-/* meta: what is there by now; NULL: nothing is. */
+/* Queues a change. `meta` is the key's current metadata, or NULL if the key was deleted. */
 static int note(struct run *run, struct span key, const struct cairn_meta *meta)
 {
     struct change *change = &run->changes[run->change_count++];
@@ -240,7 +244,8 @@ static int next_known(struct run *run)
     return local(run, code < 0 ? code : 0);
 }
 
-/* What the folder knows below this key (NULL: all that is left) is gone. */
+/* Records as deleted each key of the base that sorts before `key`, or all remaining ones if it is
+ * NULL. */
 static int pass_known(struct run *run, const struct span *key)
 {
     int status = 0;
@@ -251,7 +256,8 @@ static int pass_known(struct run *run, const struct span *key)
     return status;
 }
 
-/* A first run writes what comes as it comes. Only of large values it has got no more than what names their bytes. */
+/* A full backup writes each entry as it arrives. For a large value the scan returns only a
+ * reference, so the value is fetched first. */
 static int take_first(struct run *run, struct span key, const struct cairn_meta *meta,
                       const struct cairn_entry *entry)
 {
@@ -269,7 +275,7 @@ static int take(struct run *run, const struct cairn_entry *entry)
     bool is_name = meta.attributes.form == CAIRN_NAME;
     bool is_shared = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
     if (is_shared && name_read_number(key) == 0) {
-        return 0; /* how many names a file has: that can be counted */
+        return 0; /* a link count, which a restore can recompute */
     }
     meta.version &= ~NAME_VERSION;
     run->end.keys += !is_shared;
@@ -284,7 +290,8 @@ static int take(struct run *run, const struct cairn_entry *entry)
     if (status || !run->has_known || !span_equal(run->known.key, key)) {
         return status ? status : note(run, key, &meta);
     }
-    /* A backup of before names has what they name in their place, perhaps of the same version. */
+    /* A backup made by a version without hard links stores the inode's value under the link's key,
+     * possibly with the same version. The kinds must therefore match too. */
     const struct cairn_meta *known = &run->known.meta;
     bool is_same = known->version == meta.version && known->time_us == meta.time_us &&
                    known->size == meta.size && is_name == (run->known.kind == LAYER_NAME);
@@ -297,7 +304,7 @@ static int walk_cluster(struct run *run)
     struct cairn_scan_options options = { .consistency = CAIRN_SNAPSHOT,
                                           .snapshot = run->ctl->snapshot,
                                           .meta_only = run->base.count > 0,
-                                          .references = true }; /* names, as such */
+                                          .references = true }; /* do not resolve hard links */
     struct cairn_scan *scan;
     struct cairn_entry entry;
     int status = cairn_scan_open(ctl_open(run->ctl), &options, &scan);
@@ -315,7 +322,7 @@ static int walk_cluster(struct run *run)
 
 /* --- Layers */
 
-/* Whether it goes on from what is there. 0 or an exit code. */
+/* Decides between a full and an incremental layer. Returns 0 or an exit code. */
 static int choose_base(struct run *run)
 {
     struct backup_set *set = &run->set;
@@ -354,7 +361,7 @@ static int begin_layer(struct run *run)
     return local(run, code);
 }
 
-/* One layer. 0: the moment is there. */
+/* Writes one layer. Returns 0 if it completes the backup. */
 static int run_once(struct run *run)
 {
     int status = begin_layer(run);
@@ -388,7 +395,7 @@ static int run_once(struct run *run)
     return status;
 }
 
-/* Old moments that are not to be kept. 0 or an exit code; the new one is there either way. */
+/* Applies --keep. Returns 0 or an exit code; the new backup exists in either case. */
 static int thin_out(struct run *run, uint64_t keep)
 {
     struct backup_set set = { .lock = -1 };
@@ -449,7 +456,9 @@ static int fail_run(struct run *run, int status)
                           : ctl_fail_last(run->ctl, status);
 }
 
-/* Whether another snapshot may do better: the last one was lost, or a node was. Without a majority no election can help, and the request has waited for --timeout. */
+/* Returns whether to retry with a new snapshot, after the last snapshot or a node was lost. There
+ * is no retry without a majority: no election can help, and the request has already waited for
+ * --timeout. */
 static bool may_go_on(struct run *run, int status)
 {
     if (run->is_local || follow_is_over() ||
@@ -469,7 +478,7 @@ static bool may_go_on(struct run *run, int status)
     return now < run->until;
 }
 
-/* Until one snapshot lasts to its end. */
+/* Writes layers until one snapshot lasts long enough to complete the backup. */
 static int take_moment(struct run *run)
 {
     int exit_code = 0, status = 0;

@@ -1,9 +1,9 @@
 /* See ctl_fences.h.
  *
- * A fence is raised by a fenced write that changes nothing else: a delete on the condition that the
- * key is absent, or setting the modification time to what it is, on the condition that the key is
- * unchanged. Nodes of 0.1.0 know both, and both can be repeated safely. CAIRN_FENCED means that the
- * key has a greater fence already. */
+ * A fence is raised by a fenced write that changes nothing else. For an absent key this is a delete
+ * on the condition that the key is absent. For an existing key it sets the modification time to its
+ * current value, on the condition that the key is unchanged. Nodes of 0.1.0 support both, and both
+ * can be repeated safely. CAIRN_FENCED means that the key already has a greater fence. */
 #include "tools/backup/ctl_fences.h"
 
 #include <time.h>
@@ -99,7 +99,7 @@ static struct cairn_request make_request(enum cairn_verb verb, const struct fenc
         struct cairn_request){ .verb = verb, .key = fence->key.data, .key_size = fence->key.size };
 }
 
-/* found: the key's metadata; NULL: the key is absent. */
+/* `found` is the key's metadata, or NULL if the key is absent. */
 static struct cairn_request make_write(const struct fence *fence, const struct cairn_meta *found)
 {
     struct cairn_request write = make_request(found ? CAIRN_SETATTR : CAIRN_DELETE, fence);
@@ -119,7 +119,8 @@ static bool may_repeat(int status)
     return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
 }
 
-/* Sends the batch once, and keeps the next request of each unfinished key. Returns the worst status. */
+/* Sends the batch once, and keeps the next request of each unfinished key. Returns the worst
+ * status. */
 static int send_once(struct ctl *ctl, struct raising *raising)
 {
     size_t left = 0;

@@ -7,7 +7,8 @@
 
 /* Adds the cluster's fences to the set, and sorts it. The fence of a file with hard links is added
  * under each of its names, because a restore gives the file a new inode. The names are read from
- * ctl->snapshot if that is open. 0 or a status; CAIRN_UNSUPPORTED: a node is older than 0.2.0. */
+ * ctl->snapshot if that is open. Returns 0 or a status; CAIRN_UNSUPPORTED means that a node is
+ * older than 0.2.0. */
 int fences_read_cluster(struct ctl *ctl, struct fences *fences);
 
 enum fences_scope {
@@ -16,7 +17,7 @@ enum fences_scope {
 };
 
 /* Raises the fences that are not is_in_cluster, and marks them. It never lowers a fence or changes
- * a value. 0, or the exit code after a message. */
+ * a value. Returns 0, or prints an error and returns the exit code. */
 int fences_raise(struct ctl *ctl, struct fences *fences, enum fences_scope scope);
 
 #endif

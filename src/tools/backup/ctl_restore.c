@@ -1,8 +1,10 @@
-/* `cairn restore`: what backups (backup_set.h) are good for.
+/* `cairn restore`: lists the backups in a directory (backup_set.h), or writes one into a cluster.
  *
- * A restored key gets a new version. So that none of them, and none to come, is one that somebody holds from the lost cluster, all versions are lifted first
- * (client/versions.h): above the present time in µs. No partition takes a million writes a second for long, so the versions of a cluster that began so stay
- * below the time, too; and whatever is restored later, from whichever backup, begins above them. */
+ * A restored key gets a new version. A version that a client obtained from the lost cluster must
+ * never match afterwards. The restore therefore first raises all future versions (versions_raise)
+ * above the current time in µs. No partition sustains a million writes per second, so the versions
+ * of a restored cluster stay below the clock. Any later restore, from any backup, again starts
+ * above them. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +34,7 @@ static uint64_t now_us(void)
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
 }
 
-/* --- Moments */
+/* --- Listing and choosing backups */
 
 static int list_moments(const struct ctl *ctl, const struct backup_set *set)
 {
@@ -72,7 +74,7 @@ static int list_moments(const struct ctl *ctl, const struct backup_set *set)
     return ctl_finish_output(0);
 }
 
-/* The newest moment, or the one that --at names. 0 or an exit code. */
+/* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
 static int choose_moment(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
     const char *at = ctl_option(ctl, "at");
@@ -85,7 +87,7 @@ static int choose_moment(const struct ctl *ctl, const struct backup_set *set, si
     }
     for (size_t i = set->count; i-- > 0;) {
         const struct backup_layer *layer = &set->layers[i];
-        if (layer->err.code && !at) { /* an older one in its place would be a surprise */
+        if (layer->err.code && !at) { /* never fall back to an older backup silently */
             return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
         }
         bool is_it = number ? layer->number == number : (int64_t)layer->end.moment_us <= until;
@@ -111,10 +113,10 @@ struct restore {
     struct load load;
     struct progress progress;
     uint64_t seen, expired;
-    uint64_t damaged; /* with --skip-damaged: keys whose values can't be read */
+    uint64_t damaged; /* keys left out by --skip-damaged */
 };
 
-/* 0 or an exit code. */
+/* Without --merge, the cluster must be empty. Returns 0 or an exit code. */
 static int check_target(struct restore *restore)
 {
     struct cairn_scan_options options = { .limit = 1, .keys_only = true };
@@ -151,7 +153,7 @@ static uint64_t include_fences(const struct fences *fences, uint64_t version)
     return greatest;
 }
 
-/* Within the cluster that was backed up versions go on rising by themselves. */
+/* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
 static int lift_versions(const struct restore *restore)
 {
     const struct backup_layer *moment = restore->moment;
@@ -172,12 +174,14 @@ static int lift_versions(const struct restore *restore)
     if (status || (is_same && ctl_flag(restore->ctl, "merge"))) {
         return status;
     }
-    above = above > moment->end.moment_us ? above : moment->end.moment_us; /* a clock that is off */
+    /* in case this clock is behind */
+    above = above > moment->end.moment_us ? above : moment->end.moment_us;
     above = above > moment->end.version_max ? above : moment->end.version_max;
     return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
 }
 
-/* What a value that can't be read means: an exit code, or 0: the others are restored. */
+/* Handles a value that cannot be read. Returns an exit code, or 0 to continue with the other
+ * keys. */
 static int judge_damage(struct restore *restore, const struct layer_record *record, int code,
                         const struct err *err)
 {
@@ -192,8 +196,9 @@ static int judge_damage(struct restore *restore, const struct layer_record *reco
     return 0;
 }
 
-/* Extended attributes stand under keys of their own, by which files mean them (xattrs.h). All of a backup is restored with these, into nothing. Else the files get
- * new ones: those that they had may be another file's by now. */
+/* Extended attributes are stored under their own keys, which files refer to by id (xattrs.h). A
+ * complete restore into an empty cluster keeps these ids. Any other restore assigns new ones,
+ * because an old id may belong to another file by now. */
 static bool keeps_xattrs(const struct restore *restore)
 {
     return restore->load.over == LOAD_INTO_NOTHING && restore->prefix.size == 0;
@@ -224,7 +229,7 @@ static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta
     return exit_code;
 }
 
-/* Its modification time is the time that it was written at, if it had none. */
+/* A key without a modification time gets the time of its original write. */
 static struct cairn_request put_of(const struct layer_record *record, const struct buf *value)
 {
     struct cairn_request put = { .verb = CAIRN_PUT,
@@ -254,14 +259,15 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
         return judge_damage(restore, record, code, err);
     }
     if (attributes->mask & CAIRN_ATTR_EXPIRES && lock_is_value(value->data, value->size)) {
-        return 0; /* nobody would keep it alive, and others would wait for its end */
+        return 0; /* skip a lock: no client would renew it, and others would wait for its expiry */
     }
     struct cairn_request put = put_of(record, value);
     int exit_code = restore_xattrs(restore, &record->meta, &put);
     return exit_code ? exit_code : load_put(&restore->load, &put);
 }
 
-/* The content comes with the first of its names that are restored. If that is the only one, it is a file like others. */
+/* The linked inode is written with the first of its links. If only one link is restored, it becomes
+ * an ordinary file. */
 static int restore_name(struct restore *restore, const struct layer_record *record,
                         struct buf *value, struct err *err)
 {
@@ -291,7 +297,7 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
                      record->meta.attributes.mode << NAME_TYPE_SHIFT, is_first ? &put : NULL);
 }
 
-/* What names have in common comes with them. */
+/* Skips the records that other keys refer to; they are restored together with those keys. */
 static int restore_key(struct restore *restore, const struct layer_record *record,
                        struct buf *value, struct err *err)
 {
@@ -332,7 +338,7 @@ static int restore_keys(struct restore *restore)
     return exit_code ? exit_code : load_flush(&restore->load);
 }
 
-/* Reads the fences of the backup and of the cluster. 0 or an exit code. */
+/* Reads the fences of the backup and of the cluster. Returns 0 or an exit code. */
 static int read_fences(struct restore *restore, size_t last)
 {
     struct err err = { 0 };
@@ -347,7 +353,7 @@ static int read_fences(struct restore *restore, size_t last)
                 restore->moment->number);
     }
     /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
-     * They accept those of the backup all the same. */
+     * Both still accept the fences of the backup. */
     int status = fences_read_cluster(restore->ctl, &restore->fences);
     if (status == CAIRN_DENIED) {
         fprintf(stderr, "cairn: warning: only an administrator can list the cluster's fences; a "
@@ -374,7 +380,8 @@ static int restore_all(struct restore *restore)
     return exit_code;
 }
 
-/* All but the last steps may be repeated, so a run that ended early is repeated with --merge. */
+/* All but the last steps can be repeated safely, so an interrupted restore is finished by running
+ * it again with --merge. */
 static int run(struct restore *restore)
 {
     struct err err = { 0 };

@@ -26,7 +26,7 @@ static const User *find_user(const Users *list, const char *name)
     return NULL;
 }
 
-/* Prints the names of the users from number `first` on. */
+/* Prints the names of the users from index `first` on. */
 static void print_names(const Users *list, size_t first)
 {
     for (size_t i = first; i < list->n_users; i++) {
@@ -65,8 +65,8 @@ static void report_left_out(const Users *present, const Users *merged)
     }
 }
 
-/* The present list with all its fields, and the missing users behind its own. It borrows from both
- * lists; the caller frees its arrays. */
+/* Returns the present list with all its fields, and with the missing users appended. The result
+ * borrows from both lists; the caller frees its `users` array. */
 static Users merge(const Users *present, const Users *saved)
 {
     Users merged = *present;

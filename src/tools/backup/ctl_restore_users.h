@@ -1,13 +1,13 @@
-/* The last step of `cairn restore`: the users of the backup. */
+/* The last step of `cairn restore`, which restores the users. */
 #ifndef TOOLS_CTL_RESTORE_USERS_H
 #define TOOLS_CTL_RESTORE_USERS_H
 
 #include "base/bytes.h"
 #include "tools/cli/ctl.h"
 
-/* Adds the users of `saved` (a packed control.proto Users) whose names the cluster lacks, and names
- * them on stderr. A cluster that has users is changed only if is_asked. Nothing that the cluster's
- * list holds is changed or removed. 0, or the exit code after a message. */
+/* Adds the users in `saved` (a packed control.proto Users) that the cluster does not have, and
+ * lists them on stderr. A cluster that already has users is changed only if is_asked. Existing
+ * entries are never changed or removed. Returns 0, or prints an error and returns the exit code. */
 int restore_users(struct ctl *ctl, struct span saved, bool is_asked);
 
 #endif

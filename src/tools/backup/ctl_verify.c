@@ -1,4 +1,5 @@
-/* `cairn verify`: which backups of a folder (backup_set.h) can be restored, and what is to be done about the others. */
+/* `cairn verify`: reports which backups in a directory (backup_set.h) can be restored, and what to
+ * do about the others. */
 #include "tools/backup/ctl_verify.h"
 
 #include "base/mem.h"
@@ -39,7 +40,8 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
         size_t first;
         if (code == 0) {
             code = backup_set_chain(set, i, &first, &err);
-            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code; /* that was told */
+            /* the previous layer's error is already reported */
+            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code;
         }
         if (code != 0) {
             progress_end(&progress);
@@ -53,7 +55,8 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
     return exit_code ? exit_code : follow_is_over() ? ctl_fail(CAIRN_CANCELLED, "interrupted") : 0;
 }
 
-/* A layer is of no use if it rests on a bad one. So no good one needs any that is bad, and all of those can be deleted. */
+/* Marks each layer that depends on a bad one as bad. Afterwards no good layer needs a bad one, so
+ * all bad ones can be deleted. */
 static void spread_damage(const struct backup_set *set, bool *is_bad)
 {
     for (size_t i = 1; i < set->count; i++) {
@@ -61,7 +64,8 @@ static void spread_damage(const struct backup_set *set, bool *is_bad)
     }
 }
 
-/* That the newest good moment has what its names mean; each layer by itself is whole. */
+/* Checks that every hard link in the newest good backup has its inode. The layers themselves have
+ * been verified already. */
 static int verify_links(const struct backup_set *set, bool *is_bad)
 {
     struct backup_links links = { 0 };
@@ -82,7 +86,7 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
 
 /* --- The verdict */
 
-/* Of the good backups, or of all layers that are bad. */
+/* Lists the numbers of the good backups or, with wants_bad, of all bad layers. */
 static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bool wants_bad)
 {
     json_t *numbers = json_array();
@@ -99,7 +103,7 @@ static long long number_at(const json_t *numbers, size_t index)
     return json_integer_value(json_array_get(numbers, index));
 }
 
-/* As "1 to 4, 7". */
+/* Prints ranges, such as "1 to 4, 7". */
 static void print_numbers(const char *title, const json_t *numbers)
 {
     size_t count = json_array_size(numbers);
@@ -161,7 +165,8 @@ static int verify_all(const struct ctl *ctl, const struct backup_set *set)
     int *codes = mem_zalloc(set->count * sizeof *codes);
     follow_until_signal();
     int exit_code = verify_layers(set, 0, set->count - 1, codes);
-    /* What was not read, for want of rights or of a newer program, is neither good nor to be deleted. */
+    /* A layer that could not be read (no permission, or a newer format) is neither good nor safe to
+     * delete, so there is no verdict then. */
     bool is_all_read = !follow_is_over();
     for (size_t i = 0; i < set->count; i++) {
         is_bad[i] = codes[i] != 0;

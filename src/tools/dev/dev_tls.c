@@ -1,4 +1,5 @@
-/* A local cluster's certificates: an authority in DIR/tls, one certificate for all nodes, which share a machine, and one for the user. */
+/* Creates the certificates of a development cluster in DIR/tls: a CA, one certificate for all nodes
+ * (they share a machine), and one for the client. */
 #include <stdio.h>
 
 #include "base/mem.h"

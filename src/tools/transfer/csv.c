@@ -5,7 +5,7 @@
 
 static const int at_end = -1;
 
-/* The next byte without taking it. */
+/* Returns the next byte without consuming it. */
 static int peek(struct csv *csv)
 {
     struct input *input = csv->input;
@@ -62,7 +62,7 @@ static void end_cell(struct csv *csv)
     csv->ends[csv->count++] = csv->bytes.size;
 }
 
-/* Behind the opening quote, to behind the closing one. */
+/* Reads from after the opening quote through the closing quote. */
 static int take_quoted(struct csv *csv, struct err *err)
 {
     for (;;) {
@@ -81,19 +81,19 @@ static int take_quoted(struct csv *csv, struct err *err)
     }
 }
 
-/* True: the row goes on behind it. */
+/* Ends the cell at `byte`. Returns true if the row has more cells. */
 static bool take_end(struct csv *csv, int byte)
 {
     if (byte == '\r' && peek(csv) == '\n') {
         take(csv);
     } else if (byte == '\r') {
-        csv->next++; /* as old Macs end their lines */
+        csv->next++; /* a lone CR ends a line, as on classic Mac OS */
     }
     end_cell(csv);
     return byte == csv->separator;
 }
 
-/* Whether the cell holds nothing yet but spaces; then they are taken back, for a quote follows. */
+/* Called at a quote. If the cell holds only spaces so far, drops them and returns true. */
 static bool take_back_spaces(struct csv *csv)
 {
     size_t from = csv->count > 0 ? csv->ends[csv->count - 1] : 0;
@@ -140,7 +140,7 @@ static int take_row(struct csv *csv, struct err *err)
     }
 }
 
-/* Rows of nothing, or of spaces, mean nothing. */
+/* Rows that are empty or hold only white space are skipped. */
 static bool is_blank(const struct csv *csv)
 {
     size_t at = 0;

@@ -1,4 +1,4 @@
-/* CSV as people and spreadsheets write it (RFC 4180, and what is near it): rows of cells, which may stand in quotes. */
+/* Reads and writes CSV: RFC 4180, plus the common variants that people and spreadsheets produce. */
 #ifndef TOOLS_CSV_H
 #define TOOLS_CSV_H
 
@@ -9,18 +9,20 @@
 struct csv {
     struct input *input;
     char separator;
-    bool skips_spaces; /* in front of cells: the caller has seen that they are no part of them */
-    uint64_t line;     /* where the row began, from 1 */
-    uint64_t next;     /* where the next one does */
-    size_t count;      /* cells of the row */
+    bool skips_spaces; /* set by the caller to drop leading spaces of cells */
+    uint64_t line;     /* line on which the current row starts, from 1 */
+    uint64_t next;     /* line on which the next row starts */
+    size_t count;      /* cells in the row */
     size_t capacity;
-    size_t *ends;      /* where each ends in `bytes`; the next begins there */
+    size_t *ends;      /* end offset of each cell in `bytes` */
     struct buf bytes;
 };
 
-/* Behind input_open. Takes the separator from the first line: what it has most of. A line "sep=;" says it, and is left out. */
+/* Call it after input_open. The separator is whichever of comma, semicolon and tab is most frequent
+ * in the first line. A first line such as "sep=;" sets it explicitly, and is skipped. */
 void csv_begin(struct csv *csv, struct input *input);
-/* The next row that isn't empty: 1; 0: no more; ERR_USAGE with a text that names the line. Cells are UTF-8. */
+/* Reads the next non-empty row. Returns 1, 0 at the end, or ERR_USAGE with a text that names the
+ * line. Cells are UTF-8. */
 int csv_next(struct csv *csv, struct err *err);
 static inline struct span csv_cell(const struct csv *csv, size_t at)
 {
@@ -29,7 +31,7 @@ static inline struct span csv_cell(const struct csv *csv, size_t at)
 }
 void csv_fini(struct csv *csv);
 
-/* Appends a cell, in quotes where it needs them. */
+/* Appends a cell, with quotes if it needs them. */
 void csv_write(struct buf *out, struct span cell);
 
 #endif

@@ -1,5 +1,10 @@
-/* `cairn export`: keys as a text file. It is written beside its place and takes that when it is whole; a run that ends early leaves what it has, and
- * --resume goes on behind its last row. The rows don't tell what was asked for, so format and prefix stand in a note beside them until then. A link's target is replaced, not the link; devices and fifos are written to. */
+/* `cairn export`: writes keys to a text file.
+ *
+ * It writes FILE.part, and renames that to FILE when it is complete. An interrupted run leaves the
+ * part, and --resume continues after its last row. The rows do not show which format and prefix
+ * were requested, so these are kept in FILE.part.of, the note, until the export is complete.
+ *
+ * If FILE is a symbolic link, its target is replaced. Devices and FIFOs are written directly. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,13 +29,13 @@ struct export
 {
     struct ctl *ctl;
     const char *path;
-    char *part;  /* NULL: stdout, or what is no regular file */
-    char *place; /* of the file, when it is whole */
-    char *note;  /* beside the part: the format's name, a line feed, the prefix */
+    char *part;  /* NULL for stdout and other non-regular files */
+    char *place; /* final path of the file */
+    char *note;  /* path of the note, which holds the format's name, a line feed and the prefix */
     const char *prefix;
     FILE *file;
     struct table_writer writer;
-    struct buf text, last; /* to be written; the last key */
+    struct buf text, last; /* output not yet written; the last key exported */
     uint64_t rows;
     struct progress progress;
 };
@@ -43,7 +48,7 @@ static int fail_file(const struct export *export, const char *doing)
     return ctl_fail(code, "%s", err.text);
 }
 
-/* Only whole rows. */
+/* Writes the buffered text, which always consists of complete rows. */
 static int write_text(struct export *export)
 {
     size_t size = export->text.size;
@@ -69,7 +74,8 @@ static int write_note(const struct export *export)
     return is_written && is_closed ? 0 : fail_file(export, "writing the resume information for");
 }
 
-/* Whether the part was begun by the same command: else the file would pass for whole, and hold other keys. 0 or an exit code. */
+/* Checks that the part was started with the same format and prefix. Otherwise the finished file
+ * would look complete but hold the wrong keys. Returns 0 or an exit code. */
 static int check_note(const struct export *export)
 {
     char text[sizeof escaped_csv + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
@@ -80,7 +86,7 @@ static int check_note(const struct export *export)
     }
     char *prefix = strchr(text, '\n');
     if (!prefix) {
-        return 0; /* Older versions leave none; find_last still looks at the keys. */
+        return 0; /* Older versions write no note; find_last still checks the keys. */
     }
     *prefix++ = '\0';
     if (strcmp(text, format_name(export)) == 0 && strcmp(prefix, export->prefix) == 0) {
@@ -91,7 +97,7 @@ static int check_note(const struct export *export)
                      export->part, text, ctl_escape(prefix, strlen(prefix), shown, sizeof shown));
 }
 
-/* Finds the last whole row, and cuts off what is behind it. 0 or an exit code. */
+/* Finds the last complete row, and truncates the file after it. Returns 0 or an exit code. */
 static int find_last(struct export *export)
 {
     struct table_reader reader = { 0 };
@@ -158,7 +164,8 @@ static int open_file(struct export *export)
     return exit_code ? exit_code : find_last(export);
 }
 
-/* The scan gave what names the bytes, or the file: here are those. *link: by which a file with several names is known; 0: it has one. */
+/* Fetches the value of a large value or a hard link, for which the scan returned only a reference.
+ * Sets *link to the inode's number if the file has several links, and to 0 otherwise. */
 static int read_whole(struct export *export, struct cairn_entry *entry, struct cairn_result *found,
                       uint64_t *link)
 {
@@ -184,7 +191,7 @@ static int read_whole(struct export *export, struct cairn_entry *entry, struct c
     return status;
 }
 
-/* With its extended attributes; their own records are no rows. */
+/* The row includes the key's extended attributes, whose records get no rows of their own. */
 static int add_row(struct export *export, struct cairn_entry *entry)
 {
     struct cairn_result found[2] = { 0 };
@@ -208,7 +215,8 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     return 0;
 }
 
-/* 0: all; CAIRN_SNAPSHOT_LOST: to be gone on with; or an error. *exit_code: of the file. */
+/* Returns 0 when done, CAIRN_SNAPSHOT_LOST if the caller should continue with a new snapshot, or
+ * another error. An error of the output file is returned in *exit_code. */
 static int write_rows(struct export *export, int *exit_code)
 {
     const char *prefix = export->prefix;
@@ -235,7 +243,7 @@ static int write_rows(struct export *export, int *exit_code)
         bool is_attributes = xattrs_is_record(entry.key, entry.key_size) &&
                              !xattrs_is_record(prefix, strlen(prefix));
         if (span_equal(key, buf_span(&export->last)) || is_content || is_attributes) {
-            continue; /* where it goes on; or what stands under the names of a file, or beside it */
+            continue; /* the key already exported, a linked inode, or extended attributes */
         }
         status = add_row(export, &entry);
         if (status != 0) {

@@ -1,4 +1,5 @@
-/* `cairn import`: keys from a text file. Rows are stored as they come, so whoever meets a wrong one can mend it and go on with its line. */
+/* `cairn import`: reads keys from a text file. Rows are stored as they are read, so after an
+ * invalid row the user can fix it and continue with --from-line. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,8 +22,8 @@ struct import {
     struct progress progress;
     bool is_check;
     uint64_t rows;
-    uint64_t open_line; /* of the first row that the cluster may not have yet; 0: none */
-    json_t *links; /* what the first row of each file with several names says of it, as a hash */
+    uint64_t open_line; /* first row that may not be stored yet; 0 if none */
+    json_t *links; /* for each linked inode, a hash of its first row */
 };
 
 static uint64_t hash_row(const struct table_row *row, const struct cairn_request *put)
@@ -35,7 +36,8 @@ static uint64_t hash_row(const struct table_row *row, const struct cairn_request
     return hash;
 }
 
-/* One of several names. A row that says something else than the first one of its file was changed since, and makes a file of its own. */
+/* Stores a hard link. A row that differs from the first row of its inode was edited after the
+ * export, and becomes a separate file. */
 static int store_name(struct import *import, const struct table_row *row, struct cairn_request *put)
 {
     char id[24];
@@ -52,7 +54,7 @@ static int store_name(struct import *import, const struct table_row *row, struct
                      put->attributes.mode, first ? NULL : put);
 }
 
-/* With the prefix in front of its key. */
+/* Stores a row, with --prefix prepended to its key. */
 static int store(struct import *import, const struct table_row *row)
 {
     struct cairn_request put = row->put;
@@ -74,7 +76,7 @@ static int store(struct import *import, const struct table_row *row)
     import->open_line = import->open_line ? import->open_line : import->reader.line;
     int exit_code = 0;
     bool may_have_names = !(put.attributes.mask & (CAIRN_ATTR_EXPIRES | CAIRN_ATTR_FLAGS));
-    if (row->link && may_have_names) { /* neither a folder, nor a file that ends by itself */
+    if (row->link && may_have_names) { /* directories and keys with a TTL cannot have hard links */
         exit_code = store_name(import, row, &put);
     } else {
         exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put) : 0;
@@ -84,7 +86,7 @@ static int store(struct import *import, const struct table_row *row)
     return exit_code;
 }
 
-/* 0 or an exit code. What came before a wrong row is stored. */
+/* Returns 0 or an exit code. The rows before an invalid row are stored. */
 static int store_all(struct import *import, struct err *err)
 {
     struct table_row row;
@@ -109,7 +111,7 @@ static int store_all(struct import *import, struct err *err)
         return ctl_fail(got, "%s", err->text);
     }
     if (exit_code && !import->open_line) {
-        import->open_line = import->reader.line + 1; /* behind the last that was read */
+        import->open_line = import->reader.line + 1; /* the line after the last one read */
     }
     return exit_code;
 }

@@ -1,9 +1,13 @@
-/* See ctl_load.h. Puts of whole values may be repeated whatever became of them, so an unknown outcome is no end.
+/* See ctl_load.h. A put of a whole value is idempotent, so it is retried even after an unknown
+ * outcome.
  *
- * A put keeps what it doesn't name of what was there, and goes through names: then the bytes of a file would become a link's target, or another file's. So what stands
- * there is looked at before, and the put names all that is not to stay. What is a name, or is to be one, goes by a transaction (ctl_names.h).
+ * A put keeps the attributes that it does not set, and it writes through hard links. A plain put
+ * could therefore turn a file's bytes into the target of a symbolic link, or change another file.
+ * So the loader first looks up each key, and makes the put set every attribute that must not
+ * survive. A key that is or becomes a hard link is written in a transaction (ctl_names.h).
  *
- * A large value can't be part of one. It waits under a key that no scan shows, and ends there by itself if this program does. */
+ * A large value cannot be part of a transaction. It is staged under a key that scans do not show,
+ * with a TTL that removes it if this process dies. */
 #include "tools/transfer/ctl_load.h"
 
 #include <errno.h>
@@ -19,9 +23,9 @@
 #include "tools/transfer/ctl_names.h"
 
 enum { PATIENCE_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
-/* A user may create contents only in a transaction that is sent in one piece. */
+/* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
-#define WAITS_US (24ull * 3600 * 1000000) /* a large value */
+#define WAITS_US (24ull * 3600 * 1000000) /* TTL of a staged large value */
 
 static uint64_t draw_number(void)
 {
@@ -44,9 +48,10 @@ static bool may_repeat(int status)
     return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
 }
 
-/* --- What stands there */
+/* --- Existing keys */
 
-/* *there: as ctl_names.h wants it; to be freed. */
+/* Looks up the keys of the puts. *there gets the metadata that names_put needs; the caller frees
+ * it. */
 static int look(const struct load *load, const struct cairn_request *puts, size_t count,
                 struct cairn_meta **there)
 {
@@ -71,7 +76,8 @@ static int look(const struct load *load, const struct cairn_request *puts, size_
     return status;
 }
 
-/* The put names what would stay and is not to. A file that has no mode is shown with this one, and as the user's who has mounted. */
+/* Makes the put overwrite the existing attributes that must not survive. It uses the values that a
+ * mount shows by default: FILE_MODE, and the current user as the owner. */
 static void name_all(const struct load *load, const struct cairn_meta *there,
                      struct cairn_request *put)
 {
@@ -93,7 +99,7 @@ static void name_all(const struct load *load, const struct cairn_meta *there,
 
 /* --- Sending */
 
-/* The first requests are done with. */
+/* Frees and removes the first `count` requests. */
 static void drop(struct batch *batch, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -122,7 +128,8 @@ static int compare_places(const void *left, const void *right)
     return order ? order : (a > b) - (a < b);
 }
 
-/* How many requests there are before the first whose key came already. 0: there is no memory. */
+/* Returns the length of the longest prefix of the batch without a repeated key, or 0 if memory runs
+ * out. */
 static size_t count_different(const struct batch *batch)
 {
     const struct cairn_request **sorted = calloc(batch->count, sizeof *sorted);
@@ -150,7 +157,8 @@ static bool needs_transaction(const struct cairn_request *put, const struct cair
     return put->attributes.form == CAIRN_NAME || there->attributes.form == CAIRN_NAME;
 }
 
-/* Those that need a transaction come first in the batch, and go. *count: how many requests of the others may follow. */
+/* Sends the requests that need a transaction, and removes them from the batch. Sets *count to the
+ * number of remaining requests that may be sent next. */
 static int send_named(struct load *load, size_t *count)
 {
     struct batch *batch = &load->batch;
@@ -185,7 +193,8 @@ static int send_named(struct load *load, size_t *count)
     return status;
 }
 
-/* Leaves what is to be sent again, and what lies behind. Returns the first status that forbids it, and *wrong is at that request; or 0. */
+/* Removes the successful requests among the first `count`, and returns 0. If one of them cannot be
+ * retried, returns its status instead, and sets *wrong to its index. */
 static int sort_out(struct load *load, size_t count, size_t *wrong)
 {
     struct batch *batch = &load->batch;
@@ -214,7 +223,8 @@ static int sort_out(struct load *load, size_t count, size_t *wrong)
     return 0;
 }
 
-/* All of the batch, once. Leaves what is to be sent again. 0 or a status; *wrong: SIZE_MAX, or whose it is. */
+/* Sends the batch once, and keeps the requests that must be sent again. Returns 0 or a status.
+ * *wrong is the index of the request that failed permanently, or SIZE_MAX. */
 static int send_batch(struct load *load, size_t *wrong)
 {
     struct batch *batch = &load->batch;
@@ -277,8 +287,8 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
     return status;
 }
 
-/* Under the key of a content that has no name yet. It is created empty first, because that gives a
- * user the ticket for the upload. */
+/* Stages a large value under the key of an inode that has no link yet. The key is first created
+ * empty, because that gives a user the ticket for the upload. */
 static int store_waiting(struct cairn *cairn, const char *key, const struct cairn_request *put)
 {
     struct cairn_request waiting = *put;
@@ -297,7 +307,7 @@ static int store_waiting(struct cairn *cairn, const char *key, const struct cair
     return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &waiting) : status;
 }
 
-/* Of a name's record: base/name.h. */
+/* Returns the metadata of a hard link to this inode; see base/name.h. */
 static struct cairn_meta name_of(uint64_t number, uint32_t mode)
 {
     return (
@@ -309,7 +319,7 @@ static struct cairn_meta name_of(uint64_t number, uint32_t mode)
                                             .form = CAIRN_NAME } };
 }
 
-/* In place of a name: it waits elsewhere, and moves there. */
+/* Replaces a hard link with a large value: stages the value, then moves it in a transaction. */
 static int replace_name(const struct load *load, const struct cairn_request *put,
                         const struct cairn_meta *there)
 {
@@ -352,7 +362,9 @@ static int put_over(const struct load *load, const struct cairn_request *put)
     return status;
 }
 
-/* By itself, behind all that came before: a key that comes twice holds what came last. content: its key, where it is to wait for its first name; else NULL. */
+/* Stores a large value on its own. It flushes the batch first, so that the last write of a repeated
+ * key wins. `content` is the inode's key if the value is staged for a hard link, and NULL
+ * otherwise. */
 static int put_large(struct load *load, const struct cairn_request *put, const char *content)
 {
     int status, exit_code = load_flush(load);
@@ -373,7 +385,7 @@ static int put_large(struct load *load, const struct cairn_request *put, const c
     return 0;
 }
 
-/* --- Gathering */
+/* --- Batching */
 
 static void add(struct batch *batch, const struct cairn_request *request, const void *key,
                 size_t key_size)
@@ -402,7 +414,7 @@ int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode
     int exit_code = 0;
     cairn_content_key(&name, shared);
     if (content && content->value_size > CONTENTS_BYTES_MAX) {
-        /* It stays as soon as it has a name. */
+        /* The transaction that creates the first link also removes the TTL. */
         struct cairn_request stay = { .verb = CAIRN_SETATTR,
                                       .attributes.mask = CAIRN_ATTR_EXPIRES };
         exit_code = put_large(load, content, shared);

@@ -1,5 +1,6 @@
-/* Many puts into a cluster, for the commands that fill it: gathered, sent together, and repeated while nodes are away. At any moment a key holds what it held or
- * what it is to hold, whatever stood there. */
+/* The bulk loader of `cairn restore` and `cairn import`. It sends puts in batches, and retries them
+ * while nodes are unavailable. At all times a key holds either its old or its new state, whatever
+ * kind of file it was before. */
 #ifndef TOOLS_CTL_LOAD_H
 #define TOOLS_CTL_LOAD_H
 
@@ -9,28 +10,29 @@
 struct load {
     struct ctl *ctl;
     struct batch batch;
-    struct batch contents; /* of files with several names in it */
-    bool has_names;        /* the batch */
-    uint64_t numbers;      /* what those of contents are changed by, so that each run makes its own */
-    uint64_t stored;       /* that the cluster has taken */
-    /* The owner's to set: what stands under a key may be something else than what comes. */
+    struct batch contents; /* the linked inodes of the hard links in the batch */
+    bool has_names;        /* the batch contains hard links */
+    uint64_t numbers;      /* XORed into inode numbers, so that each run creates its own */
+    uint64_t stored;       /* keys that the cluster has accepted */
+    /* Set by the caller: how to treat keys that already exist. */
     enum {
-        LOAD_INTO_NOTHING, /* nothing is there */
-        LOAD_AS_TYPE,      /* links become files, and names of files with several files of their own */
-        LOAD_AS_WAS,       /* the same; nor does a mode or owner stay that what comes lacks */
+        LOAD_INTO_NOTHING, /* no key exists yet */
+        LOAD_AS_TYPE,      /* symbolic links and hard links are replaced by separate files */
+        LOAD_AS_WAS,       /* the same, and a mode or owner that the put lacks is reset */
     } over;
 };
 
 void load_begin(struct load *load, struct ctl *ctl);
-/* Copies key and value. 0, or the exit code after a message. */
+/* Queues a put, and copies its key and value. Returns 0, or prints an error and returns the exit
+ * code. */
 int load_put(struct load *load, const struct cairn_request *put);
-/* The key becomes one of several names of a file.
+/* Makes the key a hard link.
  *
- *   number   the same for all of them, and of no other file
- *   mode     as stat(2) has it; only the type counts
- *   content  the put that makes the file, whose key is of no interest; NULL: a name before has brought it */
+ *   number   identifies the file: equal for all its links, different for other files
+ *   mode     as in stat(2); only the file type is used
+ *   content  the put that creates the inode (its key is ignored); NULL after the first link */
 int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode, const struct cairn_request *content);
-/* Sends what is left. */
+/* Sends the queued puts. */
 int load_flush(struct load *load);
 void load_fini(struct load *load);
 

@@ -1,4 +1,5 @@
-/* See ctl_names.h. The records are those that base/name.h describes; client/features/names.c makes and removes them one by one. */
+/* See ctl_names.h. base/name.h describes the records. client/features/names.c creates and removes
+ * single hard links. */
 #include "tools/transfer/ctl_names.h"
 
 #include <stdlib.h>
@@ -7,18 +8,18 @@
 #include "client/features/names.h"
 #include "tools/transfer/xattrs.h"
 
-/* A content whose names change. */
+/* A linked inode whose link count changes. */
 struct shared {
     uint64_t number;
     int64_t change;
-    uint64_t count, version; /* of its names, before; 0: it has none */
-    uint32_t xattrs;         /* 0: it has none */
+    uint64_t count, version; /* of its link count record, before the change; 0 if it has none */
+    uint32_t xattrs;         /* id of its extended attributes; 0 if it has none */
     struct name_key content, names;
     char text[NAME_COUNT_BYTES];
 };
 
 struct named {
-    struct shared *shared; /* by number */
+    struct shared *shared; /* sorted by number */
     size_t shared_count;
     struct cairn_request *writes;
     size_t write_count;
@@ -39,7 +40,7 @@ static void add_change(struct named *named, const struct cairn_attributes *name,
     }
 }
 
-/* Each content once. */
+/* Merges the changes, so that each inode appears once. */
 static void sum_up(struct named *named)
 {
     size_t count = 0;
@@ -56,8 +57,8 @@ static void sum_up(struct named *named)
     named->shared_count = count;
 }
 
-/* A user has no rights on a content that does not exist yet. If it exists after all, creating it
- * fails. */
+/* Ignores a denied read of a new inode: a user has no permission on an inode that does not exist
+ * yet. If it exists after all, creating it fails. */
 static int first_failure(const struct named *named, const struct cairn_result *found)
 {
     for (size_t i = 0; i < 2 * named->shared_count; i++) {
@@ -119,7 +120,8 @@ static void add_puts(struct named *named, const struct cairn_request *puts,
     }
 }
 
-/* CAIRN_NOT_FOUND: one was there, and somebody has removed all of its names since. */
+/* Adds the writes that create new inodes. Returns CAIRN_NOT_FOUND if an inode was stored earlier
+ * and another client has removed all its links since. */
 static int add_contents(struct named *named, const struct batch *contents)
 {
     size_t missing = 0;
@@ -137,7 +139,7 @@ static int add_contents(struct named *named, const struct batch *contents)
         if (shared && shared->change > 0 && shared->count == 0) {
             struct cairn_request *write = &named->writes[named->write_count++];
             *write = *content;
-            /* Creating the content gives a user the right to refer to it. */
+            /* Creating the inode gives a user the permission to link to it. */
             write->condition = write->verb == CAIRN_PUT ? CAIRN_IF_ABSENT : write->condition;
             missing--;
         }
@@ -150,7 +152,7 @@ static bool is_over(const struct shared *shared)
     return shared->change < 0 && (uint64_t)-shared->change >= shared->count;
 }
 
-/* How many names there are now. With the last one its content goes. */
+/* Adds the write of the new link count. When the last link is removed, the inode is deleted too. */
 static void add_count(struct named *named, struct shared *shared)
 {
     if (shared->change == 0) {
@@ -187,7 +189,7 @@ static int transact(struct ctl *ctl, const struct named *named)
     return is_refused ? CAIRN_ABORTED : status;
 }
 
-/* Of contents that are gone. */
+/* Deletes the extended attributes of the deleted inodes. */
 static void drop_xattrs(struct ctl *ctl, const struct named *named)
 {
     uint32_t *ids = calloc(named->shared_count + 1, sizeof *ids);

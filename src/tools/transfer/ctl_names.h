@@ -1,17 +1,19 @@
-/* Files with several names, for the commands that fill a cluster: a key becomes a name of a content, or something else takes the place of one. */
+/* Creates and replaces hard links in bulk, for the loader (ctl_load.h). In identifiers, a "name" is
+ * a hard link and a "content" is its linked inode. */
 #ifndef TOOLS_CTL_NAMES_H
 #define TOOLS_CTL_NAMES_H
 
 #include "tools/cli/ctl_batch.h"
 
-/* Writes these keys in one transaction, in which the number of names of each content stays right.
+/* Writes the keys in one transaction that also updates the link count of each affected inode.
  *
- *   puts      each key once. Those whose attributes.form is CAIRN_NAME become names: their uid and gid say of which content, as in a name's record
- *   there     what stands under each of them, as a CAIRN_GET_META with that form finds it; version 0: nothing
- *   contents  what makes the contents, under their keys: those that have no name yet are written with their first one
- *   behind    one more write, right behind the puts; NULL: none
+ *   puts      each key at most once. A put with attributes.form CAIRN_NAME creates a hard link;
+ *             its uid and gid hold the inode number, as in a link's record
+ *   there     each key's current metadata, from CAIRN_GET_META with that form; version 0 if absent
+ *   contents  the puts that create inodes; an inode is written together with its first link
+ *   behind    one more write, placed directly after the puts, or NULL
  *
- * 0 or a status; CAIRN_ABORTED: it is something else by now that stands there. */
+ * Returns 0 or a status. CAIRN_ABORTED means that a key has changed since `there` was read. */
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
               size_t count, const struct batch *contents, const struct cairn_request *behind);
 

@@ -1,5 +1,5 @@
-/* sync: keeps a folder equal to the keys below a prefix. First all of them are compared, then changes come as they are made. Whatever goes wrong on the
- * way ends in comparing all of them again. */
+/* `cairn sync`: keeps a local directory equal to the keys below a prefix. It first compares all
+ * keys, then applies changes from a watch. After a recoverable error it compares all keys again. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,8 +16,8 @@
 
 enum {
     LOOK_MS = 250,
-    SETTLE_MS = 50,       /* changes that come together are one for the command, */
-    SETTLE_MAX_MS = 1000, /* but it doesn't wait longer than that */
+    SETTLE_MS = 50,       /* the --exec command runs after this long without changes, */
+    SETTLE_MAX_MS = 1000, /* or at the latest this long after the first change */
     AGAIN_S = 2,
     SILENCE_MS = 5 * 1000,
 };
@@ -27,10 +27,10 @@ struct syncing {
     struct mirror *mirror;
     const char *directory, *command;
     char *prefix;
-    bool is_once, has_begun;    /* it was whole once */
-    bool is_silent;             /* that has been said */
-    bool is_partial;            /* the user may not read all of it */
-    uint64_t changed, since_ms; /* what the command has not heard of yet */
+    bool is_once, has_begun;    /* has_begun: the first comparison has finished */
+    bool is_silent;             /* an outage has been reported */
+    bool is_partial;            /* the user may not read all keys */
+    uint64_t changed, since_ms; /* changes since the command last ran; time of the first */
     int exit_code;
 };
 
@@ -60,7 +60,8 @@ static void run_command(struct syncing *syncing)
     }
 }
 
-/* The folder may have changed, and nothing more comes for the moment, or not for long. */
+/* Runs the --exec command if there are changes, and either no more are arriving (is_quiet) or the
+ * first is older than SETTLE_MAX_MS. */
 static void settle(struct syncing *syncing, bool is_quiet)
 {
     bool is_due = is_quiet || now_ms() - syncing->since_ms > SETTLE_MAX_MS;
@@ -85,7 +86,8 @@ static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *w
     }
 }
 
-/* What a user may not read is no change to him, as it is in no listing: only his rights tell that something is missing. */
+/* Warns if the user may not read the whole prefix. Watches and listings omit unreadable keys
+ * silently, so only the user's grants reveal that keys may be missing. */
 static void look_at_rights(struct syncing *syncing)
 {
     struct buf list = { 0 };
@@ -120,7 +122,8 @@ static int take(struct syncing *syncing, const struct cairn_change *change)
                : mirror_put(syncing->mirror, change);
 }
 
-/* Until it is over (0), or all is to be compared again (an error; 1: of the folder). */
+/* Applies changes from the watch. Returns 0 when finished, an error of the watch, or 1 after an
+ * error in the local directory. */
 static int follow(struct syncing *syncing, struct cairn_watch *watch)
 {
     struct cairn_change change;
@@ -157,7 +160,7 @@ static void wait_a_little(void)
     }
 }
 
-/* One comparison of all, and what follows. True: once more. */
+/* Compares all keys once, then follows changes. Returns true if the caller should start over. */
 static bool run_once(struct syncing *syncing)
 {
     struct cairn_watch *watch;
@@ -203,7 +206,7 @@ int ctl_sync(struct ctl *ctl)
     }
     memcpy(syncing.prefix, ctl->argv[0], size);
     if (size > 0 && syncing.prefix[size - 1] != '/') {
-        syncing.prefix[size] = '/'; /* a folder, as for a mount */
+        syncing.prefix[size] = '/'; /* the prefix names a directory, as for a mount */
     }
     follow_until_signal();
     syncing.mirror =

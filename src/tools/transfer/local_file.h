@@ -1,4 +1,4 @@
-/* Errors of files on the machine where the command runs. */
+/* Reports errors of files on the machine where the command runs. */
 #ifndef TOOLS_LOCAL_FILE_H
 #define TOOLS_LOCAL_FILE_H
 

@@ -1,10 +1,13 @@
-/* A folder that holds keys as files: see mirror.h.
+/* See mirror.h.
  *
- * The journal, ".cairn-sync%+", is a row of texts that end in NUL: '+', what it is (enum kind) and its path, before it is made; '-' and the path, after it
- * is gone. So what a process leaves behind that dies is the mirror's own for the next one. (A name that ends in "%+" is a piece of a longer one, and so
- * short a piece never is.)
+ * The journal, ".cairn-sync%+", records which paths the mirror owns. It is a sequence of
+ * NUL-terminated entries. '+', a kind (enum kind) and a path is written before the path is created.
+ * '-' and a path is written after the path is removed. After a crash, the next process therefore
+ * still owns all that was left behind. No key maps to the journal's name: a name that ends in "%+"
+ * is a piece of a split long name, and such pieces are never this short.
  *
- * A key with others below it is a folder, and its own value the file "%V" in there: a file becomes a folder, and the other way round, as keys come and go. */
+ * A key that has other keys below it is a directory, and its own value is the file "%V" in it. A
+ * file thus turns into a directory, and back, as keys are created and deleted. */
 #include "tools/transfer/mirror.h"
 
 #include <dirent.h>
@@ -29,24 +32,24 @@
 enum kind {
     KIND_FILE = 'f',
     KIND_FOLDER = 'd',
-    KIND_MARKED = 'm' /* a folder that a key asks for */
+    KIND_MARKED = 'm' /* a directory that has a marker key */
 };
 
 struct mirror {
     int root, journal; /* descriptors */
     bool takes_over;
     struct mapping mapping;
-    json_t *owned; /* path → kind + 256 * the listing that it was seen in last */
+    json_t *owned; /* path → kind + 256 * number of the last listing that included it */
     json_int_t listing;
 };
 
-/* A name in an open folder. */
+/* A name in an open directory. */
 struct spot {
     int folder;
-    const char *name; /* within the path */
+    const char *name; /* points into the path */
 };
 
-/* --- What is ours */
+/* --- Ownership */
 
 static int get_kind(const struct mirror *mirror, const char *path)
 {
@@ -66,7 +69,8 @@ static bool write_journal(const struct mirror *mirror, char sign, int kind, cons
     return write(mirror->journal, line, (size_t)size + 1) == size + 1;
 }
 
-/* Before it is made. False: there is no room to say so. */
+/* Records ownership; call it before creating the path. Returns false if the journal cannot be
+ * written. */
 static bool own(struct mirror *mirror, const char *path, int kind)
 {
     bool is_new = get_kind(mirror, path) != kind;
@@ -101,9 +105,9 @@ static int leave(const char *path)
     return 0;
 }
 
-/* --- Folders */
+/* --- Directories */
 
-/* The file at the spot becomes a folder with the file's content as "%V". */
+/* Turns the file at `spot` into a directory that holds the file as "%V". */
 static bool make_room_below(struct mirror *mirror, const struct spot *spot, const char *path)
 {
     char value[MAPPING_PATH_MAX + 4];
@@ -121,8 +125,9 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
     return is_moved;
 }
 
-/* Opens the folder of a name, or (makes) makes what is missing on the way. The path is cut while it is looked at. -1 with errno; ENOTDIR: something of
- * others is in the way. */
+/* Opens the parent directory of a path. With `makes`, creates missing directories on the way. The
+ * path is modified temporarily. Returns 0, or -1 with errno; ENOTDIR means that a file which the
+ * mirror does not own is in the way. */
 static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spot)
 {
     int folder = dup(mirror->root);
@@ -152,7 +157,7 @@ static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spo
     return folder >= 0 ? 0 : -1;
 }
 
-/* Whether the folder holds nothing, or nothing but "%V". */
+/* Counts the directory's entries, up to 2, and reports whether "%V" is among them. */
 static int count_names(int folder, bool *has_value)
 {
     int count = 0, copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -170,7 +175,8 @@ static int count_names(int folder, bool *has_value)
     return listing ? count : 2;
 }
 
-/* A name has gone: so do folders of ours that were made for it, upwards. One that holds only its own value becomes a file again. */
+/* After a path was removed, removes its parents that are empty and owned by the mirror. A directory
+ * that holds only "%V" becomes a file again. */
 static void tidy_up(struct mirror *mirror, char *path)
 {
     for (char *slash; (slash = strrchr(path, '/'));) {
@@ -205,7 +211,8 @@ static void tidy_up(struct mirror *mirror, char *path)
 
 /* --- Files */
 
-/* Where the key's value is: the path, with "/%V" if it is a folder. False: it has no name. */
+/* Finds the path of the key's value, with "/%V" appended if the key is a directory. Returns false
+ * if the key maps to no path. */
 static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
                       struct mapping_path *path)
 {
@@ -236,7 +243,7 @@ static bool is_link(const struct cairn_change *change)
     return strcmp(cairn_type(&change->meta), "symlink") == 0;
 }
 
-/* As text; false: too long for one. */
+/* Copies the link's target as a string. Returns false if it is too long. */
 static bool read_target(const struct cairn_change *change, char target[PATH_MAX])
 {
     size_t size = change->value_size;
@@ -287,7 +294,7 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     struct timespec times[2] = {
         { .tv_nsec = UTIME_OMIT }, { (time_t)(time_us / 1000000), (long)(time_us % 1000000 * 1000) }
     };
-    unlinkat(spot->folder, DRAFT, 0); /* of one that died */
+    unlinkat(spot->folder, DRAFT, 0); /* may be left from a crash */
     if (is_link(change)) {
         char target[PATH_MAX];
         return read_target(change, target) && symlinkat(target, spot->folder, DRAFT) == 0 &&
@@ -305,7 +312,7 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     if (is_fine) {
         futimens(
             fd,
-            times); /* a time that the file system can't hold is no reason to go without the file */
+            times); /* ignore failure: the file matters more than its timestamp */
     }
     int error = errno;
     is_fine = fd >= 0 && close(fd) == 0 && is_fine;
@@ -340,21 +347,21 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
     return 1;
 }
 
-/* A marker's folder: the key ends in '/', and its path in "/%E". */
+/* Creates the directory of a marker key. Such a key ends in '/', and its path in "/%E". */
 static int put_folder(struct mirror *mirror, struct mapping_path *path)
 {
     struct spot spot;
     char *slash = strrchr(path->text, '/');
     if (!slash) {
-        return 0; /* the folder itself */
+        return 0; /* the mirror's root */
     }
-    /* What leads to something in it leads to it. */
+    /* Opening the parent of "DIR/%E" creates DIR. */
     if (enter(mirror, path->text, true, &spot) != 0) {
         return errno == ENOTDIR ? leave(path->text) : fail(path->text, "creating its directory");
     }
     close(spot.folder);
     *slash = '\0';
-    if (get_kind(mirror, path->text)) { /* else others made it */
+    if (get_kind(mirror, path->text)) { /* otherwise the mirror does not own it */
         own(mirror, path->text, KIND_MARKED);
     }
     return 0;
@@ -365,7 +372,8 @@ static bool is_up(const char *target)
     return strncmp(target, "..", 2) == 0 && (target[2] == '/' || target[2] == '\0');
 }
 
-/* Whether a link stays within the folder, whatever other links it meets: it goes up first, not above the top, and then only down. */
+/* Returns whether a symbolic link stays inside the mirror, whatever other links it passes through.
+ * The target may start with "..", but not go above the root, and must only descend after that. */
 static bool stays_inside(const char *path, const char *target)
 {
     const char *at = target;
@@ -380,7 +388,8 @@ static bool stays_inside(const char *path, const char *target)
     return is_inside;
 }
 
-/* Fifos, sockets and devices mean something only on the host that made them. */
+/* FIFOs, sockets and devices are skipped, because they have meaning only on the host that created
+ * them. So are symbolic links that point outside the mirror. */
 static bool can_be_here(const struct mapping_path *path, const struct cairn_change *change)
 {
     char target[PATH_MAX], text[300];
@@ -409,7 +418,7 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
         return put_folder(mirror, &path);
     }
     if (!change->value) {
-        return 0; /* another one follows */
+        return 0; /* a later change brings the value */
     }
     if (!can_be_here(&path, change)) {
         return mirror_delete(mirror, change->key, change->key_size);
@@ -422,12 +431,12 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
     return status;
 }
 
-/* False: it can't be removed. */
+/* Removes a file that the mirror owns. Returns false on failure. */
 static bool drop(struct mirror *mirror, char *path)
 {
     struct spot spot;
     if (get_kind(mirror, path) != KIND_FILE) {
-        return true; /* folders go when they are empty */
+        return true; /* directories are removed when they become empty */
     }
     if (enter(mirror, path, false, &spot) == 0) {
         bool is_gone = unlinkat(spot.folder, spot.name, 0) == 0 || errno == ENOENT;
@@ -441,12 +450,12 @@ static bool drop(struct mirror *mirror, char *path)
     return true;
 }
 
-/* The folder is no longer asked for by a key. */
+/* Called when a directory's marker key is deleted. */
 static void unmark(struct mirror *mirror, char *path)
 {
     if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_FOLDER)) {
         char below[MAPPING_PATH_MAX + 4];
-        snprintf(below, sizeof below, "%s/x", path); /* as if something had gone there */
+        snprintf(below, sizeof below, "%s/x", path); /* as if an entry had been removed */
         tidy_up(mirror, below);
     }
 }
@@ -497,7 +506,7 @@ int mirror_end(struct mirror *mirror)
             paths[count++] = strdup(path);
         }
     }
-    qsort(paths, count, sizeof *paths, compare_backwards); /* what is below comes first */
+    qsort(paths, count, sizeof *paths, compare_backwards); /* children before their parents */
     for (size_t i = 0; i < count; i++) {
         char copy[MAPPING_PATH_MAX + 4];
         if (paths[i] && strlen(paths[i]) < sizeof copy) {
@@ -539,7 +548,8 @@ static char *read_all(int fd, size_t *size)
     return text;
 }
 
-/* As short as it can be. 0, or -1 with errno. */
+/* Opens, locks and reads the journal, and compacts it if it is large. Returns 0, or -1 with
+ * errno. */
 static int open_journal(struct mirror *mirror)
 {
     size_t size;
@@ -560,7 +570,7 @@ static int open_journal(struct mirror *mirror)
     if (size < 64 * 1024 || size / 200 < lines) {
         return 0;
     }
-    /* Most of it is past. */
+    /* Most entries are obsolete, so rewrite the journal. */
     int before = mirror->journal;
     unlinkat(mirror->root, DRAFT, 0);
     mirror->journal = openat(mirror->root, DRAFT, flags | O_EXCL, 0600);

@@ -1,7 +1,9 @@
-/* A folder that holds keys as files, under the names that a mount shows (fuse/mapping.h). Files appear whole, by rename, so that readers and inotify see
- * old or new. What others put there stays: what is the mirror's own stands in a journal beside the files, whose name no key can have.
+/* A mirror is a local directory that holds keys as files, with the names that a mount shows
+ * (fuse/mapping.h). Files are replaced by rename, so readers and inotify see either the old or the
+ * new content. Files from other programs are left alone: a journal in the directory lists the files
+ * that the mirror owns.
  *
- * No name leads out of the folder: no component is ever followed as a link. */
+ * A key cannot escape the directory, because symbolic links in a path are never followed. */
 #ifndef TOOLS_MIRROR_H
 #define TOOLS_MIRROR_H
 
@@ -9,15 +11,18 @@
 
 struct mirror;
 
-/* Makes the folder if it is missing. prefix: of all keys, without which they are shown; "" or ending in '/'. takes_over: files of others that are in the
- * way are replaced. NULL: it can't be used, with a text in error_text (256 bytes). */
+/* Opens a mirror, and creates the directory if necessary. `prefix` is stripped from all keys; it is
+ * "" or ends in '/'. With takes_over, conflicting files from other programs are replaced. On
+ * failure, returns NULL and writes a message to error_text (256 bytes). */
 struct mirror *mirror_open(const char *directory, const char *prefix, bool takes_over, char *error_text);
 void mirror_close(struct mirror *mirror);
 
-/* All return 1: something has changed, 0: all was so already (or must stay: said on stderr), -1: it failed, said on stderr. */
+/* These functions and mirror_end return 1 if the directory changed, 0 if it did not, and -1 on
+ * failure. Failures and skipped files are reported on stderr. */
 int mirror_put(struct mirror *mirror, const struct cairn_change *change);
 int mirror_delete(struct mirror *mirror, const void *key, size_t key_size);
-/* All keys that there are come by mirror_put between these two; what is left over of others is removed. */
+/* Pass every existing key to mirror_put between these two calls. mirror_end then removes the owned
+ * files of all other keys. */
 void mirror_begin(struct mirror *mirror);
 int mirror_end(struct mirror *mirror);
 

@@ -1,4 +1,5 @@
-/* See table.h. A row of either format becomes a JSON object first, so both mean the same by the same names. */
+/* See table.h. A row of either format is first converted to a JSON object, so field names mean the
+ * same in both. */
 #include "tools/transfer/table.h"
 
 #include <stdlib.h>
@@ -17,7 +18,7 @@ static const char *const columns[] = { "key",  "value",  "version", "modified_at
 enum {
     COLUMN_COUNT = sizeof columns / sizeof *columns,
     WRITTEN_COUNT =
-        COLUMN_COUNT - 2, /* as CSV: older versions refuse a column that they don't know */
+        COLUMN_COUNT - 2, /* CSV omits the last two: older versions refuse unknown columns */
 };
 
 static bool has_end(const char *text, const char *end)
@@ -53,7 +54,7 @@ void table_write_head(const struct table_writer *writer, struct buf *out)
     buf_printf(out, "%s\r\n", writer->escapes_formulas ? ",escaped" : "");
 }
 
-/* True: the cell was escaped. */
+/* Returns true if the cell was escaped. */
 static bool write_text(struct table_writer *writer, struct buf *out, struct span text)
 {
     if (!writer->escapes_formulas || !csv_needs_escape(text)) {
@@ -69,7 +70,7 @@ static bool write_text(struct table_writer *writer, struct buf *out, struct span
     return true;
 }
 
-/* True: the cell was escaped. */
+/* Returns true if the cell was escaped. */
 static bool write_cell(struct table_writer *writer, struct buf *out, const json_t *value)
 {
     if (json_is_string(value)) {
@@ -170,7 +171,7 @@ static const char *find_column(const struct table_reader *reader, struct span ce
     return NULL;
 }
 
-/* Whether this row names the columns; others, such as a title, may stand above it. */
+/* Returns whether the current row is the header. Other rows, such as a title, may precede it. */
 static bool is_head(struct table_reader *reader, struct span *strange)
 {
     const struct csv *csv = &reader->csv;
@@ -189,7 +190,7 @@ static bool is_head(struct table_reader *reader, struct span *strange)
     return has_key && has_value;
 }
 
-/* A column that the first row names twice; NULL: there is none. */
+/* Returns a column that the header names twice, or NULL. */
 static const char *find_repeated(const struct table_reader *reader)
 {
     for (size_t i = 0; i < reader->name_count; i++) {
@@ -202,7 +203,7 @@ static const char *find_repeated(const struct table_reader *reader)
     return NULL;
 }
 
-/* Columns that mean nothing here are passed over only where somebody has said which ones count. */
+/* Finds and reads the header. Unknown columns are ignored only if --key or --value was given. */
 static int take_names(struct table_reader *reader, struct err *err)
 {
     enum { ROWS_MAX = 10 };
@@ -240,7 +241,7 @@ static int take_names(struct table_reader *reader, struct err *err)
 
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err)
 {
-    /* A value of 1 GiB as JSON, each of its bytes escaped ("\u0000"), and some more. */
+    /* The longest line is a 1 GiB value with every byte escaped ("\u0000"), plus a margin. */
     reader->input = (struct input){ .file = file,
                                     .encoding = reader->encoding,
                                     .line_bytes_max = (size_t)7 << 30 };
@@ -267,7 +268,7 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
     return code < 0 ? code : 0;
 }
 
-/* 1: an object; 0: no more. */
+/* Returns 1 with an object, 0 at the end, or an error. */
 static int next_object(struct table_reader *reader, json_t **out, struct err *err)
 {
     char *line;
@@ -284,7 +285,7 @@ static int next_object(struct table_reader *reader, json_t **out, struct err *er
     return *out ? 1 : ERR_USAGE;
 }
 
-/* Whether the row's cells are in escaped form. False: its cell "escaped" says neither. */
+/* Reads the row's "escaped" cell. Returns false if it is not a valid boolean. */
 static bool read_escaped(const struct table_reader *reader, bool *is_escaped)
 {
     *is_escaped = false;
@@ -334,13 +335,13 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
         }
     }
     if (json_object_get(row, "value_b64")) {
-        json_object_del(row, "value"); /* an empty cell */
+        json_object_del(row, "value"); /* its cell is empty */
     }
     *out = row;
     return 1;
 }
 
-/* Text or number. */
+/* Accepts a JSON string or number. */
 static bool take_number(const json_t *value, int base, uint32_t *out)
 {
     char text[32], *end;
@@ -352,21 +353,21 @@ static bool take_number(const json_t *value, int base, uint32_t *out)
         snprintf(text, sizeof text, "%s", json_is_string(value) ? json_string_value(value) : "");
     }
     unsigned long long number = strtoull(text, &end, base);
-    if (*end == '.') { /* data frames write 5.0 in a column that has gaps */
+    if (*end == '.') { /* data frame libraries write 5.0 in a column with missing values */
         end += 1 + strspn(end + 1, "0");
     }
     *out = (uint32_t)number;
     return text[0] >= '0' && text[0] <= '9' && *end == '\0' && number <= UINT32_MAX;
 }
 
-/* NULL: it isn't there; programs that write all fields write null then. */
+/* Returns NULL if the field is absent or null. Some programs write null for an absent field. */
 static const json_t *find_field(const json_t *row, const char *name)
 {
     const json_t *value = json_object_get(row, name);
     return json_is_null(value) ? NULL : value;
 }
 
-/* The time that this field tells, if it is there. */
+/* Parses a time field, if it is present. Returns false if it is invalid. */
 static bool take_time(const json_t *row, const char *name, uint64_t *out, struct err *err)
 {
     enum { SHOWN_BYTES = 40 };
@@ -386,7 +387,7 @@ static bool take_time(const json_t *row, const char *name, uint64_t *out, struct
     return false;
 }
 
-/* The bits of a mode that a name of cairn_type stands for. */
+/* Adds the mode bits for a type name as returned by cairn_type. */
 static bool take_type(const json_t *value, uint32_t *mode)
 {
     static const uint32_t types[] = { S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK };
@@ -459,7 +460,7 @@ void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
     }
 }
 
-/* As table_write writes it. */
+/* Parses the field "link" as table_write writes it. */
 static bool take_link(const json_t *row, uint64_t *out)
 {
     const json_t *value = find_field(row, "link");
@@ -468,7 +469,7 @@ static bool take_link(const json_t *row, uint64_t *out)
     return !value || (strlen(text) == 16 && strspn(text, "0123456789abcdef") == 16 && *out != 0);
 }
 
-/* Why a row has no bytes by this name, "key" or "value". */
+/* Reports why the row has no usable "key" or "value" field. */
 static int refuse_field(const struct table_reader *reader, const json_t *object, const char *name,
                         struct err *err)
 {
@@ -500,7 +501,7 @@ static int take_row(struct table_reader *reader, const json_t *object, struct ta
     if (!row->value) {
         return refuse_field(reader, object, "value", err);
     }
-    if (put->key_size > CAIRN_KEY_BYTES_MAX) { /* how large values may be the nodes say */
+    if (put->key_size > CAIRN_KEY_BYTES_MAX) { /* the nodes check the size of the value */
         return refuse(reader, err, cairn_error(CAIRN_KEY_TOO_LONG)->text);
     }
     struct err wrong;

@@ -1,4 +1,5 @@
-/* Keys as rows of a text file, for export and import: JSON lines as `cairn scan -o jsonl` prints them, or CSV with the same names as its first row. */
+/* Reads and writes keys as rows of a text file, for export and import. The formats are JSON lines,
+ * as `cairn scan -o jsonl` prints them, and CSV with the same field names in a header row. */
 #ifndef TOOLS_TABLE_H
 #define TOOLS_TABLE_H
 
@@ -7,10 +8,11 @@
 
 enum table_format { TABLE_UNKNOWN, TABLE_JSONL, TABLE_CSV };
 
-/* By the option --format (NULL allowed), else by the file's name. False: a message says which there are. */
+/* Chooses the format from --format (may be NULL), or else from the file name. Prints an error and
+ * returns false if the option is invalid. */
 bool table_choose(const char *option, const char *path, enum table_format *out);
 
-/* --- Writing: appends the text */
+/* --- Writing. These functions append to `out`. */
 
 struct table_writer {
     enum table_format format;
@@ -21,7 +23,8 @@ struct table_writer {
 };
 
 void table_write_head(const struct table_writer *writer, struct buf *out);
-/* xattrs: of the file (xattrs.h), or NULL. link: the same for all names of a file; 0: it has one. CSV has no place for that. */
+/* `xattrs` holds the file's extended attributes (xattrs.h), or is NULL. `link` is equal for all
+ * hard links of a file, and 0 for a file with one name. CSV omits it. */
 void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link);
 
@@ -31,31 +34,34 @@ struct table_reader {
     enum table_format format;
     struct input input;
     struct csv csv;
-    const char **names;              /* of the columns; NULL: not of interest */
+    const char **names;              /* of the columns; NULL for an ignored column */
     size_t name_count;
-    const char *key_name, *value_name; /* columns that are called otherwise; NULL: key, value */
+    const char *key_name, *value_name; /* from --key and --value; NULL for the default */
     const char *encoding;              /* as in struct input */
-    uint64_t from_line;              /* rows that begin before it are passed over, right or wrong */
-    uint64_t line;                   /* where the row began */
-    json_t *strange;                 /* fields that mean nothing here, and were told */
+    uint64_t from_line;              /* earlier rows are skipped, even invalid ones */
+    uint64_t line;                   /* line on which the current row starts */
+    json_t *strange;                 /* unknown fields that have been reported */
 };
 
 struct table_row {
-    struct cairn_request put; /* owned by the row, which is emptied by table_row_fini */
+    struct cairn_request put; /* points to key and value, which table_row_fini frees */
     char *key, *value;
-    json_t *xattrs; /* of the file, for xattrs_store; NULL: none */
-    uint64_t link;  /* as table_write had it */
+    json_t *xattrs; /* for xattrs_store; NULL if there are none */
+    uint64_t link;  /* as passed to table_write */
 };
 
-/* TABLE_UNKNOWN: as it looks. key_name, value_name, encoding and from_line are set before. 0, or ERR_USAGE with a text. */
+/* With TABLE_UNKNOWN, detects the format from the content. Set key_name, value_name, encoding and
+ * from_line first. Returns 0, or ERR_USAGE with a text. */
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err);
-/* 1: a row; 0: no more; ERR_USAGE with a text that names the line. */
+/* Returns 1 with a row, 0 at the end, or ERR_USAGE with a text that names the line. */
 int table_next(struct table_reader *reader, struct table_row *row, struct err *err);
-/* How much of the file was used. */
+/* Returns the number of bytes of the file that have been consumed. */
 uint64_t table_position(const struct table_reader *reader);
-/* What a JSON object says of a key besides the key and its value. *xattrs is borrowed, or NULL. 0, or ERR_USAGE with a text that names the field. */
+/* Reads a key's attributes from a JSON object. *xattrs is borrowed, or NULL. Returns 0, or
+ * ERR_USAGE with a text that names the field. */
 int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs, struct err *err);
-/* Tells of each field that is left out, once. *told begins as NULL, and goes by json_decref. */
+/* Warns once about each unknown field. *told starts as NULL; the caller frees it with
+ * json_decref. */
 void table_tell_strange(const json_t *row, uint64_t line, json_t **told);
 void table_row_fini(struct table_row *row);
 void table_fini(struct table_reader *reader);

@@ -26,7 +26,7 @@ bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id)
     return memcmp(key, expected, key_size) == 0;
 }
 
-/* --- As text */
+/* --- As JSON */
 
 static json_t *to_json(const uint8_t *list, size_t size)
 {
@@ -52,7 +52,7 @@ static json_t *to_json(const uint8_t *list, size_t size)
     return out;
 }
 
-/* To be freed; NULL: a value is none. */
+/* Returns the packed list, which the caller frees, or NULL if an attribute is invalid. */
 static uint8_t *to_list(const json_t *xattrs, size_t *size)
 {
     uint8_t *list = calloc(1, 1);
@@ -106,7 +106,7 @@ int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 
-/* What the key names by now; else a new number, whose record is made here. */
+/* Stores the list under the id that the key already has, or under a new random id. Sets *id. */
 static int store_list(struct ctl *ctl, const struct cairn_request *put, struct cairn_request list,
                       uint32_t *id)
 {
@@ -115,7 +115,9 @@ static int store_list(struct ctl *ctl, const struct cairn_request *put, struct c
     struct cairn_request look = { .verb = CAIRN_GET_META,
                                   .key = put->key,
                                   .key_size = put->key_size,
-                                  .attributes.form = CAIRN_NAME }; /* those of other names stay */
+                                  /* do not follow a hard link: the other links keep their
+                                   * attributes */
+                                  .attributes.form = CAIRN_NAME };
     int status = cairn_call(cairn, &look, &result);
     *id = status == 0 ? xattr_id(&result.meta) : 0;
     cairn_result_free(&result);

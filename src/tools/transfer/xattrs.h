@@ -1,5 +1,6 @@
-/* Extended attributes of files, for commands that carry keys elsewhere or remove them. A mount keeps them in a record of their own (fuse/xattr_list.h); rows
- * of text have them as "xattrs": {"user.color": "red"}, and bytes that are no text as {"value_b64": "…"}. */
+/* Extended attributes, for the commands that copy or delete keys. A mount stores a file's
+ * attributes in a separate record (fuse/xattr_list.h). An exported row has them as "xattrs":
+ * {"user.color": "red"}, with {"value_b64": "…"} for a value that is not UTF-8. */
 #ifndef TOOLS_XATTRS_H
 #define TOOLS_XATTRS_H
 
@@ -7,18 +8,21 @@
 #include "fuse/xattr_list.h"
 #include "tools/cli/ctl.h"
 
-/* Whether this is the key of such a record. */
+/* Returns whether this is the key of such a record. */
 bool xattrs_is_record(const void *key, size_t key_size);
-/* The same, and which one it is. */
+/* Does the same, and also returns the record's id. */
 bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id);
-/* Those of the key with this meta, as of the snapshot; *out is NULL if it has none. 0 or a status. */
+/* Reads the attributes of the key with this metadata from the snapshot. *out is NULL if it has
+ * none. Returns 0 or a status. */
 int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
                 const struct cairn_snapshot *snapshot, json_t **out);
-/* Stores them for the key of this put, which then names them. What the key has had is replaced. 0, or an exit code after a message. */
+/* Stores the attributes for the put's key, replacing any that it had, and makes the put refer to
+ * them. Returns 0, or prints an error and returns the exit code. */
 int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put);
-/* The same with the bytes of such a record. */
+/* Does the same with an already packed list. */
 int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put);
-/* Deletes the records of keys that were deleted. What can't be deleted now is never found again, and does no harm. */
+/* Deletes the records of deleted keys. Failures are ignored, because an unreferenced record is
+ * harmless. */
 void xattrs_drop(struct ctl *ctl, const uint32_t *ids, size_t count);
 
 #endif
