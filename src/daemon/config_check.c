@@ -118,7 +118,8 @@ static void bootstrap_tidy(char *text)
 }
 
 /* `list` has room for LIMIT_NODES items. `text` is split in place. */
-static int bootstrap_judge(struct config *config, char *text, struct listed *list, struct err *err)
+static int bootstrap_check_items(struct config *config, char *text, struct listed *list,
+                                 struct err *err)
 {
     const char *own = NULL;
     size_t count = 0;
@@ -153,7 +154,7 @@ static int bootstrap_check(struct config *config, struct err *err)
     int status =
         config_set(config, CONFIG_bootstrap, text, config->sources[CONFIG_bootstrap], "--", err);
     if (!status) {
-        status = bootstrap_judge(config, text, list, err);
+        status = bootstrap_check_items(config, text, list, err);
     }
     mem_free(text);
     mem_free(list);
@@ -210,12 +211,12 @@ static int check_addresses(struct config *config, struct err *err)
     if (config->advertise && !address_is_plausible(config->advertise)) {
         return err_set(err, ERR_USAGE, "--advertise: '%.80s' is not HOST:PORT", config->advertise);
     }
-    const char *told = config->advertise ? config->advertise : config->listen;
-    if (strncmp(told, "0.0.0.0:", 8) == 0 || strncmp(told, "[::]:", 5) == 0) {
+    const char *advertised = config->advertise ? config->advertise : config->listen;
+    if (strncmp(advertised, "0.0.0.0:", 8) == 0 || strncmp(advertised, "[::]:", 5) == 0) {
         config_warn(config,
                     "this node advertises %s, which clients and other nodes cannot connect to; set "
                     "--advertise HOST:PORT",
-                    told);
+                    advertised);
     }
     int status = check_tls(config, err);
     if (!status && !config->tls_cert) {

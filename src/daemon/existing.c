@@ -8,15 +8,15 @@
 #include "daemon/config_private.h"
 #include "node/data_directory.h"
 
-static int refuse_standalone(struct config *config, const struct data_directory *folder,
+static int refuse_standalone(struct config *config, const struct data_directory *directory,
                              struct err *err)
 {
     config_warn(config, "%s: start this node with --name %s --bootstrap %s", config->data,
-                folder->name, folder->nodes);
+                directory->name, directory->nodes);
     return err_set(err, ERR_CLUSTER_MISMATCH,
                    "%s belongs to %s of the cluster '%s' of %zu nodes; it needs a majority of them "
                    "and cannot run with --standalone",
-                   config->data, folder->name, folder->cluster, folder->node_count);
+                   config->data, directory->name, directory->cluster, directory->node_count);
 }
 
 static void compare_number(struct config *config, int index, uint64_t wanted, uint64_t has,
@@ -31,14 +31,14 @@ static void compare_number(struct config *config, int index, uint64_t wanted, ui
 
 int existing_check(struct env *env, struct config *config, bool *exists, struct err *err)
 {
-    struct data_directory folder;
+    struct data_directory directory;
     int status = 0;
 
-    *exists = data_directory_read(env, config->data, &folder, NULL) == 0;
+    *exists = data_directory_read(env, config->data, &directory, NULL) == 0;
     if (!*exists) {
         return 0;
     }
-    if (config->standalone && folder.node_count > 1 && folder.began_alone) {
+    if (config->standalone && directory.node_count > 1 && directory.began_alone) {
         config_warn(
             config,
             "other nodes have joined: replace --standalone with --join and their addresses; "
@@ -46,23 +46,24 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
     }
     bool is_named = config->sources[CONFIG_name] != CONFIG_DEFAULT || config->bootstrap;
     /* A node that began standalone may keep using --standalone after other nodes have joined it. */
-    if (config->standalone && folder.node_count > 1 && !folder.began_alone) {
-        status = refuse_standalone(config, &folder, err);
+    if (config->standalone && directory.node_count > 1 && !directory.began_alone) {
+        status = refuse_standalone(config, &directory, err);
     } else if (!is_named) {
-        status = config_set(config, CONFIG_name, folder.name, CONFIG_DEFAULT, "--", err);
-    } else if (strcmp(config->name, folder.name) != 0) {
+        status = config_set(config, CONFIG_name, directory.name, CONFIG_DEFAULT, "--", err);
+    } else if (strcmp(config->name, directory.name) != 0) {
         status =
             err_set(err, ERR_CLUSTER_MISMATCH, "%s belongs to %s of the cluster '%s', not to %s",
-                    config->data, folder.name, folder.cluster, config->name);
+                    config->data, directory.name, directory.cluster, config->name);
     }
     if (config->sources[CONFIG_cluster_name] != CONFIG_DEFAULT &&
-        strcmp(config->cluster_name, folder.cluster) != 0) {
+        strcmp(config->cluster_name, directory.cluster) != 0) {
         config_warn(config, "--cluster-name %s is ignored: the cluster was formed as '%s'",
-                    config->cluster_name, folder.cluster);
+                    config->cluster_name, directory.cluster);
     }
-    compare_number(config, CONFIG_partitions, config->partitions, folder.partitions,
-                   folder.cluster);
-    compare_number(config, CONFIG_replicas, config->replicas, folder.replicas, folder.cluster);
-    data_directory_fini(&folder);
+    compare_number(config, CONFIG_partitions, config->partitions, directory.partitions,
+                   directory.cluster);
+    compare_number(config, CONFIG_replicas, config->replicas, directory.replicas,
+                   directory.cluster);
+    data_directory_fini(&directory);
     return status;
 }

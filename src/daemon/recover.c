@@ -13,7 +13,7 @@
 #include "node/data_directory.h"
 #include "node/repair/salvage.h"
 
-struct folder {
+struct directory {
     struct env *env;
     struct logger logger;
     struct config config;
@@ -33,42 +33,42 @@ static void write_line(void *ctx, enum logger_level level, const char *line)
     fprintf(stderr, "cairnd: %s\n", line);
 }
 
-static int folder_open(struct folder *folder, const char *path, struct err *err)
+static int directory_open(struct directory *directory, const char *path, struct err *err)
 {
     char *options[] = { "cairnd", "--standalone", "--data", (char *)path, NULL };
     char *nothing[] = { NULL };
     struct node_config config;
     enum config_action action;
-    int status = env_uv_new(&folder->env, err);
+    int status = env_uv_new(&directory->env, err);
     if (status == 0) {
-        status = config_load(folder->env, 4, options, nothing, &folder->config, &action, err);
+        status = config_load(directory->env, 4, options, nothing, &directory->config, &action, err);
     }
     if (status == 0) {
-        status = data_directory_read(folder->env, path, &folder->known, err);
+        status = data_directory_read(directory->env, path, &directory->known, err);
     }
     if (status != 0) {
         return status;
     }
-    folder->logger = (struct logger){ LOGGER_ERROR, write_line, folder, "" };
-    logger_set_node(&folder->logger, folder->known.name);
-    config_to_node(&folder->config, &config);
-    config.name = folder->known.name;
+    directory->logger = (struct logger){ LOGGER_ERROR, write_line, directory, "" };
+    logger_set_node(&directory->logger, directory->known.name);
+    config_to_node(&directory->config, &config);
+    config.name = directory->known.name;
     config.standalone = false;
     config.is_offline = true;
-    return node_start(folder->env, &folder->logger, &config, &folder->node, err);
+    return node_start(directory->env, &directory->logger, &config, &directory->node, err);
 }
 
-static void folder_close(struct folder *folder)
+static void directory_close(struct directory *directory)
 {
-    if (folder->env) {
-        env_uv_join(folder->env);
-        if (folder->node) {
-            node_abandon(folder->node);
+    if (directory->env) {
+        env_uv_join(directory->env);
+        if (directory->node) {
+            node_abandon(directory->node);
         }
-        env_uv_free(folder->env);
+        env_uv_free(directory->env);
     }
-    data_directory_fini(&folder->known);
-    config_fini(&folder->config);
+    data_directory_fini(&directory->known);
+    config_fini(&directory->config);
 }
 
 static void print(const struct buf *text)
@@ -76,14 +76,14 @@ static void print(const struct buf *text)
     fwrite(text->data, 1, text->size, stdout);
 }
 
-static int recover(struct salvage *salvage, struct folder *folders, char **paths, size_t count,
-                   bool is_accepted, struct err *err)
+static int recover(struct salvage *salvage, struct directory *directories, char **paths,
+                   size_t count, bool is_accepted, struct err *err)
 {
     struct buf text = { 0 };
     int status = 0;
     for (size_t i = 0; i < count && status == 0; i++) {
-        status = folder_open(&folders[i], paths[i], err);
-        status = status == 0 ? salvage_add(salvage, folders[i].node, err) : status;
+        status = directory_open(&directories[i], paths[i], err);
+        status = status == 0 ? salvage_add(salvage, directories[i].node, err) : status;
     }
     status = status == 0 ? salvage_plan(salvage, err) : status;
     if (status == 0) {
@@ -111,7 +111,7 @@ static int recover(struct salvage *salvage, struct folder *folders, char **paths
 
 int recover_main(int argc, char **argv)
 {
-    struct folder *folders = mem_zalloc(LIMIT_NODES * sizeof *folders);
+    struct directory *directories = mem_zalloc(LIMIT_NODES * sizeof *directories);
     struct salvage *salvage = salvage_new();
     char *paths[LIMIT_NODES];
     bool is_accepted = false, is_wrong = false;
@@ -131,15 +131,15 @@ int recover_main(int argc, char **argv)
         fputs(usage, is_help ? stdout : stderr);
         status = is_help ? 0 : ERR_USAGE;
     } else {
-        status = recover(salvage, folders, paths, count, is_accepted, &err);
+        status = recover(salvage, directories, paths, count, is_accepted, &err);
     }
     if (err.text[0] && status != 0) {
         fprintf(stderr, "cairnd: %s (%s)\n", err.text, err_info(status)->name);
     }
     salvage_free(salvage);
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        folder_close(&folders[i]);
+        directory_close(&directories[i]);
     }
-    mem_free(folders);
+    mem_free(directories);
     return status == 0 ? 0 : status == ERR_USAGE ? 2 : 1;
 }

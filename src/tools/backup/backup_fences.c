@@ -51,15 +51,15 @@ static int compare_keys(const void *left, const void *right)
     return span_compare(((const struct fence *)left)->key, ((const struct fence *)right)->key);
 }
 
-static void combine(struct fence *kept, const struct fence *other)
+static void combine(struct fence *merged, const struct fence *other)
 {
-    if (other->number > kept->number) {
-        kept->number = other->number;
-        kept->is_in_cluster = other->is_in_cluster;
-    } else if (other->number == kept->number && other->is_in_cluster) {
-        kept->is_in_cluster = true;
+    if (other->number > merged->number) {
+        merged->number = other->number;
+        merged->is_in_cluster = other->is_in_cluster;
+    } else if (other->number == merged->number && other->is_in_cluster) {
+        merged->is_in_cluster = true;
     }
-    kept->is_linked = kept->is_linked || other->is_linked;
+    merged->is_linked = merged->is_linked || other->is_linked;
 }
 
 void fences_sort(struct fences *fences)
@@ -126,7 +126,7 @@ int fences_read_layer(struct fences *fences, const struct backup_set *set, size_
     struct layer_reader reader;
     struct layer_record record;
     struct layer_end end;
-    int code = layer_open(&reader, set->folder, set->layers[at].number, &end, err);
+    int code = layer_open(&reader, set->directory, set->layers[at].number, &end, err);
     while (code >= 0 && (code = layer_next(&reader, &record, err)) == 1) {
         if (record.kind != LAYER_FENCES) {
             continue;

@@ -26,14 +26,14 @@ enum {
 
 static const char magic[16] = "cairn backup";
 
-char *layer_keys_path(const char *folder, uint32_t number)
+char *layer_keys_path(const char *directory, uint32_t number)
 {
-    return mem_printf("%s/%06u.keys", folder, number);
+    return mem_printf("%s/%06u.keys", directory, number);
 }
 
-char *layer_values_path(const char *folder, uint32_t number, uint64_t stream)
+char *layer_values_path(const char *directory, uint32_t number, uint64_t stream)
 {
-    return mem_printf("%s/%06u-%016llx.values", folder, number, (unsigned long long)stream);
+    return mem_printf("%s/%06u-%016llx.values", directory, number, (unsigned long long)stream);
 }
 
 /* --- Writing */
@@ -48,11 +48,11 @@ int layer_new_id(uint64_t *out, struct err *err)
     return 0;
 }
 
-int layer_create(struct layer_writer *writer, const char *folder, uint32_t number,
+int layer_create(struct layer_writer *writer, const char *directory, uint32_t number,
                  const struct layer_head *head, struct err *err)
 {
     uint8_t packed[HEAD_BYTES] = { 0 };
-    *writer = (struct layer_writer){ .folder = mem_strdup(folder), .number = number };
+    *writer = (struct layer_writer){ .directory = mem_strdup(directory), .number = number };
     memcpy(packed, magic, sizeof magic);
     put_u32(packed + 16, FORMAT);
     put_u32(packed + 20, head->is_full);
@@ -66,8 +66,8 @@ int layer_create(struct layer_writer *writer, const char *folder, uint32_t numbe
     if (code != 0) {
         return code;
     }
-    char *values = layer_values_path(folder, number, stream),
-         *keys = mem_printf("%s/keys.part", folder);
+    char *values = layer_values_path(directory, number, stream),
+         *keys = mem_printf("%s/keys.part", directory);
     /* The keys file is created first and removed last, so a values file without keys.part or a
      * .keys file shows that the keys were lost. */
     code = stream_create(&writer->keys, keys, stream, err);
@@ -121,22 +121,22 @@ int layer_add_value(struct layer_writer *writer, struct span key, const struct c
 static int add_end(struct layer_writer *writer, const struct layer_end *end, struct err *err)
 {
     uint8_t body[END_BYTES];
-    put_u64(body, end->moment_us);
+    put_u64(body, end->snapshot_us);
     put_u64(body + 8, end->keys);
     put_u64(body + 16, end->bytes);
     put_u64(body + 24, end->version_max);
     put_u64(body + 32, end->added);
     put_u64(body + 40, end->gone);
     put_u64(body + 48, end->values_size);
-    put_u32(body + 56, end->is_moment);
+    put_u32(body + 56, end->is_complete);
     put_u32(body + 60, RECORD_HEAD_BYTES + END_BYTES);
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
 
-static int sync_folder(const char *folder, struct err *err)
+static int sync_directory(const char *directory, struct err *err)
 {
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, folder, "syncing");
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, directory, "syncing");
     if (fd >= 0) {
         close(fd);
     }
@@ -149,17 +149,17 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     int code = add_end(writer, end, err);
     code = code ? code : stream_end(&writer->values, err);
     code = code ? code : stream_end(&writer->keys, err);
-    code = code ? code : sync_folder(writer->folder, err);
+    code = code ? code : sync_directory(writer->directory, err);
     if (code != 0) {
         return code;
     }
-    char *path = layer_keys_path(writer->folder, writer->number);
+    char *path = layer_keys_path(writer->directory, writer->number);
     if (rename(writer->keys.path, path) != 0) {
         code = local_file_fail(err, writer->keys.path, "renaming");
     }
     mem_free(path);
     writer->is_there = code == 0;
-    return code ? code : sync_folder(writer->folder, err);
+    return code ? code : sync_directory(writer->directory, err);
 }
 
 uint64_t layer_file_bytes(const struct layer_writer *writer)
@@ -179,7 +179,7 @@ void layer_writer_fini(struct layer_writer *writer)
     stream_writer_fini(&writer->keys);
     stream_writer_fini(&writer->values);
     buf_fini(&writer->record);
-    mem_free(writer->folder);
+    mem_free(writer->directory);
     *writer = (struct layer_writer){ 0 };
 }
 
@@ -235,22 +235,22 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     if (packed[0] != LAYER_END) {
         return damaged(reader, "its end record is missing", err);
     }
-    *end = (struct layer_end){ .moment_us = get_u64(body),
+    *end = (struct layer_end){ .snapshot_us = get_u64(body),
                                .keys = get_u64(body + 8),
                                .bytes = get_u64(body + 16),
                                .version_max = get_u64(body + 24),
                                .added = get_u64(body + 32),
                                .gone = get_u64(body + 40),
                                .values_size = get_u64(body + 48),
-                               .is_moment = get_u32(body + 56) & 1 };
+                               .is_complete = get_u32(body + 56) & 1 };
     return 0;
 }
 
-int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
+int layer_open(struct layer_reader *reader, const char *directory, uint32_t number,
                struct layer_end *end, struct err *err)
 {
     *reader = (struct layer_reader){ .values = { .fd = -1 } };
-    char *path = layer_keys_path(folder, number);
+    char *path = layer_keys_path(directory, number);
     int code = stream_open(&reader->keys, path, 0, err);
     mem_free(path);
     code = code ? code : read_head(reader, err);
@@ -259,7 +259,7 @@ int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
     if (code != 0) {
         return code;
     }
-    path = layer_values_path(folder, number, reader->keys.id);
+    path = layer_values_path(directory, number, reader->keys.id);
     code = stream_open(&reader->values, path, reader->keys.id, err);
     mem_free(path);
     if (code == ERR_NOT_FOUND) {

@@ -68,8 +68,8 @@ struct layer_head {
 struct layer_end {
     /* Whether the layer completes a backup. If false, the run ended before it had seen all keys.
      * The next run builds on the layer and need not fetch its values again. */
-    bool is_moment;
-    uint64_t moment_us, keys, bytes, version_max, added, gone, values_size;
+    bool is_complete;
+    uint64_t snapshot_us, keys, bytes, version_max, added, gone, values_size;
 };
 
 struct layer_record {
@@ -93,7 +93,7 @@ static inline bool layer_is_key(const struct layer_record *record)
 int layer_new_id(uint64_t *out, struct err *err);
 
 struct layer_writer {
-    char *folder;
+    char *directory;
     uint32_t number;
     struct stream_writer keys, values;
     bool is_there; /* the keys file has been renamed into place */
@@ -101,7 +101,7 @@ struct layer_writer {
 };
 
 /* Starts a layer. The caller must hold the directory's lock. */
-int layer_create(struct layer_writer *writer, const char *folder, uint32_t number,
+int layer_create(struct layer_writer *writer, const char *directory, uint32_t number,
                  const struct layer_head *head, struct err *err);
 /* Adds a value or a hard link, depending on meta->attributes.form. Keys must come in order. */
 int layer_add_value(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
@@ -127,7 +127,7 @@ struct layer_reader {
 
 /* Reads the header and the end record. Fails with ERR_CORRUPT, ERR_FORMAT, ERR_NOT_FOUND or ERR_IO.
  * Call layer_reader_fini even after an error. */
-int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
+int layer_open(struct layer_reader *reader, const char *directory, uint32_t number,
                struct layer_end *end, struct err *err);
 /* Returns 1 with the next record of any known kind, 0 at the end, or an error. */
 int layer_next(struct layer_reader *reader, struct layer_record *record, struct err *err);
@@ -136,7 +136,7 @@ void layer_seek(struct layer_reader *reader, uint64_t at);
 void layer_reader_fini(struct layer_reader *reader);
 
 /* Return "DIR/000007.keys" and "DIR/000007-0123456789abcdef.values". The caller frees them. */
-char *layer_keys_path(const char *folder, uint32_t number);
-char *layer_values_path(const char *folder, uint32_t number, uint64_t stream);
+char *layer_keys_path(const char *directory, uint32_t number);
+char *layer_values_path(const char *directory, uint32_t number, uint64_t stream);
 
 #endif

@@ -36,14 +36,14 @@ static struct backup_content *find(const struct backup_contents *contents, uint6
 /* Returns the id in a key made by xattr_key, or 0 for any other key. */
 static uint32_t read_id(struct span key)
 {
-    static const char folder[] = XATTRS_FOLDER "/";
-    enum { FOLDER_BYTES = sizeof folder - 1, DIGITS = 8 };
+    static const char directory[] = XATTRS_FOLDER "/";
+    enum { PREFIX_BYTES = sizeof directory - 1, DIGITS = 8 };
     char digits[DIGITS + 1] = "";
-    if (key.size != FOLDER_BYTES + DIGITS + 1 || !span_has_prefix(key, span_of_string(folder)) ||
+    if (key.size != PREFIX_BYTES + DIGITS + 1 || !span_has_prefix(key, span_of_string(directory)) ||
         key.data[key.size - 1] != '/') {
         return 0;
     }
-    memcpy(digits, key.data + FOLDER_BYTES, DIGITS);
+    memcpy(digits, key.data + PREFIX_BYTES, DIGITS);
     return strspn(digits, "0123456789abcdef") == DIGITS ? (uint32_t)strtoul(digits, NULL, 16) : 0;
 }
 
@@ -79,8 +79,8 @@ static int count_names(struct backup_links *links, const struct backup_set *set,
         struct backup_content *content = backup_links_find(links, &record.meta);
         if (!content) {
             return err_set(err, ERR_CORRUPT,
-                           "%s is damaged: it lacks the content of the hard link %.*s", set->folder,
-                           (int)(record.key.size < 100 ? record.key.size : 100),
+                           "%s is damaged: it lacks the content of the hard link %.*s",
+                           set->directory, (int)(record.key.size < 100 ? record.key.size : 100),
                            (const char *)record.key.data);
         }
         content->names += span_has_prefix(record.key, prefix);

@@ -42,7 +42,7 @@ static int make_full(const struct backup_set *set, size_t at, struct err *err)
     end.added = 0; /* not end.keys, which leaves out the inodes of hard links */
     end.gone = 0;
     int code = backup_walk_open(&walk, set, at, err);
-    code = code ? code : layer_create(&writer, set->folder, layer->number, &head, err);
+    code = code ? code : layer_create(&writer, set->directory, layer->number, &head, err);
     code = code ? code : copy_keys(&writer, &walk, &end.added, err);
     code = code ? code : fences_read_layer(&fences, set, at, span_of_string(""), err);
     code = code ? code : fences_write_layer(&fences, &writer, err);
@@ -50,7 +50,7 @@ static int make_full(const struct backup_set *set, size_t at, struct err *err)
     uint64_t old = code ? 0 : walk.readers[walk.count - 1].keys.id;
     code = code ? code : layer_finish(&writer, &end, err);
     if (code == 0) {
-        char *path = layer_values_path(set->folder, layer->number, old);
+        char *path = layer_values_path(set->directory, layer->number, old);
         unlink(path); /* if this fails, the next run removes the file */
         mem_free(path);
     }
@@ -64,9 +64,9 @@ static int remove_layer(const struct backup_set *set, const struct backup_layer 
                         struct err *err)
 {
     struct stream_reader reader;
-    char *keys = layer_keys_path(set->folder, layer->number);
+    char *keys = layer_keys_path(set->directory, layer->number);
     stream_open(&reader, keys, 0, NULL);
-    char *values = layer_values_path(set->folder, layer->number, reader.id);
+    char *values = layer_values_path(set->directory, layer->number, reader.id);
     stream_reader_fini(&reader);
     int code = unlink(keys) == 0 || errno == ENOENT
                    ? 0
@@ -81,12 +81,12 @@ static int remove_layer(const struct backup_set *set, const struct backup_layer 
 
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
 {
-    size_t moments = 0, at = set->count;
+    size_t backups = 0, at = set->count;
     for (size_t i = set->count; i-- > 0;) {
-        moments += set->layers[i].err.code == 0 && set->layers[i].end.is_moment;
-        at = moments == keep && at == set->count ? i : at;
+        backups += set->layers[i].err.code == 0 && set->layers[i].end.is_complete;
+        at = backups == keep && at == set->count ? i : at;
     }
-    if (moments < 2 * keep || at == set->count) {
+    if (backups < 2 * keep || at == set->count) {
         return 0;
     }
     int code = set->layers[at].head.is_full ? 0 : make_full(set, at, err);

@@ -43,9 +43,9 @@ static uint32_t parse_values(const char *name, unsigned long long *stream)
                : 0;
 }
 
-static bool has_file(const char *folder, const char *name)
+static bool has_file(const char *directory, const char *name)
 {
-    char *path = mem_printf("%s/%s", folder, name);
+    char *path = mem_printf("%s/%s", directory, name);
     bool is_there = access(path, F_OK) == 0;
     mem_free(path);
     return is_there;
@@ -53,7 +53,7 @@ static bool has_file(const char *folder, const char *name)
 
 /* Returns whether the file is a leftover: an unfinished keys file, or values that no keys file
  * refers to. */
-static bool is_rubbish(const char *folder, const char *name)
+static bool is_leftover(const char *directory, const char *name)
 {
     unsigned long long stream;
     uint32_t number = parse_values(name, &stream);
@@ -62,7 +62,7 @@ static bool is_rubbish(const char *folder, const char *name)
     }
     struct stream_reader keys;
     struct err err;
-    char *path = layer_keys_path(folder, number);
+    char *path = layer_keys_path(directory, number);
     /* if the keys are damaged, keep the values for recovery */
     int code = stream_open(&keys, path, 0, &err);
     bool is_named = code == 0 ? keys.id == stream : code != ERR_NOT_FOUND;
@@ -71,47 +71,47 @@ static bool is_rubbish(const char *folder, const char *name)
     return !is_named;
 }
 
-static int clean(const char *folder, struct err *err)
+static int clean(const char *directory, struct err *err)
 {
-    DIR *directory = opendir(folder);
-    if (!directory) {
-        return fail(err, "opening", folder);
+    DIR *listing = opendir(directory);
+    if (!listing) {
+        return fail(err, "opening", directory);
     }
-    for (struct dirent *entry; (entry = readdir(directory));) {
-        if (is_rubbish(folder, entry->d_name)) {
-            unlinkat(dirfd(directory), entry->d_name, 0);
+    for (struct dirent *entry; (entry = readdir(listing));) {
+        if (is_leftover(directory, entry->d_name)) {
+            unlinkat(dirfd(listing), entry->d_name, 0);
         }
     }
-    closedir(directory);
+    closedir(listing);
     return 0;
 }
 
-int backup_set_lock(struct backup_set *set, const char *folder, struct err *err)
+int backup_set_lock(struct backup_set *set, const char *directory, struct err *err)
 {
     *set = (struct backup_set){ .lock = -1 };
-    if (mkdir(folder, 0700) != 0 && errno != EEXIST) {
-        return fail(err, "creating the directory", folder);
+    if (mkdir(directory, 0700) != 0 && errno != EEXIST) {
+        return fail(err, "creating the directory", directory);
     }
-    char *path = mem_printf("%s/lock", folder);
+    char *path = mem_printf("%s/lock", directory);
     set->lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     int code = set->lock < 0 ? fail(err, "opening", path) : 0;
     mem_free(path);
     if (code == 0 && flock(set->lock, LOCK_EX | LOCK_NB) != 0) {
         code = errno == EWOULDBLOCK
-                   ? err_set(err, ERR_BUSY, "another backup into %s is in progress", folder)
-                   : fail(err, "locking", folder);
+                   ? err_set(err, ERR_BUSY, "another backup into %s is in progress", directory)
+                   : fail(err, "locking", directory);
     }
-    return code ? code : clean(folder, err);
+    return code ? code : clean(directory, err);
 }
 
 /* --- Layers */
 
-static void look_at(struct backup_layer *layer, const char *folder)
+static void inspect_layer(struct backup_layer *layer, const char *directory)
 {
     struct layer_reader reader;
-    layer_open(&reader, folder, layer->number, &layer->end, &layer->err);
+    layer_open(&reader, directory, layer->number, &layer->end, &layer->err);
     if (layer->err.code == ERR_NOT_FOUND) {
-        err_set(&layer->err, ERR_CORRUPT, "%s/%06u.keys is missing", folder, layer->number);
+        err_set(&layer->err, ERR_CORRUPT, "%s/%06u.keys is missing", directory, layer->number);
     }
     layer->head = reader.head;
     layer_reader_fini(&reader);
@@ -132,46 +132,46 @@ static void add_layer(struct backup_set *set, uint32_t number)
 /* Detects that the newest layer has lost its keys file. No later layer refers to it, so only its
  * values file reveals the loss. It is added as a layer that cannot be opened. A run that is active
  * or has crashed is different: it has keys.part beside its values. */
-static void add_lost_layer(struct backup_set *set, DIR *directory)
+static void add_lost_layer(struct backup_set *set, DIR *listing)
 {
     uint32_t newest = 0;
     for (size_t i = 0; i < set->count; i++) {
         newest = set->layers[i].number > newest ? set->layers[i].number : newest;
     }
-    rewinddir(directory);
-    for (struct dirent *entry; (entry = readdir(directory));) {
+    rewinddir(listing);
+    for (struct dirent *entry; (entry = readdir(listing));) {
         unsigned long long stream;
         uint32_t number = parse_values(entry->d_name, &stream);
-        if (number > newest && !has_file(set->folder, "keys.part") &&
-            has_file(set->folder, entry->d_name)) {
+        if (number > newest && !has_file(set->directory, "keys.part") &&
+            has_file(set->directory, entry->d_name)) {
             add_layer(set, number);
         }
     }
 }
 
-int backup_set_read(struct backup_set *set, const char *folder, bool is_new, struct err *err)
+int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err)
 {
-    DIR *directory = opendir(folder);
-    if (!directory) {
-        return fail(err, "opening", folder);
+    DIR *listing = opendir(directory);
+    if (!listing) {
+        return fail(err, "opening", directory);
     }
-    set->folder = mem_strdup(folder);
-    for (struct dirent *entry; (entry = readdir(directory));) {
+    set->directory = mem_strdup(directory);
+    for (struct dirent *entry; (entry = readdir(listing));) {
         uint32_t number = parse_keys(entry->d_name);
         if (number) {
             add_layer(set, number);
         }
     }
-    add_lost_layer(set, directory);
-    closedir(directory);
+    add_lost_layer(set, listing);
+    closedir(listing);
     if (set->count == 0 && !is_new) {
-        return err_set(err, ERR_NOT_FOUND, "%s holds no backup", folder);
+        return err_set(err, ERR_NOT_FOUND, "%s holds no backup", directory);
     }
     if (set->count > 0) {
         qsort(set->layers, set->count, sizeof *set->layers, compare_layers);
     }
     for (size_t i = 0; i < set->count; i++) {
-        look_at(&set->layers[i], folder);
+        inspect_layer(&set->layers[i], directory);
     }
     return 0;
 }
@@ -181,7 +181,7 @@ void backup_set_fini(struct backup_set *set)
     if (set->lock >= 0) {
         close(set->lock);
     }
-    mem_free(set->folder);
+    mem_free(set->directory);
     mem_free(set->layers);
     *set = (struct backup_set){ .lock = -1 };
 }
@@ -200,7 +200,7 @@ int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, s
         if (i == 0 || (set->layers[i - 1].err.code == 0 &&
                        set->layers[i - 1].head.id != layer->head.before)) {
             return err_set(err, ERR_CORRUPT, "%s: the backup that %06u.keys depends on is missing",
-                           set->folder, layer->number);
+                           set->directory, layer->number);
         }
     }
 }
@@ -257,7 +257,8 @@ int backup_walk_open(struct backup_walk *walk, const struct backup_set *set, siz
     for (size_t i = 0; i < count && code == 0; i++) {
         struct layer_end end;
         walk->count = walk->current = i + 1;
-        code = layer_open(&walk->readers[i], set->folder, set->layers[first + i].number, &end, err);
+        code =
+            layer_open(&walk->readers[i], set->directory, set->layers[first + i].number, &end, err);
         code = code ? code : advance(walk, i, err);
         code = code ? code : take_users(walk, i, err);
     }

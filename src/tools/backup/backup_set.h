@@ -19,7 +19,7 @@ struct backup_layer {
 };
 
 struct backup_set {
-    char *folder;
+    char *directory;
     struct backup_layer *layers; /* sorted by number */
     size_t count;
     int lock; /* descriptor of the lock file; -1 if not locked */
@@ -27,11 +27,11 @@ struct backup_set {
 
 /* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. Returns
  * ERR_BUSY if another run holds the lock. */
-int backup_set_lock(struct backup_set *set, const char *folder, struct err *err);
+int backup_set_lock(struct backup_set *set, const char *directory, struct err *err);
 /* Lists the layers and reads their headers and end records. Damage, including a newest layer that
  * has lost its keys file, is recorded in the layer's `err`. A directory without layers is
  * ERR_NOT_FOUND unless is_new is set. May also return ERR_IO. */
-int backup_set_read(struct backup_set *set, const char *folder, bool is_new, struct err *err);
+int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err);
 void backup_set_fini(struct backup_set *set);
 
 /* Finds the full layer that the layer at `last` builds on. Both are indexes into set->layers.

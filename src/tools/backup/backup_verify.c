@@ -33,14 +33,15 @@ static int name_key(int code, struct span key, struct err *err)
     return err_set(err, code, "%s%s)", text, size < key.size ? "…" : "");
 }
 
-int backup_verify(const struct backup_set *set, size_t at, void (*tell)(void *ctx, uint64_t done),
-                  void *ctx, uint64_t *done, struct err *err)
+int backup_verify(const struct backup_set *set, size_t at,
+                  void (*on_progress)(void *ctx, uint64_t done), void *ctx, uint64_t *done,
+                  struct err *err)
 {
     struct layer_reader reader;
     struct layer_record record;
     struct layer_end end;
     uint64_t added = 0, gone = 0;
-    int got = 0, code = layer_open(&reader, set->folder, set->layers[at].number, &end, err);
+    int got = 0, code = layer_open(&reader, set->directory, set->layers[at].number, &end, err);
     while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
         uint64_t before = reader.values.position;
         if (layer_is_key(&record)) {
@@ -50,7 +51,7 @@ int backup_verify(const struct backup_set *set, size_t at, void (*tell)(void *ct
         added += layer_is_key(&record);
         gone += record.kind == LAYER_GONE;
         *done += record.key.size + record.body.size + (reader.values.position - before);
-        tell(ctx, *done);
+        on_progress(ctx, *done);
     }
     code = code ? code : got < 0 ? got : 0;
     code = code ? code : read_to(&reader.values, reader.values.size, err);

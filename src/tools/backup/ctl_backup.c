@@ -30,7 +30,7 @@
 
 enum {
     LAYERS_MAX = 400, /* per backup, because reading it opens them all */
-    PATIENCE_S = 60,  /* how long to retry without progress, while there is a majority */
+    RETRY_S = 60,     /* how long to retry without progress, while there is a majority */
     PAUSE_US = 300 * 1000,
     FETCH_KEYS = 1024,
     FETCH_BYTES = 8 << 20,
@@ -45,7 +45,7 @@ struct change {
 
 struct run {
     struct ctl *ctl;
-    const char *folder;
+    const char *directory;
     uint64_t keep; /* number of backups to retain; 0 keeps all */
     json_t *cluster;
     struct layer_head head;
@@ -222,7 +222,7 @@ static int fetch(struct run *run)
 }
 
 /* Queues a change. `meta` is the key's current metadata, or NULL if the key was deleted. */
-static int note(struct run *run, struct span key, const struct cairn_meta *meta)
+static int queue_change(struct run *run, struct span key, const struct cairn_meta *meta)
 {
     struct change *change = &run->changes[run->change_count++];
     *change = (struct change){ .key = span_of(batch_copy(key.data, key.size), key.size),
@@ -250,7 +250,7 @@ static int pass_known(struct run *run, const struct span *key)
 {
     int status = 0;
     while (status == 0 && run->has_known && (!key || span_compare(run->known.key, *key) < 0)) {
-        status = note(run, run->known.key, NULL);
+        status = queue_change(run, run->known.key, NULL);
         status = status ? status : next_known(run);
     }
     return status;
@@ -264,7 +264,7 @@ static int take_first(struct run *run, struct span key, const struct cairn_meta 
     if (meta->attributes.form != CAIRN_LARGE) {
         return add_value(run, key, meta, entry->value, entry->value_size);
     }
-    int status = note(run, key, meta);
+    int status = queue_change(run, key, meta);
     return status || run->change_count == 0 ? status : fetch(run);
 }
 
@@ -288,14 +288,14 @@ static int take(struct run *run, const struct cairn_entry *entry)
     }
     int status = pass_known(run, &key);
     if (status || !run->has_known || !span_equal(run->known.key, key)) {
-        return status ? status : note(run, key, &meta);
+        return status ? status : queue_change(run, key, &meta);
     }
     /* A backup made by a version without hard links stores the inode's value under the link's key,
      * possibly with the same version. The kinds must therefore match too. */
     const struct cairn_meta *known = &run->known.meta;
     bool is_same = known->version == meta.version && known->time_us == meta.time_us &&
                    known->size == meta.size && is_name == (run->known.kind == LAYER_NAME);
-    status = is_same ? 0 : note(run, key, &meta);
+    status = is_same ? 0 : queue_change(run, key, &meta);
     return status ? status : next_known(run);
 }
 
@@ -341,7 +341,7 @@ static int choose_base(struct run *run)
         return ctl_fail(CAIRN_FAILED,
                         "%s holds backups of another cluster (%s); use --full to back up this "
                         "cluster there too",
-                        run->folder, last->cluster_name);
+                        run->directory, last->cluster_name);
     }
     run->head.is_full = set->count - first >= LAYERS_MAX;
     return 0;
@@ -357,7 +357,7 @@ static int begin_layer(struct run *run)
     if (code == 0 && !run->head.is_full) {
         code = backup_walk_open(&run->base, set, set->count - 1, &run->err);
     }
-    code = code ? code : layer_create(&run->writer, run->folder, number, &run->head, &run->err);
+    code = code ? code : layer_create(&run->writer, run->directory, number, &run->head, &run->err);
     return local(run, code);
 }
 
@@ -370,7 +370,7 @@ static int run_once(struct run *run)
         status ? status
                : cairn_snapshot_open(ctl_open(run->ctl), run->ctl->timeout_ms, &run->ctl->snapshot);
     if (status == 0) {
-        run->end.moment_us = now_us();
+        run->end.snapshot_us = now_us();
         status = walk_cluster(run);
         status = status ? status : add_fences(run);
     }
@@ -380,7 +380,7 @@ static int run_once(struct run *run)
         free((void *)(uintptr_t)run->changes[i].key.data);
     }
     run->change_count = run->change_bytes = 0;
-    run->end.is_moment = status == 0;
+    run->end.is_complete = status == 0;
     if (!run->is_local && (status == 0 || run->end.added + run->end.gone > 0)) {
         int code = local(run, layer_finish(&run->writer, &run->end, &run->err));
         status = code ? code : status;
@@ -396,10 +396,10 @@ static int run_once(struct run *run)
 }
 
 /* Applies --keep. Returns 0 or an exit code; the new backup exists in either case. */
-static int thin_out(struct run *run, uint64_t keep)
+static int apply_retention(struct run *run, uint64_t keep)
 {
     struct backup_set set = { .lock = -1 };
-    int code = keep ? backup_set_read(&set, run->folder, true, &run->err) : 0;
+    int code = keep ? backup_set_read(&set, run->directory, true, &run->err) : 0;
     code = code || !keep ? code : backup_retain(&set, keep, &run->err);
     backup_set_fini(&set);
     return code ? ctl_fail(code, "the backup succeeded, but old ones could not be removed: %s",
@@ -407,7 +407,7 @@ static int thin_out(struct run *run, uint64_t keep)
                 : 0;
 }
 
-static int tell(const struct run *run, uint32_t number)
+static int print_summary(const struct run *run, uint32_t number)
 {
     const struct layer_end *end = &run->end;
     char all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES], files[UNITS_TEXT_BYTES], when[40];
@@ -417,7 +417,7 @@ static int tell(const struct run *run, uint32_t number)
     }
     if (run->ctl->output == CTL_JSON || run->ctl->output == CTL_JSONL) {
         json_t *object = json_object();
-        ctl_format_time((int64_t)end->moment_us, when);
+        ctl_format_time((int64_t)end->snapshot_us, when);
         json_object_set_new(object, "number", json_integer(number));
         json_object_set_new(object, "moment", json_string(when));
         json_object_set_new(object, "keys", json_integer((json_int_t)end->keys));
@@ -459,7 +459,7 @@ static int fail_run(struct run *run, int status)
 /* Returns whether to retry with a new snapshot, after the last snapshot or a node was lost. There
  * is no retry without a majority: no election can help, and the request has already waited for
  * --timeout. */
-static bool may_go_on(struct run *run, int status)
+static bool should_retry(struct run *run, int status)
 {
     if (run->is_local || follow_is_over() ||
         (status != CAIRN_SNAPSHOT_LOST && !cairn_error(status)->is_retryable)) {
@@ -470,7 +470,7 @@ static bool may_go_on(struct run *run, int status)
     }
     time_t now = time(NULL);
     if (run->end.added > 0) {
-        run->until = now + PATIENCE_S;
+        run->until = now + RETRY_S;
     }
     if (status != CAIRN_SNAPSHOT_LOST) {
         usleep(PAUSE_US);
@@ -479,25 +479,26 @@ static bool may_go_on(struct run *run, int status)
 }
 
 /* Writes layers until one snapshot lasts long enough to complete the backup. */
-static int take_moment(struct run *run)
+static int take_backup(struct run *run)
 {
     int exit_code = 0, status = 0;
-    run->until = time(NULL) + PATIENCE_S;
+    run->until = time(NULL) + RETRY_S;
     do {
         int lock = run->set.lock;
         run->set.lock = -1;
         backup_set_fini(&run->set);
         run->set.lock = lock;
-        status = local(run, backup_set_read(&run->set, run->folder, true, &run->err));
+        status = local(run, backup_set_read(&run->set, run->directory, true, &run->err));
         exit_code = status ? 0 : choose_base(run);
         status = status || exit_code ? status : run_once(run);
-    } while (exit_code == 0 && status != 0 && may_go_on(run, status));
+    } while (exit_code == 0 && status != 0 && should_retry(run, status));
     progress_end(&run->progress);
     if (exit_code || status) {
         return exit_code ? exit_code : fail_run(run, status);
     }
-    exit_code = thin_out(run, run->keep);
-    status = tell(run, run->set.count ? run->set.layers[run->set.count - 1].number + 1 : 1);
+    exit_code = apply_retention(run, run->keep);
+    status =
+        print_summary(run, run->set.count ? run->set.layers[run->set.count - 1].number + 1 : 1);
     return exit_code ? exit_code : status;
 }
 
@@ -508,7 +509,7 @@ int ctl_backup(struct ctl *ctl)
         return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
     }
     run->ctl = ctl;
-    run->folder = ctl->argv[0];
+    run->directory = ctl->argv[0];
     const char *keep = ctl_option(ctl, "keep");
     if (keep && (!units_parse_number(keep, &run->keep) || run->keep == 0)) {
         free(run);
@@ -517,12 +518,12 @@ int ctl_backup(struct ctl *ctl)
     int exit_code, status = read_cluster(run);
     if (status) {
         exit_code = ctl_fail_last(ctl, status);
-    } else if ((status = backup_set_lock(&run->set, run->folder, &run->err)) != 0) {
+    } else if ((status = backup_set_lock(&run->set, run->directory, &run->err)) != 0) {
         exit_code = ctl_fail(status, "%s", run->err.text);
     } else {
         follow_until_signal();
         progress_begin(&run->progress, "backing up", "keys", count_keys(run->cluster));
-        exit_code = take_moment(run);
+        exit_code = take_backup(run);
     }
     backup_set_fini(&run->set);
     json_decref(run->cluster);

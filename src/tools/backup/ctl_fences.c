@@ -14,7 +14,7 @@
 #include "client/versions.h"
 #include "tools/cli/ctl_follow.h"
 
-enum { BATCH_KEYS = 1024, PATIENCE_S = 60, PAUSE_US = 200 * 1000 };
+enum { BATCH_KEYS = 1024, RETRY_S = 60, PAUSE_US = 200 * 1000 };
 
 static int list_all(struct ctl *ctl, struct fences *fences)
 {
@@ -154,7 +154,7 @@ static int send_once(struct ctl *ctl, struct raising *raising)
 
 static int send_all(struct ctl *ctl, struct raising *raising)
 {
-    time_t until = time(NULL) + PATIENCE_S;
+    time_t until = time(NULL) + RETRY_S;
     while (raising->count > 0) {
         if (follow_is_over()) {
             return ctl_fail(CAIRN_CANCELLED, "interrupted");

@@ -36,7 +36,7 @@ static uint64_t now_us(void)
 
 /* --- Listing and choosing backups */
 
-static int list_moments(const struct ctl *ctl, const struct backup_set *set)
+static int list_backups(const struct ctl *ctl, const struct backup_set *set)
 {
     bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
     json_t *list = json_array();
@@ -49,10 +49,10 @@ static int list_moments(const struct ctl *ctl, const struct backup_set *set)
         if (layer->err.code) {
             fprintf(stderr, "cairn: %s\n", layer->err.text);
         }
-        if (layer->err.code || !layer->end.is_moment) {
+        if (layer->err.code || !layer->end.is_complete) {
             continue;
         }
-        ctl_format_time((int64_t)layer->end.moment_us, when);
+        ctl_format_time((int64_t)layer->end.snapshot_us, when);
         if (is_json) {
             json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s}", "number",
                                                   (int)layer->number, "moment", when, "keys",
@@ -75,7 +75,7 @@ static int list_moments(const struct ctl *ctl, const struct backup_set *set)
 }
 
 /* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
-static int choose_moment(const struct ctl *ctl, const struct backup_set *set, size_t *out)
+static int choose_backup(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
     const char *at = ctl_option(ctl, "at");
     uint64_t number = 0;
@@ -90,13 +90,13 @@ static int choose_moment(const struct ctl *ctl, const struct backup_set *set, si
         if (layer->err.code && !at) { /* never fall back to an older backup silently */
             return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
         }
-        bool is_it = number ? layer->number == number : (int64_t)layer->end.moment_us <= until;
-        if (layer->err.code == 0 && layer->end.is_moment && is_it) {
+        bool is_it = number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until;
+        if (layer->err.code == 0 && layer->end.is_complete && is_it) {
             *out = i;
             return 0;
         }
     }
-    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->folder,
+    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
                     at ? " of " : "", at ? at : "");
 }
 
@@ -105,7 +105,7 @@ static int choose_moment(const struct ctl *ctl, const struct backup_set *set, si
 struct restore {
     struct ctl *ctl;
     struct backup_set set;
-    const struct backup_layer *moment;
+    const struct backup_layer *backup;
     struct span prefix;
     struct backup_walk walk;
     struct backup_links links;
@@ -154,14 +154,14 @@ static uint64_t include_fences(const struct fences *fences, uint64_t version)
 }
 
 /* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
-static int lift_versions(const struct restore *restore)
+static int raise_versions(const struct restore *restore)
 {
-    const struct backup_layer *moment = restore->moment;
+    const struct backup_layer *backup = restore->backup;
     uint64_t above = now_us();
-    char *text, id[2 * sizeof moment->head.cluster_id + 1];
+    char *text, id[2 * sizeof backup->head.cluster_id + 1];
     bool is_same = false;
-    for (size_t i = 0; i < sizeof moment->head.cluster_id; i++) {
-        snprintf(id + 2 * i, 3, "%02x", moment->head.cluster_id[i]);
+    for (size_t i = 0; i < sizeof backup->head.cluster_id; i++) {
+        snprintf(id + 2 * i, 3, "%02x", backup->head.cluster_id[i]);
     }
     int status = cairn_status_json(ctl_open(restore->ctl), NULL, &text);
     if (status == 0) {
@@ -175,15 +175,15 @@ static int lift_versions(const struct restore *restore)
         return status;
     }
     /* in case this clock is behind */
-    above = above > moment->end.moment_us ? above : moment->end.moment_us;
-    above = above > moment->end.version_max ? above : moment->end.version_max;
+    above = above > backup->end.snapshot_us ? above : backup->end.snapshot_us;
+    above = above > backup->end.version_max ? above : backup->end.version_max;
     return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
 }
 
 /* Handles a value that cannot be read. Returns an exit code, or 0 to continue with the other
  * keys. */
-static int judge_damage(struct restore *restore, const struct layer_record *record, int code,
-                        const struct err *err)
+static int handle_damage(struct restore *restore, const struct layer_record *record, int code,
+                         const struct err *err)
 {
     char key[100];
     progress_end(&restore->progress);
@@ -222,7 +222,7 @@ static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta
         xattr_key(xattr_id(meta), key);
         found.key = span_of_string(key);
         buf_fini(&list);
-        return judge_damage(restore, &found, code, &err);
+        return handle_damage(restore, &found, code, &err);
     }
     int exit_code = xattrs_store_list(restore->ctl, buf_span(&list), put);
     buf_fini(&list);
@@ -256,7 +256,7 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
     buf_clear(value);
     int code = backup_walk_value(&restore->walk, record, value, err);
     if (code != 0) {
-        return judge_damage(restore, record, code, err);
+        return handle_damage(restore, record, code, err);
     }
     if (attributes->mask & CAIRN_ATTR_EXPIRES && lock_is_value(value->data, value->size)) {
         return 0; /* skip a lock: no client would renew it, and others would wait for its expiry */
@@ -279,7 +279,7 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
         buf_clear(value);
         int code = backup_links_read(&restore->links, content, &found, value, err);
         if (code != 0) {
-            return judge_damage(restore, record, code, err);
+            return handle_damage(restore, record, code, err);
         }
         put = put_of(&found, value);
         put.key = record->key.data;
@@ -350,7 +350,7 @@ static int read_fences(struct restore *restore, size_t last)
         fprintf(stderr,
                 "cairn: warning: backup %u has no fences, because it was made with a client or "
                 "nodes of 0.1.0; stop the former holders of locks before they can write again\n",
-                restore->moment->number);
+                restore->backup->number);
     }
     /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
      * Both still accept the fences of the backup. */
@@ -370,7 +370,7 @@ static int restore_all(struct restore *restore)
     struct ctl *ctl = restore->ctl;
     bool is_asked = ctl_flag(ctl, "users");
     int exit_code = fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
-    progress_begin(&restore->progress, "restoring", "keys", restore->moment->end.keys);
+    progress_begin(&restore->progress, "restoring", "keys", restore->backup->end.keys);
     exit_code = exit_code ? exit_code : restore_keys(restore);
     progress_end(&restore->progress);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
@@ -385,7 +385,7 @@ static int restore_all(struct restore *restore)
 static int run(struct restore *restore)
 {
     struct err err = { 0 };
-    size_t first, last = (size_t)(restore->moment - restore->set.layers);
+    size_t first, last = (size_t)(restore->backup - restore->set.layers);
     int code = backup_set_chain(&restore->set, last, &first, &err);
     if (code != 0) {
         return ctl_fail(code, "%s", err.text);
@@ -409,7 +409,7 @@ static int run(struct restore *restore)
     if (exit_code != 0) {
         return exit_code;
     }
-    int status = lift_versions(restore);
+    int status = raise_versions(restore);
     if (status != 0) {
         return ctl_fail_last(restore->ctl, status);
     }
@@ -447,10 +447,10 @@ int ctl_restore(struct ctl *ctl)
     }
     int exit_code = verify_open(&restore.set, ctl->argv[0]);
     if (exit_code == 0 && ctl_flag(ctl, "list")) {
-        exit_code = list_moments(ctl, &restore.set);
-    } else if (exit_code == 0 && (exit_code = choose_moment(ctl, &restore.set, &at)) == 0) {
+        exit_code = list_backups(ctl, &restore.set);
+    } else if (exit_code == 0 && (exit_code = choose_backup(ctl, &restore.set, &at)) == 0) {
         follow_until_signal();
-        restore.moment = &restore.set.layers[at];
+        restore.backup = &restore.set.layers[at];
         exit_code = run(&restore);
     }
     backup_walk_fini(&restore.walk);

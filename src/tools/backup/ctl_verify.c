@@ -10,15 +10,15 @@
 #include "tools/cli/ctl_follow.h"
 #include "tools/cli/ctl_progress.h"
 
-int verify_open(struct backup_set *set, const char *folder)
+int verify_open(struct backup_set *set, const char *directory)
 {
     struct err err = { 0 };
     *set = (struct backup_set){ .lock = -1 };
-    int code = backup_set_read(set, folder, false, &err);
+    int code = backup_set_read(set, directory, false, &err);
     return code ? ctl_fail(code, "%s", err.text) : 0;
 }
 
-static void tell_progress(void *ctx, uint64_t done)
+static void report_progress(void *ctx, uint64_t done)
 {
     progress_tell(ctx, done);
 }
@@ -36,7 +36,7 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
     for (size_t i = from; i <= last && !follow_is_over(); i++) {
         err = set->layers[i].err;
         int code =
-            err.code ? err.code : backup_verify(set, i, tell_progress, &progress, &done, &err);
+            err.code ? err.code : backup_verify(set, i, report_progress, &progress, &done, &err);
         size_t first;
         if (code == 0) {
             code = backup_set_chain(set, i, &first, &err);
@@ -71,7 +71,7 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
     struct backup_links links = { 0 };
     struct err err = { 0 };
     size_t at = set->count;
-    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_moment)) {
+    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_complete)) {
         at--;
     }
     int code = at > 0 ? backup_links_open(&links, set, at - 1, span_of(NULL, 0), &err) : 0;
@@ -91,7 +91,7 @@ static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bo
 {
     json_t *numbers = json_array();
     for (size_t i = 0; i < set->count; i++) {
-        if (wants_bad ? is_bad[i] : !is_bad[i] && set->layers[i].end.is_moment) {
+        if (wants_bad ? is_bad[i] : !is_bad[i] && set->layers[i].end.is_complete) {
             json_array_append_new(numbers, json_integer(set->layers[i].number));
         }
     }
@@ -120,15 +120,15 @@ static void print_numbers(const char *title, const json_t *numbers)
     putchar('\n');
 }
 
-static void print_damage(const char *folder, const json_t *good, const json_t *bad,
+static void print_damage(const char *directory, const json_t *good, const json_t *bad,
                          bool is_newest_bad)
 {
     print_numbers("good backups", good);
     print_numbers("damaged, or dependent on a damaged one", bad);
     if (is_newest_bad) {
-        printf("take a new backup first: cairn backup --full %s\n", folder);
+        printf("take a new backup first: cairn backup --full %s\n", directory);
     }
-    printf("no good backup needs these files of %s; delete them:", folder);
+    printf("no good backup needs these files of %s; delete them:", directory);
     for (size_t i = 0; i < json_array_size(bad); i++) {
         printf(" %06lld*", number_at(bad, i));
     }
@@ -153,7 +153,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
         printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
-        print_damage(set->folder, good, bad, is_bad[set->count - 1]);
+        print_damage(set->directory, good, bad, is_bad[set->count - 1]);
     }
     json_decref(good);
     json_decref(bad);

@@ -6,7 +6,7 @@
 #include "tools/backup/backup_set.h"
 
 /* Opens a backup directory for reading. Call backup_set_fini even after an error. */
-int verify_open(struct backup_set *set, const char *folder);
+int verify_open(struct backup_set *set, const char *directory);
 /* Verifies set->layers[from] to set->layers[last], and prints each problem. Unless `codes` is NULL,
  * it receives 0 or an error at each layer's index. */
 int verify_layers(const struct backup_set *set, size_t from, size_t last, int *codes);

@@ -22,10 +22,10 @@
 #include "tools/cli/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
 
-enum { PATIENCE_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
+enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
 /* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
-#define WAITS_US (24ull * 3600 * 1000000) /* TTL of a staged large value */
+#define STAGED_TTL_US (24ull * 3600 * 1000000) /* TTL of a staged large value */
 
 static uint64_t draw_number(void)
 {
@@ -52,8 +52,8 @@ static bool may_repeat(int status)
 
 /* Looks up the keys of the puts. *there gets the metadata that names_put needs; the caller frees
  * it. */
-static int look(const struct load *load, const struct cairn_request *puts, size_t count,
-                struct cairn_meta **there)
+static int look_up_keys(const struct load *load, const struct cairn_request *puts, size_t count,
+                        struct cairn_meta **there)
 {
     struct cairn_request *asks = calloc(count, sizeof *asks);
     struct cairn_result *found = calloc(count, sizeof *found);
@@ -78,8 +78,8 @@ static int look(const struct load *load, const struct cairn_request *puts, size_
 
 /* Makes the put overwrite the existing attributes that must not survive. It uses the values that a
  * mount shows by default: FILE_MODE, and the current user as the owner. */
-static void name_all(const struct load *load, const struct cairn_meta *there,
-                     struct cairn_request *put)
+static void reset_attributes(const struct load *load, const struct cairn_meta *there,
+                             struct cairn_request *put)
 {
     enum { OWNED = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS };
     const struct cairn_attributes *has = &there->attributes;
@@ -164,11 +164,11 @@ static int send_named(struct load *load, size_t *count)
     struct batch *batch = &load->batch;
     struct cairn_meta *there = NULL;
     size_t named = 0, different = batch->count;
-    int status = look(load, batch->requests, batch->count, &there);
+    int status = look_up_keys(load, batch->requests, batch->count, &there);
     for (size_t i = 0; i < batch->count && status == 0; i++) {
         named += needs_transaction(&batch->requests[i], &there[i]);
         if (batch->requests[i].attributes.form != CAIRN_NAME) {
-            name_all(load, &there[i], &batch->requests[i]);
+            reset_attributes(load, &there[i], &batch->requests[i]);
         }
     }
     if (status == 0 && named > 0) { /* a transaction writes each key once */
@@ -245,7 +245,7 @@ static int send_batch(struct load *load, size_t *wrong)
 int load_flush(struct load *load)
 {
     struct batch *batch = &load->batch;
-    time_t until = time(NULL) + PATIENCE_S;
+    time_t until = time(NULL) + RETRY_S;
     while (batch->count > 0) {
         size_t wrong;
         int status = send_batch(load, &wrong);
@@ -289,22 +289,22 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
 
 /* Stages a large value under the key of an inode that has no link yet. The key is first created
  * empty, because that gives a user the ticket for the upload. */
-static int store_waiting(struct cairn *cairn, const char *key, const struct cairn_request *put)
+static int store_staged(struct cairn *cairn, const char *key, const struct cairn_request *put)
 {
-    struct cairn_request waiting = *put;
-    waiting.key = key;
-    waiting.key_size = strlen(key);
-    waiting.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
-    waiting.attributes.expires_at_us = WAITS_US;
+    struct cairn_request staged = *put;
+    staged.key = key;
+    staged.key_size = strlen(key);
+    staged.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
+    staged.attributes.expires_at_us = STAGED_TTL_US;
     struct cairn_request create = { .verb = CAIRN_PUT,
                                     .key = key,
-                                    .key_size = waiting.key_size,
+                                    .key_size = staged.key_size,
                                     .condition = CAIRN_IF_ABSENT,
-                                    .attributes = waiting.attributes };
+                                    .attributes = staged.attributes };
     struct cairn_result result = { 0 };
     int status = cairn_call(cairn, &create, &result);
     cairn_result_free(&result);
-    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &waiting) : status;
+    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &staged) : status;
 }
 
 /* Returns the metadata of a hard link to this inode; see base/name.h. */
@@ -331,7 +331,7 @@ static int replace_name(const struct load *load, const struct cairn_request *put
         .verb = CAIRN_GET, .key = key, .key_size = strlen(key), .attributes.form = CAIRN_LARGE
     };
     struct cairn_result found = { 0 };
-    int status = store_waiting(cairn, key, put);
+    int status = store_staged(cairn, key, put);
     status = status ? status : cairn_call(cairn, &get, &found);
     if (status == 0) {
         struct cairn_request move = *put, leave = get;
@@ -350,9 +350,9 @@ static int put_over(const struct load *load, const struct cairn_request *put)
 {
     struct cairn_request named = *put;
     struct cairn_meta *there = NULL;
-    int status = load->over == LOAD_INTO_NOTHING ? 0 : look(load, put, 1, &there);
+    int status = load->over == LOAD_INTO_NOTHING ? 0 : look_up_keys(load, put, 1, &there);
     if (status == 0 && there) {
-        name_all(load, there, &named);
+        reset_attributes(load, there, &named);
     }
     status = status ? status
              : there && there->attributes.form == CAIRN_NAME
@@ -371,8 +371,8 @@ static int put_large(struct load *load, const struct cairn_request *put, const c
     if (exit_code) {
         return exit_code;
     }
-    time_t until = time(NULL) + PATIENCE_S;
-    while ((status = content ? store_waiting(ctl_open(load->ctl), content, put)
+    time_t until = time(NULL) + RETRY_S;
+    while ((status = content ? store_staged(ctl_open(load->ctl), content, put)
                              : put_over(load, put)) != 0) {
         if (!may_repeat(status)) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);

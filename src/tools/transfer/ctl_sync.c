@@ -15,10 +15,10 @@
 #include "tools/transfer/mirror.h"
 
 enum {
-    LOOK_MS = 250,
+    POLL_MS = 250,
     SETTLE_MS = 50,       /* the --exec command runs after this long without changes, */
     SETTLE_MAX_MS = 1000, /* or at the latest this long after the first change */
-    AGAIN_S = 2,
+    RETRY_S = 2,
     SILENCE_MS = 5 * 1000,
 };
 
@@ -73,7 +73,7 @@ static void settle(struct syncing *syncing, bool is_quiet)
     }
 }
 
-static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *watch)
+static void report_outage(struct syncing *syncing, const struct cairn_watch *watch)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watch);
     if (silence_ms > SILENCE_MS && !syncing->is_silent) {
@@ -88,7 +88,7 @@ static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *w
 
 /* Warns if the user may not read the whole prefix. Watches and listings omit unreadable keys
  * silently, so only the user's grants reveal that keys may be missing. */
-static void look_at_rights(struct syncing *syncing)
+static void check_grants(struct syncing *syncing)
 {
     struct buf list = { 0 };
     struct rights *rights = NULL;
@@ -112,7 +112,7 @@ static int take(struct syncing *syncing, const struct cairn_change *change)
     if (change->kind == CAIRN_CHANGE_READY) {
         int status = mirror_end(syncing->mirror);
         if (!syncing->has_begun) {
-            look_at_rights(syncing);
+            check_grants(syncing);
         }
         syncing->has_begun = true;
         return status;
@@ -128,13 +128,13 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
 {
     struct cairn_change change;
     while (!follow_is_over()) {
-        int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : LOOK_MS);
+        int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : POLL_MS);
         if (status < 0) {
             return status;
         }
         if (status == 0) {
             settle(syncing, true);
-            tell_of_silence(syncing, watch);
+            report_outage(syncing, watch);
             continue;
         }
         int taken = take(syncing, &change);
@@ -155,7 +155,7 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
 
 static void wait_a_little(void)
 {
-    for (int i = 0; i < AGAIN_S * 4 && !follow_is_over(); i++) {
+    for (int i = 0; i < RETRY_S * 4 && !follow_is_over(); i++) {
         usleep(250 * 1000);
     }
 }
@@ -176,14 +176,14 @@ static bool run_once(struct syncing *syncing)
     if (status == 0) {
         return false;
     }
-    bool is_folder = status == 1,
-         may_pass = is_folder || cairn_error(status)->is_retryable || status == CAIRN_TOO_OLD;
+    bool is_local = status == 1,
+         may_pass = is_local || cairn_error(status)->is_retryable || status == CAIRN_TOO_OLD;
     if (!may_pass || !syncing->has_begun || syncing->is_once) {
-        syncing->exit_code = is_folder ? 1 : ctl_fail_last(syncing->ctl, status);
+        syncing->exit_code = is_local ? 1 : ctl_fail_last(syncing->ctl, status);
         return false;
     }
     if (status != CAIRN_TOO_OLD) {
-        if (!is_folder && !syncing->is_silent) {
+        if (!is_local && !syncing->is_silent) {
             fprintf(stderr, "cairn: %s; retrying\n", cairn_last_error(syncing->ctl->cairn));
             syncing->is_silent = true;
         }

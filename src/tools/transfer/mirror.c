@@ -31,7 +31,7 @@
 
 enum kind {
     KIND_FILE = 'f',
-    KIND_FOLDER = 'd',
+    KIND_DIRECTORY = 'd',
     KIND_MARKED = 'm' /* a directory that has a marker key */
 };
 
@@ -45,7 +45,7 @@ struct mirror {
 
 /* A name in an open directory. */
 struct spot {
-    int folder;
+    int dir_fd;
     const char *name; /* points into the path */
 };
 
@@ -112,15 +112,15 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
 {
     char value[MAPPING_PATH_MAX + 4];
     snprintf(value, sizeof value, "%s/%s", path, VALUE);
-    if (renameat(spot->folder, spot->name, spot->folder, DRAFT) != 0 ||
-        !own(mirror, path, KIND_FOLDER) || !own(mirror, value, KIND_FILE) ||
-        mkdirat(spot->folder, spot->name, 0777) != 0) {
+    if (renameat(spot->dir_fd, spot->name, spot->dir_fd, DRAFT) != 0 ||
+        !own(mirror, path, KIND_DIRECTORY) || !own(mirror, value, KIND_FILE) ||
+        mkdirat(spot->dir_fd, spot->name, 0777) != 0) {
         return false;
     }
-    int folder = openat(spot->folder, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool is_moved = folder >= 0 && renameat(spot->folder, DRAFT, folder, VALUE) == 0;
-    if (folder >= 0) {
-        close(folder);
+    int dir_fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    bool is_moved = dir_fd >= 0 && renameat(spot->dir_fd, DRAFT, dir_fd, VALUE) == 0;
+    if (dir_fd >= 0) {
+        close(dir_fd);
     }
     return is_moved;
 }
@@ -130,37 +130,37 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
  * mirror does not own is in the way. */
 static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spot)
 {
-    int folder = dup(mirror->root);
+    int dir_fd = dup(mirror->root);
     char *name = path, *slash;
-    for (; folder >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
+    for (; dir_fd >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
         *slash = '\0';
-        struct spot at = { folder, name };
+        struct spot at = { dir_fd, name };
         int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
-        int next = openat(folder, name, flags);
+        int next = openat(dir_fd, name, flags);
         if (next < 0 && errno == ENOTDIR && makes && get_kind(mirror, path) == KIND_FILE &&
             make_room_below(mirror, &at, path)) {
-            next = openat(folder, name, flags);
-        } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_FOLDER) &&
-                   mkdirat(folder, name, 0777) == 0) {
-            next = openat(folder, name, flags);
+            next = openat(dir_fd, name, flags);
+        } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_DIRECTORY) &&
+                   mkdirat(dir_fd, name, 0777) == 0) {
+            next = openat(dir_fd, name, flags);
         }
         int error = errno;
         if (next >= 0 && get_kind(mirror, path)) {
             remember(mirror, path, get_kind(mirror, path));
         }
-        close(folder);
+        close(dir_fd);
         *slash = '/';
-        folder = next;
+        dir_fd = next;
         errno = error;
     }
-    *spot = (struct spot){ folder, name };
-    return folder >= 0 ? 0 : -1;
+    *spot = (struct spot){ dir_fd, name };
+    return dir_fd >= 0 ? 0 : -1;
 }
 
 /* Counts the directory's entries, up to 2, and reports whether "%V" is among them. */
-static int count_names(int folder, bool *has_value)
+static int count_names(int dir_fd, bool *has_value)
 {
-    int count = 0, copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int count = 0, copy = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *listing = copy >= 0 ? fdopendir(copy) : NULL;
     *has_value = false;
     for (struct dirent *entry; listing && count < 2 && (entry = readdir(listing));) {
@@ -182,26 +182,26 @@ static void tidy_up(struct mirror *mirror, char *path)
     for (char *slash; (slash = strrchr(path, '/'));) {
         *slash = '\0';
         struct spot spot;
-        if (get_kind(mirror, path) != KIND_FOLDER || enter(mirror, path, false, &spot) != 0) {
+        if (get_kind(mirror, path) != KIND_DIRECTORY || enter(mirror, path, false, &spot) != 0) {
             return;
         }
         bool has_value, is_gone = false;
-        int folder =
-            openat(spot.folder, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        int count = folder >= 0 ? count_names(folder, &has_value) : 2;
+        int dir_fd =
+            openat(spot.dir_fd, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        int count = dir_fd >= 0 ? count_names(dir_fd, &has_value) : 2;
         char value[MAPPING_PATH_MAX + 4];
         snprintf(value, sizeof value, "%s/%s", path, VALUE);
         if (count == 0) {
-            is_gone = unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0;
+            is_gone = unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0;
         } else if (count == 1 && has_value && get_kind(mirror, value) == KIND_FILE &&
-                   renameat(folder, VALUE, spot.folder, DRAFT) == 0 &&
-                   unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0 &&
+                   renameat(dir_fd, VALUE, spot.dir_fd, DRAFT) == 0 &&
+                   unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0 &&
                    own(mirror, path, KIND_FILE)) {
-            renameat(spot.folder, DRAFT, spot.folder, spot.name);
+            renameat(spot.dir_fd, DRAFT, spot.dir_fd, spot.name);
             disown(mirror, value);
         }
-        close(folder);
-        close(spot.folder);
+        close(dir_fd);
+        close(spot.dir_fd);
         if (!is_gone) {
             return;
         }
@@ -223,10 +223,10 @@ static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
     path->text[path->size] = '\0';
     struct spot spot;
     if (enter(mirror, path->text, false, &spot) == 0) {
-        bool is_folder = fstatat(spot.folder, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
-                         S_ISDIR(found.st_mode);
-        close(spot.folder);
-        if (is_folder && path->size + sizeof "/" VALUE < sizeof path->text) {
+        bool is_directory = fstatat(spot.dir_fd, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
+                            S_ISDIR(found.st_mode);
+        close(spot.dir_fd);
+        if (is_directory && path->size + sizeof "/" VALUE < sizeof path->text) {
             strcpy(path->text + path->size, "/" VALUE);
         }
     }
@@ -257,7 +257,7 @@ static bool read_target(const struct cairn_change *change, char target[PATH_MAX]
 static bool is_same_link(const struct spot *spot, const struct cairn_change *change)
 {
     char target[PATH_MAX];
-    ssize_t size = readlinkat(spot->folder, spot->name, target, sizeof target);
+    ssize_t size = readlinkat(spot->dir_fd, spot->name, target, sizeof target);
     return size >= 0 && (size_t)size == change->value_size &&
            memcmp(target, change->value, change->value_size) == 0;
 }
@@ -272,7 +272,7 @@ static bool is_same(const struct spot *spot, const struct stat *found,
     if (!S_ISREG(found->st_mode) || (size_t)found->st_size != size) {
         return false;
     }
-    int fd = openat(spot->folder, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    int fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     char bytes[1 << 14];
     ssize_t got = 1;
     while (fd >= 0 && done < size && (got = read(fd, bytes, sizeof bytes)) > 0 &&
@@ -294,14 +294,14 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     struct timespec times[2] = {
         { .tv_nsec = UTIME_OMIT }, { (time_t)(time_us / 1000000), (long)(time_us % 1000000 * 1000) }
     };
-    unlinkat(spot->folder, DRAFT, 0); /* may be left from a crash */
+    unlinkat(spot->dir_fd, DRAFT, 0); /* may be left from a crash */
     if (is_link(change)) {
         char target[PATH_MAX];
-        return read_target(change, target) && symlinkat(target, spot->folder, DRAFT) == 0 &&
-               utimensat(spot->folder, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
+        return read_target(change, target) && symlinkat(target, spot->dir_fd, DRAFT) == 0 &&
+               utimensat(spot->dir_fd, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
     }
     int fd =
-        openat(spot->folder, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+        openat(spot->dir_fd, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
     bool is_fine = fd >= 0;
     for (size_t done = 0; is_fine && done < change->value_size;) {
         ssize_t written = write(fd, (const char *)change->value + done, change->value_size - done);
@@ -326,7 +326,7 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
                     const struct cairn_change *change)
 {
     struct stat found;
-    bool is_there = fstatat(spot->folder, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
+    bool is_there = fstatat(spot->dir_fd, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
     bool is_equal = is_there && is_same(spot, &found, change);
     bool is_ours = get_kind(mirror, path) == KIND_FILE;
     if (is_there && !is_ours && !is_equal && !mirror->takes_over) {
@@ -339,16 +339,16 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
         return 0;
     }
     if (!write_draft(spot, change) ||
-        renameat(spot->folder, DRAFT, spot->folder, spot->name) != 0) {
+        renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0) {
         int status = fail(path, "writing it");
-        unlinkat(spot->folder, DRAFT, 0);
+        unlinkat(spot->dir_fd, DRAFT, 0);
         return status;
     }
     return 1;
 }
 
 /* Creates the directory of a marker key. Such a key ends in '/', and its path in "/%E". */
-static int put_folder(struct mirror *mirror, struct mapping_path *path)
+static int put_directory(struct mirror *mirror, struct mapping_path *path)
 {
     struct spot spot;
     char *slash = strrchr(path->text, '/');
@@ -359,7 +359,7 @@ static int put_folder(struct mirror *mirror, struct mapping_path *path)
     if (enter(mirror, path->text, true, &spot) != 0) {
         return errno == ENOTDIR ? leave(path->text) : fail(path->text, "creating its directory");
     }
-    close(spot.folder);
+    close(spot.dir_fd);
     *slash = '\0';
     if (get_kind(mirror, path->text)) { /* otherwise the mirror does not own it */
         own(mirror, path->text, KIND_MARKED);
@@ -415,7 +415,7 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
         return 0;
     }
     if (is_marker) {
-        return put_folder(mirror, &path);
+        return put_directory(mirror, &path);
     }
     if (!change->value) {
         return 0; /* a later change brings the value */
@@ -427,7 +427,7 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
         return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
     }
     int status = put_file(mirror, path.text, &spot, change);
-    close(spot.folder);
+    close(spot.dir_fd);
     return status;
 }
 
@@ -439,8 +439,8 @@ static bool drop(struct mirror *mirror, char *path)
         return true; /* directories are removed when they become empty */
     }
     if (enter(mirror, path, false, &spot) == 0) {
-        bool is_gone = unlinkat(spot.folder, spot.name, 0) == 0 || errno == ENOENT;
-        close(spot.folder);
+        bool is_gone = unlinkat(spot.dir_fd, spot.name, 0) == 0 || errno == ENOENT;
+        close(spot.dir_fd);
         if (!is_gone) {
             return false;
         }
@@ -453,7 +453,7 @@ static bool drop(struct mirror *mirror, char *path)
 /* Called when a directory's marker key is deleted. */
 static void unmark(struct mirror *mirror, char *path)
 {
-    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_FOLDER)) {
+    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_DIRECTORY)) {
         char below[MAPPING_PATH_MAX + 4];
         snprintf(below, sizeof below, "%s/x", path); /* as if an entry had been removed */
         tidy_up(mirror, below);

@@ -172,18 +172,18 @@ static const char *find_column(const struct table_reader *reader, struct span ce
 }
 
 /* Returns whether the current row is the header. Other rows, such as a title, may precede it. */
-static bool is_head(struct table_reader *reader, struct span *strange)
+static bool is_head(struct table_reader *reader, struct span *unknown)
 {
     const struct csv *csv = &reader->csv;
     bool has_key = false, has_value = false;
-    *strange = span_of(NULL, 0);
+    *unknown = span_of(NULL, 0);
     mem_free(reader->names);
     reader->name_count = csv->count;
     reader->names = mem_zalloc(csv->count * sizeof *reader->names);
     for (size_t i = 0; i < csv->count; i++) {
         struct span cell = csv_cell(csv, i);
         const char *name = reader->names[i] = find_column(reader, cell);
-        *strange = !name && cell.size > 0 ? cell : *strange;
+        *unknown = !name && cell.size > 0 ? cell : *unknown;
         has_key = has_key || (name && strncmp(name, "key", 3) == 0);
         has_value = has_value || (name && strncmp(name, "value", 5) == 0);
     }
@@ -207,7 +207,7 @@ static const char *find_repeated(const struct table_reader *reader)
 static int take_names(struct table_reader *reader, struct err *err)
 {
     enum { ROWS_MAX = 10 };
-    struct span strange;
+    struct span unknown;
     uint64_t first = 1;
     for (int i = 0; i < ROWS_MAX; i++) {
         int code = csv_next(&reader->csv, err);
@@ -216,7 +216,7 @@ static int take_names(struct table_reader *reader, struct err *err)
         }
         reader->line = reader->csv.line;
         first = i == 0 ? reader->line : first;
-        if (is_head(reader, &strange)) {
+        if (is_head(reader, &unknown)) {
             const char *repeated = find_repeated(reader);
             if (repeated) {
                 return err_set(err, ERR_USAGE,
@@ -226,14 +226,14 @@ static int take_names(struct table_reader *reader, struct err *err)
             struct span second = csv_cell(&reader->csv, 1);
             reader->csv.skips_spaces = second.size > 0 && *second.data == ' ';
             bool is_chosen = reader->key_name || reader->value_name;
-            return strange.size == 0 || is_chosen
+            return unknown.size == 0 || is_chosen
                        ? 1
                        : err_set(err, ERR_USAGE,
                                  "line %llu: unknown column \"%.*s\"; use --key and --value to "
                                  "choose columns and ignore the others",
                                  (unsigned long long)reader->line,
-                                 (int)(strange.size < 60 ? strange.size : 60),
-                                 (const char *)strange.data);
+                                 (int)(unknown.size < 60 ? unknown.size : 60),
+                                 (const char *)unknown.data);
         }
     }
     return refuse_head(reader, first, err);
@@ -438,9 +438,9 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
                : 0;
 }
 
-void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
+void table_tell_strange(const json_t *row, uint64_t line, json_t **reported)
 {
-    enum { TOLD_MAX = 10 };
+    enum { REPORTED_MAX = 10 };
     const char *name;
     json_t *value;
     json_object_foreach((json_t *)(uintptr_t)row, name, value)
@@ -449,12 +449,12 @@ void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
         while (i < COLUMN_COUNT && strcmp(columns[i], name) != 0) {
             i++;
         }
-        if (i < COLUMN_COUNT || json_object_get(*told, name) ||
-            (*told && json_object_size(*told) >= TOLD_MAX)) {
+        if (i < COLUMN_COUNT || json_object_get(*reported, name) ||
+            (*reported && json_object_size(*reported) >= REPORTED_MAX)) {
             continue;
         }
-        *told = *told ? *told : json_object();
-        json_object_set_new(*told, name, json_true());
+        *reported = *reported ? *reported : json_object();
+        json_object_set_new(*reported, name, json_true());
         fprintf(stderr, "cairn: line %llu: unknown field \"%.60s\" is ignored\n",
                 (unsigned long long)line, name);
     }
@@ -522,7 +522,7 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
     if (code != 1) {
         return code;
     }
-    table_tell_strange(object, reader->line, &reader->strange);
+    table_tell_strange(object, reader->line, &reader->unknown);
     code = take_row(reader, object, row, err);
     json_decref(object);
     return code;
@@ -547,6 +547,6 @@ void table_fini(struct table_reader *reader)
 {
     csv_fini(&reader->csv);
     mem_free(reader->names);
-    json_decref(reader->strange);
+    json_decref(reader->unknown);
     input_fini(&reader->input);
 }

@@ -40,7 +40,7 @@ struct table_reader {
     const char *encoding;              /* as in struct input */
     uint64_t from_line;              /* earlier rows are skipped, even invalid ones */
     uint64_t line;                   /* line on which the current row starts */
-    json_t *strange;                 /* unknown fields that have been reported */
+    json_t *unknown;                 /* unknown fields that have been reported */
 };
 
 struct table_row {
@@ -62,7 +62,7 @@ uint64_t table_position(const struct table_reader *reader);
 int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs, struct err *err);
 /* Warns once about each unknown field. *told starts as NULL; the caller frees it with
  * json_decref. */
-void table_tell_strange(const json_t *row, uint64_t line, json_t **told);
+void table_tell_strange(const json_t *row, uint64_t line, json_t **reported);
 void table_row_fini(struct table_row *row);
 void table_fini(struct table_reader *reader);
 

@@ -10,8 +10,8 @@ enum { ATTEMPTS_MAX = 32 };
 
 bool xattrs_is_record(const void *key, size_t key_size)
 {
-    static const char folder[] = XATTRS_FOLDER "/";
-    return key_size >= sizeof folder - 1 && memcmp(key, folder, sizeof folder - 1) == 0;
+    static const char prefix[] = XATTRS_FOLDER "/";
+    return key_size >= sizeof prefix - 1 && memcmp(key, prefix, sizeof prefix - 1) == 0;
 }
 
 bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id)
@@ -112,13 +112,13 @@ static int store_list(struct ctl *ctl, const struct cairn_request *put, struct c
 {
     struct cairn *cairn = ctl_open(ctl);
     struct cairn_result result = { 0 };
-    struct cairn_request look = { .verb = CAIRN_GET_META,
-                                  .key = put->key,
-                                  .key_size = put->key_size,
-                                  /* do not follow a hard link: the other links keep their
+    struct cairn_request lookup = { .verb = CAIRN_GET_META,
+                                    .key = put->key,
+                                    .key_size = put->key_size,
+                                    /* do not follow a hard link: the other links keep their
                                    * attributes */
-                                  .attributes.form = CAIRN_NAME };
-    int status = cairn_call(cairn, &look, &result);
+                                    .attributes.form = CAIRN_NAME };
+    int status = cairn_call(cairn, &lookup, &result);
     *id = status == 0 ? xattr_id(&result.meta) : 0;
     cairn_result_free(&result);
     if (status != 0 && status != CAIRN_NOT_FOUND) {

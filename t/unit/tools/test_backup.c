@@ -102,12 +102,12 @@ static void read_set(struct fixture *fixture, struct backup_set *set)
 
 /* The layer that leads from one truth to the next. */
 static void add_layer(struct fixture *fixture, const struct truth *from, const struct truth *to,
-                      bool is_full, bool is_moment)
+                      bool is_full, bool is_complete)
 {
     struct backup_set set;
     struct layer_writer writer;
     struct layer_head head = { .is_full = is_full, .begun_us = 5, .cluster_name = "test" };
-    struct layer_end end = { .is_moment = is_moment };
+    struct layer_end end = { .is_complete = is_complete };
     struct buf value = { 0 };
     read_set(fixture, &set);
     uint32_t number = set.count ? set.layers[set.count - 1].number + 1 : 1;
@@ -226,7 +226,7 @@ static void histories_are_read_back(void **state)
         read_set(fixture, &set);
         at = MOMENTS + 1;
         for (size_t i = set.count; i-- > 0;) {
-            if (set.layers[i].end.is_moment) {
+            if (set.layers[i].end.is_complete) {
                 expect_moment(&set, i, &truths[--at]);
             }
         }
@@ -322,7 +322,7 @@ static void names_lead_to_their_content(void **state)
     struct fixture *fixture = *state;
     struct layer_writer writer;
     struct layer_head head = { .is_full = true, .id = 5 };
-    struct layer_end end = { .is_moment = true, .added = 5 };
+    struct layer_end end = { .is_complete = true, .added = 5 };
     struct backup_set set;
     struct backup_links links;
     struct layer_record record;
@@ -337,7 +337,7 @@ static void names_lead_to_their_content(void **state)
     assert_int_equal(layer_finish(&writer, &end, NULL), 0);
     layer_writer_fini(&writer);
     head = (struct layer_head){ .id = 6, .before = 5 };
-    end = (struct layer_end){ .is_moment = true, .added = 1 };
+    end = (struct layer_end){ .is_complete = true, .added = 1 };
     assert_int_equal(layer_create(&writer, fixture->folder, 2, &head, NULL), 0);
     add_record(&writer, "ab", 7, "");
     assert_int_equal(layer_finish(&writer, &end, NULL), 0);
@@ -361,7 +361,7 @@ static void names_lead_to_their_content(void **state)
     backup_set_fini(&set);
 
     head = (struct layer_head){ .id = 7, .before = 6 };
-    end = (struct layer_end){ .is_moment = true, .gone = 1 };
+    end = (struct layer_end){ .is_complete = true, .gone = 1 };
     assert_int_equal(layer_create(&writer, fixture->folder, 3, &head, NULL), 0);
     assert_int_equal(layer_add(&writer, LAYER_GONE, span_of_string(".cairn-links/0000000000000007"),
                                span_of(NULL, 0), NULL),
