@@ -30,7 +30,7 @@
 #include "base/check.h"
 #include "request/verb_kv_private.h"
 
-const char kv_locked_text[] = "a transaction that is under way holds the key";
+const char kv_locked_text[] = "the key is locked by a transaction in progress";
 static const char ended_text[] = "the key's end has come, and a majority is needed to remove it";
 
 static bool is_locked(const struct operation *operation)
