@@ -1,4 +1,6 @@
-/* See tls_files.h. The files are read by a job, because that blocks, and compared as a whole: times of files tell less. */
+/* Loads and reloads a node's TLS files; see tls_files.h. A background job reads the files, because
+ * reading blocks. Changes are detected by comparing contents, which is more reliable than
+ * modification times. */
 #include "wire/tls_files.h"
 
 #include "base/check.h"
@@ -10,12 +12,12 @@
 enum { WATCH_US = 5 * 1000 * 1000 };
 static const uint64_t day_us = 24ull * 3600 * 1000 * 1000;
 static const uint64_t soon_us =
-    14 * 24ull * 3600 * 1000 * 1000; /* a certificate that ends so soon is told */
+    14 * 24ull * 3600 * 1000 * 1000; /* warn this long before a certificate expires */
 
 enum { FILES = 3 };
 static const char *const file_options[FILES] = { "tls-ca", "tls-cert", "tls-key" };
 
-/* The files' texts, as they were read at one time. */
+/* The contents of the three files from one reading. */
 struct texts {
     struct buf of[FILES];
 };
@@ -24,19 +26,22 @@ struct tls_files {
     struct env *env;
     struct logger *logger;
     char *paths[FILES];
-    char *address; /* NULL: any */
+    char *address; /* see struct tls_paths */
     const struct tls_trust *trust;
     struct tls *tls;
-    struct texts texts; /* that tls was made of */
+    struct texts texts; /* the contents from which `tls` was made */
     struct env_timer watch;
     struct env_job reading;
     struct texts read;
     struct err read_err;
-    bool is_reading, is_asked; /* asked: what is wrong is told at once */
+    /* is_requested: an explicit reload, whose failure is logged at once */
+    bool is_reading, is_requested;
     uint64_t
-        refused_hash;   /* of texts that were refused or half replaced when they were seen last */
-    uint64_t told_hash; /* of those that a warning was about */
-    uint64_t warned_us; /* of the certificate's end */
+        /* hash of the contents refused at the last reading; they may have been only partly
+         * replaced */
+        refused_hash;
+    uint64_t logged_hash; /* hash of the contents for which a warning was logged */
+    uint64_t warned_us; /* time of the last warning about expiry */
     bool warned_expired; /* that warning said that it has expired */
 };
 
@@ -60,7 +65,9 @@ static int read_file(struct env *env, const char *path, struct buf *out, struct 
     }
     status = env_file_size(env, file, &size, err);
     if (!status && size > TLS_FILE_BYTES) {
-        status = err_set(err, ERR_USAGE, "%.120s is too large for certificates", path);
+        status =
+            err_set(err, ERR_USAGE,
+                    "%.120s is too large for a certificate or key file (the limit is 1 MiB)", path);
     }
     if (!status && size) {
         status = env_file_read(env, file, 0, buf_reserve(out, size), size, &got, err);
@@ -111,7 +118,7 @@ static int make_tls(const struct texts *texts, struct tls **out, struct err *err
 }
 
 /* Warns once a day, and at once when the certificate expires. */
-static void warn_of_end(struct tls_files *files)
+static void warn_of_expiry(struct tls_files *files)
 {
     uint64_t now_us = env_wall_us(files->env), end_us = tls_expires_us(files->tls);
     bool has_expired = end_us <= now_us;
@@ -142,13 +149,14 @@ static void read_work(struct env_job *job)
     read_files(files->env, (const char *const *)files->paths, &files->read, &files->read_err);
 }
 
-/* Files are replaced one after another: what doesn't fit is looked at once more before it is told, and told once. */
+/* Logs once that the new files are unusable. Files are replaced one at a time, so the warning waits
+ * until the same contents are refused twice, unless the reload was requested. */
 static void refuse_texts(struct tls_files *files, uint64_t hash, const struct err *err)
 {
-    if ((files->is_asked || hash == files->refused_hash) && hash != files->told_hash) {
-        LOG_WARN(files->logger, "%s; the certificate that was read before stays in use (%s)",
-                 err->text, err_info(err->code)->name);
-        files->told_hash = hash;
+    if ((files->is_requested || hash == files->refused_hash) && hash != files->logged_hash) {
+        LOG_WARN(files->logger, "%s; the previous certificate stays in use (%s)", err->text,
+                 err_info(err->code)->name);
+        files->logged_hash = hash;
     }
     files->refused_hash = hash;
 }
@@ -183,7 +191,7 @@ static void take_texts(struct tls_files *files)
     if (files->read_err.code) {
         refuse_texts(files, 1, &files->read_err);
     } else if (texts_equal(&files->read, &files->texts)) {
-        files->refused_hash = files->told_hash = 0;
+        files->refused_hash = files->logged_hash = 0;
     } else if (make_replacement(files, &tls, &err)) {
         refuse_texts(files, texts_hash(&files->read), &err);
     } else {
@@ -192,7 +200,7 @@ static void take_texts(struct tls_files *files)
         files->tls = tls;
         files->texts = files->read;
         files->read = old;
-        files->refused_hash = files->told_hash = files->warned_us = 0;
+        files->refused_hash = files->logged_hash = files->warned_us = 0;
         char key[FINGERPRINT_TEXT_BYTES];
         LOG_INFO(files->logger, "tls certificates reloaded authorities=%d key=%s",
                  tls_authority_count(tls), fingerprint_format(&tls_fingerprints(tls)->key, key));
@@ -206,8 +214,8 @@ static void read_done(struct env_job *job)
     files->is_reading = false;
     take_texts(files);
     texts_fini(&files->read);
-    files->is_asked = false;
-    warn_of_end(files);
+    files->is_requested = false;
+    warn_of_expiry(files);
 }
 
 static void read_soon(struct tls_files *files)
@@ -228,11 +236,11 @@ static void watch_fire(struct env_timer *timer)
 
 void tls_files_reload(struct tls_files *files)
 {
-    files->is_asked = true;
+    files->is_requested = true;
     read_soon(files);
 }
 
-/* --- Beginning and end */
+/* --- Opening and closing */
 
 static int load(struct env *env, const char *const *paths, struct texts *texts, struct tls **out,
                 struct err *err)
