@@ -19,6 +19,7 @@ int format_refuse(struct err *err, const char *what, unsigned format, unsigned r
                          "%.120s was written by a newer version of Cairn (format %u); this one "
                          "reads up to %u",
                          what, format, read)
-               : err_set(err, ERR_CORRUPT, "%.120s has format %u, which no version wrote",
-                         what, format);
+               : err_set(err, ERR_CORRUPT,
+                         "%.120s has format %u, which no version of Cairn has written", what,
+                         format);
 }

@@ -38,8 +38,7 @@ _Static_assert(sizeof(struct arena_chunk) % ARENA_ALIGN == 0, "data begins align
 static void *must_have(void *memory, size_t size)
 {
     if (!memory) {
-        dprintf(STDERR_FILENO, "PANIC: out of memory: no %zu bytes for what can't do without\n",
-                size);
+        dprintf(STDERR_FILENO, "PANIC: out of memory: cannot allocate %zu bytes\n", size);
     }
     CHECK(memory != NULL);
     return memory;

@@ -70,7 +70,7 @@ static int ask_answered(struct core *core, struct question *question, const stru
         return 0;
     }
     if (!buf_try_reserve(&ask->bytes, core->gate, frame->message.size + frame->payload.size)) {
-        snprintf(core->trouble, sizeof core->trouble, "no memory for an answer");
+        snprintf(core->trouble, sizeof core->trouble, "out of memory for a response");
         ask_finish(core, ask, ERR_NO_MEMORY);
         return 0;
     }
@@ -144,7 +144,7 @@ static void ask_start(struct core *core, struct ask *ask)
     }
     ask->is_asked = true;
     if (!link) {
-        snprintf(core->trouble, sizeof core->trouble, "no memory for a connection");
+        snprintf(core->trouble, sizeof core->trouble, "out of memory for a connection");
         ask_finish(core, ask, ERR_NO_MEMORY);
     } else if (link_is_usable(link)) {
         question_ask(core, &ask->question, link);

@@ -133,7 +133,7 @@ int users_replace(struct cairn *cairn, struct span list, uint64_t *version)
     struct waiting_users waiting = { 0 };
     if (list.size > RIGHTS_BYTES_MAX) { /* from 1 MiB on, a node would close the connection */
         core_set_error(cairn->core, ERR_LIMIT,
-                       "the list of users and their rights has at most 512 KiB");
+                       "the list of users and their grants may take at most 512 KiB");
         return ERR_LIMIT;
     }
     request.is_change = true;

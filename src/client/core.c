@@ -44,7 +44,7 @@ static int parse_endpoint(const char *text, size_t size, struct err *err)
     for (size_t i = 0; i < size; i++) { /* no resolver need be asked for these */
         if (text[i] == '/' || isspace((unsigned char)text[i])) {
             return err_set(err, ERR_USAGE,
-                           "endpoint \"%.*s\" is not HOST:PORT; commas stand between several",
+                           "endpoint \"%.*s\" is not HOST:PORT; separate endpoints with commas",
                            (int)size, text);
         }
     }

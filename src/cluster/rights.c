@@ -104,8 +104,10 @@ static void find_listed(const struct rights_ranges *reads, struct rights_ranges 
 static int take_user(const Cairn__Control__User *from, struct rights_user *out, struct err *err)
 {
     if (!rights_is_name(from->name)) {
-        return err_set(err, ERR_BAD_REQUEST,
-                       "a user's name has 1 to %d letters, digits and . _ @ + -", LIMIT_NAME_BYTES);
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "a user name must have 1 to %d letters, digits or . _ @ + - and not begin with a dash",
+            LIMIT_NAME_BYTES);
     }
     if (from->token_hash.len != 0 && from->token_hash.len != RIGHTS_HASH_BYTES) {
         return err_set(err, ERR_BAD_REQUEST, "the hash of %s's token is malformed", from->name);
@@ -132,7 +134,8 @@ static int take_users(const Cairn__Control__Users *message, struct rights *right
     for (size_t i = 0; i < message->n_users; i++) {
         struct rights_user *user = &rights->users[i];
         if (rights_find_name(rights, message->users[i]->name)) {
-            return err_set(err, ERR_BAD_REQUEST, "user %s is there twice", message->users[i]->name);
+            return err_set(err, ERR_BAD_REQUEST, "user %s is listed twice",
+                           message->users[i]->name);
         }
         rights->count++;
         int status = take_user(message->users[i], user, err);

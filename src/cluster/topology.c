@@ -2,7 +2,7 @@
  * need no checks:
  *
  *   I1  partitions[0] is the control group (group 0, bits 0); the others are ordered by prefix and
- *       cover the hash space exactly. No group is there twice, and their numbers are small.
+ *       cover the hash space exactly. No group is listed twice, and their numbers are small.
  *   I2  Every replica names a known node, no partition has two replicas on one node, replica ids
  *       are unique and below next_replica_id. An id is given once, and a group whose replicas were changed
  *       says since when: who has an empty one then knows that it is not of those with whom the group began.
@@ -56,7 +56,8 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
                         struct err *err)
 {
     if (message->n_nodes == 0 || message->n_nodes > LIMIT_NODES) {
-        return err_set(err, ERR_CORRUPT, "topology: %zu nodes", message->n_nodes);
+        return err_set(err, ERR_CORRUPT, "topology: invalid number of nodes (%zu)",
+                       message->n_nodes);
     }
     topology->nodes = mem_zalloc(message->n_nodes * sizeof *topology->nodes);
     for (size_t i = 0; i < message->n_nodes; i++) {
@@ -64,7 +65,8 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         struct topology_node *node = &topology->nodes[i];
         if (from->id == 0 || topology_find_node(topology, from->id) ||
             topology_find_name(topology, from->name)) {
-            return err_set(err, ERR_CORRUPT, "topology: node %s twice or without id", from->name);
+            return err_set(err, ERR_CORRUPT, "topology: node %s is listed twice or has no id",
+                           from->name);
         }
         node->id = from->id;
         node->name = mem_strdup(from->name);
@@ -88,7 +90,8 @@ static int unpack_revoked(const Cairn__Control__Topology *message, struct topolo
                           struct err *err)
 {
     if (message->n_revoked > TOPOLOGY_REVOKED_MAX) {
-        return err_set(err, ERR_CORRUPT, "topology: %zu revocations", message->n_revoked);
+        return err_set(err, ERR_CORRUPT, "topology: too many revocations (%zu)",
+                       message->n_revoked);
     }
     if (message->n_revoked > 0) {
         topology->revoked = mem_zalloc(message->n_revoked * sizeof *topology->revoked);
@@ -121,7 +124,7 @@ static int unpack_replicas(const Cairn__Control__Partition *from, const struct t
         }
         for (int j = 0; j < partition->replica_count; j++) {
             if (partition->replicas[j].node_id == replica->node_id) {
-                return err_set(err, ERR_CORRUPT, "topology: group %u is twice on one node",
+                return err_set(err, ERR_CORRUPT, "topology: group %u has two replicas on one node",
                                from->group);
             }
         }
@@ -139,7 +142,7 @@ static int check_groups(const struct topology *topology, struct err *err)
         uint32_t group = topology->partitions[i].group;
         if (group >= GROUPS_MAX || seen[group]) {
             status = err_set(err, ERR_CORRUPT, "topology: group %u %s", group,
-                             group >= GROUPS_MAX ? "has too high a number" : "is there twice");
+                             group >= GROUPS_MAX ? "has too high a number" : "is listed twice");
         } else {
             seen[group] = 1;
         }
@@ -152,7 +155,8 @@ static int unpack_partitions(const Cairn__Control__Topology *message, struct top
                              struct err *err)
 {
     if (message->n_partitions < 2 || message->n_partitions > LIMIT_PARTITIONS_MAX + 1) {
-        return err_set(err, ERR_CORRUPT, "topology: %zu partitions", message->n_partitions);
+        return err_set(err, ERR_CORRUPT, "topology: invalid number of partitions (%zu)",
+                       message->n_partitions);
     }
     topology->partitions = mem_zalloc(message->n_partitions * sizeof *topology->partitions);
     uint64_t expected = 0;

@@ -481,7 +481,7 @@ int env_uv_new(struct env **out, struct err *err)
     }
     if (status) {
         mem_free(env);
-        return err_set(err, ERR_IO, "make an event loop: %s", uv_strerror(status));
+        return err_set(err, ERR_IO, "cannot create an event loop: %s", uv_strerror(status));
     }
     memory_keep();
     signal(SIGPIPE, SIG_IGN); /* libuv writes with writev: a peer that left would end the process */
@@ -536,14 +536,16 @@ int env_uv_signal(struct env *base, int signal_number,
     struct signal_watch *watch = &env->signals[env->signals_count];
     int status = uv_signal_init(&env->loop, &watch->handle);
     if (status) {
-        return err_set(err, ERR_IO, "watch signal %d: %s", signal_number, uv_strerror(status));
+        return err_set(err, ERR_IO, "cannot watch signal %d: %s", signal_number,
+                       uv_strerror(status));
     }
     env->signals_count++; /* from here on the handle must be closed */
     watch->handle.data = watch;
     watch->on_signal = on_signal;
     watch->ctx = ctx;
     status = uv_signal_start(&watch->handle, signal_fired, signal_number);
-    return status ? err_set(err, ERR_IO, "watch signal %d: %s", signal_number, uv_strerror(status))
+    return status ? err_set(err, ERR_IO, "cannot watch signal %d: %s", signal_number,
+                            uv_strerror(status))
                   : 0;
 }
 
@@ -562,7 +564,7 @@ int env_uv_watch(struct env *base, int descriptor, void (*on_readable)(void *ctx
     CHECK(!env->watch.data);
     int status = uv_poll_init(&env->loop, &env->watch, descriptor);
     if (status) {
-        return err_set(err, ERR_IO, "watch a descriptor: %s", uv_strerror(status));
+        return err_set(err, ERR_IO, "cannot watch a descriptor: %s", uv_strerror(status));
     }
     env->watch.data = env;
     env->on_readable = on_readable;

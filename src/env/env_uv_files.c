@@ -35,7 +35,7 @@ static int file_failed(struct err *err, int error, const char *verb, const char 
     } else if (error == EEXIST) {
         code = ERR_EXISTS;
     }
-    return err_set(err, code, "%s %s: %s", verb, path, strerror_r(error, text, sizeof text));
+    return err_set(err, code, "cannot %s %s: %s", verb, path, strerror_r(error, text, sizeof text));
 }
 
 static int open_patiently(const char *path, int mode)
@@ -238,7 +238,7 @@ int env_uv_dir_make(struct env *env, const char *path, struct err *err)
         }
     }
     if (!status && (stat(path, &stat_of) < 0 || !S_ISDIR(stat_of.st_mode))) {
-        status = err_set(err, ERR_IO, "make directory %s: something else has that name", path);
+        status = err_set(err, ERR_IO, "cannot make directory %s: a file has that name", path);
     }
     mem_free(copy);
     return status;

@@ -146,9 +146,9 @@ static bool is_family_missing(int status)
 static int listen_failed(const char *address, int status, struct err *err)
 {
     return status == UV_EADDRINUSE
-               ? err_set(err, ERR_IO, "listen on %s: the port is in use by another process",
+               ? err_set(err, ERR_IO, "cannot listen on %s: the port is in use by another process",
                          address)
-               : err_set(err, ERR_IO, "listen on %s: %s", address, uv_strerror(status));
+               : err_set(err, ERR_IO, "cannot listen on %s: %s", address, uv_strerror(status));
 }
 
 int env_uv_listen(struct env *base, const char *address,

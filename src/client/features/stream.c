@@ -263,7 +263,7 @@ static void scan_fail(struct core_scan *scan, int status)
 
 static void scan_starve(struct core_scan *scan)
 {
-    snprintf(scan->core->trouble, sizeof scan->core->trouble, "no memory for a scan");
+    snprintf(scan->core->trouble, sizeof scan->core->trouble, "out of memory for a scan");
     scan_fail(scan, ERR_NO_MEMORY);
 }
 
@@ -325,7 +325,8 @@ static void scan_build(struct core_scan *scan)
     }
     timer_clear(core, &scan->timer);
     if (scan->counted > 0) { /* nobody knows which keys those were */
-        snprintf(core->trouble, sizeof core->trouble, "partitions changed while keys were counted");
+        snprintf(core->trouble, sizeof core->trouble,
+                 "the partitions changed while keys were being counted");
         scan_fail(scan, ERR_UNAVAILABLE);
         return;
     }

@@ -674,7 +674,7 @@ int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *a
     if (sscanf(id, "%16lx%16lx-%lx-%lx-%x%n", &high, &low, &number, &client_time, &group, &end) !=
             5 ||
         id[end] != '\0' || number == 0) {
-        core_set_error(core, ERR_USAGE, "this is no transaction's id");
+        core_set_error(core, ERR_USAGE, "malformed transaction id");
         return ERR_USAGE;
     }
     session.id_high = high;

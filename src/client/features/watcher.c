@@ -253,7 +253,7 @@ static void watch_build(struct core_watch *watch)
     int status = 0;
     if (watch->since.places && core->has_cluster &&
         watch->since.cluster != watch_token_cluster(core->cluster_id)) {
-        watch_fail(watch, ERR_USAGE, "the token is of another cluster");
+        watch_fail(watch, ERR_USAGE, "the watch token belongs to another cluster");
         return;
     }
     if (!watch->is_built) {
@@ -267,8 +267,8 @@ static void watch_build(struct core_watch *watch)
     }
     if (status != 0) {
         watch_fail(watch, status,
-                   status == ERR_TOO_OLD ? "the cluster has other partitions since"
-                   : status == ERR_USAGE ? "the token is of a watch on other keys"
+                   status == ERR_TOO_OLD ? "the partitions have changed; start a new watch"
+                   : status == ERR_USAGE ? "the token belongs to a watch on other keys"
                                          : NULL);
         return;
     }
@@ -329,7 +329,7 @@ static void deal_out(struct core_watch *watch, uint32_t number)
      * The outage before does not count: only a partition with a majority says "too old". */
     bool is_over = part->too_old != 0 && core->now_us - part->too_old_us > watch->timeout_us;
     if (!remember || is_over) {
-        watch_fail(watch, ERR_TOO_OLD, "begin anew");
+        watch_fail(watch, ERR_TOO_OLD, "start a new watch without the token");
         return;
     }
     part->tried = 0;
@@ -504,7 +504,7 @@ static int source_take(struct core *core, struct source *source, const struct fr
     status = status == 0 ? check_page(source->watch, source, frame->payload) : status;
     struct core_watch *watch = source->watch;
     if (status == 0 && watch->rights != 0 && response->rights != watch->rights) {
-        watch_fail(watch, ERR_TOO_OLD, "the user's rights have changed: begin anew");
+        watch_fail(watch, ERR_TOO_OLD, "the user's grants have changed; start a new watch");
         return 0;
     }
     watch->rights = response->rights;

@@ -50,7 +50,9 @@ static int read_file(const char *path, struct buf *out, struct err *err)
     }
     int status = 0;
     if (!S_ISREG(stat.st_mode) || stat.st_size > TLS_FILE_BYTES) {
-        status = err_set(err, ERR_USAGE, "%.150s is no file of certificates or keys", path);
+        status =
+            err_set(err, ERR_USAGE,
+                    "%.150s is not a regular file, or is too large for a certificate or key", path);
     } else if (!buf_try_reserve(out, NULL, (size_t)stat.st_size + 1)) {
         status = err_set(err, ERR_NO_MEMORY, "out of memory");
     }
@@ -144,7 +146,9 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
     const char *const paths[FILES] = { files->ca, files->cert, files->key };
 
     if (!files->ca || !files->ca[0]) {
-        return err_set(err, ERR_USAGE, "tls-ca is needed: whom to believe");
+        return err_set(
+            err, ERR_USAGE,
+            "TLS requires tls-ca, the certificate of the CA that signed the nodes' certificates");
     }
     struct credentials *credentials = MEM_NEW(struct credentials);
     credentials->owners = 1;
@@ -152,7 +156,7 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
         credentials->paths[i] = paths[i] && paths[i][0] ? absolute(paths[i]) : NULL;
     }
     int status = !credentials->paths[1] != !credentials->paths[2]
-                     ? err_set(err, ERR_USAGE, "tls-cert and tls-key go together")
+                     ? err_set(err, ERR_USAGE, "tls-cert and tls-key must be given together")
                      : look(credentials, err);
     if (status) {
         credentials_close(credentials);

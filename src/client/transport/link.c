@@ -75,9 +75,9 @@ static void link_feel_pulse(struct core *core, struct link *link)
 /* What a link that is coming up waits for. */
 static const char *link_stage(const struct link *link)
 {
-    return link->state == LINK_HELLO ? "no answer to the hello"
+    return link->state == LINK_HELLO ? "no answer to the protocol handshake"
            : link->waits_for         ? link->waits_for
-                                     : "connecting takes too long";
+                                     : "timed out while connecting";
 }
 
 void core_waits_for(struct core *core, uint64_t number, const char *what)
@@ -258,7 +258,7 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
     Cairn__V1__Hello *hello =
         message_unpack(&cairn__v1__hello__descriptor, &core->allocator, frame->message);
     if (frame->type != FRAME_HELLO_OK || !hello) {
-        return err_set(err, ERR_PROTOCOL, "malformed answer to the hello");
+        return err_set(err, ERR_PROTOCOL, "malformed answer to the protocol handshake");
     }
     if (hello->cluster_id.len && hello->cluster_id.len != sizeof core->cluster_id) {
         return err_set(err, ERR_PROTOCOL, "malformed cluster id");
@@ -494,7 +494,7 @@ static ssize_t link_take_frames(struct core *core, struct link *link, struct spa
 static bool link_in_reserve(struct core *core, struct link *link, size_t more)
 {
     if (!buf_try_reserve(&link->in, core->gate, more)) {
-        link_fail(core, link, "no memory for an answer");
+        link_fail(core, link, "out of memory for a response");
         return false;
     }
     return true;
@@ -736,7 +736,7 @@ static void link_flush(struct core *core, struct link *link)
     struct span *spans = arena_try_alloc(&core->arena, link->part_count * sizeof *spans);
     if (!spans || link->is_starved) {
         link->is_starved = true;
-        link_fail(core, link, "no memory for what was to be sent");
+        link_fail(core, link, "out of memory for a request");
         return;
     }
     for (size_t i = 0; i < link->part_count; i++) {

@@ -111,7 +111,7 @@ static void host_ask(struct host *host, uint64_t now_us)
 {
     int pair[2];
     struct question *question = MEM_TRY_NEW(NULL, struct question);
-    host->trouble = "no memory or descriptor to look up the name";
+    host->trouble = "cannot look up the host name: out of memory or file descriptors";
     if (!question || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair)) {
         mem_free(question);
         return;
@@ -119,7 +119,7 @@ static void host_ask(struct host *host, uint64_t now_us)
     strcpy(question->name, host->name); /* resolver_find judged its size */
     question->fd = pair[1];
     if (!question_start(question)) {
-        host->trouble = "no thread to look up the name";
+        host->trouble = "cannot start a thread to look up the host name";
         close(pair[0]);
         close(pair[1]);
         mem_free(question);
@@ -135,7 +135,7 @@ static const char *code_text(int code)
 {
     return code == EAI_NONAME || code == EAI_NODATA || code == 0 ? "no such host"
            : code == EAI_AGAIN                                   ? "the name server does not answer"
-                               : "the name could not be looked up";
+                                                                 : "cannot look up the host name";
 }
 
 static void host_learn(struct host *host, const struct answer *answer)

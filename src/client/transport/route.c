@@ -329,7 +329,7 @@ static int topology_use(struct core *core, const struct frame *frame)
         if (is_other || !is_newer) {
             topology_unref(topology);
         } else if (!topology_adopt(core, topology)) {
-            snprintf(core->trouble, sizeof core->trouble, "no memory for the topology");
+            snprintf(core->trouble, sizeof core->trouble, "out of memory for the topology");
             return ERR_NO_MEMORY;
         }
         if (is_other) {

@@ -130,7 +130,8 @@ static int set_new(struct sockets_set **out, struct err *err)
     struct epoll_event event = { .events = EPOLLIN, .data.u64 = timer_number };
     if (set->epoll_fd < 0 || set->timer_fd < 0 ||
         epoll_ctl(set->epoll_fd, EPOLL_CTL_ADD, set->timer_fd, &event)) {
-        int status = err_set(err, ERR_IO, "no descriptor for the client: %s", strerror(errno));
+        int status =
+            err_set(err, ERR_IO, "cannot create the client's descriptors: %s", strerror(errno));
         set_free(set);
         return status;
     }
@@ -257,7 +258,7 @@ int sockets_random(void *out, size_t size, struct err *err)
 {
     CHECK(size <= 256); /* so much comes whole */
     if (getrandom(out, size, 0) != (ssize_t)size) {
-        return err_set(err, ERR_IO, "no random bytes: %s", strerror(errno));
+        return err_set(err, ERR_IO, "cannot get random bytes: %s", strerror(errno));
     }
     return 0;
 }
@@ -350,10 +351,10 @@ static bool is_here(const struct host *host)
 static void sock_begin(struct sock *sock)
 {
     if (sock->sockets->is_secret && !sock->sockets->credentials && !is_here(sock->host)) {
-        sock_break(sock, "a token is sent over TLS, or to loopback addresses alone: --tls-ca");
+        sock_break(sock, "a token is sent only over TLS or to a loopback address; set --tls-ca");
         return;
     }
-    core_waits_for(sock->sockets->core, sock->number, "connecting takes too long");
+    core_waits_for(sock->sockets->core, sock->number, "timed out while connecting");
     if (sock->host->count > 0) {
         sock->first = sock->host->best;
         sock_try_next(sock, 0);
@@ -411,7 +412,7 @@ static void sockets_connect(void *ctx, uint64_t number, const char *address)
     if (sock->host->count > 0 || sock->host->fd < 0) {
         sock_begin(sock);
     } else {
-        core_waits_for(sockets->core, number, "its name is still being looked up");
+        core_waits_for(sockets->core, number, "the host name is still being looked up");
     }
 }
 
@@ -470,7 +471,7 @@ static void sock_encrypt(struct sock *sock, const struct span *parts, size_t cou
     struct err err;
     for (size_t i = 0; i < count; i++) {
         if (tls_send(sock->tls, parts[i], &err)) {
-            sock_break(sock, "the TLS session can't go on");
+            sock_break(sock, "the TLS session has failed");
             return;
         }
     }
@@ -555,7 +556,7 @@ static void sock_connected(struct sock *sock)
     sock_set_due(sock, 0);
     sock_watch(sock, EPOLL_CTL_MOD, false);
     if (sock->sockets->credentials) {
-        core_waits_for(sock->sockets->core, sock->number, "the TLS handshake takes too long");
+        core_waits_for(sock->sockets->core, sock->number, "the TLS handshake timed out");
         list_prepend(&sock->sockets->set->waiting, &sock->in_waiting);
     } else {
         core_connected(sock->sockets->core, sock->number, sockets_now_us());
@@ -638,7 +639,7 @@ static void sock_readable(struct sockets_set *set, uint64_t event, uint64_t now_
         }
         struct span bytes = span_of(set->bytes, (size_t)got);
         if (list_is_linked(&sock->in_waiting)) {
-            sock_fail(sock, "it speaks first, so it speaks no TLS");
+            sock_fail(sock, "not a TLS server: it sent data before the handshake");
         } else if (sock->tls) {
             sock_decrypt(set, sock, bytes, now_us);
         } else {

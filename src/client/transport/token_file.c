@@ -33,12 +33,12 @@ int token_judge(const char *token, struct err *err)
 {
     for (const char *at = token; *at; at++) {
         if (*at <= ' ' || *at > '~') {
-            return err_set(err, ERR_USAGE, "a token has no blanks and no letters beyond ASCII");
+            return err_set(err, ERR_USAGE, "a token must be printable ASCII without spaces");
         }
     }
     return token[0] && strlen(token) <= TOKEN_BYTES_MAX
                ? 0
-               : err_set(err, ERR_USAGE, "a token has 1 to %d bytes", TOKEN_BYTES_MAX);
+               : err_set(err, ERR_USAGE, "a token must have 1 to %d bytes", TOKEN_BYTES_MAX);
 }
 
 /* The first line that is not blank, without what editors and shells put around it: a byte order
@@ -73,8 +73,10 @@ int token_file_read(const char *path, struct buf *out, struct err *err)
     }
     if (!is_private(&stat)) {
         close(fd);
-        return err_set(err, ERR_USAGE,
-                       "%.150s: others may read this token (chmod 600), or it is no file", path);
+        return err_set(
+            err, ERR_USAGE,
+            "%.150s: others may read this token (run chmod 600), or it is not a regular file",
+            path);
     }
     int size = read_some(fd, text, sizeof text - 1);
     close(fd);
