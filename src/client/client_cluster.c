@@ -72,7 +72,7 @@ static int status_ask(struct cairn *cairn, const char *node, char **out)
     return status;
 }
 
-static void order_done(void *arg, int status, const struct frame *frame)
+static void admin_request_done(void *arg, int status, const struct frame *frame)
 {
     struct client_waiting *waiting = arg;
     waiting->is_done = true;
@@ -100,7 +100,7 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
         struct client_waiting waiting = { 0 };
         uint64_t id;
         status = core_admin_request(cairn->core, topology->nodes[i].address, node, (uint32_t)change,
-                                    order_done, &waiting, sockets_now_us(), &id);
+                                    admin_request_done, &waiting, sockets_now_us(), &id);
         status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
         status = status ? status : waiting.status;
         bool is_elsewhere = status == ERR_NOT_PRIMARY || status == ERR_CONNECT ||
@@ -116,7 +116,7 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
     return code;
 }
 
-static void overview_told(void *arg, int status, char *text)
+static void overview_done(void *arg, int status, char *text)
 {
     struct client_waiting *waiting = arg;
     waiting->is_done = true;
@@ -134,7 +134,7 @@ int cairn_status_json(struct cairn *cairn, const char *node, char **out)
     struct client_waiting waiting = { 0 };
     struct overview *overview;
     int status =
-        overview_begin(cairn->core, 0, sockets_now_us(), overview_told, &waiting, &overview);
+        overview_begin(cairn->core, 0, sockets_now_us(), overview_done, &waiting, &overview);
     while (status == 0 && !waiting.is_done) {
         status = client_turn(cairn, &waiting.is_done);
         if (status) {

@@ -7,12 +7,12 @@ struct cairn_lock {
 };
 
 int cairn_lock_begin(struct cairn *cairn, const struct cairn_lock_options *options,
-                     cairn_lock_told told, void *arg, struct cairn_lock **out)
+                     cairn_lock_told callback, void *arg, struct cairn_lock **out)
 {
     struct cairn_lock *lock = MEM_TRY_NEW(NULL, struct cairn_lock);
     sockets_touch(cairn->sockets);
     int status =
-        lock ? core_lock_begin(cairn->core, options, told, arg, sockets_now_us(), &lock->lock)
+        lock ? core_lock_begin(cairn->core, options, callback, arg, sockets_now_us(), &lock->lock)
              : ERR_NO_MEMORY;
     if (status) {
         mem_free(lock);
@@ -35,7 +35,7 @@ struct waiting_lock {
     int status;
 };
 
-static void lock_told(void *arg, int status)
+static void lock_done(void *arg, int status)
 {
     struct waiting_lock *waiting = arg;
     waiting->is_done = true;
@@ -58,7 +58,7 @@ int cairn_lock(struct cairn *cairn, const struct cairn_lock_options *options,
 {
     struct waiting_lock waiting = { 0 };
     struct cairn_lock *lock;
-    int status = cairn_lock_begin(cairn, options, lock_told, &waiting, &lock);
+    int status = cairn_lock_begin(cairn, options, lock_done, &waiting, &lock);
     if (status) {
         return status;
     }
@@ -75,7 +75,7 @@ int cairn_lock(struct cairn *cairn, const struct cairn_lock_options *options,
 static void lock_released(void *arg, int status)
 {
     struct waiting_lock *waiting = arg;
-    lock_told(waiting, status);
+    lock_done(waiting, status);
     if (waiting->is_left) {
         mem_free(waiting);
     }

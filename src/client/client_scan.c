@@ -16,7 +16,7 @@ struct fetching {
 
 /* A name was found (names.c): what it names is asked for. */
 struct asking {
-    enum { ASKING_NOT, ASKING, ASKING_DONE, ASKING_TOLD } state;
+    enum { ASKING_NOT, ASKING, ASKING_DONE, ASKING_RETURNED } state;
     uint64_t request;
     struct cairn_result result;
     void (*done)(void *arg, int status);
@@ -219,7 +219,7 @@ static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
         end_asking(scan->cairn, asking);
         return status;
     }
-    asking->state = ASKING_TOLD;
+    asking->state = ASKING_RETURNED;
     *entry = scan->entry;
     entry->meta = result->meta;
     entry->value = result->value;
@@ -290,7 +290,7 @@ int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
             core_scan_fail(scan->scan, status);
         }
         if (status != 1 || !entry->value || entry->meta.attributes.form != CAIRN_LARGE ||
-            scan->wants_references || scan->asking.state == ASKING_TOLD) {
+            scan->wants_references || scan->asking.state == ASKING_RETURNED) {
             return status;
         }
         scan->entry = *entry;
@@ -449,7 +449,7 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
         return ask_for_change(watch);
     }
     const struct cairn_result *result = &asking->result;
-    asking->state = ASKING_TOLD;
+    asking->state = ASKING_RETURNED;
     *change = watch->change;
     change->meta.version &= ~NAME_VERSION;
     if (result->status == 0) { /* else it is gone, and that change follows */
@@ -473,7 +473,7 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
         end_fetching(fetching);
         status = next_change(watch, change);
         if (status != 1 || !change->value || change->meta.attributes.form != CAIRN_LARGE ||
-            watch->asking.state == ASKING_TOLD) {
+            watch->asking.state == ASKING_RETURNED) {
             return status;
         }
         watch->change = *change;

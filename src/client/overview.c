@@ -7,7 +7,7 @@
 #include "client/transport/sockets.h"
 #include "client/status.h"
 
-struct told {
+struct reply {
     struct overview *overview;
     int status;
     struct buf text;
@@ -19,7 +19,7 @@ struct overview {
     uint32_t timeout_ms;
     void (*done)(void *arg, int status, char *text); /* NULL: abandoned */
     void *arg;
-    struct told *nodes;
+    struct reply *nodes;
     size_t missing; /* answers, and one while they are being asked for */
 };
 
@@ -54,24 +54,24 @@ static void overview_count(struct overview *overview)
     status_topology_json(overview->core, &text);
     buf_printf(&text, ",\"nodes\":[");
     for (size_t i = 0; i < overview->topology->node_count; i++) {
-        const struct told *told = &overview->nodes[i];
+        const struct reply *reply = &overview->nodes[i];
         buf_printf(&text, "%s", i ? "," : "");
-        if (told->status) {
-            status_absent_json(&overview->topology->nodes[i], told->status, &text);
+        if (reply->status) {
+            status_absent_json(&overview->topology->nodes[i], reply->status, &text);
         } else {
-            buf_printf(&text, "%s", (const char *)told->text.data);
+            buf_printf(&text, "%s", (const char *)reply->text.data);
         }
     }
     buf_append(&text, "]}", 3);
     overview_finish(overview, 0, (char *)text.data);
 }
 
-static void node_told(void *arg, int status, const struct frame *frame)
+static void node_replied(void *arg, int status, const struct frame *frame)
 {
-    struct told *told = arg;
+    struct reply *reply = arg;
 
-    told->status = frame ? status_node_json(frame->message, &told->text) : status;
-    overview_count(told->overview);
+    reply->status = frame ? status_node_json(frame->message, &reply->text) : status;
+    overview_count(reply->overview);
 }
 
 static void topology_held(void *arg, int status, const struct frame *frame)
@@ -87,11 +87,11 @@ static void topology_held(void *arg, int status, const struct frame *frame)
     overview->nodes = mem_zalloc(topology->node_count * sizeof *overview->nodes);
     overview->missing = topology->node_count + 1;
     for (size_t i = 0; i < overview->topology->node_count; i++) {
-        struct told *told = &overview->nodes[i];
-        told->overview = overview;
-        told->status = core_ask(overview->core, overview->topology->nodes[i].name, VERB_STATUS,
-                                node_told, told, overview->timeout_ms, sockets_now_us(), NULL);
-        overview->missing -= told->status != 0;
+        struct reply *reply = &overview->nodes[i];
+        reply->overview = overview;
+        reply->status = core_ask(overview->core, overview->topology->nodes[i].name, VERB_STATUS,
+                                 node_replied, reply, overview->timeout_ms, sockets_now_us(), NULL);
+        overview->missing -= reply->status != 0;
     }
     overview_count(overview);
 }

@@ -14,7 +14,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { ENV_BACKLOG = 1024, KEPT_SHARE = 8, KEPT_MAX = 256 };
+enum { ENV_BACKLOG = 1024, RESERVED_SHARE = 8, RESERVED_MAX = 256 };
 
 /* An eighth is kept, 256 at most. */
 static int descriptors_for_conns(void)
@@ -24,8 +24,8 @@ static int descriptors_for_conns(void)
     if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur > INT32_MAX) {
         return INT32_MAX;
     }
-    rlim_t kept = limit.rlim_cur / KEPT_SHARE;
-    return (int)(limit.rlim_cur - (kept < KEPT_MAX ? kept : KEPT_MAX));
+    rlim_t reserved = limit.rlim_cur / RESERVED_SHARE;
+    return (int)(limit.rlim_cur - (reserved < RESERVED_MAX ? reserved : RESERVED_MAX));
 }
 
 static void listener_ready(uv_stream_t *stream, int status)

@@ -19,26 +19,26 @@
 #include "client/core_private.h"
 
 enum {
-    FOLDERS_MAX = 8192,
+    DIRECTORIES_MAX = 8192,
     MUTED_MAX = 16384,
     DOUBTS_MAX = 65536, /* of a node; more: it is begun with anew */
     SLACK_US = 200 * 1000,
     AGAIN_US = 50 * 1000,         /* a node can't be asked now */
     REFUSED_US = 2 * 1000 * 1000, /* a node refuses */
     DROPPING_US = 30 * 1000,      /* the caller takes so long: the promise is renewed meanwhile */
-    LOOK_US = 1000 * 1000,
+    REVIEW_US = 1000 * 1000,
     UNUSED_US = 10 * 1000 * 1000,   /* then a folder is left */
     BUSY_MIN_US = 1000 * 1000,      /* so long one isn't held that was left for its own sake; */
     BUSY_MAX_US = 10 * 1000 * 1000, /* longer each time that it is still busy then */
     LISTING_DOUBTS_MAX = 4096,      /* more: nothing that it shows is kept */
-    /* Of a folder in LOOK_US: then it is left. So many round trips take some hundredths of their writers' time. */
+    /* Of a folder in REVIEW_US: then it is left. So many round trips take some hundredths of their writers' time. */
     DROPS_MAX = 128,
 };
 
 struct keep_folder {
-    struct core_cache *keep;
+    struct core_cache *cache;
     struct list link; /* in keep->folders */
-    struct cairn_kept *kepts;
+    struct cairn_kept *entries;
     uint64_t hash;
     uint64_t nodes, asked; /* by slot: hold it with us; are being asked to */
     uint64_t used_us;
@@ -54,8 +54,8 @@ struct doubt {
     uint64_t number, name;
 };
 
-struct keep_node {
-    struct core_cache *keep;
+struct cache_node {
+    struct core_cache *cache;
     uint64_t id; /* 0: the slot is free */
     struct question question, hold;
     struct timer timer;
@@ -72,9 +72,9 @@ struct keep_node {
 
 /* A read of many names that is under way. Which they are isn't known before they come, so it remembers what it would be wrong to keep. */
 struct cairn_listing {
-    struct core_cache *keep;
+    struct core_cache *cache;
     struct list link;           /* in keep->listings */
-    struct keep_folder *folder; /* NULL: nothing that it shows may be kept any more */
+    struct keep_folder *directory; /* NULL: nothing that it shows may be kept any more */
     uint64_t nodes;             /* K1 */
     struct hashtab
         doubted; /* K2: name → nodes that don't count for it. All: it has changed since */
@@ -90,33 +90,33 @@ struct core_cache {
     uint64_t asked; /* names that nodes have told */
     bool is_ending; /* nodes are told that nothing is kept any more */
     uint64_t epoch; /* of the topology that the slots are of */
-    struct keep_node nodes[LIMIT_NODES];
-    struct list folders, listings;
-    size_t folder_count;
-    struct hashtab by_folder, by_name; /* struct keep_folder; struct cairn_kept, the first */
+    struct cache_node nodes[LIMIT_NODES];
+    struct list directories, listings;
+    size_t directory_count;
+    struct hashtab by_directory, by_name; /* struct keep_folder; struct cairn_kept, the first */
     struct hashtab muted;
     struct timer timer;
 };
 
-static void node_ask(struct keep_node *node);
-static void node_hold(struct keep_node *node);
+static void node_ask(struct cache_node *node);
+static void node_hold(struct cache_node *node);
 
 /* --- What is kept */
 
-static void unlink_kept(struct core_cache *keep, struct cairn_kept *kept)
+static void unlink_entry(struct core_cache *cache, struct cairn_kept *entry)
 {
-    if (!kept->folder) {
+    if (!entry->folder) {
         return;
     }
-    *kept->link = kept->next;
-    if (kept->next) {
-        kept->next->link = kept->link;
+    *entry->link = entry->next;
+    if (entry->next) {
+        entry->next->link = entry->link;
     }
-    *kept->folder_link = kept->folder_next;
-    if (kept->folder_next) {
-        kept->folder_next->folder_link = kept->folder_link;
+    *entry->folder_link = entry->folder_next;
+    if (entry->folder_next) {
+        entry->folder_next->folder_link = entry->folder_link;
     }
-    *kept = (struct cairn_kept){ 0 };
+    *entry = (struct cairn_kept){ 0 };
 }
 
 /* The heads of names stay in the table while anything of them is kept: `link` of the first points to here. */
@@ -124,49 +124,49 @@ struct name_head {
     struct cairn_kept *first;
 };
 
-static void forget_name(struct core_cache *keep, uint64_t name)
+static void forget_name(struct core_cache *cache, uint64_t name)
 {
-    struct name_head *head = hashtab_find(&keep->by_name, name);
+    struct name_head *head = hashtab_find(&cache->by_name, name);
     if (head && !head->first) {
-        mem_free(hashtab_take(&keep->by_name, name));
+        mem_free(hashtab_take(&cache->by_name, name));
     }
 }
 
-static bool link_kept(struct core_cache *keep, struct cairn_kept *kept, struct keep_folder *folder,
-                      uint64_t name)
+static bool link_entry(struct core_cache *cache, struct cairn_kept *entry,
+                       struct keep_folder *directory, uint64_t name)
 {
-    struct mem_gate *gate = keep->core->gate;
-    struct name_head *head = hashtab_find(&keep->by_name, name);
+    struct mem_gate *gate = cache->core->gate;
+    struct name_head *head = hashtab_find(&cache->by_name, name);
     if (!head) {
         head =
-            hashtab_try_reserve(&keep->by_name, gate) ? MEM_TRY_NEW(gate, struct name_head) : NULL;
+            hashtab_try_reserve(&cache->by_name, gate) ? MEM_TRY_NEW(gate, struct name_head) : NULL;
         if (!head) {
             return false;
         }
-        hashtab_put(&keep->by_name, name, head);
+        hashtab_put(&cache->by_name, name, head);
     }
-    *kept = (struct cairn_kept){ .folder = folder, .name = name };
-    kept->next = head->first;
-    kept->link = &head->first;
-    if (kept->next) {
-        kept->next->link = &kept->next;
+    *entry = (struct cairn_kept){ .folder = directory, .name = name };
+    entry->next = head->first;
+    entry->link = &head->first;
+    if (entry->next) {
+        entry->next->link = &entry->next;
     }
-    head->first = kept;
-    kept->folder_next = folder->kepts;
-    kept->folder_link = &folder->kepts;
-    if (kept->folder_next) {
-        kept->folder_next->folder_link = &kept->folder_next;
+    head->first = entry;
+    entry->folder_next = directory->entries;
+    entry->folder_link = &directory->entries;
+    if (entry->folder_next) {
+        entry->folder_next->folder_link = &entry->folder_next;
     }
-    folder->kepts = kept;
+    directory->entries = entry;
     return true;
 }
 
-void core_cache_forget(struct core_cache *keep, struct cairn_kept *kept)
+void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
 {
-    uint64_t name = kept->name;
-    if (kept->folder) {
-        unlink_kept(keep, kept);
-        forget_name(keep, name);
+    uint64_t name = entry->name;
+    if (entry->folder) {
+        unlink_entry(cache, entry);
+        forget_name(cache, name);
     }
 }
 
@@ -174,75 +174,75 @@ static void void_listing(struct cairn_listing *listing)
 {
     hashtab_fini(&listing->doubted);
     listing->doubted = (struct hashtab){ 0 };
-    listing->folder = NULL;
+    listing->directory = NULL;
 }
 
-static void leave(struct keep_folder *folder)
+static void release_directory(struct keep_folder *directory)
 {
-    LIST_FOR(at, &folder->keep->listings)
+    LIST_FOR(at, &directory->cache->listings)
     {
         struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
-        if (listing->folder == folder) {
+        if (listing->directory == directory) {
             void_listing(listing);
         }
     }
-    folder->left_us = folder->left_us ? folder->left_us : folder->keep->core->now_us;
+    directory->left_us = directory->left_us ? directory->left_us : directory->cache->core->now_us;
 }
 
 /* Where names change all the time, keeping them costs those who write more than it is worth here; mostly that is the caller himself. */
-static void leave_busy(struct keep_folder *folder)
+static void release_busy(struct keep_folder *directory)
 {
-    uint64_t now_us = folder->keep->core->now_us, for_us = 2 * folder->barred_for_us;
-    bool is_calm = now_us - folder->barred_until_us > BUSY_MAX_US;
+    uint64_t now_us = directory->cache->core->now_us, for_us = 2 * directory->barred_for_us;
+    bool is_calm = now_us - directory->barred_until_us > BUSY_MAX_US;
     for_us = is_calm || for_us < BUSY_MIN_US ? BUSY_MIN_US : for_us;
-    folder->barred_for_us = for_us < BUSY_MAX_US ? for_us : BUSY_MAX_US;
-    folder->barred_until_us = now_us + folder->barred_for_us;
-    leave(folder);
+    directory->barred_for_us = for_us < BUSY_MAX_US ? for_us : BUSY_MAX_US;
+    directory->barred_until_us = now_us + directory->barred_for_us;
+    release_directory(directory);
 }
 
-static void count_drop(struct keep_folder *folder)
+static void count_drop(struct keep_folder *directory)
 {
-    if (++folder->drops == folder->keep->drops_max) {
-        leave_busy(folder);
+    if (++directory->drops == directory->cache->drops_max) {
+        release_busy(directory);
     }
 }
 
-static void drop_kept(struct core_cache *keep, struct cairn_kept *kept)
+static void drop_entry(struct core_cache *cache, struct cairn_kept *entry)
 {
-    count_drop(kept->folder);
-    core_cache_forget(keep, kept);
-    keep->events.drop(keep->arg, kept);
+    count_drop(entry->folder);
+    core_cache_forget(cache, entry);
+    cache->events.drop(cache->arg, entry);
 }
 
-static void drop_name(struct core_cache *keep, uint64_t name)
+static void drop_name(struct core_cache *cache, uint64_t name)
 {
     struct name_head *head;
-    while ((head = hashtab_find(&keep->by_name, name)) && head->first) {
-        drop_kept(keep, head->first);
+    while ((head = hashtab_find(&cache->by_name, name)) && head->first) {
+        drop_entry(cache, head->first);
     }
 }
 
 /* What doesn't hang on what lies below the name stays. */
-static void drop_below(struct core_cache *keep, uint64_t name)
+static void drop_below(struct core_cache *cache, uint64_t name)
 {
-    const struct name_head *head = hashtab_find(&keep->by_name, name);
-    struct cairn_kept *kept = head ? head->first : NULL;
-    while (kept) {
-        struct cairn_kept *next = kept->next;
-        if (!kept->has_come || kept->depends_below) {
-            drop_kept(keep, kept);
+    const struct name_head *head = hashtab_find(&cache->by_name, name);
+    struct cairn_kept *entry = head ? head->first : NULL;
+    while (entry) {
+        struct cairn_kept *next = entry->next;
+        if (!entry->has_come || entry->depends_below) {
+            drop_entry(cache, entry);
         }
-        kept = next;
+        entry = next;
     }
 }
 
-static void drop_all(struct core_cache *keep)
+static void drop_all(struct core_cache *cache)
 {
-    LIST_FOR(at, &keep->folders)
+    LIST_FOR(at, &cache->directories)
     {
-        struct keep_folder *folder = container_of(at, struct keep_folder, link);
-        while (folder->kepts) {
-            drop_kept(keep, folder->kepts);
+        struct keep_folder *directory = container_of(at, struct keep_folder, link);
+        while (directory->entries) {
+            drop_entry(cache, directory->entries);
         }
     }
 }
@@ -254,7 +254,7 @@ static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t 
 {
     uintptr_t before = (uintptr_t)hashtab_find(&listing->doubted, name);
     if (listing->doubted.count >= LISTING_DOUBTS_MAX ||
-        !hashtab_try_reserve(&listing->doubted, listing->keep->core->gate)) {
+        !hashtab_try_reserve(&listing->doubted, listing->cache->core->gate)) {
         void_listing(listing);
     } else {
         hashtab_put(&listing->doubted, name, (void *)(before | nodes));
@@ -262,20 +262,20 @@ static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t 
 }
 
 /* The name changes, or all do. */
-static void doubt_listings(struct core_cache *keep, uint64_t name)
+static void doubt_listings(struct core_cache *cache, uint64_t name)
 {
-    LIST_FOR(at, &keep->listings)
+    LIST_FOR(at, &cache->listings)
     {
         struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
         if (name == CACHE_LEASE_ALL) {
             void_listing(listing);
-        } else if (listing->folder) {
+        } else if (listing->directory) {
             doubt_listed(listing, name, UINT64_MAX);
         }
     }
 }
 
-static void count_doubt(struct keep_node *node, uint64_t name, intptr_t by)
+static void count_doubt(struct cache_node *node, uint64_t name, intptr_t by)
 {
     uintptr_t count = (uintptr_t)hashtab_take(&node->doubted, name) + (uintptr_t)by;
     if (count > 0) {
@@ -283,9 +283,9 @@ static void count_doubt(struct keep_node *node, uint64_t name, intptr_t by)
     }
 }
 
-static bool add_doubt(struct keep_node *node, uint64_t number, uint64_t name)
+static bool add_doubt(struct cache_node *node, uint64_t number, uint64_t name)
 {
-    struct mem_gate *gate = node->keep->core->gate;
+    struct mem_gate *gate = node->cache->core->gate;
     if (node->first_doubt > node->doubt_count / 2) {
         node->doubt_count -= node->first_doubt;
         memmove(node->doubts, node->doubts + node->first_doubt,
@@ -304,7 +304,7 @@ static bool add_doubt(struct keep_node *node, uint64_t number, uint64_t name)
     return true;
 }
 
-static void settle_doubts(struct keep_node *node, uint64_t number)
+static void settle_doubts(struct cache_node *node, uint64_t number)
 {
     while (node->first_doubt < node->doubt_count &&
            node->doubts[node->first_doubt].number <= number) {
@@ -313,10 +313,10 @@ static void settle_doubts(struct keep_node *node, uint64_t number)
 }
 
 /* Of these nodes those to which the name isn't in doubt. */
-static uint64_t without_doubts(const struct core_cache *keep, uint64_t nodes, uint64_t name)
+static uint64_t without_doubts(const struct core_cache *cache, uint64_t nodes, uint64_t name)
 {
     for (size_t i = 0; nodes >> i && i < LIMIT_NODES; i++) {
-        const struct hashtab *doubted = &keep->nodes[i].doubted;
+        const struct hashtab *doubted = &cache->nodes[i].doubted;
         bool is_doubtful = doubted->count > 0 &&
                            (hashtab_find(doubted, name) || hashtab_find(doubted, CACHE_LEASE_ALL));
         nodes &= ~((uint64_t)is_doubtful << i);
@@ -326,24 +326,24 @@ static uint64_t without_doubts(const struct core_cache *keep, uint64_t nodes, ui
 
 /* --- Nodes */
 
-static uint64_t bit_of(const struct keep_node *node)
+static uint64_t bit_of(const struct cache_node *node)
 {
-    return 1ull << (node - node->keep->nodes);
+    return 1ull << (node - node->cache->nodes);
 }
 
 /* It holds nothing for us any more. K1 */
-static void node_forget(struct keep_node *node)
+static void node_forget(struct cache_node *node)
 {
     uint64_t bit = bit_of(node);
-    LIST_FOR(at, &node->keep->folders)
+    LIST_FOR(at, &node->cache->directories)
     {
-        struct keep_folder *folder = container_of(at, struct keep_folder, link);
-        folder->nodes &= ~bit;
-        for (struct cairn_kept *kept = folder->kepts; kept; kept = kept->folder_next) {
-            kept->nodes &= ~bit;
+        struct keep_folder *directory = container_of(at, struct keep_folder, link);
+        directory->nodes &= ~bit;
+        for (struct cairn_kept *entry = directory->entries; entry; entry = entry->folder_next) {
+            entry->nodes &= ~bit;
         }
     }
-    LIST_FOR(at, &node->keep->listings)
+    LIST_FOR(at, &node->cache->listings)
     {
         container_of(at, struct cairn_listing, link)->nodes &= ~bit;
     }
@@ -352,29 +352,29 @@ static void node_forget(struct keep_node *node)
     buf_clear(&node->muted);
 }
 
-static void node_unhold(struct keep_node *node)
+static void node_unhold(struct cache_node *node)
 {
     question_withdraw(&node->hold);
-    LIST_FOR(at, &node->keep->folders)
+    LIST_FOR(at, &node->cache->directories)
     {
         container_of(at, struct keep_folder, link)->asked &= ~bit_of(node);
     }
 }
 
-static struct link *link_of(const struct keep_node *node)
+static struct link *link_of(const struct cache_node *node)
 {
-    const struct core *core = node->keep->core;
+    const struct core *core = node->cache->core;
     const struct topology_node *found =
         core->topology ? topology_find_node(core->topology, node->id) : NULL;
     struct link *link = found ? core->node_links[found - core->topology->nodes] : NULL;
     return link && link_is_usable(link) ? link : NULL;
 }
 
-static void node_end(struct keep_node *node)
+static void node_end(struct cache_node *node)
 {
     node_unhold(node);
     question_withdraw(&node->question);
-    timer_clear(node->keep->core, &node->timer);
+    timer_clear(node->cache->core, &node->timer);
     node_forget(node);
     hashtab_fini(&node->doubted);
     node->doubted = (struct hashtab){ 0 };
@@ -386,32 +386,32 @@ static void node_end(struct keep_node *node)
     node->id = 0;
 }
 
-static struct keep_node *find_node(struct core_cache *keep, uint64_t id)
+static struct cache_node *find_node(struct core_cache *cache, uint64_t id)
 {
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (keep->nodes[i].id == id) {
-            return &keep->nodes[i];
+        if (cache->nodes[i].id == id) {
+            return &cache->nodes[i];
         }
     }
     return NULL;
 }
 
 /* The cluster has other nodes. */
-static void follow_topology(struct core_cache *keep)
+static void follow_topology(struct core_cache *cache)
 {
-    const struct topology *topology = keep->core->topology;
-    if (!topology || keep->epoch == topology->epoch) {
+    const struct topology *topology = cache->core->topology;
+    if (!topology || cache->epoch == topology->epoch) {
         return;
     }
-    keep->epoch = topology->epoch;
+    cache->epoch = topology->epoch;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (keep->nodes[i].id != 0 && !topology_find_node(topology, keep->nodes[i].id)) {
-            node_end(&keep->nodes[i]);
+        if (cache->nodes[i].id != 0 && !topology_find_node(topology, cache->nodes[i].id)) {
+            node_end(&cache->nodes[i]);
         }
     }
     for (size_t i = 0; i < topology->node_count; i++) {
-        if (!find_node(keep, topology->nodes[i].id)) {
-            struct keep_node *node = find_node(keep, 0);
+        if (!find_node(cache, topology->nodes[i].id)) {
+            struct cache_node *node = find_node(cache, 0);
             node->id = topology->nodes[i].id;
             node->retry_us = 0;
             node_ask(node);
@@ -421,17 +421,17 @@ static void follow_topology(struct core_cache *keep)
 
 /* --- The question that waits */
 
-static void promise_send(struct core *core, struct question *question, uint64_t request_id)
+static void lease_send(struct core *core, struct question *question, uint64_t request_id)
 {
-    struct keep_node *node = container_of(question, struct keep_node, question);
+    struct cache_node *node = container_of(question, struct cache_node, question);
     Cairn__V1__PromiseRequest request = CAIRN__V1__PROMISE_REQUEST__INIT;
-    request.holder = node->keep->id;
+    request.holder = node->cache->id;
     request.reign = node->reign;
     request.heard = node->heard;
     request.dropped = node->dropped;
     request.muted = (ProtobufCBinaryData){ node->muted.size, node->muted.data };
     request.at_once = node->until_us <= core->now_us;
-    request.ends = node->keep->is_ending;
+    request.ends = node->cache->is_ending;
     struct frame frame = {
         .type = FRAME_REQUEST, .verb = VERB_PROMISE, .request_id = request_id, .deadline_ms = 1000
     };
@@ -440,19 +440,19 @@ static void promise_send(struct core *core, struct question *question, uint64_t 
     buf_clear(&node->muted);
 }
 
-static void node_retry(struct keep_node *node, uint64_t in_us)
+static void node_retry(struct cache_node *node, uint64_t in_us)
 {
-    struct core *core = node->keep->core;
+    struct core *core = node->cache->core;
     node->retry_us = core->now_us + in_us;
     timer_set(core, &node->timer, node->retry_us);
 }
 
-static void node_ask(struct keep_node *node)
+static void node_ask(struct cache_node *node)
 {
-    struct core *core = node->keep->core;
+    struct core *core = node->cache->core;
     struct link *link = link_of(node);
     question_withdraw(&node->question);
-    if (node->keep->folder_count == 0) {
+    if (node->cache->directory_count == 0) {
         return; /* nothing is to be kept */
     }
     if (!link || core->now_us < node->retry_us) {
@@ -465,46 +465,46 @@ static void node_ask(struct keep_node *node)
 
 static void node_timer_fired(struct core *core, struct timer *timer)
 {
-    struct keep_node *node = container_of(timer, struct keep_node, timer);
+    struct cache_node *node = container_of(timer, struct cache_node, timer);
     node_ask(node); /* late, or to be repeated */
 }
 
 /* Nobody is asked any more when this name is touched below: nothing is kept that hangs on it. */
-static void mute(struct keep_node *node, uint64_t name)
+static void mute(struct cache_node *node, uint64_t name)
 {
-    struct core_cache *keep = node->keep;
-    struct mem_gate *gate = keep->core->gate;
-    if (keep->muted.count >= MUTED_MAX || !buf_try_reserve(&node->muted, gate, 8) ||
-        !hashtab_try_reserve(&keep->muted, gate)) {
+    struct core_cache *cache = node->cache;
+    struct mem_gate *gate = cache->core->gate;
+    if (cache->muted.count >= MUTED_MAX || !buf_try_reserve(&node->muted, gate, 8) ||
+        !hashtab_try_reserve(&cache->muted, gate)) {
         return;
     }
     put_u64(buf_extend(&node->muted, 8), name);
-    hashtab_put(&keep->muted, name, keep);
+    hashtab_put(&cache->muted, name, cache);
 }
 
 /* False: there is no memory to remember it. */
-static bool take_name(struct keep_node *node, uint64_t number, uint64_t name)
+static bool take_name(struct cache_node *node, uint64_t number, uint64_t name)
 {
-    struct core_cache *keep = node->keep;
-    doubt_listings(keep, name & ~CACHE_LEASE_BELOW);
+    struct core_cache *cache = node->cache;
+    doubt_listings(cache, name & ~CACHE_LEASE_BELOW);
     if (name == CACHE_LEASE_ALL) {
-        drop_all(keep);
+        drop_all(cache);
     } else if (name & CACHE_LEASE_BELOW) {
         name &= ~CACHE_LEASE_BELOW;
-        drop_below(keep, name);
+        drop_below(cache, name);
         mute(node, name);
-        if (hashtab_find(&keep->muted, name)) {
+        if (hashtab_find(&cache->muted, name)) {
             return true; /* K2: nothing that hangs on what lies below is kept of it any more */
         }
     } else {
-        drop_name(keep, name);
+        drop_name(cache, name);
     }
     return add_doubt(node, number, name);
 }
 
-static void take_promise(struct keep_node *node, const Cairn__V1__PromiseResponse *response)
+static void take_lease(struct cache_node *node, const Cairn__V1__PromiseResponse *response)
 {
-    struct core_cache *keep = node->keep;
+    struct core_cache *cache = node->cache;
     if (response->reign != node->reign) {
         node_unhold(node);
         node_forget(node);
@@ -514,17 +514,17 @@ static void take_promise(struct keep_node *node, const Cairn__V1__PromiseRespons
     node->spare = response->spare;
     bool is_noted = true;
     for (size_t at = 0; at + 8 <= response->names.len; at += 8) {
-        keep->asked++;
+        cache->asked++;
         is_noted = take_name(node, response->asked, get_u64(response->names.data + at)) && is_noted;
     }
     settle_doubts(node, response->settled);
     bool has_names = response->names.len > 0;
-    uint64_t ticket = response->asked << 6 | (uint64_t)(node - keep->nodes);
+    uint64_t ticket = response->asked << 6 | (uint64_t)(node - cache->nodes);
     node->heard = response->asked;
     if (!has_names) {
         return;
     }
-    if (keep->events.dropped(keep->arg, ticket)) {
+    if (cache->events.dropped(cache->arg, ticket)) {
         node->dropped = response->asked;
     }
     if (!is_noted) { /* K2 can't be kept: what it has promised counts for nothing */
@@ -536,14 +536,14 @@ static void take_promise(struct keep_node *node, const Cairn__V1__PromiseRespons
     }
 }
 
-static int promise_answered(struct core *core, struct question *question, const struct frame *frame)
+static int lease_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct keep_node *node = container_of(question, struct keep_node, question);
-    follow_topology(node->keep);
+    struct cache_node *node = container_of(question, struct cache_node, question);
+    follow_topology(node->cache);
     if (node->id == 0) {
         return 0; /* it is gone */
     }
-    if (node->keep->is_ending) {
+    if (node->cache->is_ending) {
         return 0;
     }
     if (!frame || frame->status != 0) {
@@ -555,7 +555,7 @@ static int promise_answered(struct core *core, struct question *question, const 
     if (!response) {
         return ERR_PROTOCOL;
     }
-    take_promise(node, response);
+    take_lease(node, response);
     node_hold(node);
     if (node->dropped < node->heard) { /* it waits for that; else the promise is renewed */
         timer_set(core, &node->timer, core->now_us + DROPPING_US);
@@ -565,11 +565,11 @@ static int promise_answered(struct core *core, struct question *question, const 
     return 0;
 }
 
-void core_cache_dropped(struct core_cache *keep, uint64_t ticket, uint64_t now_us)
+void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us)
 {
-    struct keep_node *node = &keep->nodes[ticket % LIMIT_NODES];
+    struct cache_node *node = &cache->nodes[ticket % LIMIT_NODES];
     uint64_t number = ticket >> 6;
-    keep->core->now_us = now_us > keep->core->now_us ? now_us : keep->core->now_us;
+    cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
     if (node->id != 0 && number > node->dropped && number <= node->heard) {
         node->dropped = number;
         node_ask(node);
@@ -578,32 +578,33 @@ void core_cache_dropped(struct core_cache *keep, uint64_t ticket, uint64_t now_u
 
 /* --- Folders */
 
-static bool is_missing(const struct keep_folder *folder, uint64_t bit)
+static bool is_missing(const struct keep_folder *directory, uint64_t bit)
 {
-    bool is_held = folder->nodes & bit;
-    return !(folder->asked & bit) && (folder->left_us == 0 ? !is_held : is_held && !folder->kepts);
+    bool is_held = directory->nodes & bit;
+    return !(directory->asked & bit) &&
+           (directory->left_us == 0 ? !is_held : is_held && !directory->entries);
 }
 
 static void hold_send(struct core *core, struct question *question, uint64_t request_id)
 {
-    struct keep_node *node = container_of(question, struct keep_node, hold);
+    struct cache_node *node = container_of(question, struct cache_node, hold);
     Cairn__V1__HoldRequest request = CAIRN__V1__HOLD_REQUEST__INIT;
     struct buf names[2] = { 0 }; /* of those to be held, and to be left */
     size_t count = 0;
-    request.holder = node->keep->id;
+    request.holder = node->cache->id;
     request.reign = node->reign;
-    LIST_FOR(at, &node->keep->folders)
+    LIST_FOR(at, &node->cache->directories)
     {
-        struct keep_folder *folder = container_of(at, struct keep_folder, link);
-        struct buf *out = &names[folder->left_us != 0];
+        struct keep_folder *directory = container_of(at, struct keep_folder, link);
+        struct buf *out = &names[directory->left_us != 0];
         if (count == CACHE_LEASE_DIRECTORIES_MAX) {
             break;
         }
-        if (is_missing(folder, bit_of(node)) &&
-            buf_try_reserve(out, core->gate, 2 + folder->size)) {
-            put_u16(buf_extend(out, 2), (uint16_t)folder->size);
-            buf_append(out, folder->bytes, folder->size);
-            folder->asked |= bit_of(node);
+        if (is_missing(directory, bit_of(node)) &&
+            buf_try_reserve(out, core->gate, 2 + directory->size)) {
+            put_u16(buf_extend(out, 2), (uint16_t)directory->size);
+            buf_append(out, directory->bytes, directory->size);
+            directory->asked |= bit_of(node);
             count++;
         }
     }
@@ -617,145 +618,145 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
     buf_fini(&names[1]);
 }
 
-static void free_folder(struct keep_folder *folder)
+static void free_directory(struct keep_folder *directory)
 {
-    hashtab_take(&folder->keep->by_folder, folder->hash);
-    list_remove(&folder->link);
-    folder->keep->folder_count--;
-    mem_free(folder);
+    hashtab_take(&directory->cache->by_directory, directory->hash);
+    list_remove(&directory->link);
+    directory->cache->directory_count--;
+    mem_free(directory);
 }
 
 static int hold_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct keep_node *node = container_of(question, struct keep_node, hold);
-    struct core_cache *keep = node->keep;
+    struct cache_node *node = container_of(question, struct cache_node, hold);
+    struct core_cache *cache = node->cache;
     uint64_t bit = bit_of(node);
-    bool is_well = frame && frame->status == 0;
-    LIST_FOR_SAFE(at, &keep->folders)
+    bool is_ok = frame && frame->status == 0;
+    LIST_FOR_SAFE(at, &cache->directories)
     {
-        struct keep_folder *folder = container_of(at, struct keep_folder, link);
-        if (folder->asked & bit) {
-            folder->asked &= ~bit;
-            folder->nodes = is_well && folder->left_us == 0 ? folder->nodes | bit
-                            : is_well                       ? folder->nodes & ~bit
-                                                            : folder->nodes;
+        struct keep_folder *directory = container_of(at, struct keep_folder, link);
+        if (directory->asked & bit) {
+            directory->asked &= ~bit;
+            directory->nodes = is_ok && directory->left_us == 0 ? directory->nodes | bit
+                               : is_ok                          ? directory->nodes & ~bit
+                                                                : directory->nodes;
         }
     }
-    if (is_well) {
+    if (is_ok) {
         node_hold(node);
     } /* else it is tried again with the next promise */
     return 0;
 }
 
 /* Folders that it doesn't hold, or is to hold no more. */
-static void node_hold(struct keep_node *node)
+static void node_hold(struct cache_node *node)
 {
-    const struct core_cache *keep = node->keep;
+    const struct core_cache *cache = node->cache;
     struct link *link = link_of(node);
     if (node->reign == 0 || node->hold.link || !link) {
         return;
     }
-    LIST_FOR(at, &keep->folders)
+    LIST_FOR(at, &cache->directories)
     {
         if (is_missing(container_of(at, struct keep_folder, link), bit_of(node))) {
-            question_ask(keep->core, &node->hold, link);
+            question_ask(cache->core, &node->hold, link);
             return;
         }
     }
 }
 
-static struct keep_folder *get_folder(struct core_cache *keep, struct span name)
+static struct keep_folder *get_directory(struct core_cache *cache, struct span name)
 {
     uint64_t hash = promise_folder(name);
-    struct mem_gate *gate = keep->core->gate;
-    struct keep_folder *folder = hashtab_find(&keep->by_folder, hash);
-    if (folder || keep->folder_count == FOLDERS_MAX ||
-        !hashtab_try_reserve(&keep->by_folder, gate)) {
-        return folder;
+    struct mem_gate *gate = cache->core->gate;
+    struct keep_folder *directory = hashtab_find(&cache->by_directory, hash);
+    if (directory || cache->directory_count == DIRECTORIES_MAX ||
+        !hashtab_try_reserve(&cache->by_directory, gate)) {
+        return directory;
     }
-    folder = mem_try_zalloc(gate, sizeof *folder + name.size);
-    if (!folder) {
+    directory = mem_try_zalloc(gate, sizeof *directory + name.size);
+    if (!directory) {
         return NULL;
     }
-    folder->keep = keep;
-    folder->hash = hash;
-    folder->size = name.size;
-    memcpy(folder->bytes, name.data, name.size);
-    hashtab_put(&keep->by_folder, hash, folder);
-    list_append(&keep->folders, &folder->link);
-    if (keep->folder_count++ == 0) {
-        timer_set(keep->core, &keep->timer, keep->core->now_us + LOOK_US);
+    directory->cache = cache;
+    directory->hash = hash;
+    directory->size = name.size;
+    memcpy(directory->bytes, name.data, name.size);
+    hashtab_put(&cache->by_directory, hash, directory);
+    list_append(&cache->directories, &directory->link);
+    if (cache->directory_count++ == 0) {
+        timer_set(cache->core, &cache->timer, cache->core->now_us + REVIEW_US);
         for (size_t i = 0; i < LIMIT_NODES; i++) {
-            if (keep->nodes[i].id != 0) {
-                node_ask(&keep->nodes[i]);
+            if (cache->nodes[i].id != 0) {
+                node_ask(&cache->nodes[i]);
             }
         }
     }
-    return folder;
+    return directory;
 }
 
 /* K5: until then whoever writes asks, and what is kept of it is dropped as usual. */
-static void look_at_folder(struct keep_folder *folder)
+static void review_directory(struct keep_folder *directory)
 {
-    struct core_cache *keep = folder->keep;
-    uint64_t now_us = keep->core->now_us;
-    folder->drops = 0;
-    if (folder->left_us == 0 && now_us - folder->used_us > UNUSED_US) {
-        leave(folder);
+    struct core_cache *cache = directory->cache;
+    uint64_t now_us = cache->core->now_us;
+    directory->drops = 0;
+    if (directory->left_us == 0 && now_us - directory->used_us > UNUSED_US) {
+        release_directory(directory);
     }
-    if (folder->left_us == 0 || now_us - folder->left_us <= CACHE_LEASE_US) {
+    if (directory->left_us == 0 || now_us - directory->left_us <= CACHE_LEASE_US) {
         return;
     }
-    while (folder->kepts) {
-        core_cache_forget(keep, folder->kepts);
+    while (directory->entries) {
+        core_cache_forget(cache, directory->entries);
     }
-    if (folder->nodes == 0 && folder->asked == 0 && now_us >= folder->barred_until_us) {
-        free_folder(folder);
+    if (directory->nodes == 0 && directory->asked == 0 && now_us >= directory->barred_until_us) {
+        free_directory(directory);
     }
 }
 
-static void keep_timer_fired(struct core *core, struct timer *timer)
+static void cache_timer_fired(struct core *core, struct timer *timer)
 {
-    struct core_cache *keep = container_of(timer, struct core_cache, timer);
-    follow_topology(keep);
-    LIST_FOR_SAFE(at, &keep->folders)
+    struct core_cache *cache = container_of(timer, struct core_cache, timer);
+    follow_topology(cache);
+    LIST_FOR_SAFE(at, &cache->directories)
     {
-        look_at_folder(container_of(at, struct keep_folder, link));
+        review_directory(container_of(at, struct keep_folder, link));
     }
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (keep->nodes[i].id != 0) {
-            node_hold(&keep->nodes[i]);
+        if (cache->nodes[i].id != 0) {
+            node_hold(&cache->nodes[i]);
         }
     }
-    if (keep->folder_count > 0) {
-        timer_set(core, timer, core->now_us + LOOK_US);
+    if (cache->directory_count > 0) {
+        timer_set(core, timer, core->now_us + REVIEW_US);
     }
 }
 
-void core_cache_stand(struct core_cache *keep, uint32_t drops_max)
+void core_cache_stand(struct core_cache *cache, uint32_t drops_max)
 {
-    keep->drops_max = drops_max;
+    cache->drops_max = drops_max;
 }
 
-void core_cache_leave(struct core_cache *keep, struct span name, uint64_t now_us)
+void core_cache_leave(struct core_cache *cache, struct span name, uint64_t now_us)
 {
-    struct keep_folder *folder = hashtab_find(&keep->by_folder, promise_folder(name));
-    keep->core->now_us = now_us > keep->core->now_us ? now_us : keep->core->now_us;
-    if (folder) {
-        folder->barred_until_us = keep->core->now_us + BUSY_MAX_US;
-        leave(folder);
+    struct keep_folder *directory = hashtab_find(&cache->by_directory, promise_folder(name));
+    cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
+    if (directory) {
+        directory->barred_until_us = cache->core->now_us + BUSY_MAX_US;
+        release_directory(directory);
     }
 }
 
 /* --- Reads */
 
 /* So many nodes must stand by a kept answer. */
-static size_t count_needed(const struct core_cache *keep)
+static size_t count_needed(const struct core_cache *cache)
 {
-    size_t count = keep->core->topology ? keep->core->topology->node_count : 0;
+    size_t count = cache->core->topology ? cache->core->topology->node_count : 0;
     size_t spare = count;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        const struct keep_node *node = &keep->nodes[i];
+        const struct cache_node *node = &cache->nodes[i];
         if (node->id != 0 && node->reign != 0 && node->spare < spare) {
             spare = node->spare;
         }
@@ -764,15 +765,15 @@ static size_t count_needed(const struct core_cache *keep)
 }
 
 /* When fewer of these nodes than that are left. */
-static uint64_t find_end(const struct core_cache *keep, uint64_t nodes)
+static uint64_t find_end(const struct core_cache *cache, uint64_t nodes)
 {
     uint64_t ends[LIMIT_NODES];
-    size_t count = 0, needed = count_needed(keep);
+    size_t count = 0, needed = count_needed(cache);
     for (size_t i = 0; i < LIMIT_NODES; i++) {
         if (!(nodes >> i & 1)) {
             continue;
         }
-        uint64_t end = keep->nodes[i].until_us;
+        uint64_t end = cache->nodes[i].until_us;
         size_t at = count++;
         for (; at > 0 && ends[at - 1] < end; at--) { /* the last to end first */
             ends[at] = ends[at - 1];
@@ -783,97 +784,100 @@ static uint64_t find_end(const struct core_cache *keep, uint64_t nodes)
 }
 
 /* The folder that something is to be kept of, held where that is possible; NULL: it is left. */
-static struct keep_folder *use_folder(struct core_cache *keep, struct span name, uint64_t now_us)
+static struct keep_folder *use_directory(struct core_cache *cache, struct span name,
+                                         uint64_t now_us)
 {
-    struct core *core = keep->core;
+    struct core *core = cache->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    follow_topology(keep);
-    struct keep_folder *folder = get_folder(keep, name);
-    if (!folder) {
+    follow_topology(cache);
+    struct keep_folder *directory = get_directory(cache, name);
+    if (!directory) {
         return NULL;
     }
-    folder->used_us = core->now_us;
-    if (folder->left_us != 0 && folder->nodes == 0 && core->now_us >= folder->barred_until_us &&
-        core->now_us - folder->left_us > CACHE_LEASE_US) {
-        folder->left_us = 0; /* held anew */
+    directory->used_us = core->now_us;
+    if (directory->left_us != 0 && directory->nodes == 0 &&
+        core->now_us >= directory->barred_until_us &&
+        core->now_us - directory->left_us > CACHE_LEASE_US) {
+        directory->left_us = 0; /* held anew */
     }
-    if (folder->left_us != 0) {
+    if (directory->left_us != 0) {
         return NULL;
     }
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (keep->nodes[i].id != 0 && !(folder->nodes >> i & 1)) {
-            node_hold(&keep->nodes[i]);
+        if (cache->nodes[i].id != 0 && !(directory->nodes >> i & 1)) {
+            node_hold(&cache->nodes[i]);
         }
     }
-    return folder;
+    return directory;
 }
 
 /* False: there is no memory. */
-static bool relink_kept(struct core_cache *keep, struct cairn_kept *kept,
-                        struct keep_folder *folder, uint64_t name)
+static bool relink_entry(struct core_cache *cache, struct cairn_kept *entry,
+                         struct keep_folder *directory, uint64_t name)
 {
-    if (kept->folder == folder && kept->name == name) {
+    if (entry->folder == directory && entry->name == name) {
         return true;
     }
-    core_cache_forget(keep, kept);
-    return link_kept(keep, kept, folder, name);
+    core_cache_forget(cache, entry);
+    return link_entry(cache, entry, directory, name);
 }
 
-uint64_t core_cache_begin(struct core_cache *keep, struct cairn_kept *kept, struct span folder_name,
-                          struct span name, uint64_t now_us)
+uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry,
+                          struct span directory_name, struct span name, uint64_t now_us)
 {
-    struct core *core = keep->core;
-    struct keep_folder *folder = use_folder(keep, folder_name, now_us);
+    struct core *core = cache->core;
+    struct keep_folder *directory = use_directory(cache, directory_name, now_us);
     uint64_t hash = promise_name(name);
-    if (!folder) {
+    if (!directory) {
         return 0;
     }
-    uint64_t nodes = without_doubts(keep, folder->nodes, hash); /* K1, K2 */
+    uint64_t nodes = without_doubts(cache, directory->nodes, hash); /* K1, K2 */
     /* What is in doubt whenever it is read is never kept, nor dropped. Reads without news between them meet the same change. */
-    if (nodes != folder->nodes && folder->doubted_at != keep->asked) {
-        folder->doubted_at = keep->asked;
-        count_drop(folder);
+    if (nodes != directory->nodes && directory->doubted_at != cache->asked) {
+        directory->doubted_at = cache->asked;
+        count_drop(directory);
     }
-    if (find_end(keep, nodes) <= core->now_us || !relink_kept(keep, kept, folder, hash)) {
+    if (find_end(cache, nodes) <= core->now_us || !relink_entry(cache, entry, directory, hash)) {
         return 0;
     }
-    kept->has_come = false;
-    kept->nodes = nodes;
-    return kept->turn = ++keep->turns;
+    entry->has_come = false;
+    entry->nodes = nodes;
+    return entry->turn = ++cache->turns;
 }
 
-bool core_cache_came(struct core_cache *keep, struct cairn_kept *kept, uint64_t turn,
+bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn,
                      bool depends_below)
 {
-    if (!kept->folder || kept->turn != turn) {
+    if (!entry->folder || entry->turn != turn) {
         return false; /* dropped meanwhile, or read anew */
     }
-    if (depends_below && hashtab_find(&keep->muted, kept->name)) {
-        core_cache_forget(keep, kept);
+    if (depends_below && hashtab_find(&cache->muted, entry->name)) {
+        core_cache_forget(cache, entry);
         return false;
     }
-    kept->has_come = true;
-    kept->depends_below = depends_below;
+    entry->has_come = true;
+    entry->depends_below = depends_below;
     return true;
 }
 
-struct cairn_listing *core_cache_list(struct core_cache *keep, struct span name, uint64_t now_us)
+struct cairn_listing *core_cache_list(struct core_cache *cache, struct span name, uint64_t now_us)
 {
-    struct keep_folder *folder = use_folder(keep, name, now_us);
-    struct cairn_listing *listing = folder && find_end(keep, folder->nodes) > keep->core->now_us
-                                        ? MEM_TRY_NEW(keep->core->gate, struct cairn_listing)
-                                        : NULL;
+    struct keep_folder *directory = use_directory(cache, name, now_us);
+    struct cairn_listing *listing =
+        directory && find_end(cache, directory->nodes) > cache->core->now_us
+            ? MEM_TRY_NEW(cache->core->gate, struct cairn_listing)
+            : NULL;
     if (!listing) {
         return NULL;
     }
-    listing->keep = keep;
-    listing->folder = folder;
-    listing->nodes = folder->nodes;
-    list_append(&keep->listings, &listing->link);
+    listing->cache = cache;
+    listing->directory = directory;
+    listing->nodes = directory->nodes;
+    list_append(&cache->listings, &listing->link);
     for (size_t i = 0; i < LIMIT_NODES; i++) {
         uint64_t doubted;
         for (size_t at = 0;
-             listing->folder && hashtab_next(&keep->nodes[i].doubted, &at, &doubted);) {
+             listing->directory && hashtab_next(&cache->nodes[i].doubted, &at, &doubted);) {
             if (doubted == CACHE_LEASE_ALL) {
                 listing->nodes &= ~(1ull << i);
             } else {
@@ -884,22 +888,22 @@ struct cairn_listing *core_cache_list(struct core_cache *keep, struct span name,
     return listing;
 }
 
-bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *kept, struct span name,
+bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *entry, struct span name,
                        bool depends_below, uint64_t now_us)
 {
-    struct core_cache *keep = listing->keep;
+    struct core_cache *cache = listing->cache;
     uint64_t hash = promise_name(name);
-    if (!listing->folder || (depends_below && hashtab_find(&keep->muted, hash))) {
+    if (!listing->directory || (depends_below && hashtab_find(&cache->muted, hash))) {
         return false;
     }
     uint64_t nodes = listing->nodes & ~(uint64_t)(uintptr_t)hashtab_find(&listing->doubted, hash);
-    if (find_end(keep, nodes) <= now_us || !relink_kept(keep, kept, listing->folder, hash)) {
+    if (find_end(cache, nodes) <= now_us || !relink_entry(cache, entry, listing->directory, hash)) {
         return false;
     }
-    kept->nodes = nodes;
-    kept->turn = ++keep->turns; /* a read that is under way takes nobody's place */
-    kept->has_come = true;
-    kept->depends_below = depends_below;
+    entry->nodes = nodes;
+    entry->turn = ++cache->turns; /* a read that is under way takes nobody's place */
+    entry->has_come = true;
+    entry->depends_below = depends_below;
     return true;
 }
 
@@ -912,14 +916,14 @@ void core_cache_list_end(struct cairn_listing *listing)
     }
 }
 
-uint64_t core_cache_left_us(const struct core_cache *keep, const struct cairn_kept *kept,
+uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry,
                             uint64_t now_us)
 {
-    if (!kept->folder || !kept->has_come || kept->folder->left_us != 0) {
+    if (!entry->folder || !entry->has_come || entry->folder->left_us != 0) {
         return 0;
     }
-    kept->folder->used_us = now_us;
-    uint64_t end_us = find_end(keep, kept->nodes);
+    entry->folder->used_us = now_us;
+    uint64_t end_us = find_end(cache, entry->nodes);
     return end_us > now_us ? end_us - now_us : 0;
 }
 
@@ -928,68 +932,69 @@ uint64_t core_cache_left_us(const struct core_cache *keep, const struct cairn_ke
 int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg,
                     uint64_t now_us, struct core_cache **out)
 {
-    struct core_cache *keep = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_cache);
-    if (!keep || !timers_reserve(core, LIMIT_NODES + 1)) {
-        mem_free(keep);
+    struct core_cache *cache = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_cache);
+    if (!cache || !timers_reserve(core, LIMIT_NODES + 1)) {
+        mem_free(cache);
         return core->keep ? ERR_USAGE : ERR_NO_MEMORY;
     }
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    keep->core = core;
-    keep->events = *events;
-    keep->arg = arg;
-    keep->drops_max = DROPS_MAX;
-    keep->id = core_random(core) | 1;
-    keep->timer.fire = keep_timer_fired;
-    list_init(&keep->folders);
-    list_init(&keep->listings);
+    cache->core = core;
+    cache->events = *events;
+    cache->arg = arg;
+    cache->drops_max = DROPS_MAX;
+    cache->id = core_random(core) | 1;
+    cache->timer.fire = cache_timer_fired;
+    list_init(&cache->directories);
+    list_init(&cache->listings);
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        struct keep_node *node = &keep->nodes[i];
-        node->keep = keep;
-        node->question.send = promise_send;
-        node->question.answered = promise_answered;
+        struct cache_node *node = &cache->nodes[i];
+        node->cache = cache;
+        node->question.send = lease_send;
+        node->question.answered = lease_answered;
         node->question.is_patient = node->hold.is_patient = true;
         node->hold.send = hold_send;
         node->hold.answered = hold_answered;
         node->timer.fire = node_timer_fired;
     }
-    core->keep = *out = keep;
+    core->keep = *out = cache;
     return 0;
 }
 
-void core_cache_end(struct core_cache *keep)
+void core_cache_end(struct core_cache *cache)
 {
-    keep->is_ending = true;
+    cache->is_ending = true;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (keep->nodes[i].reign != 0) {
-            node_ask(&keep->nodes[i]);
+        if (cache->nodes[i].reign != 0) {
+            node_ask(&cache->nodes[i]);
         }
     }
 }
 
-void core_cache_close(struct core_cache *keep)
+void core_cache_close(struct core_cache *cache)
 {
-    if (!keep) {
+    if (!cache) {
         return;
     }
-    struct core *core = keep->core;
+    struct core *core = cache->core;
     core->keep = NULL;
-    while (!list_is_empty(&keep->listings)) {
-        core_cache_list_end(container_of(keep->listings.next, struct cairn_listing, link));
+    while (!list_is_empty(&cache->listings)) {
+        core_cache_list_end(container_of(cache->listings.next, struct cairn_listing, link));
     }
-    while (!list_is_empty(&keep->folders)) {
-        struct keep_folder *folder = container_of(keep->folders.next, struct keep_folder, link);
-        while (folder->kepts) {
-            core_cache_forget(keep, folder->kepts);
+    while (!list_is_empty(&cache->directories)) {
+        struct keep_folder *directory =
+            container_of(cache->directories.next, struct keep_folder, link);
+        while (directory->entries) {
+            core_cache_forget(cache, directory->entries);
         }
-        free_folder(folder);
+        free_directory(directory);
     }
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        node_end(&keep->nodes[i]);
+        node_end(&cache->nodes[i]);
     }
-    timer_clear(core, &keep->timer);
+    timer_clear(core, &cache->timer);
     timers_release(core, LIMIT_NODES + 1);
-    hashtab_fini(&keep->by_folder);
-    hashtab_fini(&keep->by_name);
-    hashtab_fini(&keep->muted);
-    mem_free(keep);
+    hashtab_fini(&cache->by_directory);
+    hashtab_fini(&cache->by_name);
+    hashtab_fini(&cache->muted);
+    mem_free(cache);
 }

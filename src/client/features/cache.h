@@ -10,20 +10,20 @@ struct cairn_listing;
 /* As cairn_keep_… in cairn.h. */
 int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg, uint64_t now_us, struct core_cache **out);
 /* Nothing is kept any more, here or elsewhere: nodes hear so with the next step, and writers don't wait. Only core_cache_close may follow. */
-void core_cache_end(struct core_cache *keep);
+void core_cache_end(struct core_cache *cache);
 /* NULL allowed. core_close does it, too. */
-void core_cache_close(struct core_cache *keep);
-uint64_t core_cache_begin(struct core_cache *keep, struct cairn_kept *kept, struct span folder, struct span name, uint64_t now_us);
-bool core_cache_came(struct core_cache *keep, struct cairn_kept *kept, uint64_t turn, bool depends_below);
-struct cairn_listing *core_cache_list(struct core_cache *keep, struct span folder, uint64_t now_us);
-bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *kept, struct span name, bool depends_below, uint64_t now_us);
+void core_cache_close(struct core_cache *cache);
+uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry, struct span directory, struct span name, uint64_t now_us);
+bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn, bool depends_below);
+struct cairn_listing *core_cache_list(struct core_cache *cache, struct span directory, uint64_t now_us);
+bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *entry, struct span name, bool depends_below, uint64_t now_us);
 void core_cache_list_end(struct cairn_listing *listing);
-uint64_t core_cache_left_us(const struct core_cache *keep, const struct cairn_kept *kept, uint64_t now_us);
-void core_cache_forget(struct core_cache *keep, struct cairn_kept *kept);
-void core_cache_dropped(struct core_cache *keep, uint64_t ticket, uint64_t now_us);
+uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry, uint64_t now_us);
+void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry);
+void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us);
 /* So many drops in a folder are stood in a second, before it is left by itself. */
-void core_cache_stand(struct core_cache *keep, uint32_t drops_max);
+void core_cache_stand(struct core_cache *cache, uint32_t drops_max);
 /* Holds the folder no more, for a while. */
-void core_cache_leave(struct core_cache *keep, struct span folder, uint64_t now_us);
+void core_cache_leave(struct core_cache *cache, struct span directory, uint64_t now_us);
 
 #endif

@@ -88,7 +88,7 @@ struct core_content {
     struct cairn_request request;
     struct buf key;
     struct buf
-        meant; /* the key is a name, and this one is its content's; empty: it is none, as far as is known */
+        inode_key; /* the key is a name, and this one is its content's; empty: it is none, as far as is known */
     bool is_publishing;
     uint64_t publishing; /* the request */
 };
@@ -100,7 +100,7 @@ static void pump(struct core_content *content);
 /* The key under which the value is to stand. */
 static struct span target(const struct core_content *content)
 {
-    return buf_span(content->meant.size > 0 ? &content->meant : &content->key);
+    return buf_span(content->inode_key.size > 0 ? &content->inode_key : &content->key);
 }
 
 static void begin_upload(struct core_content *content)
@@ -239,7 +239,7 @@ void core_content_close(struct core_content *content)
     mem_free(content->cells);
     buf_fini(&content->tail);
     buf_fini(&content->key);
-    buf_fini(&content->meant);
+    buf_fini(&content->inode_key);
     mem_free(content);
 }
 
@@ -250,7 +250,7 @@ uint64_t core_content_size(const struct core_content *content)
 
 /* --- Cells */
 
-static void leave_memory(struct core_content *content, uint32_t place)
+static void evict_cell(struct core_content *content, uint32_t place)
 {
     struct cell *cell = &content->cells[content->resident[place]];
     mem_free(cell->bytes);
@@ -268,7 +268,7 @@ static uint32_t place_of(const struct core_content *content, uint32_t index)
 }
 
 /* Forgets what was used longest ago, where enough is kept that stands in the cluster too. */
-static void forget_clean(struct core_content *content)
+static void evict_clean(struct core_content *content)
 {
     uint32_t clean = 0, oldest = 0;
     for (uint32_t i = 0; i < content->resident_count; i++) {
@@ -280,7 +280,7 @@ static void forget_clean(struct core_content *content)
         }
     }
     if (clean >= CLEAN_CELLS_MAX) {
-        leave_memory(content, oldest);
+        evict_cell(content, oldest);
     }
 }
 
@@ -288,7 +288,7 @@ static void forget_clean(struct core_content *content)
 static bool make_resident(struct core_content *content, uint32_t index)
 {
     struct cell *cell = &content->cells[index];
-    forget_clean(content);
+    evict_clean(content);
     size_t capacity =
         mem_try_grow(content->core->gate, &content->resident, content->resident_capacity,
                      content->resident_count + 1, sizeof content->resident[0]);
@@ -390,7 +390,7 @@ static void finish_store(struct core_content *content, struct cairn_result *resu
 }
 
 /* Tells who waits. The content may be gone after that (C3). */
-static void tell(struct core_content *content)
+static void notify(struct core_content *content)
 {
     if (content->is_called) {
         return;
@@ -419,7 +419,7 @@ static void loaded(void *arg, struct cairn_result *result)
     if (result->status == ERR_NOT_FOUND && is_stale) { /* that replica hasn't got it yet */
         load(content, index, false);
         if (cell->state != CELL_LOADING) {
-            tell(content);
+            notify(content);
         }
         return;
     }
@@ -437,7 +437,7 @@ static void loaded(void *arg, struct cairn_result *result)
             memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
         }
     }
-    tell(content);
+    notify(content);
 }
 
 /* Chunks never change, so any replica's will do. */
@@ -467,23 +467,24 @@ static void named(void *arg, struct cairn_result *result)
     int status = result->status == ERR_NOT_FOUND ? 0 : result->status;
     end_transfer(transfer);
     content->is_asking = false;
-    buf_clear(&content->meant);
+    buf_clear(&content->inode_key);
     if (result->status == 0 && result->meta.attributes.form == CAIRN_NAME) {
         cairn_content_key(&result->meta, key);
-        status =
-            buf_try_reserve(&content->meant, content->core->gate, strlen(key)) ? 0 : ERR_NO_MEMORY;
-        buf_append(&content->meant, key, status == 0 ? strlen(key) : 0);
+        status = buf_try_reserve(&content->inode_key, content->core->gate, strlen(key))
+                     ? 0
+                     : ERR_NO_MEMORY;
+        buf_append(&content->inode_key, key, status == 0 ? strlen(key) : 0);
     }
     if (status == 0) {
         pump(content);
     } else {
         fail(content, status);
-        tell(content);
+        notify(content);
     }
 }
 
 /* The key is one of several names of a file (names.c): chunks come for its content. */
-static void find_meant(struct core_content *content)
+static void find_inode_key(struct core_content *content)
 {
     struct transfer *transfer = begin_transfer(content, 0);
     struct cairn_request ask = { .verb = CAIRN_GET_META,
@@ -514,14 +515,14 @@ static void granted(void *arg, struct cairn_result *result)
         content->granted = wanted;
         pump(content);
     } else if (result->status == ERR_LINKED) {
-        find_meant(content);
+        find_inode_key(content);
         if (content->error) {
-            tell(content);
+            notify(content);
         }
     } else {
         content->is_lost = result->status == ERR_ABORTED;
         fail(content, result->status);
-        tell(content);
+        notify(content);
     }
 }
 
@@ -594,7 +595,7 @@ static void send(struct core_content *content, uint32_t index)
 }
 
 /* A cell that may leave now: full, and not the one that is being written; all of them when it is stored. */
-static bool may_leave(const struct core_content *content, uint32_t index)
+static bool may_send(const struct core_content *content, uint32_t index)
 {
     const struct cell *cell = &content->cells[index];
     return cell->is_dirty && cell->state == CELL_IDLE &&
@@ -610,7 +611,7 @@ static void pump(struct core_content *content)
     if (content->error == 0 && content->key.size > 0 && is_chunked(content)) {
         for (uint32_t i = 0; i < content->resident_count; i++) {
             uint32_t index = content->resident[i];
-            if (!may_leave(content, index) || content->error != 0) {
+            if (!may_send(content, index) || content->error != 0) {
                 continue;
             }
             is_waiting = true;
@@ -633,7 +634,7 @@ static void pump(struct core_content *content)
             return;
         }
     }
-    tell(content);
+    notify(content);
 }
 
 /* --- Publishing */
@@ -662,7 +663,7 @@ static void make_tail(struct core_content *content)
         buf_try_reserve(&content->tail, content->core->gate, last->size)) {
         buf_append(&content->tail, last->bytes, last->size);
         last->is_dirty = false;
-        leave_memory(content, place_of(content, content->count - 1));
+        evict_cell(content, place_of(content, content->count - 1));
     }
 }
 
@@ -729,7 +730,7 @@ static void publish(struct core_content *content)
     struct cairn_request request = content->request;
     request.key = target(content).data;
     request.key_size = target(content).size;
-    if (content->meant.size > 0 && request.condition == CAIRN_ALWAYS) {
+    if (content->inode_key.size > 0 && request.condition == CAIRN_ALWAYS) {
         request.condition = CAIRN_IF_PRESENT; /* no content without a name */
     }
     request.value = value.data;
@@ -812,7 +813,7 @@ int core_content_rename(struct core_content *content, struct span key)
         return ERR_BUSY;
     }
     buf_clear(&content->key);
-    buf_clear(&content->meant);
+    buf_clear(&content->inode_key);
     if (!buf_try_reserve(&content->key, content->core->gate, key.size)) {
         return ERR_NO_MEMORY;
     }
@@ -928,7 +929,7 @@ static bool write_tail(struct core_content *content, uint32_t index, uint32_t fr
     }
     memcpy(content->tail.data + at, data, size);
     if (cell->bytes) {
-        leave_memory(content, place_of(content, index));
+        evict_cell(content, place_of(content, index));
     }
     cell->size = from + size > cell->size ? from + size : cell->size;
     return true;
@@ -1047,7 +1048,7 @@ static void cut(struct core_content *content, uint64_t size)
     }
     for (uint32_t i = content->resident_count; i > 0; i--) {
         if (content->resident[i - 1] >= count) {
-            leave_memory(content, i - 1);
+            evict_cell(content, i - 1);
         }
     }
     content->count = count;

@@ -24,7 +24,7 @@
 enum {
     TTL_DEFAULT_MS = 10 * 1000,
     TTL_MIN_MS = 1000,
-    LOOK_US =
+    POLL_US =
         1000 * 1000, /* while others have it: a change that was missed, a holder that is gone */
     RETRY_US = 200 * 1000,
     RELEASE_MS = 5000,
@@ -67,11 +67,11 @@ struct core_lock {
     struct core_watch *watch; /* while others have it */
     struct seen *seen;
     size_t seen_count, seen_capacity;
-    cairn_lock_told told;
+    cairn_lock_told callback;
     void *arg;
 };
 
-static void look(struct core_lock *lock);
+static void read_key(struct core_lock *lock);
 
 /* --- Ending */
 
@@ -104,10 +104,10 @@ static void lock_free(struct core_lock *lock)
 }
 
 /* Last of all: the callback may end the lock. */
-static void tell(struct core_lock *lock, int status)
+static void notify(struct core_lock *lock, int status)
 {
-    if (lock->told) {
-        lock->told(lock->arg, status);
+    if (lock->callback) {
+        lock->callback(lock->arg, status);
     }
 }
 
@@ -115,16 +115,16 @@ static void end_with(struct core_lock *lock, int status)
 {
     stop(lock);
     if (lock->state == LOCK_RELEASING) {
-        cairn_lock_told told = lock->told;
+        cairn_lock_told callback = lock->callback;
         void *arg = lock->arg;
         lock_free(lock);
-        if (told) {
-            told(arg, status);
+        if (callback) {
+            callback(arg, status);
         }
         return;
     }
     lock->state = LOCK_OVER;
-    tell(lock, status);
+    notify(lock, status);
 }
 
 /* The cluster can't be asked now, or didn't say what became of it. */
@@ -238,15 +238,15 @@ static void written(void *arg, struct cairn_result *result)
     lock->request = 0;
     lock->is_writing = false;
     if (lock->state != lock->asked_as) {
-        look(lock); /* it was ended meanwhile: what it wrote is to go */
+        read_key(lock); /* it was ended meanwhile: what it wrote is to go */
     } else if (status == ERR_EXISTS || status == ERR_CONDITION_FAILED || status == ERR_NOT_FOUND) {
-        look(lock); /* somebody was faster */
+        read_key(lock); /* somebody was faster */
     } else if (status != 0) {
         try_later(lock, status);
     } else if (lock->state == LOCK_RELEASING) {
         end_with(lock, 0);
     } else if (lock->state == LOCK_WAITING && lock->core->now_us >= certain_until_us(lock)) {
-        look(lock); /* the process stood still since it asked: others may have it by now */
+        read_key(lock); /* the process stood still since it asked: others may have it by now */
     } else {
         bool is_new = lock->state == LOCK_WAITING;
         lock->until_us = certain_until_us(lock);
@@ -256,7 +256,7 @@ static void written(void *arg, struct cairn_result *result)
             lock->state = LOCK_HELD;
             lock->deadline_us = 0;
             lock->fence = result->meta.version;
-            tell(lock, 0);
+            notify(lock, 0);
         }
     }
 }
@@ -318,7 +318,7 @@ static void changed(void *arg, int status)
         stop_watching(lock); /* the next look that finds it taken begins another */
     }
     if (is_news && lock->request == 0) {
-        look(lock);
+        read_key(lock);
     }
 }
 
@@ -344,12 +344,12 @@ static void wait(struct core_lock *lock)
             stop_watching(lock);
         }
     }
-    uint64_t due_us = core->now_us + LOOK_US;
+    uint64_t due_us = core->now_us + POLL_US;
     due_us = lock->deadline_us && lock->deadline_us < due_us ? lock->deadline_us : due_us;
     timer_set(core, &lock->timer, due_us);
 }
 
-static void looked(void *arg, struct cairn_result *result)
+static void on_read(void *arg, struct cairn_result *result)
 {
     struct core_lock *lock = arg;
     struct reading reading = { 0 };
@@ -376,14 +376,14 @@ static void looked(void *arg, struct cairn_result *result)
     buf_fini(&reading.others);
 }
 
-static void look(struct core_lock *lock)
+static void read_key(struct core_lock *lock)
 {
     struct cairn_request request = { .verb = CAIRN_GET };
     if (lock->state == LOCK_HELD) {
         /* The timer says when it is lost, whatever becomes of this. */
         timer_set(lock->core, &lock->timer, lock->until_us);
     }
-    submit(lock, &request, looked);
+    submit(lock, &request, on_read);
 }
 
 static void fired(struct core *core, struct timer *timer)
@@ -394,14 +394,14 @@ static void fired(struct core *core, struct timer *timer)
     } else if (lock->state == LOCK_RELEASING && !lock->may_be_there) {
         end_with(lock, 0);
     } else if (lock->request == 0) {
-        look(lock);
+        read_key(lock);
     }
 }
 
 /* --- From outside */
 
 int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
-                    cairn_lock_told told, void *arg, uint64_t now_us, struct core_lock **out)
+                    cairn_lock_told callback, void *arg, uint64_t now_us, struct core_lock **out)
 {
     const char *owner = options->owner ? options->owner : "";
     uint32_t ttl_ms = options->ttl_ms ? options->ttl_ms : TTL_DEFAULT_MS;
@@ -428,7 +428,7 @@ int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
     lock->deadline_us =
         options->timeout_ms ? core->now_us + (uint64_t)options->timeout_ms * 1000 : 0;
     lock->timer.fire = fired;
-    lock->told = told;
+    lock->callback = callback;
     lock->arg = arg;
     list_append(&core->locks, &lock->node);
     timer_set(core, &lock->timer, core->now_us); /* so that nothing is told within this call */
@@ -444,7 +444,7 @@ void core_lock_end(struct core_lock *lock, cairn_lock_told done, void *arg, uint
         stop(lock);
     }
     stop_watching(lock);
-    lock->told = done;
+    lock->callback = done;
     lock->arg = arg;
     lock->state = LOCK_RELEASING;
     lock->deadline_us = core->now_us + RELEASE_MS * 1000ull;
@@ -462,7 +462,7 @@ void locks_drop(struct core *core)
 
 void core_lock_unhook(struct core_lock *lock)
 {
-    lock->told = NULL;
+    lock->callback = NULL;
 }
 
 uint64_t core_lock_fence(const struct core_lock *lock)

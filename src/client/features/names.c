@@ -90,7 +90,7 @@ struct following {
     uint64_t left;             /* names, when this one is gone */
 };
 
-static void look(struct following *following, cairn_done done);
+static void read_link(struct following *following, cairn_done done);
 
 void names_abandon(struct operation *operation)
 {
@@ -178,7 +178,7 @@ static void on_answered(void *arg, struct cairn_result *result)
 }
 
 /* The name is none any more, or another content's: what was asked is asked anew, and follows by itself. */
-static void begin_anew(struct following *following)
+static void restart(struct following *following)
 {
     const struct operation *operation = following->operation;
     cairn_result_free(&following->found);
@@ -199,7 +199,7 @@ static bool is_over(struct following *following)
 
 /* --- Reads */
 
-static void on_looked_again(void *arg, struct cairn_result *result)
+static void on_link_reread(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
     following->request = 0;
@@ -208,7 +208,7 @@ static void on_looked_again(void *arg, struct cairn_result *result)
     } else if (result->status != 0 && result->status != ERR_NOT_FOUND) {
         finish(following, result->status);
     } else {
-        begin_anew(following);
+        restart(following);
     }
 }
 
@@ -224,12 +224,12 @@ static void on_read(void *arg, struct cairn_result *result)
     }
     following->found = *result;
     result->value = NULL;
-    look(following, on_looked_again);
+    read_link(following, on_link_reread);
 }
 
 /* --- Writes */
 
-static void on_looked_at_written(void *arg, struct cairn_result *result)
+static void on_link_reread_after_write(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
     following->request = 0;
@@ -238,7 +238,7 @@ static void on_looked_at_written(void *arg, struct cairn_result *result)
     } else if (is_same(following, result) || is_over(following)) {
         adopt(following, &following->found); /* somebody has deleted the content alone */
     } else {
-        begin_anew(following);
+        restart(following);
     }
 }
 
@@ -251,7 +251,7 @@ static void on_written(void *arg, struct cairn_result *result)
     if (is_gone) {
         following->found = *result;
         result->value = NULL;
-        look(following, on_looked_at_written);
+        read_link(following, on_link_reread_after_write);
     } else {
         adopt(following, result);
     }
@@ -289,7 +289,7 @@ static void on_deleted(void *arg, struct cairn_outcome *outcome)
     } else if ((status == ERR_CONDITION_FAILED || status == ERR_NOT_FOUND ||
                 status == ERR_LINKED) &&
                !(has_condition && outcome->failed == 0) && !is_over(following)) {
-        look(following, on_named);
+        read_link(following, on_named);
     } else {
         finish(following, status == ERR_NOT_FOUND ? ERR_CONDITION_FAILED : status);
     }
@@ -370,7 +370,7 @@ static void delete_name(struct following *following)
 
 /* --- The name */
 
-static void look(struct following *following, cairn_done done)
+static void read_link(struct following *following, cairn_done done)
 {
     const struct operation *operation = following->operation;
     struct core *core = following->core;
@@ -393,7 +393,7 @@ static void on_named(void *arg, struct cairn_result *result)
     if (result->status != 0 && result->status != ERR_NOT_FOUND) {
         finish(following, result->status);
     } else if (result->status != 0 || result->meta.attributes.form != CAIRN_NAME) {
-        begin_anew(following);
+        restart(following);
     } else {
         following->name = result->meta;
         if (following->operation->verb == CAIRN_DELETE) {
@@ -425,7 +425,7 @@ bool names_follow(struct core *core, struct operation *operation)
         operation_unhook(operation, operation->flights[0].flight);
     }
     if (operation->is_write) {
-        look(following, on_named);
+        read_link(following, on_named);
     } else {
         struct name_key key = name_key_of(name_number(&following->name), "");
         submit(following, span_of_string(key.text), CAIRN_ALWAYS, on_read);
@@ -614,7 +614,7 @@ static void on_found(void *arg, struct cairn_result *result)
 {
     struct linking *linking = arg;
     const struct cairn_attributes *attributes = &result->meta.attributes;
-    bool is_folder =
+    bool is_directory =
         (attributes->mask & CAIRN_ATTR_FLAGS) && (attributes->flags & CAIRN_FLAG_DIRECTORY);
     bool ends = (attributes->mask & CAIRN_ATTR_EXPIRES) && attributes->expires_at_us;
     struct core *core = linking->core;
@@ -630,8 +630,8 @@ static void on_found(void *arg, struct cairn_result *result)
     } else if (!core->topology || core->topology->feature_level < LEVEL_NAMES) {
         core->topology_wanted = true; /* perhaps it has risen */
         link_finish(linking, ERR_UNSUPPORTED);
-    } else if (is_folder || ends) {
-        link_finish(linking, is_folder ? ERR_USAGE : ERR_LINKED);
+    } else if (is_directory || ends) {
+        link_finish(linking, is_directory ? ERR_USAGE : ERR_LINKED);
     } else {
         link_file(linking, result);
     }
@@ -662,7 +662,7 @@ uint64_t name_read_number(struct span key)
 }
 
 /* Copies a key into the bytes that were reserved. */
-static struct span keep(struct linking *linking, const void *key, size_t size)
+static struct span copy_key(struct linking *linking, const void *key, size_t size)
 {
     uint8_t *at = buf_extend(&linking->bytes, size);
     memcpy(at, key, size);
@@ -696,13 +696,14 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
     linking->done = done;
     linking->arg = arg;
     linking->deadline_us = core->now_us + (uint64_t)timeout_ms * 1000;
-    linking->key = keep(linking, from->key, from->key_size);
-    linking->name = keep(linking, from->name, from->name_size);
+    linking->key = copy_key(linking, from->key, from->key_size);
+    linking->name = copy_key(linking, from->name, from->name_size);
     linking->number = name_read_number(linking->key);
     linking->check_count = from->check_count;
     for (size_t i = 0; i < from->check_count; i++) {
         linking->checks[i] = from->checks[i];
-        linking->checks[i].key = keep(linking, from->checks[i].key, from->checks[i].key_size).data;
+        linking->checks[i].key =
+            copy_key(linking, from->checks[i].key, from->checks[i].key_size).data;
     }
     link_again(linking);
     return 0;

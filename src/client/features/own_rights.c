@@ -16,7 +16,7 @@ struct own_rights {
     uint64_t id;
 };
 
-static void told(void *arg, int status, const struct frame *frame)
+static void on_rights(void *arg, int status, const struct frame *frame)
 {
     struct core *core = arg;
     struct own_rights *own = core->own_rights;
@@ -39,7 +39,7 @@ static void ask(struct core *core, struct timer *timer)
     request.is_self = true;
     struct span message = span_of(packed, cairn__v1__users_request__pack(&request, packed));
     own->is_asking =
-        core_ask_any(core, VERB_USERS, message, told, core, core->now_us, &own->id) == 0;
+        core_ask_any(core, VERB_USERS, message, on_rights, core, core->now_us, &own->id) == 0;
     if (!own->is_asking) {
         timer_set(core, timer, core->now_us + AGAIN_US);
     }

@@ -26,19 +26,19 @@ struct core_lookup {
     size_t key_size;
     uint8_t key[LIMIT_KEY_BYTES];
     size_t part_count, waiting;
-    struct look_part {
+    struct lookup_part {
         struct question question;
-        struct core_lookup *look;
+        struct core_lookup *lookup;
     } parts[];
 };
 
-static void finish(struct core_lookup *look, int status)
+static void finish(struct core_lookup *lookup, int status)
 {
-    struct core *core = look->core;
-    look->status = status;
-    timer_clear(core, &look->timer);
-    for (size_t i = 0; i < look->part_count; i++) {
-        question_withdraw(&look->parts[i].question);
+    struct core *core = lookup->core;
+    lookup->status = status;
+    timer_clear(core, &lookup->timer);
+    for (size_t i = 0; i < lookup->part_count; i++) {
+        question_withdraw(&lookup->parts[i].question);
     }
     if (status == 0) {
         core->look_pause_us = 0;
@@ -48,89 +48,89 @@ static void finish(struct core_lookup *look, int status)
             core->look_pause_us < PAUSE_MAX_US ? core->look_pause_us : PAUSE_MAX_US;
         core->look_again_us = core->now_us + core->look_pause_us;
     }
-    list_remove(&look->node);
-    list_append(&core->looks_done, &look->node);
+    list_remove(&lookup->node);
+    list_append(&core->looks_done, &lookup->node);
 }
 
-static void look_timer_fired(struct core *core, struct timer *timer)
+static void lookup_timer_fired(struct core *core, struct timer *timer)
 {
     (void)core;
     finish(container_of(timer, struct core_lookup, timer), ERR_UNAVAILABLE);
 }
 
-static bool speaks_for(const struct core_lookup *look, size_t partition)
+static bool is_covered(const struct core_lookup *lookup, size_t partition)
 {
-    uint32_t group = look->core->topology->partitions[partition].group;
-    return group / 64 < GROUP_WORDS && (look->groups[group / 64] >> group % 64 & 1);
+    uint32_t group = lookup->core->topology->partitions[partition].group;
+    return group / 64 < GROUP_WORDS && (lookup->groups[group / 64] >> group % 64 & 1);
 }
 
 /* What is known of the records must come from who leads them; what is below, from all. */
-static bool is_certain(const struct core_lookup *look)
+static bool is_certain(const struct core_lookup *lookup)
 {
-    const struct topology *topology = look->core->topology;
+    const struct topology *topology = lookup->core->topology;
     uint8_t marker[LIMIT_KEY_BYTES + 1];
-    memcpy(marker, look->key, look->key_size);
-    marker[look->key_size] = '/';
-    if (!speaks_for(look, topology_locate(topology, span_of(look->key, look->key_size))) ||
-        !speaks_for(look, topology_locate(topology, span_of(marker, look->key_size + 1)))) {
+    memcpy(marker, lookup->key, lookup->key_size);
+    marker[lookup->key_size] = '/';
+    if (!is_covered(lookup, topology_locate(topology, span_of(lookup->key, lookup->key_size))) ||
+        !is_covered(lookup, topology_locate(topology, span_of(marker, lookup->key_size + 1)))) {
         return false;
     }
     size_t at = 1;
-    while (at < topology->partition_count && !look->result.has_more && speaks_for(look, at)) {
+    while (at < topology->partition_count && !lookup->result.has_more && is_covered(lookup, at)) {
         at++;
     }
-    return look->result.has_more || at == topology->partition_count;
+    return lookup->result.has_more || at == topology->partition_count;
 }
 
-static void settle(struct core_lookup *look)
+static void settle(struct core_lookup *lookup)
 {
-    if (--look->waiting == 0) {
-        finish(look, is_certain(look) ? 0 : ERR_UNAVAILABLE);
+    if (--lookup->waiting == 0) {
+        finish(lookup, is_certain(lookup) ? 0 : ERR_UNAVAILABLE);
     }
 }
 
-static void take(struct core_lookup *look, const Cairn__V1__LookResponse *response)
+static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *response)
 {
-    struct cairn_look *result = &look->result;
+    struct cairn_look *result = &lookup->result;
     for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_WORDS; i++) {
-        look->groups[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
+        lookup->groups[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
     }
     result->has_more = result->has_more || response->has_more;
     if (response->key) {
         result->has_key = true;
         exchange_take_meta(response->key, &result->key);
-        tickets_note_meta(look->core, span_of(look->key, look->key_size), response->key);
+        tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key);
     }
     if (response->marker) {
         result->has_marker = true;
         exchange_take_meta(response->marker, &result->marker);
         uint8_t marker[LIMIT_KEY_BYTES + 1];
-        memcpy(marker, look->key, look->key_size);
-        marker[look->key_size] = '/';
-        tickets_note_meta(look->core, span_of(marker, look->key_size + 1), response->marker);
+        memcpy(marker, lookup->key, lookup->key_size);
+        marker[lookup->key_size] = '/';
+        tickets_note_meta(lookup->core, span_of(marker, lookup->key_size + 1), response->marker);
     }
 }
 
 static int part_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct core_lookup *look = container_of(question, struct look_part, question)->look;
+    struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
     if (frame && frame->status == 0) {
         Cairn__V1__LookResponse *response =
             message_unpack(&cairn__v1__look_response__descriptor, &core->allocator, frame->message);
         if (!response) {
             return ERR_PROTOCOL;
         }
-        take(look, response);
+        take(lookup, response);
     }
-    settle(look);
+    settle(lookup);
     return 0;
 }
 
 static void part_send(struct core *core, struct question *question, uint64_t request_id)
 {
-    const struct core_lookup *look = container_of(question, struct look_part, question)->look;
+    const struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
     Cairn__V1__LookRequest request = CAIRN__V1__LOOK_REQUEST__INIT;
-    request.key = (ProtobufCBinaryData){ look->key_size, (uint8_t *)(uintptr_t)look->key };
+    request.key = (ProtobufCBinaryData){ lookup->key_size, (uint8_t *)(uintptr_t)lookup->key };
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_LOOK,
                            .request_id = request_id,
@@ -164,42 +164,42 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
     if (count == 0) {
         return ERR_UNAVAILABLE;
     }
-    struct core_lookup *look =
-        mem_try_zalloc(core->gate, sizeof *look + count * sizeof *look->parts);
-    if (!look || !timers_reserve(core, 1)) {
-        mem_free(look);
+    struct core_lookup *lookup =
+        mem_try_zalloc(core->gate, sizeof *lookup + count * sizeof *lookup->parts);
+    if (!lookup || !timers_reserve(core, 1)) {
+        mem_free(lookup);
         return ERR_NO_MEMORY;
     }
-    look->core = core;
-    look->done = done;
-    look->arg = arg;
-    look->timer.fire = look_timer_fired;
-    look->key_size = key.size;
-    memcpy(look->key, key.data, key.size);
-    list_append(&core->looks, &look->node);
-    timer_set(core, &look->timer, core->now_us + PATIENCE_US);
-    look->waiting = count + 1; /* an answer may come at once: that there is none */
-    for (size_t i = 0; i < core->topology->node_count && look->part_count < count; i++) {
-        struct look_part *part = &look->parts[look->part_count];
+    lookup->core = core;
+    lookup->done = done;
+    lookup->arg = arg;
+    lookup->timer.fire = lookup_timer_fired;
+    lookup->key_size = key.size;
+    memcpy(lookup->key, key.data, key.size);
+    list_append(&core->looks, &lookup->node);
+    timer_set(core, &lookup->timer, core->now_us + PATIENCE_US);
+    lookup->waiting = count + 1; /* an answer may come at once: that there is none */
+    for (size_t i = 0; i < core->topology->node_count && lookup->part_count < count; i++) {
+        struct lookup_part *part = &lookup->parts[lookup->part_count];
         if (may_ask(core, core->node_links[i])) {
-            part->look = look;
+            part->lookup = lookup;
             part->question.send = part_send;
             part->question.answered = part_answered;
             question_ask(core, &part->question, core->node_links[i]);
-            look->part_count++;
+            lookup->part_count++;
         }
     }
-    look->waiting -= count - look->part_count;
-    settle(look);
-    *out = look;
+    lookup->waiting -= count - lookup->part_count;
+    settle(lookup);
+    *out = lookup;
     return 0;
 }
 
-void core_lookup_forget(struct core_lookup *look)
+void core_lookup_forget(struct core_lookup *lookup)
 {
-    look->done = NULL;
-    if (look->waiting > 0 && look->status == 0) {
-        finish(look, ERR_CANCELLED);
+    lookup->done = NULL;
+    if (lookup->waiting > 0 && lookup->status == 0) {
+        finish(lookup, ERR_CANCELLED);
     }
 }
 
@@ -208,13 +208,13 @@ int look_callbacks(struct core *core)
     int calls = 0;
     struct list *node;
     while ((node = list_take_first(&core->looks_done))) {
-        struct core_lookup *look = container_of(node, struct core_lookup, node);
-        if (look->done) {
-            look->done(look->arg, look->status, &look->result);
+        struct core_lookup *lookup = container_of(node, struct core_lookup, node);
+        if (lookup->done) {
+            lookup->done(lookup->arg, lookup->status, &lookup->result);
             calls++;
         }
         timers_release(core, 1);
-        mem_free(look);
+        mem_free(lookup);
     }
     return calls;
 }

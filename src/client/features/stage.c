@@ -286,12 +286,12 @@ uint32_t stage_home(const struct stage *stage)
     return stage->parts[at].group;
 }
 
-size_t stage_item(const struct stage *stage, uint64_t told)
+size_t stage_item(const struct stage *stage, uint64_t reported)
 {
     for (size_t i = 0; i < stage->part_count; i++) {
         const struct part *part = &stage->parts[i];
-        if (part->group == told >> 32 && (told & UINT32_MAX) < part->count) {
-            return part->numbers[told & UINT32_MAX];
+        if (part->group == reported >> 32 && (reported & UINT32_MAX) < part->count) {
+            return part->numbers[reported & UINT32_MAX];
         }
     }
     return 0;

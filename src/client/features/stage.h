@@ -30,6 +30,6 @@ bool stage_name(const struct stage *stage, struct buf *out);
 /* The group that will decide. Something was added. */
 uint32_t stage_home(const struct stage *stage);
 /* What was added as which number, counted from 0, from what the answer tells of a failed item: group and place in it. */
-size_t stage_item(const struct stage *stage, uint64_t told);
+size_t stage_item(const struct stage *stage, uint64_t reported);
 
 #endif

@@ -470,8 +470,8 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
 /* Where the condition's key is asked for. */
 static uint32_t place_condition(struct core_txn *txn, const struct batch_item *item)
 {
-    enum { LOOKED_AT = 64 }; /* a key that is asked for twice only costs */
-    size_t at = 0, end = txn->asked_count < LOOKED_AT ? txn->asked_count : LOOKED_AT;
+    enum { SEARCHED_MAX = 64 }; /* a key that is asked for twice only costs */
+    size_t at = 0, end = txn->asked_count < SEARCHED_MAX ? txn->asked_count : SEARCHED_MAX;
     while (at < end &&
            !span_equal(item->key, span_of(txn->asked[at].key, txn->asked[at].key_size))) {
         at++;

@@ -203,9 +203,9 @@ static int commit(struct cairn_txn *txn, struct cairn_outcome *outcome)
 int cairn_txn_commit(struct cairn_txn *txn, struct cairn_outcome *outcome)
 {
     struct cairn_outcome own = { 0 };
-    struct cairn_outcome *told = outcome ? outcome : &own;
-    *told = own;
-    told->status = commit(txn, told);
+    struct cairn_outcome *target = outcome ? outcome : &own;
+    *target = own;
+    target->status = commit(txn, target);
     cairn_txn_abandon(txn);
-    return told->status;
+    return target->status;
 }

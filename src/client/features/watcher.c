@@ -31,7 +31,7 @@ enum {
     WAIT_US = 1000 * 1000, /* of a question at a node: so old is what is known of places, at most */
     SLACK_US = 300 * 1000, /* then its answer is late, and others are asked */
     RETRY_MAX_US = 500 * 1000,
-    NOBODY = -1,
+    NO_NODE = -1,
 };
 
 struct part {
@@ -276,7 +276,7 @@ static void watch_build(struct core_watch *watch)
     watch->epoch = core->topology->epoch;
     for (size_t i = 0; i < watch->part_count; i++) {
         struct part *part = &watch->parts[i];
-        part->node = NOBODY;
+        part->node = NO_NODE;
         part->tried = part->too_old = part->retry_us = 0;
         part->next.from = 0;
         part->heard_us = part->heard_us ? part->heard_us : core->now_us;
@@ -296,7 +296,7 @@ static int32_t choose_node(const struct core *core, const struct part *part, boo
     size_t partition = route_find_group(core, part->place.group);
     const struct topology_partition *of = &core->topology->partitions[partition];
     size_t preferred = route_preferred(core, partition);
-    int32_t found = may_ask(core, part, preferred) ? (int32_t)preferred : NOBODY;
+    int32_t found = may_ask(core, part, preferred) ? (int32_t)preferred : NO_NODE;
     /* While members change, who leads may be none of those that are to hold it. */
     *remember = !(part->too_old >> preferred & 1);
     for (int i = 0; i < of->replica_count; i++) {
@@ -304,20 +304,20 @@ static int32_t choose_node(const struct core *core, const struct part *part, boo
             topology_find_node(core->topology, of->replicas[i].node_id);
         size_t at = node ? (size_t)(node - core->topology->nodes) : 0;
         *remember = *remember || (node && !(part->too_old >> at & 1));
-        if (found == NOBODY && node && may_ask(core, part, at)) {
+        if (found == NO_NODE && node && may_ask(core, part, at)) {
             found = (int32_t)at;
         }
     }
     return found;
 }
 
-static void deal_out(struct core_watch *watch, uint32_t number)
+static void assign_part(struct core_watch *watch, uint32_t number)
 {
     struct core *core = watch->core;
     struct part *part = &watch->parts[number];
     bool remember;
     int32_t node = choose_node(core, part, &remember);
-    if (node != NOBODY) {
+    if (node != NO_NODE) {
         struct source *source = &watch->sources[node];
         part->node = node;
         part->next.from = 0;
@@ -338,10 +338,10 @@ static void deal_out(struct core_watch *watch, uint32_t number)
 }
 
 /* It is to be asked of another node. */
-static void make_homeless(struct core_watch *watch, struct part *part)
+static void unassign(struct core_watch *watch, struct part *part)
 {
     part->tried |= 1ull << part->node;
-    part->node = NOBODY;
+    part->node = NO_NODE;
     part->retry_us = 0;
     watch->core->watches_dirty = true;
 }
@@ -353,7 +353,7 @@ static void source_lost(struct source *source)
     question_withdraw(&source->question);
     timer_clear(watch->core, &source->timer);
     for (size_t i = 0; i < source->part_count; i++) {
-        make_homeless(watch, &watch->parts[source->parts[i]]);
+        unassign(watch, &watch->parts[source->parts[i]]);
     }
     source->part_count = 0;
     source->is_changed = false;
@@ -474,7 +474,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
                 part->too_old_us = watch->core->now_us;
             }
             is_elsewhere = is_elsewhere || !is_too_old;
-            make_homeless(watch, part);
+            unassign(watch, part);
             continue;
         }
         part->next = (struct watch_place){ place->group, place->seen, place->from };
@@ -571,16 +571,16 @@ static void watch_timer_fired(struct core *core, struct timer *timer)
     core->watches_dirty = true;
 }
 
-static void deal_all(struct core_watch *watch)
+static void assign_all(struct core_watch *watch)
 {
     struct core *core = watch->core;
     uint64_t due_us = UINT64_MAX;
     for (uint32_t i = 0; i < watch->part_count && watch->status == 0; i++) {
         struct part *part = &watch->parts[i];
-        if (part->node == NOBODY && part->retry_us <= core->now_us) {
-            deal_out(watch, i);
+        if (part->node == NO_NODE && part->retry_us <= core->now_us) {
+            assign_part(watch, i);
         }
-        if (part->node == NOBODY && part->retry_us < due_us) {
+        if (part->node == NO_NODE && part->retry_us < due_us) {
             due_us = part->retry_us;
         }
     }
@@ -628,7 +628,7 @@ static void drive(struct core_watch *watch)
         watch_build(watch);
     }
     if (watch->status == 0) {
-        deal_all(watch);
+        assign_all(watch);
     }
     for (size_t i = 0; i < watch->source_count && watch->status == 0; i++) {
         struct source *source = &watch->sources[i];
@@ -667,7 +667,7 @@ static void scan_has_more(void *arg, int status)
 }
 
 /* Whether core_watch_try has something to say. What the scan has it says itself. */
-static bool is_speaking(const struct core_watch *watch)
+static bool has_news(const struct core_watch *watch)
 {
     return watch->status != 0 ||
            (!watch->scan && (watch->is_ready ? is_holding(watch) : has_places(watch)));
@@ -683,7 +683,7 @@ void watch_drive(struct core *core)
     {
         struct core_watch *watch = container_of(at, struct core_watch, node);
         drive(watch);
-        core->watches_dirty = core->watches_dirty || (watch->done && is_speaking(watch));
+        core->watches_dirty = core->watches_dirty || (watch->done && has_news(watch));
     }
 }
 
@@ -694,7 +694,7 @@ int watch_callbacks(struct core *core)
     while (core->watches_dirty && at != &core->watches) {
         struct core_watch *watch = container_of(at, struct core_watch, node);
         at = at->next;
-        if (watch->done && watch->called_step != core->steps && is_speaking(watch)) {
+        if (watch->done && watch->called_step != core->steps && has_news(watch)) {
             void (*done)(void *, int) = watch->done;
             watch->done = NULL;
             watch->called_step = core->steps;

@@ -15,7 +15,7 @@
 
 enum {
     FILES = 3,
-    LOOK_US = 1000 * 1000, /* seldom enough for who connects again and again */
+    RELOAD_US = 1000 * 1000, /* seldom enough for who connects again and again */
 };
 static const char *const options[FILES] = { "tls-ca", "tls-cert", "tls-key" };
 
@@ -24,7 +24,7 @@ struct credentials {
     char *paths[FILES]; /* NULL: none */
     struct buf texts[FILES];
     struct tls *tls;
-    uint64_t looked_us;
+    uint64_t reloaded_us;
     char *first_address; /* that was dialled; NULL: none yet */
 };
 
@@ -70,9 +70,9 @@ static int read_file(const char *path, struct buf *out, struct err *err)
 /* Programs that go to the background change their folder. */
 static char *absolute(const char *path)
 {
-    char *folder = path[0] == '/' ? NULL : getcwd(NULL, 0);
-    char *out = folder ? mem_printf("%s/%s", folder, path) : mem_strdup(path);
-    free(folder);
+    char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
+    char *out = directory ? mem_printf("%s/%s", directory, path) : mem_strdup(path);
+    free(directory);
     return out;
 }
 
@@ -115,7 +115,7 @@ static int check_replacement(const struct credentials *credentials, const struct
 }
 
 /* Reads the files, and takes them where they are new and right. */
-static int look(struct credentials *credentials, struct err *err)
+static int reload(struct credentials *credentials, struct err *err)
 {
     struct buf texts[FILES] = { 0 };
     struct tls *tls = NULL;
@@ -157,7 +157,7 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
     }
     int status = !credentials->paths[1] != !credentials->paths[2]
                      ? err_set(err, ERR_USAGE, "tls-cert and tls-key must be given together")
-                     : look(credentials, err);
+                     : reload(credentials, err);
     if (status) {
         credentials_close(credentials);
         return status;
@@ -194,9 +194,9 @@ struct tls *credentials_tls(struct credentials *credentials, const char *host, u
     if (!credentials->first_address) {
         credentials->first_address = mem_printf("[%s]:0", host);
     }
-    if (now_us - credentials->looked_us >= LOOK_US) {
-        credentials->looked_us = now_us;
-        look(credentials, &ignored);
+    if (now_us - credentials->reloaded_us >= RELOAD_US) {
+        credentials->reloaded_us = now_us;
+        reload(credentials, &ignored);
     }
     return credentials->tls;
 }
