@@ -1,24 +1,78 @@
-/* cairn.h: the client library of Cairn, a replicated key-value store.
+/* cairn.h: the C client library of Cairn, a replicated key-value store. This header is its manual.
  *
- * One handle is one session with a cluster: it finds the nodes, keeps the topology, routes every key to its primary, repeats what
- * may be repeated, and never applies a write twice. Handles are independent; there is no global state, no thread, no signal. A
- * handle is used by one thread at a time.
+ * HANDLES AND THREADS
  *
- * One exception: an endpoint with a host name, not an address in numbers, is looked up by a thread of its own, which ends
- * with that. All signals are blocked in it and it shares no data with the handle. So a slow name server delays connections to that name
- * and nothing else. Hosts that bear no thread at all name addresses.
+ * A handle (struct cairn) is one session with a cluster. It discovers the nodes, sends each request
+ * to the primary of the key's partition, and retries after failures until the request's timeout.
+ * Its retries never apply a write twice.
  *
- * Two faces over one heart:
+ * Handles are independent of each other. The library has no global state and uses no signals. A
+ * handle, and every object opened from it, may be used by only one thread at a time.
  *
- *   blocking      cairn_call, cairn_call_many, cairn_scan_next: return when the answer is there. While they wait they call the
- *                 handle's wait hook (poll(2) by default), which a host may replace (PostgreSQL waits on its latch there).
- *   event-driven  cairn_submit, cairn_submit_many, cairn_scan_fetch: return at once; the callback comes from a later
- *                 cairn_step. The host waits for cairn_fd to become readable or for cairn_timeout_ms to pass, then calls
- *                 cairn_step.
+ * The library starts a thread for only one purpose: to resolve a host name. That thread blocks all
+ * signals, shares no data with the handle, and exits after the lookup. So a slow name server delays
+ * only connections to that name. A program that must have no threads should use numeric addresses.
  *
- * Every function returns 0 (or a count) or a negative error code; cairn_error_name and cairn_error_text explain codes. The codes
- * are those of tbl/errors.def, listed below as CAIRN_….
- */
+ * BLOCKING AND EVENT-DRIVEN CALLS
+ *
+ * Blocking calls (cairn_call, cairn_call_many, cairn_scan_next, ...) return when the result is
+ * known. They wait in poll(2), or in the wait hook of struct cairn_options. Callbacks of other
+ * requests on the same handle may run during a blocking call.
+ *
+ * Event-driven calls (cairn_submit, cairn_submit_many, cairn_scan_fetch, ...) return at once, and
+ * their callback runs in a later cairn_step. The program waits until cairn_fd is readable or
+ * cairn_timeout_ms has passed, and then calls cairn_step.
+ *
+ * ERRORS AND RETRIES
+ *
+ * Unless stated otherwise, a function that returns int returns 0 (or a count) on success and a
+ * negative CAIRN_... code on failure. cairn_error describes a code, and cairn_last_error gives the
+ * details of a handle's last failure. A call that sends a request can fail in these ways:
+ *
+ * - CAIRN_NOT_FOUND, CAIRN_EXISTS, CAIRN_CONDITION_FAILED and CAIRN_FENCED are answers about the
+ *   key. Nothing was written.
+ * - After CAIRN_UNAVAILABLE, CAIRN_TIMEOUT, CAIRN_CONNECT, CAIRN_BUSY, CAIRN_ABORTED and any other
+ *   code with cairn_error(code)->is_retryable, nothing was applied. A retry is safe.
+ * - After CAIRN_UNKNOWN_OUTCOME and CAIRN_CANCELLED, a write may or may not take effect. A retry is
+ *   a new write and could apply the change twice, so give it a condition such as CAIRN_IF_VERSION.
+ *   For a transaction, call cairn_txn_outcome.
+ * - Other codes, such as CAIRN_USAGE and CAIRN_DENIED, are not cured by a retry.
+ *
+ * Retrying a read is always safe.
+ *
+ * CONVENTIONS
+ *
+ * Keys and values are byte strings, passed as a pointer and a size. Zero a struct before you fill
+ * it in: 0 or NULL selects a field's default. "Borrowed" memory belongs to the library; do not free
+ * it, and copy it if you need it for longer than stated.
+ *
+ * EXAMPLE
+ *
+ *   struct cairn *cairn;
+ *   char error[256];
+ *   if (cairn_open(&(struct cairn_options){ .endpoints = "db1:7400" }, &cairn, error) != 0)
+ *       errx(1, "%s", error);
+ *
+ *   struct cairn_request put = { .verb = CAIRN_PUT, .key = "a", .key_size = 1,
+ *                                .value = "hello", .value_size = 5 };
+ *   struct cairn_result result;
+ *   if (cairn_call(cairn, &put, &result) != 0)
+ *       warnx("%s", cairn_last_error(cairn));
+ *   cairn_result_free(&result);
+ *   cairn_close(cairn);
+ *
+ * NAMES
+ *
+ * Some identifiers use their own words for standard concepts:
+ *
+ *   cairn_keep_*, cairn_kept   a client-side cache that is kept coherent by leases
+ *   cairn_look                 a path lookup: is this key a file, a directory, or absent?
+ *   cairn_content_*            a value opened for reading and writing by byte ranges
+ *   cairn_load_*               a streamed (bulk) transaction
+ *   CAIRN_NAME                 a hard link
+ *   cairn_content_key          the key of the inode that hard links share
+ *   CAIRN_END_KEPT             "leave the expiry unchanged"
+ *   folder                     a directory: "" or a key prefix that ends in '/' */
 #ifndef CAIRN_H
 #define CAIRN_H
 
@@ -36,7 +90,8 @@ struct cairn_snapshot;
 struct cairn_watch;
 struct cairn_lock;
 
-/* The codes that callers tell apart; others exist (cairn_error_name). */
+/* The error codes that programs usually distinguish. Others can occur; cairn_error describes every
+ * code, and docs/reference/errors.md lists them. */
 enum {
     CAIRN_FAILED = -1,
     CAIRN_NO_MEMORY = -3,
@@ -64,75 +119,116 @@ enum {
     CAIRN_LINKED = -55,
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
-    CAIRN_CLUSTER_MISMATCH = -84, /* another cluster has taken over the addresses: open a new handle */
+    CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */
     CAIRN_UNAUTHENTICATED = -90,
     CAIRN_DENIED = -91,
 };
 
 enum { CAIRN_KEY_BYTES_MAX = 511, CAIRN_VALUE_BYTES_MAX = 8 << 20 };
 
-/* What the error table says of a code; static. */
+/* The description of an error code. */
 struct cairn_error_info {
-    const char *name;     /* "ERR_NOT_FOUND" */
+    const char *name;     /* such as "ERR_NOT_FOUND" */
     const char *text;
     const char *sqlstate; /* five characters */
     int errno_value;
     int exit_code;
-    bool is_retryable;    /* nothing was applied; the same request may succeed later */
+    bool is_retryable;    /* nothing was applied, and the same request may succeed later */
 };
+
+/* Returns the description of a code. It is static and never NULL. */
 const struct cairn_error_info *cairn_error(int code);
 
 /* --- Handles */
 
 struct cairn_options {
-    const char *endpoints;       /* "H:P[,H:P…]"; NULL: 127.0.0.1:7400 */
-    const char *program;         /* name told to the servers; NULL: "client" */
-    uint32_t timeout_ms;         /* longest wait without progress of one request, 0: 5000 */
-    /* Waits until fd is readable or timeout_ms passed (-1: no limit). 0: look again; negative: give up waiting: the blocking call
-     * cancels its request and returns that code (use CAIRN_CANCELLED). NULL: poll(2). Must not longjmp. */
+    const char *endpoints;       /* "HOST:PORT[,HOST:PORT...]"; NULL: 127.0.0.1:7400 */
+    const char *program;         /* the name that the nodes see; NULL: "client" */
+    uint32_t timeout_ms;         /* how long a request may go without progress; 0: 5000 */
+    /* The wait hook of blocking calls; NULL uses poll(2). It must wait until `fd` is readable or
+     * timeout_ms has passed (-1: no limit), and return 0. To interrupt the blocking call, it
+     * returns a negative code, normally CAIRN_CANCELLED; the call then cancels its request and
+     * returns that code. A write may then still take effect. `ctx` is wait_ctx. The hook must not
+     * longjmp. */
     int (*wait)(void *ctx, int fd, int timeout_ms);
     void *wait_ctx;
-    /* Another open handle of the same thread, NULL: none. Both then share one descriptor: cairn_fd is the same, and each step or
-     * wait on one serves all that share. For hosts with many handles: an event costs fewer system calls. The new one speaks TLS as the
-     * other does now. */
+    /* Another open handle of the same thread, or NULL. The two handles then share one descriptor:
+     * cairn_fd is the same for both, and a step or wait on either serves both. This saves system
+     * calls in programs with many handles. The new handle inherits the other's current TLS
+     * settings. */
     struct cairn *beside;
 };
 
-/* Makes a handle; does not connect yet and so does not fail for an absent cluster. CAIRN_USAGE: malformed endpoints, with a text in
- * error_text (at least 256 bytes, NULL allowed). The options are copied. */
+/* Creates a handle and stores it in *out. Free it with cairn_close. The options are copied. The
+ * call does not connect, so it succeeds even if the cluster is down.
+ *
+ * Returns 0, CAIRN_USAGE for malformed endpoints, or another error if memory or descriptors run
+ * out. On failure it writes a message to error_text, which must be NULL or hold at least 256
+ * bytes. */
 int cairn_open(const struct cairn_options *options, struct cairn **out, char *error_text);
-/* Connections of this handle speak TLS 1.3 from now on: for between cairn_open and the first request. Files in PEM, copied names; they are read
- * again when they have changed, so that certificates can be renewed under a running program. */
+
+/* Paths of PEM files for cairn_use_tls. */
 struct cairn_tls {
-    const char *ca;   /* authorities: a node is believed when one of them signed its certificate, and it is for the name or number by which the
-                         node is called */
-    const char *cert; /* this side's certificate; NULL with key: it has none, which nodes refuse */
+    /* The CA certificates; required. A node is trusted if one of them signed its certificate, and
+     * the certificate is valid for the host name or address that was dialled. */
+    const char *ca;
+    /* the client's certificate and private key; nodes refuse a client with none */
+    const char *cert;
     const char *key;
 };
-/* CAIRN_USAGE, CAIRN_FAILED: a file can't be read or is something else, with a text in error_text (at least 256 bytes, NULL allowed). */
+
+/* Makes the handle use TLS 1.3. Call it between cairn_open and the first request. The paths are
+ * copied. Changed files are reloaded for new connections, so certificates can be renewed while the
+ * program runs.
+ *
+ * Returns 0, or CAIRN_USAGE or CAIRN_FAILED if a file is unreadable or invalid. error_text is as
+ * for cairn_open. */
 int cairn_use_tls(struct cairn *cairn, const struct cairn_tls *tls, char *error_text);
-/* Who asks, where the cluster has users: for between cairn_open and the first request. Without it, whoever the certificate names. Copied. */
+
+/* Credentials for cairn_identify, for a cluster that has users. */
 struct cairn_identity {
-    const char *token;      /* NULL: none. Over TLS it goes anywhere, else to loopback addresses alone */
-    const char *token_file; /* instead of it: a file that begins with the token and that others can't read; NULL: none */
-    const char *user;       /* a name: a token or certificate of somebody else is refused, unless he is an administrator: then he has that user's
-                               rights. NULL: whoever it is */
+    /* An authentication token, or NULL. Without TLS it is sent only to loopback addresses. */
+    const char *token;
+    /* Instead of `token`: a file that begins with the token and that other users cannot read. */
+    const char *token_file;
+    /* The user to act as, or NULL for the owner of the token or certificate. Credentials of a
+     * different user are refused, unless that user is an administrator, who then gets the grants of
+     * `user`. */
+    const char *user;
 };
-/* CAIRN_USAGE, CAIRN_FAILED: with a text in error_text (at least 256 bytes, NULL allowed). */
+
+/* Sets the handle's credentials. Call it between cairn_open and the first request. Without it, the
+ * user is the one that the client certificate names. The strings are copied. The cluster is not
+ * contacted; cairn_check tests the credentials.
+ *
+ * Returns 0, or CAIRN_USAGE or CAIRN_FAILED for a malformed token or an unusable token file.
+ * error_text is as for cairn_open. */
 int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, char *error_text);
-/* Whether the cluster takes requests of this handle at all: status 0, CAIRN_UNAUTHENTICATED or why it couldn't be asked. Event-driven. */
+
+/* Event-driven. Tests whether the cluster accepts this handle's credentials. `done` gets 0,
+ * CAIRN_UNAUTHENTICATED, or the error that prevented the test. If the call itself fails, there is
+ * no callback. */
 int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *arg);
-/* For programs that take bytes first and send them later, and want to refuse them in time: whether the user may write this key. From the first call
- * on the handle keeps up with his rights, once a second; as long as they aren't known, or there are no users, the answer is yes. */
+
+/* Returns whether the user may write the key, according to cached grants. It does not block. It
+ * lets a program that buffers writes refuse them early; the nodes still check every request. From
+ * the first call on, the handle refreshes the grants once a second. Returns true while they are
+ * unknown, and if the cluster has no users. */
 bool cairn_may_write(struct cairn *cairn, const void *key, size_t key_size);
-/* Closes connections and frees. Requests in flight end with CAIRN_CANCELLED, their callbacks are called. */
+
+/* Closes the connections and frees the handle. The callbacks of requests in flight are called with
+ * CAIRN_CANCELLED. Close all scans, watches, snapshots, contents, locks and the cache first. Do not
+ * call it from a callback. */
 void cairn_close(struct cairn *cairn);
-/* Text of the last failure on this handle, with details; "" if none. Valid until the next call on the handle. */
+
+/* Returns a detailed message for the handle's last failure, or "" if there was none. It is borrowed
+ * until the next call on the handle. */
 const char *cairn_last_error(const struct cairn *cairn);
 
 /* --- Records */
 
-/* Attributes; only those named in mask. The same bits as in the protocol. */
+/* Bits of cairn_attributes.mask, which says which fields are set. The protocol uses the same
+ * bits. */
 enum {
     CAIRN_ATTR_MODE = 1,
     CAIRN_ATTR_UID = 2,
@@ -140,52 +236,80 @@ enum {
     CAIRN_ATTR_MTIME = 8,
     CAIRN_ATTR_FLAGS = 16,
     CAIRN_ATTR_EXPIRES = 32,
-    /* In writes: expires_at_us is no date but a time to live, in µs from the write on. Nodes measure it by clocks that nobody sets. */
+    /* In writes: expires_at_us is a TTL in microseconds from the write, not an absolute time. Nodes
+     * measure a TTL with monotonic clocks. */
     CAIRN_ATTR_TTL = 64,
 };
+
+/* Bits of cairn_attributes.flags. CAIRN_FLAG_DIRECTORY marks the key that stands for a
+ * directory. */
 enum { CAIRN_FLAG_DIRECTORY = 1 };
+
+/* Values of cairn_attributes.form. */
 enum { CAIRN_LARGE = 0x4c524731, CAIRN_NAME = 0x4e414d45 };
 
+/* The file metadata and expiry of a key. Only the fields named in `mask` are valid. */
 struct cairn_attributes {
     uint32_t mask;
-    uint32_t mode, uid, gid, flags; /* mode: permissions, and what is no regular file bears its type as stat(2) has it (S_IFLNK, S_IFIFO, S_IFSOCK,
-                                       S_IFCHR, S_IFBLK). The value of a symbolic link is its target, a device's "MAJOR:MINOR" */
-    uint32_t form;          /* CAIRN_LARGE: see "Large values"; CAIRN_NAME: see "Files with several names"; else 0. Not an attribute that can be set */
-    uint64_t mtime_us;      /* since 1970 */
-    uint64_t expires_at_us; /* the key is removed then; a put that doesn't name it makes a key that stays, a SETATTR to 0, too */
+    /* `mode` holds the permission bits and, unless the key is a regular file, its type as in
+     * stat(2): S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK. The value of a symbolic link is its
+     * target, and that of a device is "MAJOR:MINOR". `flags` holds CAIRN_FLAG_ bits. */
+    uint32_t mode, uid, gid, flags;
+    /* How the value is stored: CAIRN_LARGE (see "Large values"), CAIRN_NAME (see "Hard links"), or
+     * 0. It is not an attribute that a write can set. */
+    uint32_t form;
+    uint64_t mtime_us;      /* modification time, in microseconds since 1970 */
+    /* When the key expires and is deleted, in microseconds since 1970. A PUT that does not set it
+     * removes the expiry, and so does a SETATTR to 0. */
+    uint64_t expires_at_us;
 };
 
+/* Everything that is stored about a key except its value. */
 struct cairn_meta {
-    uint64_t version;       /* number of the key's last change; grows, never repeats; comparable within one key */
-    uint64_t time_us;       /* when that was, wall clock of the primary */
-    uint64_t size;          /* bytes of the value */
+    /* Identifies the key's last change. A key's versions increase and never repeat. Versions of
+     * different keys are not comparable. */
+    uint64_t version;
+    uint64_t time_us;       /* time of that change, by the primary's wall clock */
+    uint64_t size;          /* size of the value in bytes */
     struct cairn_attributes attributes;
 };
 
-/* As expires_at_us, with CAIRN_ATTR_EXPIRES, of a PUT: the key's end stays as it is. */
+/* As expires_at_us of a PUT, with CAIRN_ATTR_EXPIRES: leave the key's expiry unchanged. */
 #define CAIRN_END_KEPT UINT64_MAX
 
-/* What the key is where keys are files: "file", "directory" (its marker), "symlink", "fifo", "socket", "character device" or "block device". Static. */
+/* Returns the key's file type as a static string: "file", "directory" (for a directory's marker
+ * key), "symlink", "fifo", "socket", "character device" or "block device". */
 const char *cairn_type(const struct cairn_meta *meta);
 
-/* --- Requests: one key each */
+/* --- Single-key requests */
 
+/* GET_META reads a key's metadata without its value. SETATTR changes only its attributes. */
 enum cairn_verb { CAIRN_GET, CAIRN_GET_META, CAIRN_PUT, CAIRN_DELETE, CAIRN_SETATTR };
-/* CAIRN_IF_VALUE: in transactions only. */
+
+/* The condition of a write. If it does not hold, nothing is written and the status is CAIRN_EXISTS,
+ * CAIRN_NOT_FOUND or CAIRN_CONDITION_FAILED. CAIRN_IF_VALUE is allowed only in transactions. */
 enum cairn_condition { CAIRN_ALWAYS, CAIRN_IF_ABSENT, CAIRN_IF_VERSION, CAIRN_IF_PRESENT, CAIRN_IF_VALUE };
-/* What a read may miss (docs/concepts/consistency.md):
- *   LINEARIZABLE  nothing that was answered before it began; rests on no clock. Costs the primary a round to a majority
- *   LEASE         the same, as long as the nodes' monotonic clocks run within 20 % of each other's rate and none of them stands
- *                 still; the primary answers alone while its lease lasts, else as LINEARIZABLE
- *   STALE         any replica answers alone, with what was committed; the result tells how much may be missing. Two reads may be
- *                 answered by different replicas, and the later one may see less
- *   SNAPSHOT      what all keys were at one moment: see cairn_snapshot_open */
+
+/* The consistency of a read (docs/concepts/consistency.md):
+ *
+ * - CAIRN_LINEARIZABLE, the default, sees every write that was acknowledged before the read began.
+ *   It does not depend on clocks. It costs the primary one round trip to a majority.
+ * - CAIRN_LEASE gives the same guarantee if the nodes' monotonic clocks run within 20 % of each
+ *   other's rate and none of them stops. The primary answers alone while it has a read lease, and
+ *   otherwise as for CAIRN_LINEARIZABLE.
+ * - CAIRN_STALE lets any replica answer alone, with committed data. The result says how stale it
+ *   may be. Of two reads, the later one may see older data.
+ * - CAIRN_SNAPSHOT reads from a snapshot of all keys; see cairn_snapshot_open. */
 enum cairn_consistency { CAIRN_LINEARIZABLE, CAIRN_LEASE, CAIRN_STALE, CAIRN_SNAPSHOT };
-/* When a write is answered: a majority has it durably; or every replica that can be reached has. */
+
+/* When a write is acknowledged: once a majority of the replicas has it on disk (the default), or
+ * once every reachable replica has. */
 enum cairn_ack { CAIRN_ACK_MAJORITY, CAIRN_ACK_ALL };
 #define CAIRN_STALENESS_UNKNOWN UINT64_MAX
 
-/* One operation. A zeroed struct with verb and key is a plain one. Keys and values are bytes and are copied by the call. */
+/* One operation. Only `verb` and the key are required. The call copies the key and the value. A key
+ * has 1 to CAIRN_KEY_BYTES_MAX bytes and a value at most CAIRN_VALUE_BYTES_MAX; for more, see
+ * "Large values". The comments name the verbs that use each field. */
 struct cairn_request {
     enum cairn_verb verb;
     const void *key;
@@ -194,63 +318,100 @@ struct cairn_request {
     size_t value_size;
     enum cairn_condition condition;     /* PUT, DELETE, SETATTR */
     uint64_t version;                   /* with CAIRN_IF_VERSION */
-    struct cairn_attributes attributes; /* PUT, SETATTR: those in mask are set, others stay as they are. GET: see cairn_content_open */
+    /* PUT, SETATTR: the attributes in `mask` are set, and the others are unchanged (but see
+     * expires_at_us). GET: only `form` is used; see cairn_content_open. */
+    struct cairn_attributes attributes;
     enum cairn_consistency consistency; /* GET, GET_META */
-    uint32_t timeout_ms;                /* 0: the handle's */
+    uint32_t timeout_ms;                /* 0: the handle's timeout */
     union {
-        uint64_t max_staleness_ms;      /* with CAIRN_STALE: a replica that may miss more than what was acknowledged so lately
-                                           asks the primary instead; 0: any */
+        /* With CAIRN_STALE: a replica that may be staler than this asks the primary instead. 0
+         * means no limit. */
+        uint64_t max_staleness_ms;
         const struct cairn_snapshot *snapshot; /* with CAIRN_SNAPSHOT */
-        const struct cairn_result *replaced; /* PUT, in transactions, with CAIRN_IF_VALUE: what stands there, as a CAIRN_GET found it */
-        uint64_t fence;                 /* PUT, DELETE, SETATTR: of the lock under which it is written (cairn_lock_fence): CAIRN_FENCED if the key
-                                           has seen a greater one, also when it was deleted since; then nothing of a transaction is written.
-                                           0: none */
+        /* PUT with CAIRN_IF_VALUE, in transactions: the expected record, as CAIRN_GET returned
+         * it. */
+        const struct cairn_result *replaced;
+        /* PUT, DELETE, SETATTR: the fencing token of the lock that protects this write
+         * (cairn_lock_fence), or 0. The write fails with CAIRN_FENCED if the key has seen a greater
+         * token, even if it was deleted since. A transaction then writes nothing. */
+        uint64_t fence;
     };
-    /* PUT, DELETE, SETATTR. With CAIRN_ACK_ALL, CAIRN_UNKNOWN_OUTCOME may also mean: applied by a majority, and in the time
-     * given not every replica within reach confirmed. */
+    /* PUT, DELETE, SETATTR. With CAIRN_ACK_ALL, CAIRN_UNKNOWN_OUTCOME can also mean that a majority
+     * applied the write but some reachable replica did not confirm it in time. */
     enum cairn_ack ack;
 };
 
+/* The result of one operation. */
 struct cairn_result {
-    int status;             /* 0, CAIRN_NOT_FOUND, CAIRN_EXISTS, … */
-    const void *value;      /* GET; never NULL when status is 0; ownership: see the call */
+    int status;             /* 0 or an error code */
+    const void *value;      /* GET: never NULL if status is 0; each call says who owns it */
     size_t value_size;
-    struct cairn_meta meta; /* GET, GET_META: all of it. PUT, SETATTR: version and time. On CAIRN_EXISTS and
-                               CAIRN_CONDITION_FAILED: version is the present one, 0 = absent, or not for who asks to read */
-    bool existed;           /* DELETE: there was something; a DELETE of nothing is status 0, existed false */
-    uint64_t staleness_ms;  /* CAIRN_STALE, also with CAIRN_NOT_FOUND: nothing that was acknowledged longer than this before the
-                               call is missing; 0: nothing at all; CAIRN_STALENESS_UNKNOWN */
+    /* GET and GET_META fill in all of it; PUT and SETATTR only the version and time. With
+     * CAIRN_EXISTS and CAIRN_CONDITION_FAILED, `version` is the key's current version, or 0 if the
+     * key is absent or the user may not read it. */
+    struct cairn_meta meta;
+    bool existed;           /* DELETE: whether the key existed; deleting an absent key succeeds */
+    /* With CAIRN_STALE, also if the status is CAIRN_NOT_FOUND: the result reflects every write that
+     * was acknowledged more than this long before the call. It is 0 if the result is current, and
+     * CAIRN_STALENESS_UNKNOWN if there is no bound. */
+    uint64_t staleness_ms;
 };
 
-/* Blocking. Returns result->status. result->value belongs to the result: call cairn_result_free. On failure see cairn_last_error. */
+/* Blocking. Performs one request, fills in *result, and returns result->status. The result owns its
+ * value; free it with cairn_result_free.
+ *
+ * An invalid request fails with CAIRN_KEY_EMPTY, CAIRN_KEY_TOO_LONG, CAIRN_VALUE_TOO_LARGE or
+ * CAIRN_USAGE. For other errors, and for when a retry is safe, see ERRORS AND RETRIES above. */
 int cairn_call(struct cairn *cairn, const struct cairn_request *request, struct cairn_result *result);
-/* Blocking; many operations, pipelined and batched by primary; not atomic; results[i] answers requests[i]. Returns 0 when every
- * operation was answered (statuses 0, CAIRN_NOT_FOUND and failed conditions included), else the first other status. Free every result. */
+
+/* Blocking. Performs `count` requests, pipelined and batched by primary. They are not atomic: each
+ * succeeds or fails on its own. results[i] receives the result of requests[i]; free every one with
+ * cairn_result_free.
+ *
+ * Returns 0 if every request was answered, which includes CAIRN_NOT_FOUND and failed conditions.
+ * Otherwise returns the first other status. Decide on retries by each result's own status. */
 int cairn_call_many(struct cairn *cairn, const struct cairn_request *requests, size_t count, struct cairn_result *results);
-/* Frees a result's value and zeroes it; harmless on a zeroed one. */
+
+/* Frees the result's value and zeroes the result. It is harmless on a zeroed result. */
 void cairn_result_free(struct cairn_result *result);
-/* Takes the value out of a result: the caller frees it with free(3). */
+
+/* Removes the value from the result and returns it. The caller frees it with free(3). */
 void *cairn_result_take_value(struct cairn_result *result);
 
-/* --- Snapshots: one moment of all keys, to read from
+/* --- Read snapshots
  *
- * Gets and scans with CAIRN_SNAPSHOT see all that was answered before the call of cairn_snapshot_open, no transaction in part, and no write without
- * those before it; always the same, however long the reading takes. Versions are those that the keys had, good for conditions.
+ * A snapshot is a consistent view of all keys at one point in time. Gets and scans with
+ * CAIRN_SNAPSHOT see every write that was acknowledged before cairn_snapshot_open was called. They
+ * never see part of a transaction, or a write without the writes before it. The view does not
+ * change while it is read. The versions in it can be used in conditions.
  *
- * A snapshot lasts ten minutes at most, and is lost sooner if a node that holds a part of it ends, or has no more room for what changed since: then reads
- * fail with CAIRN_SNAPSHOT_LOST. It outlives changes of primary. All nodes must know snapshots, else CAIRN_UNSUPPORTED. */
+ * A snapshot lasts at most ten minutes, and survives a change of primary. It is lost earlier if a
+ * node that holds part of it stops, or runs out of room for the changes made since. Reads then fail
+ * with CAIRN_SNAPSHOT_LOST; open a new snapshot and start again. */
 
-/* Blocking. CAIRN_BUSY: none could be taken in time. timeout_ms 0: the handle's. Requests and scans on other handles to the same cluster may use it,
- * too. */
+/* Blocking. Takes a snapshot and stores it in *out. Other handles to the same cluster may also read
+ * from it. timeout_ms 0 uses the handle's timeout.
+ *
+ * Returns CAIRN_BUSY if no snapshot could be taken in time, and CAIRN_UNSUPPORTED if a node is too
+ * old for snapshots. A retry is safe. */
 int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_snapshot **out);
-/* Gives it back, without waiting for an answer. Must come before cairn_close, and when no request or scan uses it any more. NULL allowed. */
+
+/* Releases and frees the snapshot without waiting for the cluster. Call it when no request or scan
+ * uses the snapshot any more, and before cairn_close. Accepts NULL. */
 void cairn_snapshot_close(struct cairn_snapshot *snapshot);
 
-/* --- Transactions: conditions and writes on many keys in any partitions, all or nothing
+/* --- Transactions
  *
- * Strictly serializable: each takes effect at one moment between its call and its answer, for whoever reads in whatever way. Two forms: one call
- * that says everything (cairn_transact), and an object that remembers what was read (cairn_txn_begin). All nodes must know transactions, else
- * CAIRN_UNSUPPORTED. Beyond 256 MiB of values: CAIRN_LIMIT. */
+ * A transaction checks conditions and writes keys in any partitions, atomically. Transactions are
+ * strictly serializable: each takes effect at one instant between its call and its return, for
+ * every kind of reader. There are three interfaces:
+ *
+ *   cairn_transact    one call with all conditions and writes
+ *   cairn_txn_begin   an optimistic transaction that tracks what it reads
+ *   cairn_load_open   a streamed transaction, for more data than should be held in memory
+ *
+ * A transaction fails with CAIRN_LIMIT if it exceeds 320 MiB, which leaves room for 256 MiB of
+ * values. It fails with CAIRN_UNSUPPORTED if a node is too old for transactions. */
 
 enum { CAIRN_TXN_ID_BYTES = 96 };
 
@@ -258,216 +419,355 @@ enum { CAIRN_TXN_ID_BYTES = 96 };
 struct cairn_check {
     const void *key;
     size_t key_size;
-    enum cairn_condition condition; /* all but CAIRN_ALWAYS */
+    enum cairn_condition condition; /* any except CAIRN_ALWAYS */
     uint64_t version;               /* with CAIRN_IF_VERSION */
-    const void *value;              /* with CAIRN_IF_VALUE: the key must exist and hold these bytes */
+    const void *value; /* with CAIRN_IF_VALUE: the key must exist and hold these bytes */
     size_t value_size;
 };
 
+/* If all conditions hold, the writes are applied. Otherwise the reads are performed. */
 struct cairn_transaction {
-    const struct cairn_check *checks; /* if all of these hold, */
+    const struct cairn_check *checks; /* the conditions, which must all hold */
     size_t check_count;
-    /* Then do these: PUT, DELETE, SETATTR, each key once. Their own conditions are checked, too. A large value moves to another key without being
-     * fetched: a PUT with what names it (see cairn_content_open) and attributes.form, and right behind it a DELETE of the old key with the same two, or
-     * another PUT there with CAIRN_IF_VALUE. The last PUT may take what the first one has replaced: so two keys change places. */
+    /* The writes: PUT, DELETE or SETATTR, at most one per key. Their own conditions must hold too.
+     *
+     * A large value can be moved to another key without copying its chunks. Add a PUT of the new
+     * key whose value is the reference (see cairn_content_open), with attributes.form =
+     * CAIRN_LARGE. Follow it directly with either a DELETE of the old key that has the same value
+     * and form, or a PUT to the old key with CAIRN_IF_VALUE. That second PUT may store the value
+     * that the first one replaced, which swaps the two keys. */
     const struct cairn_request *writes;
     size_t write_count;
-    const struct cairn_request *reads; /* else read these: GET, GET_META; all from one moment at which a condition fails */
+    /* GET or GET_META requests that are performed only if a condition fails. They all see one point
+     * in time at which a condition does not hold. */
+    const struct cairn_request *reads;
     size_t read_count;
-    uint32_t timeout_ms; /* 0: the handle's */
+    uint32_t timeout_ms; /* 0: the handle's timeout */
 };
 
 struct cairn_outcome {
-    /* 0: written. CAIRN_EXISTS, CAIRN_NOT_FOUND, CAIRN_CONDITION_FAILED: a condition failed. CAIRN_FENCED: a write came too late. CAIRN_ABORTED: others were faster, again and again.
-     * CAIRN_UNKNOWN_OUTCOME, and what the wait hook gave up with: ask cairn_txn_outcome. All others: nothing was written. */
+    /* One of:
+     * - 0: the transaction committed.
+     * - CAIRN_EXISTS, CAIRN_NOT_FOUND, CAIRN_CONDITION_FAILED: a condition failed.
+     * - CAIRN_FENCED: the fencing token of a write was outdated.
+     * - CAIRN_ABORTED: it kept conflicting with other transactions. A retry is safe.
+     * - CAIRN_UNKNOWN_OUTCOME, or the code with which the wait hook gave up: it may have committed.
+     *   Call cairn_txn_outcome before you retry.
+     * - Any other error: nothing was written. */
     int status;
-    size_t failed;    /* with a failed condition or fence: which, counted over checks, then writes */
-    uint64_t version; /* the new one of all keys written, where they lie in one partition; else 0 */
-    struct cairn_result *reads; /* with a failed condition: as many as were asked for; else NULL */
-    char id[CAIRN_TXN_ID_BYTES]; /* names the transaction, for ten minutes; "" if it was never sent */
+    size_t failed;    /* index of the failed condition or fence, counting checks and then writes */
+    uint64_t version; /* the new version of the written keys if all are in one partition; else 0 */
+    struct cairn_result *reads; /* if a condition failed, one result for each read; else NULL */
+    char id[CAIRN_TXN_ID_BYTES]; /* for cairn_txn_outcome, for ten minutes; "" if never sent */
 };
 
-/* Blocking. Returns outcome->status; call cairn_outcome_free. */
+/* Blocking. Runs the transaction, fills in *outcome, and returns outcome->status. Conflicts are
+ * retried until the timeout. Free the outcome with cairn_outcome_free. */
 int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transaction, struct cairn_outcome *outcome);
+
+/* Frees the outcome's reads. */
 void cairn_outcome_free(struct cairn_outcome *outcome);
-/* What became of a transaction whose answer was lost: 0: it was committed; CAIRN_ABORTED or a failed condition: it was not, and won't be;
- * CAIRN_UNKNOWN_OUTCOME: nobody knows any more. From any handle, but reliably only until the one that made it ends another one without an
- * answer. Blocking. */
+
+/* Blocking. Finds out what happened to a transaction with an unknown outcome. `id` is from struct
+ * cairn_outcome. Returns 0 if it committed, CAIRN_ABORTED or a failed condition if it did not and
+ * never will, and CAIRN_UNKNOWN_OUTCOME if the cluster no longer knows. The call is safe to repeat.
+ *
+ * Any handle may ask. The answer is reliable only until the handle that ran the transaction ends
+ * another one with an unknown outcome. */
 int cairn_txn_outcome(struct cairn *cairn, const char *id);
 
-/* The object. Reads go to the cluster at once and are remembered with their versions; writes wait for the commit, which fails with CAIRN_ABORTED if
- * anything that was read has changed since: then begin anew. One thread, as the handle; blocking. */
+/* An optimistic transaction. Reads go to the cluster at once, and their versions are recorded.
+ * Writes are buffered until the commit, which fails with CAIRN_ABORTED if a key that was read has
+ * changed. In that case, run the whole transaction again. */
 struct cairn_txn;
+
+/* Starts a transaction without contacting the cluster. End it with cairn_txn_commit or
+ * cairn_txn_abandon. Returns 0 or CAIRN_NO_MEMORY. */
 int cairn_txn_begin(struct cairn *cairn, struct cairn_txn **out);
-/* As cairn_call with CAIRN_GET; sees what this transaction wrote. A key that is read again gives what it gave before. Call cairn_result_free. */
+
+/* Blocking. Reads a key like cairn_call with CAIRN_GET, but sees the transaction's own writes. A
+ * repeated read returns the same result. Free the result with cairn_result_free. */
 int cairn_txn_get(struct cairn_txn *txn, const void *key, size_t key_size, struct cairn_result *result);
-/* PUT or DELETE; a condition is judged at the commit. A later write of the same key replaces the earlier one, but for its condition. */
+
+/* Buffers a copy of a PUT or DELETE; other verbs return CAIRN_USAGE. Its condition is checked at
+ * the commit. A later write of the same key replaces the earlier one, but keeps the earlier one's
+ * condition. */
 int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request);
-/* Ends it, and frees it. outcome may be NULL. */
+
+/* Blocking. Commits like cairn_transact, and frees the transaction whatever the result. `outcome`
+ * may be NULL. */
 int cairn_txn_commit(struct cairn_txn *txn, struct cairn_outcome *outcome);
+
+/* Frees the transaction without writing anything. */
 void cairn_txn_abandon(struct cairn_txn *txn);
 
-/* A transaction that is sent while it is written, for more than the caller wants to hold: some 25 MiB of it are in memory, whatever comes. Nobody sees
- * any of it before the commit. Blocking; other calls on the handle may come between. */
+/* A load is a transaction that is sent to the nodes while it is being built. It holds about 25 MiB
+ * in memory, whatever its size. Nothing is visible before the commit. Other calls on the handle may
+ * be made between the calls on a load. */
 struct cairn_load;
+
+/* Starts a load and stores it in *out. End it with cairn_load_commit or cairn_load_abandon. */
 int cairn_load_open(struct cairn *cairn, struct cairn_load **out);
-/* Copy what they are given. Every key is written once: the caller sees to it. Beyond 256 MiB of values: CAIRN_LIMIT. After an error the load can only be
- * abandoned. */
+
+/* Add a copy of a write or a condition. They block while too much data is in flight. The caller
+ * must ensure that no key is written twice. They return CAIRN_LIMIT if the transaction becomes too
+ * large. After any error, the load can only be abandoned. */
 int cairn_load_write(struct cairn_load *load, const struct cairn_request *write);
 int cairn_load_check(struct cairn_load *load, const struct cairn_check *check);
-/* As cairn_transact; outcome->failed counts checks and writes as they came. CAIRN_ABORTED also if parts of it were not touched for 45 seconds: then it
- * has to be made anew. Ends the load, and frees it. timeout_ms: 0: the handle's. */
+
+/* Blocking. Commits like cairn_transact, and frees the load whatever the result. outcome->failed
+ * counts checks and writes in the order in which they were added. timeout_ms 0 uses the handle's
+ * timeout. The status is also CAIRN_ABORTED if the items of some partition were idle for 45
+ * seconds; the load must then be built again. */
 int cairn_load_commit(struct cairn_load *load, uint32_t timeout_ms, struct cairn_outcome *outcome);
+
+/* Frees the load without writing anything. */
 void cairn_load_abandon(struct cairn_load *load);
 
-/* --- Large values: of any size up to what the nodes are set to (--value-bytes, 1 GiB)
+/* --- Large values
  *
- * cairn_call gets them as it gets others, whole, in memory. A *content* reads and writes them by ranges instead, and holds some 20 MiB at most: so files
- * of any size can be streamed, and a change costs what it changes. What is small is stored as ever; the caller needs no second way.
+ * A value can be as large as the nodes' --value-bytes allows (1 GiB by default). A large value is
+ * stored as chunks, and its record holds a *reference* that lists them.
  *
- * All nodes must know large values: else, and beyond the nodes' limit, CAIRN_VALUE_TOO_LARGE. */
+ * cairn_call reads a large value like any other, whole and in memory. A *content* (struct
+ * cairn_content) instead reads and writes a value by byte ranges, like an open file, and holds at
+ * most about 20 MiB. A change sends only the chunks that it touches. A content also works for small
+ * values, which it stores in the ordinary way.
+ *
+ * Writes fail with CAIRN_VALUE_TOO_LARGE above the nodes' limit, or if a node is too old for large
+ * values. */
 
-/* The nodes' limit, the highest where they differ: to refuse early what they would. 0: none has told it yet. Does not wait. */
+/* Returns the nodes' limit on the size of a value (the highest, if they differ), or 0 if no node
+ * has reported it yet. It does not block. Use it to refuse an oversized value early. */
 uint64_t cairn_value_bytes_max(const struct cairn *cairn);
 
 struct cairn_content;
 
-/* To write `key`, or (key_size 0) only to read. from: what a CAIRN_GET found whose request said attributes.form = CAIRN_LARGE, so that it got what names
- * the bytes, not the bytes; it may be freed after the call. NULL: begins with nothing. Does not wait. */
+/* Opens a content and stores it in *out. Free it with cairn_content_close. It does not block.
+ *
+ * `key` is where cairn_content_store will write; with key_size 0 the content is read-only. `from`
+ * is the initial value, or NULL for an empty one. Get it with a CAIRN_GET whose request has
+ * attributes.form = CAIRN_LARGE, which returns the reference of a large value instead of its bytes.
+ * `key` and `from` are copied. */
 int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size, const struct cairn_result *from, struct cairn_content **out);
+
+/* Returns the current size in bytes, including changes that are not stored yet. */
 uint64_t cairn_content_size(const struct cairn_content *content);
-/* Blocking. Returns the bytes read, fewer than `size` only at the end; or an error. CAIRN_SNAPSHOT_LOST: the value was replaced or deleted so long ago (the
- * nodes' --keep-replaced, eleven minutes) that its bytes are gone. */
+
+/* Blocking. Reads up to `size` bytes at `offset` into `out`. Returns the number of bytes read,
+ * which is less than `size` only at the end of the value, or an error. CAIRN_SNAPSHOT_LOST means
+ * that the value was replaced or deleted and its chunks have been freed, which happens after the
+ * nodes' --keep-replaced (eleven minutes by default). */
 int64_t cairn_content_read(struct cairn_content *content, uint64_t offset, void *out, size_t size);
-/* Blocking: 0 or an error. Nobody sees any of it before cairn_content_store. */
+
+/* Blocking. Writes `size` bytes at `offset`; a gap after the previous end reads as zeroes. Returns
+ * 0 or an error. The change is not visible to others before cairn_content_store. */
 int cairn_content_write(struct cairn_content *content, uint64_t offset, const void *data, size_t size);
-/* Cuts it off, or adds zeroes, which take no room. */
+
+/* Blocking. Truncates the content, or extends it with zeroes that use no space. */
 int cairn_content_resize(struct cairn_content *content, uint64_t size);
-/* Makes it the key's value in one step: as cairn_call with that CAIRN_PUT, whose value is this. CAIRN_ABORTED: somebody else has changed the value `from`
- * meanwhile (use CAIRN_IF_VERSION to be told by CAIRN_CONDITION_FAILED), or nothing was written for an hour. The content may be changed and stored again. */
+
+/* Blocking. Atomically makes the content the key's value, like cairn_call with the CAIRN_PUT
+ * request `put`. The request supplies the condition and attributes; its value is ignored. Returns
+ * result->status. The content may then be changed and stored again.
+ *
+ * Returns CAIRN_ABORTED if another client has changed the value `from` meanwhile (with
+ * CAIRN_IF_VERSION, that gives CAIRN_CONDITION_FAILED), or if nothing was written for an hour.
+ * Start again with a new content in that case. After CAIRN_UNKNOWN_OUTCOME, cairn_content_compare
+ * shows whether the value was stored. */
 int cairn_content_store(struct cairn_content *content, const struct cairn_request *put, struct cairn_result *result);
-/* What a later CAIRN_GET with that form found, beside this content. */
+
+/* The results of cairn_content_compare. The *base* is the value that the content was opened from or
+ * last stored. */
 enum {
-    CAIRN_CONTENT_OTHER = 0, /* something else */
-    CAIRN_CONTENT_GROWN = 1, /* what this was when it was opened or stored last, and more; of the last MiB that isn't certain */
-    CAIRN_CONTENT_SAME = 2,  /* just that */
-    CAIRN_CONTENT_SENT = 3,  /* what was to be stored last, whatever was heard of it */
+    CAIRN_CONTENT_OTHER = 0, /* a different value */
+    CAIRN_CONTENT_GROWN = 1, /* the base with bytes appended; its last MiB is not compared */
+    CAIRN_CONTENT_SAME = 2,  /* the base, unchanged */
+    CAIRN_CONTENT_SENT = 3,  /* what the last store sent, even if that reported an error */
 };
+
+/* Compares the content with `found`, the result of a later CAIRN_GET with attributes.form =
+ * CAIRN_LARGE. Returns one of the constants above. It does not block. */
 int cairn_content_compare(const struct cairn_content *content, const struct cairn_result *found);
-/* The key got another name, and the content is to be stored there. CAIRN_BUSY: something was sent for the old one already. */
+
+/* Changes the key under which the content will be stored, as after a rename of the file. Returns
+ * CAIRN_BUSY if data was already sent for the old key. */
 int cairn_content_rename(struct cairn_content *content, const void *key, size_t key_size);
-/* At any time before cairn_close. What was not stored is dropped; the cluster hears of that with the next cairn_step, else an hour later. NULL allowed. */
+
+/* Frees the content and discards changes that were not stored. Call it at any time before
+ * cairn_close. The cluster frees the unused chunks after the next cairn_step, or else an hour
+ * later. Accepts NULL. */
 void cairn_content_close(struct cairn_content *content);
 
-/* The same, event-driven. These take or give what they can at once, and return how much; CAIRN_BUSY: nothing now, then cairn_content_fetch calls back
- * once when it is worth to be tried again. One at a time. */
+/* Non-blocking forms of read, write and resize. try_read and try_write transfer what they can at
+ * once and return the number of bytes, which may be less than `size`. All three return CAIRN_BUSY
+ * if they can make no progress; call cairn_content_fetch then. */
 int64_t cairn_content_try_read(struct cairn_content *content, uint64_t offset, void *out, size_t size);
 int64_t cairn_content_try_write(struct cairn_content *content, uint64_t offset, const void *data, size_t size);
 int cairn_content_try_resize(struct cairn_content *content, uint64_t size);
+
+/* After CAIRN_BUSY: calls `moved` once, from a later step, when it is worth trying again. Only one
+ * fetch may be pending on a content. */
 void cairn_content_fetch(struct cairn_content *content, void (*moved)(void *arg), void *arg);
 
-/* --- Files with several names: hard links
+/* --- Hard links
  *
- * Several keys may be names of one *content*. A request on one of them means the content: what is put through one name is what a get finds under the
- * others, and versions and conditions are the content's. A DELETE takes the name away, and the content with its last name; result.meta.size tells how many
- * are left, and it goes quicker if the request says attributes.form = CAIRN_NAME. Names can't end by themselves (CAIRN_LINKED), nor be written with a fence while they are taken away.
+ * Several keys can be hard links ("names") to one *linked inode* ("content"), which holds the value
+ * and the attributes. A request on a link applies to the inode: a value that is put through one
+ * link is read through all, and versions and conditions are the inode's.
  *
- * Who moves names himself asks for what stands in a name's own record: a CAIRN_GET or CAIRN_GET_META with attributes.form = CAIRN_NAME, or a scan with
- * `references`, finds meta.attributes.form = CAIRN_NAME. Its attributes say which content it means; its version is good for conditions in transactions,
- * which then mean the name and not the content. */
+ * A DELETE removes the link, and with the last link the inode. result.meta.size is the number of
+ * links that remain. The delete is faster if the request has attributes.form = CAIRN_NAME. A hard
+ * link cannot have an expiry or be deleted with a fence; both fail with CAIRN_LINKED.
+ *
+ * A program that renames links needs the link's own record. To get it, use a CAIRN_GET or
+ * CAIRN_GET_META with attributes.form = CAIRN_NAME, or a scan with `references`. For a link, the
+ * result has meta.attributes.form = CAIRN_NAME, and its attributes identify the inode. A condition
+ * on that version in a transaction applies to the link, not to the inode. */
 
+/* The arguments of cairn_submit_link. */
 struct cairn_linking {
-    const void *key; /* a file, by any name or by its content's key */
+    const void *key; /* the existing file: any of its links, or its inode's key */
     size_t key_size;
-    const void *name; /* the new one: CAIRN_EXISTS if there is such a key */
+    const void *name; /* the new link, which must not exist */
     size_t name_size;
-    const struct cairn_check *checks; /* hold, too; at most 4 */
+    /* Up to 4 further conditions. Their keys are copied, but the `value` of a CAIRN_IF_VALUE check
+     * is not: it must stay valid until the callback. */
+    const struct cairn_check *checks;
     size_t check_count;
-    uint32_t timeout_ms; /* 0: the handle's */
+    uint32_t timeout_ms; /* 0: the handle's timeout */
 };
-/* The key under which the content of a name stands, and that of which the value says how many names it has: a number as text. Both end in NUL, and have
- * room for CAIRN_CONTENT_KEY_BYTES. */
+
+/* Given the metadata of a hard link's own record, cairn_content_key writes the key of its inode to
+ * `key`. cairn_names_key writes the key whose value is the link count, as decimal text. Both keys
+ * lie below CAIRN_NAMES_FOLDER and are NUL-terminated. `key` must have room for
+ * CAIRN_CONTENT_KEY_BYTES. */
 enum { CAIRN_CONTENT_KEY_BYTES = 40 };
 #define CAIRN_NAMES_FOLDER ".cairn-links/"
 void cairn_content_key(const struct cairn_meta *name, char *key);
 void cairn_names_key(const struct cairn_meta *name, char *key);
 
-/* --- Event-driven */
+/* --- Event-driven requests
+ *
+ * If one of these functions returns 0, its callback is called exactly once, with `arg`, from a
+ * later step or from cairn_close. If it returns an error, there is no callback. Requests are
+ * copied. Errors and retries are as for the blocking forms. */
 
-/* The answer; the result's value is borrowed for the call (cairn_result_take_value keeps it). Never called inside cairn_submit. The
- * callback may submit; it must not close the handle. */
+/* Receives a result, which is borrowed for the duration of the callback; cairn_result_take_value
+ * keeps its value. The callback may submit requests, but must not close the handle. */
 typedef void (*cairn_done)(void *arg, struct cairn_result *result);
-/* 0, or what is wrong with the request at once (CAIRN_KEY_EMPTY, CAIRN_KEY_TOO_LONG, CAIRN_VALUE_TOO_LARGE, CAIRN_USAGE): then no
- * callback comes. *id (NULL allowed) names the request for cairn_cancel. */
+
+/* Starts a request, like cairn_call. Returns 0, CAIRN_NO_MEMORY, or the reason why the request is
+ * invalid: CAIRN_KEY_EMPTY, CAIRN_KEY_TOO_LONG, CAIRN_VALUE_TOO_LARGE or CAIRN_USAGE. Unless `id`
+ * is NULL, *id receives an id for cairn_cancel. */
 int cairn_submit(struct cairn *cairn, const struct cairn_request *request, cairn_done done, void *arg, uint64_t *id);
+
+/* Starts several requests, like cairn_call_many. The callback gets all results at once, borrowed as
+ * for cairn_done. */
 typedef void (*cairn_done_many)(void *arg, struct cairn_result *results, size_t count);
 int cairn_submit_many(struct cairn *cairn, const struct cairn_request *requests, size_t count, cairn_done_many done, void *arg,
                       uint64_t *id);
-/* As cairn_transact. The outcome's reads are borrowed for the callback. */
+
+/* Starts a transaction, like cairn_transact. The outcome and its reads are borrowed for the
+ * duration of the callback. */
 typedef void (*cairn_done_transaction)(void *arg, struct cairn_outcome *outcome);
 int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction *transaction, cairn_done_transaction done, void *arg);
-/* Makes the name. result->meta is its own record, but for its size: how many names there are now. CAIRN_EXISTS: there is such a key. CAIRN_UNSUPPORTED: not all
- * nodes know names. CAIRN_LIMIT: 65,000 names. */
+
+/* Creates a hard link, like link(2). result->meta describes the link's own record, except that its
+ * size is the new link count. The status is CAIRN_EXISTS if the new key exists, CAIRN_LIMIT if the
+ * file has 65,000 links, CAIRN_LINKED if it has an expiry, CAIRN_USAGE if it is a directory, and
+ * CAIRN_UNSUPPORTED if a node is too old for hard links. */
 int cairn_submit_link(struct cairn *cairn, const struct cairn_linking *linking, cairn_done done, void *arg);
-/* As cairn_content_store. Until `done` the content can't be changed (CAIRN_BUSY). */
+
+/* Starts a store, like cairn_content_store. Until `done` is called, changes to the content return
+ * CAIRN_BUSY. */
 int cairn_content_submit(struct cairn_content *content, const struct cairn_request *put, cairn_done done, void *arg);
-/* Ends a request early: its callback comes from the next cairn_step with CAIRN_CANCELLED. A write may or may not be applied. */
+
+/* Cancels a request. Its callback is called from the next cairn_step with CAIRN_CANCELLED. A
+ * cancelled write may or may not be applied. */
 void cairn_cancel(struct cairn *cairn, uint64_t id);
 
-/* Becomes readable when cairn_step has work. Stays the same for the handle's life. */
+/* Returns a descriptor that becomes readable when cairn_step has work. It is the same for the life
+ * of the handle, which owns it. */
 int cairn_fd(const struct cairn *cairn);
-/* How long the host may wait at most, ms; -1: until cairn_fd is readable. Ask again after every call on the handle. */
+
+/* Returns how many milliseconds the program may wait before it must call cairn_step, or -1 to wait
+ * until cairn_fd is readable. Ask again after every call on the handle. */
 int cairn_timeout_ms(struct cairn *cairn);
-/* Does what can be done without waiting: sends, receives, calls back. Returns the number of callbacks made. */
+
+/* Sends, receives and runs callbacks, without blocking. Returns the number of callbacks run. */
 int cairn_step(struct cairn *cairn);
-/* As cairn_step, but waits first, at most so many µs, until there is something to do: for threads that wait for nothing else. */
+
+/* Like cairn_step, but first waits up to wait_us microseconds for work. It suits a thread that
+ * waits for nothing else. */
 int cairn_run(struct cairn *cairn, uint64_t wait_us);
 
-/* --- Looks: what stands under a name, and whether anything lies below it, as files need it
+/* --- Path lookups
  *
- * One question for each node, whatever the number of partitions: much less than a scan of what begins with the key and '/'. Linearizable, as gets are.
- * Where it can't be said at once (a partition is just getting a new primary, keys there are locked), the caller is told so and may ask by a get and a scan. */
+ * cairn_look answers what a file system must know about a path: whether the key exists, whether its
+ * directory marker (the key followed by '/') exists, and whether any keys lie below it. It sends
+ * one request to each node, whatever the number of partitions, so it costs much less than a prefix
+ * scan. It is linearizable.
+ *
+ * It is only a fast path. If the answer is not available at once, for example during an election or
+ * while keys are locked, it fails, and the caller should fall back to a get and a scan. */
 
 struct cairn_look {
-    bool has_key, has_marker;     /* the key itself; the one that is just it and '/' */
-    bool has_more;                /* any other that begins so */
+    bool has_key, has_marker;     /* the key exists; the key followed by '/' exists */
+    bool has_more;                /* some other key begins with the key and '/' */
     struct cairn_meta key, marker;
 };
-/* Event-driven. status 0: *found is certain, borrowed for the callback; else ask otherwise. */
+
+/* Receives the result. With status 0, *found is valid and is borrowed for the duration of the
+ * callback. With any other status, fall back to a get and a scan. */
 typedef void (*cairn_looked)(void *arg, int status, const struct cairn_look *found);
-/* Keys one byte shorter than others may be. CAIRN_UNAVAILABLE: not now; no callback comes then. */
+
+/* A lookup in progress. The library frees it after the callback or after cairn_look_cancel. */
 struct cairn_looking;
+
+/* Event-driven. Starts a lookup and stores it in *out. The key must be shorter than
+ * CAIRN_KEY_BYTES_MAX. Returns CAIRN_UNAVAILABLE if no lookup is possible now. After an error there
+ * is no callback. */
 int cairn_look(struct cairn *cairn, const void *key, size_t key_size, cairn_looked done, void *arg, struct cairn_looking **out);
-/* Ends it without a callback. */
+
+/* Cancels a lookup whose callback has not run yet. The callback is then not called. */
 void cairn_look_cancel(struct cairn *cairn, struct cairn_looking *looking);
 
-/* --- Scans: ordered walks over all partitions, merged as they stream in; each page is linearizable per partition */
+/* --- Scans
+ *
+ * A scan returns a range of keys in byte order, merged from all partitions as the pages arrive. By
+ * default each page is linearizable within its partition, but the scan as a whole is not atomic.
+ * Use CAIRN_SNAPSHOT for a consistent view. */
 
 struct cairn_scan_options {
-    const void *from, *to;   /* [from, to); size 0: open end */
+    const void *from, *to;   /* the range [from, to); size 0: no bound on that side */
     size_t from_size, to_size;
-    const void *prefix;      /* instead of from and to, or within them: only keys that begin so */
+    const void *prefix;      /* only keys with this prefix; may be combined with the range */
     size_t prefix_size;
     bool reverse;
-    uint64_t limit;          /* entries in all; 0: no limit */
-    uint32_t page_entries;   /* hint for one page; 0: the library's choice, growing */
+    uint64_t limit;          /* the most entries to return; 0: no limit */
+    uint32_t page_entries;   /* a hint for the page size; 0: pages grow as the scan goes on */
     bool keys_only;
     bool meta_only;
-    /* Large values are not fetched: entries have what names them (attributes.form is CAIRN_LARGE), for cairn_content_open. Without it they are
-     * fetched, whole, before their entry is given. Names are given as such (CAIRN_NAME), and not what they name. */
+    /* Return records as they are stored. The entry of a large value then holds its reference
+     * (attributes.form is CAIRN_LARGE), for cairn_content_open, and the entry of a hard link is the
+     * link's own record (CAIRN_NAME). Otherwise the scan fetches the whole value, or the linked
+     * inode, before it returns the entry. */
     bool references;
     enum cairn_consistency consistency; /* of each page */
     uint32_t timeout_ms;
     union {
-        uint64_t max_staleness_ms; /* both as in cairn_request */
+        uint64_t max_staleness_ms; /* both as in struct cairn_request */
         const struct cairn_snapshot *snapshot;
     };
-    /* Only the keys of so many partitions, drawn at random; 0: all. Keys are spread over the partitions by a hash, so this is a fair
-     * sample of any range. */
+    /* Scan only this many partitions, chosen at random; 0 scans all. Keys are assigned to
+     * partitions by a hash, so this gives an unbiased sample of any range. */
     uint32_t partitions;
-    /* With meta_only, not in reverse: keys of this shape (wire/key_shape.h) need not be delivered, only counted: see
-     * cairn_scan_counted. The shape is of what begins at byte shape_from of a key. NULL: all are delivered. `limit` counts both, and may be
-     * exceeded. Must last as long as the scan. */
+    /* Lets the nodes count keys instead of returning them; NULL returns all keys. It requires
+     * meta_only and a forward scan. Keys that match this pattern (wire/key_shape.h) from byte
+     * shape_from on may be only counted; see cairn_scan_counted. `limit` applies to returned and
+     * counted keys together, and may be exceeded. The string must stay valid until the scan is
+     * closed. */
     const char *shape;
     uint32_t shape_from;
 };
@@ -480,189 +780,298 @@ struct cairn_entry {
     struct cairn_meta meta;  /* zeroed with keys_only */
 };
 
+/* Creates a scan and stores it in *out. Free it with cairn_scan_close. It does not block; errors
+ * from the cluster are returned when entries are read. */
 int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *options, struct cairn_scan **out);
-/* Blocking: 1 and *entry (borrowed until the next call on the scan), 0 at the end, or an error; after an error the scan is over. */
+
+/* Blocking. Returns 1 and fills in *entry, 0 at the end, or an error. The entry's key and value are
+ * borrowed until the next call on the scan. An error ends the scan; to continue, open a new one
+ * after the last key returned. */
 int cairn_scan_next(struct cairn_scan *scan, struct cairn_entry *entry);
-/* Event-driven: cairn_scan_try is cairn_scan_next without waiting; it returns CAIRN_BUSY when it needs a page. cairn_scan_fetch asks
- * for what is needed and calls back once when cairn_scan_try will not return CAIRN_BUSY (status 0) or the scan failed. */
+
+/* Like cairn_scan_next, but returns CAIRN_BUSY instead of blocking. */
 int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry);
+
+/* After CAIRN_BUSY: requests more data, and calls `done` once, with 0 when cairn_scan_try can
+ * continue or with the error that ended the scan. Only one fetch may be pending, and
+ * cairn_scan_next must not be called meanwhile. */
 int cairn_scan_fetch(struct cairn_scan *scan, void (*done)(void *arg, int status), void *arg);
-/* The greatest staleness of the pages read so far, as in cairn_result. */
+
+/* Returns the greatest staleness of the pages read so far, as in struct cairn_result. */
 uint64_t cairn_scan_staleness_ms(const struct cairn_scan *scan);
-/* How many partitions it walks, and of how many (*all, NULL allowed). Known once something was read. */
+
+/* Returns how many partitions the scan covers and, unless `all` is NULL, stores the total number in
+ * *all. Both are known once something has been read. */
 uint32_t cairn_scan_partitions(const struct cairn_scan *scan, uint32_t *all);
-/* How many keys were counted instead of delivered so far. Nodes of older builds deliver all. */
+
+/* Returns how many keys were counted instead of returned so far (see `shape`). Older nodes return
+ * all keys. */
 uint64_t cairn_scan_counted(const struct cairn_scan *scan);
-/* The sizes of their values together. CAIRN_SIZE_UNKNOWN: some node is of an older build and doesn't say. */
+
+/* cairn_scan_counted_bytes returns the total size of the counted keys' values, or
+ * CAIRN_SIZE_UNKNOWN if an older node did not report it. */
 #define CAIRN_SIZE_UNKNOWN UINT64_MAX
 uint64_t cairn_scan_counted_bytes(const struct cairn_scan *scan);
-/* Ends it at any time, also while a fetch is under way (its callback is not called). Must come before cairn_close. */
+
+/* Frees the scan. Call it at any time before cairn_close. The callback of a pending fetch is not
+ * called. */
 void cairn_scan_close(struct cairn_scan *scan);
 
-/* --- Watches: what changes from now on, or since a token
+/* --- Watches
  *
- * Each key's changes come in order, none is missing and none comes twice, whatever happens to nodes; those of different keys come in any order, also
- * where one transaction made them. Only what is committed is told: whoever reads after that sees it. Nobody waits for a watcher: nodes remember the
- * last changes, and who comes too late is told so (CAIRN_TOO_OLD) and begins anew.
+ * A watch reports the changes to a key or a prefix, from now on or from a saved token. Each key's
+ * changes arrive in order, and none is lost or repeated, even if nodes fail. Changes to different
+ * keys may arrive in any order, even if one transaction made them. Only committed changes are
+ * reported, so a read after a change sees it.
  *
- * A watch that has begun (CAIRN_CHANGE_READY) waits through an outage of any length, which
+ * Writers never wait for a watcher. The nodes keep a limited history, and a watch that falls
+ * further behind fails with CAIRN_TOO_OLD. The program must then start a new watch, usually with
+ * `initial`.
+ *
+ * Once a watch has reported CAIRN_CHANGE_READY, it waits through an outage of any length, which
  * cairn_watch_silence_ms reports. It ends with CAIRN_CLUSTER_MISMATCH if another cluster replaces
- * its own. Before it has begun it fails as other calls do. */
+ * its own. Before CAIRN_CHANGE_READY it fails as other calls do. */
 
 enum cairn_change_kind {
     CAIRN_CHANGE_PUT = 1,
     CAIRN_CHANGE_DELETE = 2,
-    CAIRN_CHANGE_ATTRIBUTES = 3, /* mode, owner or times; the value is as it was, and comes along */
-    CAIRN_CHANGE_PRESENT = 4,    /* with `initial`: was there as the watch began; in byte order */
-    /* Once, without a key: what is written from now on will be told. With `initial`, all that was there has come. */
+    CAIRN_CHANGE_ATTRIBUTES = 3, /* mode, owner or times changed; includes the unchanged value */
+    CAIRN_CHANGE_PRESENT = 4, /* with `initial`: a key that existed at the start, in byte order */
+    /* Reported once, without a key: all later writes will be reported. With `initial`, it follows
+     * the last CAIRN_CHANGE_PRESENT. */
     CAIRN_CHANGE_READY = 5,
 };
 
 struct cairn_watch_options {
-    const void *prefix;      /* keys that begin so; size 0: all */
+    const void *prefix;      /* watch the keys with this prefix; size 0: all keys */
     size_t prefix_size;
-    const void *key;         /* or this one alone */
+    const void *key;         /* or watch only this key */
     size_t key_size;
-    const char *since;       /* a token: what changed since then; NULL: from now on */
-    bool initial;            /* first what is there now; not with `since` */
-    bool meta_only;          /* no values */
-    uint32_t timeout_ms;     /* to begin; 0: the handle's */
+    const char *since;       /* resume from this cairn_watch_token; NULL: from now on */
+    bool initial;            /* first report the existing keys; not with `since` */
+    bool meta_only;          /* omit the values */
+    uint32_t timeout_ms;     /* how long starting may take; 0: the handle's timeout */
 };
 
 struct cairn_change {
     enum cairn_change_kind kind;
     const void *key;
     size_t key_size;
-    /* NULL: a delete, meta_only, or a large value that was replaced before it could be told: that change follows. */
+    /* NULL for a delete and with meta_only. Also NULL for a large value that was replaced before it
+     * could be fetched; that later change follows. */
     const void *value;
     size_t value_size;
-    struct cairn_meta meta;  /* version and time are the change's, also of a delete */
-    bool has_expired;        /* DELETE: because the key's end had come */
+    struct cairn_meta meta;  /* version and time are those of the change, even for a delete */
+    bool has_expired;        /* DELETE: the key expired */
 };
 
+/* Creates a watch and stores it in *out. Free it with cairn_watch_close. The options are copied,
+ * and the call does not block. Returns CAIRN_USAGE for contradictory options or a malformed
+ * token. */
 int cairn_watch_open(struct cairn *cairn, const struct cairn_watch_options *options, struct cairn_watch **out);
-/* Blocking, at most timeout_ms (-1: no limit): 1 and *change (borrowed until the next call on the watch), 0: nothing came, or an error: the watch is over. */
+
+/* Blocking, for at most timeout_ms (-1: no limit). Returns 1 and fills in *change, 0 on timeout, or
+ * an error, which ends the watch. The change's key and value are borrowed until the next call on
+ * the watch. */
 int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int timeout_ms);
-/* Event-driven, as with scans: cairn_watch_try returns CAIRN_BUSY when there is nothing; cairn_watch_fetch calls back once when there is. */
+
+/* Like cairn_watch_next, but returns CAIRN_BUSY if no change is available. */
 int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change);
+
+/* After CAIRN_BUSY: calls `done` once, when cairn_watch_try should be called again. Only one fetch
+ * may be pending, and cairn_watch_next must not be called meanwhile. */
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg);
-/* The position after the last change that was returned, for `since` of a later watch. It also
- * advances when only other keys change. Valid until the next call on the watch.
+
+/* Returns the position after the last change that was returned, for `since` of a later watch. It
+ * also advances when only other keys change. It is borrowed until the next call on the watch.
  *
  * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
- * With `initial` it can stay "" for a moment longer if many keys changed during the initial scan
- * (docs/concepts/watches.md). It is also "" if memory runs out. Never save "" over an earlier token. */
+ * With `initial` it can stay "" a little longer if many keys changed during the initial scan
+ * (docs/concepts/watches.md). It is also "" if memory runs out. Never save "" over an earlier
+ * token. */
 const char *cairn_watch_token(struct cairn_watch *watch);
-/* 1: all was told that lies before a token of another watch on the same keys; 0: not yet; CAIRN_USAGE: it is no token. So who opens a watch without
- * `since` first, and takes its token, knows when another has told all that there was by then. */
+
+/* Returns 1 if the watch has reported every change before `token`, 0 if not yet, and CAIRN_USAGE
+ * for a malformed token. The token must come from a watch on the same keys. To find out when a
+ * resumed watch has caught up, first open a second watch without `since` and take its token. */
 int cairn_watch_has_reached(struct cairn_watch *watch, const char *token);
-/* All that was acknowledged longer ago has been heard of. Mostly below 1500; more, and growing: some partition is out of reach. */
+
+/* Returns the watch's lag: it has received every change that was acknowledged more than this many
+ * milliseconds ago. The lag is normally below 1500. If it keeps growing, a partition is
+ * unreachable. */
 uint64_t cairn_watch_silence_ms(const struct cairn_watch *watch);
-/* At any time; must come before cairn_close. */
+
+/* Frees the watch. Call it at any time before cairn_close. */
 void cairn_watch_close(struct cairn_watch *watch);
 
-/* --- Locks between hosts: exclusive, or shared among many
+/* --- Distributed locks
  *
- * A lock is a key that its holders keep alive and that ends by itself when they don't (docs/concepts/expiry.md). Times are measured by monotonic clocks alone. A
- * holder that stood still for too long has lost the lock and hears so as soon as it goes on; what it writes before that is stopped by the fence: give
- * cairn_lock_fence to the writes that the lock protects (cairn_request.fence).
+ * A lock is exclusive or shared. It is a key with a TTL that its holders renew, so it is released
+ * if they die (docs/concepts/expiry.md). Only monotonic clocks are used.
  *
- * The handle's steps keep a lock alive: cairn_step, cairn_run, or any blocking call, at least every tenth of ttl_ms. */
+ * The handle renews its locks only while it runs. Call cairn_step, cairn_run or a blocking function
+ * at least every tenth of ttl_ms.
+ *
+ * A holder that stalls for too long loses the lock, and learns that when it continues. To stop the
+ * writes that it makes before then, set cairn_request.fence to cairn_lock_fence in every write that
+ * the lock protects. */
 
 struct cairn_lock_options {
     const void *key;
     size_t key_size;
-    bool is_shared;      /* with others that are, too */
-    bool is_try;         /* CAIRN_EXISTS if others hold it, rather than waiting */
-    uint32_t ttl_ms;     /* so long others wait for a holder that is gone; 0: 10000; at least 1000 */
-    uint32_t timeout_ms; /* longest wait for it, then CAIRN_TIMEOUT; 0: no limit */
-    const char *owner;   /* for people who look at the key: a line, at most 200 bytes; NULL */
+    bool is_shared;      /* a shared lock; otherwise exclusive */
+    bool is_try;         /* fail with CAIRN_EXISTS instead of waiting */
+    uint32_t ttl_ms;     /* how long a dead holder blocks others; 0: 10000; at least 1000 */
+    uint32_t timeout_ms; /* fail with CAIRN_TIMEOUT after waiting this long; 0: no limit */
+    const char *owner;   /* a label stored in the key: one line of at most 200 bytes, or NULL */
 };
 
-/* status 0: the lock is held, once. CAIRN_LOCK_LOST, after that: it is held no more. Any other: it could not be had (CAIRN_USAGE: the key holds something
- * else). Comes from cairn_step; may call cairn_lock_end. */
+/* The callback of a lock. It is called with 0 when the lock is acquired, and later with
+ * CAIRN_LOCK_LOST if it is lost. Any other status means that it could not be acquired; CAIRN_USAGE
+ * means that the key holds something other than a lock. It runs in cairn_step and may call
+ * cairn_lock_end. */
 typedef void (*cairn_lock_told)(void *arg, int status);
-/* Event-driven. The options are copied. 0, or what is wrong with them: then no callback comes. */
+
+/* Event-driven. Starts acquiring a lock and stores it in *out. The options are copied. If the call
+ * returns 0, free the lock with cairn_lock_end, whatever `told` reports. If the options are
+ * invalid, it returns an error and there is no callback. */
 int cairn_lock_begin(struct cairn *cairn, const struct cairn_lock_options *options, cairn_lock_told told, void *arg, struct cairn_lock **out);
-/* Gives it back or stops waiting, and frees it; must come before cairn_close. done (NULL allowed) comes from a later cairn_step, when others can have
- * it: status 0; else it ends by itself, after ttl_ms. */
+
+/* Event-driven. Releases the lock or stops waiting for it, and frees it. Call it before
+ * cairn_close. Unless `done` is NULL, it is called from a later cairn_step: with 0 once others can
+ * acquire the lock, or with an error, in which case the lock expires after ttl_ms. */
 void cairn_lock_end(struct cairn_lock *lock, cairn_lock_told done, void *arg);
 
-/* Blocking. As told's status. */
+/* Blocking. Acquires a lock. Returns 0 and stores the lock in *out, or returns an error as
+ * described for cairn_lock_told and the options. A retry is safe. No callback reports the loss of
+ * this lock; use cairn_lock_left_ms. */
 int cairn_lock(struct cairn *cairn, const struct cairn_lock_options *options, struct cairn_lock **out);
+
+/* Blocking. Releases the lock, and frees it whatever the result. After an error, the lock expires
+ * after ttl_ms. */
 int cairn_unlock(struct cairn_lock *lock);
 
-/* Greater than that of all who held the lock before. Only while it is, or was, held. */
+/* Returns the lock's fencing token, which is greater than that of every earlier holder. It is valid
+ * once the lock has been acquired. */
 uint64_t cairn_lock_fence(const struct cairn_lock *lock);
-/* How long it is certainly still held without another word of the cluster; 0: it is lost, or not held yet. */
+
+/* Returns how many milliseconds the lock is certain to be held without a further renewal, or 0 if
+ * it is lost or not yet acquired. */
 uint32_t cairn_lock_left_ms(const struct cairn_lock *lock);
 
-/* --- Keeping what was read
+/* --- Caching under leases (cairn_keep_*)
  *
- * Whoever reads the same again and again may keep what he has read of a folder ("" or what ends in a slash), and it is never out of date: before anybody can
- * read what has changed, he was told to drop the old, or his time is over (docs/concepts/caching.md). A *name* is a key up to a slash or to its end, without the slash; of a
- * key "a/b" that is read it is "a/b" in the folder "a/".
+ * These functions let a program cache what it reads without ever serving stale data. The program
+ * stores the data; the library tracks whether each cache entry is still valid. The nodes grant the
+ * handle a *cache lease* on a directory. Before a change in that directory becomes visible to any
+ * reader, they *recall* the affected entries, or wait until the lease has expired
+ * (docs/concepts/caching.md).
  *
- *   cairn_keep_begin → the read (CAIRN_LINEARIZABLE) → its answer → cairn_keep_came → cairn_keep_left_us … → drop or cairn_keep_forget
- *   cairn_keep_list → the scan → cairn_keep_listed for each name → cairn_keep_list_end
+ * A directory (`folder`) is "" or a prefix that ends in '/'. A `name` is the full path of a
+ * directory entry without a trailing slash: the key "a/b" has the name "a/b" in the directory "a/".
  *
- * The handle's steps renew the promises, at least every 100 ms; without them all ends within a second. Event-driven; one for a handle. */
+ * To cache one read:
+ * 1. Call cairn_keep_begin.
+ * 2. Read the key with CAIRN_LINEARIZABLE.
+ * 3. Call cairn_keep_came when the result has arrived.
+ * 4. Before each use of the cached data, check cairn_keep_left_us.
+ * 5. Discard the data when the `drop` callback is called, or evict it with cairn_keep_forget.
+ *
+ * To cache the entries of a directory listing, call cairn_keep_list, run the scan, call
+ * cairn_keep_listed for each name, and finish with cairn_keep_list_end.
+ *
+ * None of these functions blocks. The handle renews the leases in its steps, so step it at least
+ * every 100 ms. Otherwise all entries expire within a second. */
 struct cairn_keep;
 
-/* Embedded in what the caller keeps; zeroed at first. Private. */
+/* The library's state for one cache entry. Embed it in your own entry and zero it before its first
+ * use. Its fields are private. Do not move or free it while it is tracked, that is, until `drop`,
+ * cairn_keep_forget or cairn_keep_close. */
 struct cairn_kept {
-    struct cairn_kept *next, **link;            /* of the same name */
+    struct cairn_kept *next, **link;            /* entries of the same name */
     struct cairn_kept *folder_next, **folder_link;
-    struct keep_folder *folder;                 /* NULL: nothing is kept */
+    struct keep_folder *folder;                 /* NULL while the entry is not tracked */
     uint64_t name, nodes, turn;
     bool has_come, depends_below;
 };
 
+/* The callbacks for recalls. They run in the handle's steps; `arg` is that of cairn_keep_open. */
 struct cairn_keep_events {
-    /* This is kept no more; a read that is under way for it is for this time only. */
+    /* The entry was recalled: discard its data. If a read for it is in flight, its result may be
+     * used once but not cached. */
     void (*drop)(void *arg, struct cairn_kept *kept);
-    /* The calls of `drop` before were all, for now. True: whatever was made of what they named is gone, too. False: not yet; cairn_keep_dropped follows, in the
-     * order of the tickets, and soon, since writers wait. */
+    /* Ends a batch of `drop` calls. Return true if everything derived from those entries, such as a
+     * copy in the kernel's cache, is gone too. Otherwise return false and call cairn_keep_dropped
+     * with `ticket` once it is gone. Do that promptly, because writers are waiting, and in the
+     * order in which the tickets were issued. */
     bool (*dropped)(void *arg, uint64_t ticket);
 };
 
+/* Creates the handle's cache and stores it in *out. `events` is copied. Returns 0, CAIRN_NO_MEMORY,
+ * or CAIRN_USAGE if the handle already has a cache. */
 int cairn_keep_open(struct cairn *cairn, const struct cairn_keep_events *events, void *arg, struct cairn_keep **out);
-/* Nothing is kept any more, nor what was made of it: with the next cairn_step others hear so, who would wait up to a second else. Only cairn_keep_close may
- * follow. */
+
+/* Gives up all leases with the next cairn_step, so that writers need not wait up to a second for
+ * them to expire. Discard all cached data, and everything derived from it, first. Only
+ * cairn_keep_close may follow. */
 void cairn_keep_end(struct cairn_keep *keep);
-/* Before cairn_close; nobody is told of anything any more. */
+
+/* Frees the cache, without further callbacks. Call it before cairn_close. Accepts NULL. */
 void cairn_keep_close(struct cairn_keep *keep);
-/* A read of the name begins now, which takes the place of what was kept. Its number; 0: what it brings may not be kept, perhaps next time. */
+
+/* Call this just before you read `name`. The read replaces whatever `kept` tracked before. Returns
+ * a number (`turn`) for cairn_keep_came, or 0 if the result must not be cached, for example because
+ * there is no lease on the directory yet. A later read may succeed. */
 uint64_t cairn_keep_begin(struct cairn_keep *keep, struct cairn_kept *kept, const void *folder, size_t folder_size, const void *name, size_t name_size);
-/* The read of that number has come. depends_below: the answer says, too, that there are no keys below the name, or that there are some. False: it may not be
- * kept. */
+
+/* Call this when the result of the read with number `turn` has arrived. Set depends_below if the
+ * cached result also says whether keys exist below the name, that is, whether it is a directory.
+ * Returns true if the result may be cached. */
 bool cairn_keep_came(struct cairn_keep *keep, struct cairn_kept *kept, uint64_t turn, bool depends_below);
-/* A listing of the folder begins now, and shows the records of many names. NULL: what it brings may not be kept, perhaps next time. */
+
+/* Call this just before you scan a directory. Returns a listing, or NULL if the scan's results must
+ * not be cached. A later attempt may succeed. */
 struct cairn_listing *cairn_keep_list(struct cairn_keep *keep, const void *folder, size_t folder_size);
-/* It has shown this name, as cairn_keep_came. */
+
+/* Call this for each name that the scan returned and that you want to cache. depends_below and the
+ * result are as for cairn_keep_came. */
 bool cairn_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, const void *name, size_t name_size, bool depends_below);
-/* Before cairn_keep_close; NULL allowed. What it has shown stays. */
+
+/* Frees the listing; its entries stay cached. Call it before cairn_keep_close. Accepts NULL. */
 void cairn_keep_list_end(struct cairn_listing *listing);
-/* So long it is certainly still good; 0: it is not. */
+
+/* Returns for how many microseconds the entry is certain to stay valid unless it is recalled, or 0
+ * if it must not be used. Renewals of the lease extend this time. */
 uint64_t cairn_keep_left_us(const struct cairn_keep *keep, const struct cairn_kept *kept);
-/* Nothing is kept of it any more, and nothing was made of it that others might see. */
+
+/* Stops tracking an entry. No recall will come for it, so nothing derived from it may remain
+ * visible to others. */
 void cairn_keep_forget(struct cairn_keep *keep, struct cairn_kept *kept);
+
+/* Acknowledges a recall for which the `dropped` callback returned false. */
 void cairn_keep_dropped(struct cairn_keep *keep, uint64_t ticket);
 
-/* --- Cluster */
+/* --- Cluster status and administration */
 
-/* The topology and status of the cluster as text for people and tools, JSON; free(3) it. `node`: "H:P" or name to ask that node,
- * NULL: the cluster as a whole (every node is asked, absent ones are named as such). Blocking. */
+/* Blocking. Stores the topology and status in *out as JSON text, which the caller frees with
+ * free(3). `node` is the name or "HOST:PORT" of one node to ask. With NULL, all nodes are asked,
+ * and those that do not answer are listed as absent. A retry is safe. */
 int cairn_status_json(struct cairn *cairn, const char *node, char **out);
 
-/* What is to become of a node (its name), or of all: whether partitions move by themselves. *text says what will happen; free(3) it. Blocking, but
- * not for the moves. CAIRN_USAGE: no such node; CAIRN_FAILED: partitions would lose copies or their majority; cairn_last_error says why.
+/* The admin requests of cairn_change_node. Each interprets the `node` argument in its own way:
  *
- *   PLAN, APPLY  in place of a name "NODE=WEIGHT,…", or "": what moves if these nodes had these shares; the second makes it so
- *   MOVE         "PARTITION FROM TO": the copy on one node goes to another
- *   CERT_REVOKE, CERT_UNREVOKE  "KEY CERTIFICATE NAME": the SHA-256 fingerprints of a certificate's
- *                public key and of the certificate in hex (one twice if only that is known), and a label
- *   CERT_LIST    "": *text has a line of STATE, FINGERPRINT and NAME, with tabs, for each certificate */
+ *   NODE_DRAIN, NODE_FILL     a node's name: move its replicas away, or let it hold some again
+ *   NODE_REMOVE               a node's name: remove it from the cluster
+ *   BALANCE_PAUSE, _RESUME    "": stop or resume the automatic moves of replicas
+ *   TOPOLOGY_PLAN             "NODE=WEIGHT,..." or "": show what would move with these weights
+ *   TOPOLOGY_APPLY            the same, and carry it out
+ *   PARTITION_MOVE            "PARTITION FROM TO": move one replica to another node
+ *   CERT_REVOKE, _UNREVOKE    "KEY CERTIFICATE NAME", see below
+ *   CERT_LIST                 "": one line per certificate, with STATE, FINGERPRINT and NAME
+ *                             separated by tabs
+ *
+ * KEY and CERTIFICATE are the hexadecimal SHA-256 fingerprints of a certificate's public key and of
+ * the certificate itself. If only one is known, give it twice. NAME is a label. */
 enum cairn_node_change {
     CAIRN_NODE_DRAIN,
     CAIRN_NODE_FILL,
@@ -675,22 +1084,34 @@ enum cairn_node_change {
     CAIRN_CERT_REVOKE = 40,
     CAIRN_CERT_UNREVOKE,
     CAIRN_CERT_LIST,
-    CAIRN_CHANGE_FORCED = 1 << 8, /* added to one of these: whatever partitions lose by it; the text says what */
-    CAIRN_CHANGE_JSON = 1 << 9    /* added to PLAN, APPLY or MOVE: the text is a JSON object */
+    /* flag: proceed even if partitions are harmed; the text says how */
+    CAIRN_CHANGE_FORCED = 1 << 8,
+    CAIRN_CHANGE_JSON = 1 << 9    /* flag for PLAN, APPLY and MOVE: the text is a JSON object */
 };
+
+/* Blocking. Sends an admin request; `change` may have flags added. It returns when the cluster has
+ * accepted the request, and does not wait for replicas to move. *text describes what will happen;
+ * free it with free(3). Returns CAIRN_USAGE for an unknown node, and CAIRN_FAILED if partitions
+ * would lose replicas or their majority; cairn_last_error says why. */
 int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_change change, char **text);
 
-/* Event-driven, of the cluster as a whole: the text is to be freed with free(3), NULL when status is not 0. timeout_ms: how long a node
- * is waited for; 0: the handle's. */
+/* The event-driven form of cairn_status_json for the whole cluster. The callback frees `text` with
+ * free(3); it is NULL unless status is 0. timeout_ms limits the wait for each node; 0 uses the
+ * handle's timeout. */
 typedef void (*cairn_status_done)(void *arg, int status, char *text);
 int cairn_status_fetch(struct cairn *cairn, uint32_t timeout_ms, cairn_status_done done, void *arg);
 
+/* A handle's counters since cairn_open. */
 struct cairn_stats {
     uint64_t requests, frames_sent, retries, redirects, bytes_sent, bytes_received, reconnects, topology_updates;
 };
+
+/* Copies the handle's counters to *out. */
 void cairn_stats(const struct cairn *cairn, struct cairn_stats *out);
 
-/* The node (name) that is believed to be the key's primary, "" if unknown; valid until the next call. Blocking (fetches the topology). */
+/* Returns the name of the node that is believed to be the primary of the key's partition, or "" if
+ * that is unknown. It is borrowed until the next call on the handle. Blocks if the topology has not
+ * been fetched yet. */
 const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size);
 
 #ifdef __cplusplus
