@@ -1,4 +1,4 @@
-/* Attributes of keys: see attributes.h. */
+/* Merges, packs and unpacks the attributes of keys. See attributes.h. */
 #include "base/attributes.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,5 @@
-/* What is known of a key beside its value: as files have it, and when it ends. Stored in records, carried by commands, messages and pages. */
+/* The attributes of a key: file metadata (mode, owner, modification time) and the expiry. They are
+ * stored in records and carried by commands, messages and scan pages. */
 #ifndef BASE_ATTRIBUTES_H
 #define BASE_ATTRIBUTES_H
 
@@ -19,26 +20,31 @@ enum attribute_mask {
 
 enum record_flags { RECORD_DIRECTORY = 1 };
 
-/* What a record's value is. Not for users to set: it comes with the value (base/reference.h). */
+/* What a record's value holds. Users cannot set the form; it follows from the value
+ * (base/reference.h). */
 enum record_form {
-    FORM_INLINE,    /* the bytes themselves */
-    FORM_REFERENCE, /* what names them */
-    FORM_MOVED,     /* the same, in a transaction: taken from another key, which the transaction deletes */
+    FORM_INLINE,    /* the value's own bytes */
+    FORM_REFERENCE, /* a reference to the chunks of a large value */
+    FORM_MOVED,     /* a reference that a transaction takes over from a key that it deletes */
 };
 
-/* Only those named in mask mean something. Who has a form other than FORM_INLINE has some. */
+/* Only the fields named in `mask` are valid. If the form is not FORM_INLINE, the mask is never
+ * 0. */
 struct attributes {
     uint32_t mask;
     uint32_t mode;
     uint32_t uid, gid;
     uint32_t flags;
-    uint32_t ttl; /* in commands and batches, with ATTRIBUTE_EXPIRES: expires_at_us is so long after the write (attributes_ttl_us); 0: it is a date */
+    /* Used in commands and batches, with ATTRIBUTE_EXPIRES: the key expires this long after the
+     * write (decode with attributes_ttl_us). 0 means that expires_at_us is an absolute time. */
+    uint32_t ttl;
     uint32_t form; /* enum record_form */
-    uint64_t mtime_us; /* without ATTRIBUTE_MTIME: hlc_to_us of the record's time */
+    uint64_t mtime_us; /* without ATTRIBUTE_MTIME, this is hlc_to_us of the record's time */
     uint64_t expires_at_us;
 };
 
-/* A time to live in 32 bits: ms, and beyond 12 days seconds, rounded up; 0: none. Beyond 34 years it is as long as that. */
+/* A TTL is encoded in 32 bits: as milliseconds up to about 12 days, and above that as seconds,
+ * rounded up, with this bit set. 0 means no TTL. A TTL above 34 years is cut to 34 years. */
 enum { ATTRIBUTES_TTL_SECONDS = 1 << 30 };
 static inline uint32_t attributes_ttl_ms(uint64_t ms)
 {
@@ -52,7 +58,8 @@ static inline uint64_t attributes_ttl_us(uint32_t ttl)
                                         : (uint64_t)ttl * 1000;
 }
 
-/* Of a put of a large value. A form goes only where attributes do: if there are none, "no end" stands in, which is what a put says anyway. */
+/* Marks the attributes of a put as those of a large value. The form is sent only together with
+ * attributes, so an empty set becomes "no expiry", which is the default of a put anyway. */
 static inline void attributes_carry_reference(struct attributes *attributes)
 {
     if (attributes->mask == 0) {
@@ -61,14 +68,16 @@ static inline void attributes_carry_reference(struct attributes *attributes)
     attributes->form = FORM_REFERENCE;
 }
 
-/* As expires_at_us of a put: the end stays as it is. */
+/* As the expires_at_us of a put: leave the key's expiry unchanged. */
 #define ATTRIBUTE_END_KEPT UINT64_MAX
 
-/* Copies those of `from` that it has and `mask` names, over what `to` has. An expiry of 0 is none. The time to live is no part of what is kept, and the form stays. */
+/* Copies into `to` the attributes that are present in `from` and named in `mask`. An expiry of 0
+ * removes the expiry. The TTL and the form are not copied. */
 void attributes_merge(struct attributes *to, const struct attributes *from, uint32_t mask);
 
-/* As commands have them: mask 2, form 2, mode 4, uid 4, gid 4, flags 4, time to live 4, mtime 8, expiry 8; what the mask does not name is zero. False: what is
- * there can't have been packed, or names nothing. */
+/* The packed form that commands use, with sizes in bytes: mask 2, form 2, mode 4, uid 4, gid 4,
+ * flags 4, TTL 4, mtime 8, expiry 8. Fields that the mask does not name are zero. attributes_unpack
+ * returns false if the bytes are not a valid packing or the mask is empty. */
 struct reader; /* base/bytes.h */
 void attributes_pack(const struct attributes *attributes, uint8_t *at);
 bool attributes_unpack(struct reader *reader, struct attributes *out);

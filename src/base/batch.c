@@ -1,4 +1,5 @@
-/* Items of transactions, packed and read: see batch.h. One meaning has one encoding, since replicas compare what they hold. */
+/* Packs and unpacks the items of a transaction. See batch.h. Each item has exactly one valid
+ * encoding, because replicas compare the bytes that they hold. */
 #include "base/batch.h"
 
 #include "base/hash.h"

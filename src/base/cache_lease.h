@@ -1,7 +1,11 @@
-/* What nodes and the clients that keep what they read agree on; docs/concepts/caching.md has the whole.
+/* Constants and encodings of the cache lease protocol, shared by nodes and caching clients. Under a
+ * cache lease, a node recalls a client's cached entry before a change to it becomes visible.
+ * docs/concepts/caching.md describes the protocol.
  *
- * A *name* is what a folder shows: of key "a/b/c" these are "a" in "", "a/b" in "a/", "a/b/c" in "a/b/". A write of the key changes the last of them, and may
- * make the others come or go (they are then said to be touched *below*). A folder's marker, "a/b/", is a write of the name "a/b". */
+ * A *name* is a directory entry, written as a full path. The key "a/b/c" involves three names: "a"
+ * in the directory "", "a/b" in "a/", and "a/b/c" in "a/b/". Writing the key changes the last name.
+ * It may also make the others appear or disappear; they are then said to be touched *below*.
+ * Writing a directory's marker key, "a/b/", changes the name "a/b". */
 #ifndef BASE_CACHE_LEASE_H
 #define BASE_CACHE_LEASE_H
 
@@ -9,22 +13,26 @@
 #include "base/hash.h"
 
 enum {
-    /* So long a node keeps its word to a client that it hears nothing of, by its own clock from when it heard it last. */
+    /* How long a node honours a lease after the client's last request, on the node's clock. */
     CACHE_LEASE_US = 1000 * 1000,
-    /* So long the client counts on it, by its own clock from when it sent that: the rates of the two may differ by a fifth. */
+    /* How long the client relies on the lease after it sent that request, on the client's clock.
+     * The margin allows the two clock rates to differ by 20 %. */
     CACHE_LEASE_TRUSTED_US = CACHE_LEASE_US * 8 / 10,
-    /* A question waits at a node for so long: then the client's word is renewed in time. */
+    /* How long a node holds a lease request before it answers, so that the client renews in
+     * time. */
     CACHE_LEASE_WAIT_US = 200 * 1000,
-    /* Who took longer to drop something asks each time instead, for a while. */
+    /* A client that needs longer than CACHE_LEASE_SLOW_US for a recall gets no lease for
+     * CACHE_LEASE_PAUSE_US, and must send every read to the cluster. */
     CACHE_LEASE_SLOW_US = 100 * 1000,
     CACHE_LEASE_PAUSE_US = 10 * 1000 * 1000,
-    /* Of one answer; folders of one question. */
+    /* The most names in one response, and the most directories in one request. */
     CACHE_LEASE_NAMES_MAX = 4096,
     CACHE_LEASE_DIRECTORIES_MAX = 256,
 };
 
-/* As names travel: a hash whose last bit says that the name was touched below. Two names that look the same cost a needless drop. CACHE_LEASE_ALL stands for all names:
- * which ones were written isn't known. */
+/* On the wire, a name is a hash whose lowest bit says that the name was touched below. A hash
+ * collision only causes a needless recall. CACHE_LEASE_ALL recalls all names; a node sends it when
+ * it does not know which ones were written. */
 #define CACHE_LEASE_BELOW ((uint64_t)1)
 #define CACHE_LEASE_ALL ((uint64_t)0)
 
@@ -34,13 +42,14 @@ static inline uint64_t promise_name(struct span name)
     return hash != CACHE_LEASE_ALL ? hash : 2;
 }
 
-/* A folder: "" or what ends in a slash. */
+/* Returns the hash of a directory, which is "" or a path that ends in a slash. */
 static inline uint64_t promise_folder(struct span folder)
 {
     return hash_bytes(folder.data, folder.size);
 }
 
-/* The names that a write of the key concerns, from the top down; *at begins at 0. False: there is no more. */
+/* Iterates over the names that a write of `key` affects, from the root down. Set *at to 0 before
+ * the first call. Returns false after the last name. */
 static inline bool promise_next(struct span key, size_t *at, struct span *folder, struct span *name,
                                 bool *is_below)
 {
@@ -56,7 +65,8 @@ static inline bool promise_next(struct span key, size_t *at, struct span *folder
     return true;
 }
 
-/* Folders as they travel: the next one of several. False: nothing is left, or (and then *rest is not empty) what is there is malformed. */
+/* Takes the next directory from a packed list (u16 size, then the bytes). Returns false at the end,
+ * or if the list is malformed; in that case *rest is not empty. */
 static inline bool promise_next_folder(struct span *rest, struct span *folder)
 {
     size_t size = rest->size >= 2 ? get_u16(rest->data) : SIZE_MAX;

@@ -1,4 +1,4 @@
-/* Whether CHECK_TURN looks (check.h): a program that says otherwise is linked with its own. */
+/* Enables CHECK_TURN (check.h). A program disables it by linking its own definition. */
 #include "base/check.h"
 
 const bool check_turns = true;

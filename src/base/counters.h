@@ -1,4 +1,4 @@
-/* What a node counts and shows: a field for each line of tbl/metrics.def. */
+/* A node's metrics: one field for each line of tbl/metrics.def. */
 #ifndef BASE_COUNTERS_H
 #define BASE_COUNTERS_H
 

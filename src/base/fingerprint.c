@@ -1,4 +1,4 @@
-/* See fingerprint.h. */
+/* Compares, prints and parses certificate fingerprints. See fingerprint.h. */
 #include "base/fingerprint.h"
 
 #include <ctype.h>

@@ -11,9 +11,9 @@ struct fingerprint {
     uint8_t bytes[FINGERPRINT_BYTES];
 };
 
-/* Both fingerprints of one certificate; all zero if it is not known. Revocations use the first
- * where they can: whoever holds a certificate can re-encode its signature, which changes only the
- * second. */
+/* Both fingerprints of one certificate; all zero if it is not known. Revocations use the key's
+ * fingerprint where they can, because the holder of a certificate can re-encode its signature,
+ * which changes only the certificate's fingerprint. */
 struct fingerprints {
     struct fingerprint key;         /* of the SubjectPublicKeyInfo */
     struct fingerprint certificate; /* as `openssl x509 -fingerprint -sha256` prints it */

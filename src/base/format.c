@@ -1,4 +1,4 @@
-/* See format.h. */
+/* The checksum and the error message that all stored formats share. See format.h. */
 #include "base/format.h"
 
 #include "base/hash.h"

@@ -1,43 +1,53 @@
-/* The numbers of everything that nodes store, in one place: which formats this build writes and reads, and which kinds and bits are taken by
- * what is to come. (The protocol's number stands in wire/, a command's in store/command.h.)
+/* The version numbers of all formats that nodes store: which ones this build writes and reads, and
+ * which record kinds and bits are reserved. (The protocol version is in wire/, and the version of
+ * commands in store/command.h.)
  *
- * How a format grows
- *   1  What was stored once is read for ever: the lowest number that is read never rises.
- *   2  A build reads a new format before any build writes it. It is written when the cluster's feature level says that all nodes know it.
- *   3  Whoever meets a newer one touches nothing: the node stops, and says which version is needed. It is damage only when the checksum is
- *      wrong, so the checksum is judged first. Hence it must be found without knowing the format:
- *        log       a segment's and a vote's checksum cover their whole sector or half, a record header's its 40 bytes
- *        store     identity, meta record, session: format_sum
- *                  record: record.c says how to find where its head ends
- *   4  The number that is judged when a node starts (a segment's header, the store's identity) rises before the first thing of a new kind is
- *      written, however small: builds from before this rule took single records of a new kind for damage, and healed them away. */
+ * Rules for changing a format:
+ * 1. Every format that was ever written stays readable.
+ * 2. Builds learn to read a new format before any build writes it. A node writes it only once the
+ *    cluster's feature level shows that all nodes can read it.
+ * 3. A node that finds a newer format changes nothing, stops, and reports which version is needed.
+ *    Data counts as damaged only if its checksum is wrong, so the checksum is verified first.
+ * 4. The format number that a node checks at startup (in a segment's header and in the store's
+ *    identity) is raised before the first item of a new kind is written, however small the change.
+ *    Builds older than this rule mistook single records of a new kind for damage and removed them
+ *    during repair.
+ *
+ * Because of rule 3, a checksum must be found without knowing the format:
+ *   log segment, vote                      it covers the whole sector or half sector
+ *   log record header                      it covers the header's 40 bytes
+ *   store identity, meta record, session   see format_sum
+ *   store record                           record.c says how to find the end of its head */
 #ifndef BASE_FORMAT_H
 #define BASE_FORMAT_H
 
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* A build to come, for tests of what this one does beside it and with its folders: it knows one more level, at which all formats are one step
- * further (mk/next.mk). */
+/* Upgrade tests compile a simulated future build with FORMAT_STEP 1 (mk/next.mk), and run this
+ * build beside it and on its data directories. That build knows one more feature level, at which
+ * every format number is one higher. */
 #ifndef FORMAT_STEP
 #define FORMAT_STEP 0
 #endif
 
-/* What is written, and up to where is read. Segments, the store's identity and meta records, and images are written by the cluster's level
- * (level_format in base/level.h); FIRST is what the first level has, where that is another. Records and sessions are not: replicas compare
- * them, so what they look like follows from the entry alone. */
+/* FORMAT_X is the format that this build writes, and FORMAT_X_READ the highest that it reads. For
+ * segments, the store's identity and meta records, and replica snapshots (IMAGE), the written
+ * format depends on the feature level (level_format in base/level.h); FORMAT_X_FIRST is the one for
+ * level 1, where it differs. The format of records and sessions depends only on the log entry,
+ * because replicas compare them. */
 enum {
-    FORMAT_LOG = 1, /* segments, and with them batches and records; the votes file */
+    FORMAT_LOG = 1, /* segments with their batches and records, and the votes file */
     FORMAT_LOG_READ = FORMAT_LOG + FORMAT_STEP,
     FORMAT_STORE_FIRST = 2, /* identity and meta records */
-    FORMAT_STORE = 3,       /* meta records name the partition; the database `state` */
+    FORMAT_STORE = 3,       /* adds the partition to meta records, and the database `state` */
     FORMAT_STORE_READ = FORMAT_STORE + FORMAT_STEP,
     FORMAT_SESSION = 1,
     FORMAT_SESSION_READ = FORMAT_SESSION + FORMAT_STEP,
     FORMAT_RECORD = 1,
     FORMAT_RECORD_READ = FORMAT_RECORD + FORMAT_STEP,
-    FORMAT_IMAGE_FIRST = 1, /* chunks on their way to another node */
-    FORMAT_IMAGE = 2,       /* with the same */
+    FORMAT_IMAGE_FIRST = 1, /* chunks of a replica snapshot in transit */
+    FORMAT_IMAGE = 2,       /* adds what FORMAT_STORE adds */
     FORMAT_IMAGE_READ = FORMAT_IMAGE + FORMAT_STEP,
     FORMAT_FILE = 1, /* identity and topology: node/files.c */
     FORMAT_FILE_READ = FORMAT_FILE + FORMAT_STEP,
@@ -45,29 +55,34 @@ enum {
 
 /* Kinds of record in the log (log/log_record.h has those in use). */
 enum {
-    FORMAT_LOG_HAS_MEMBERS = 64, /* a bit beside the kind, from LEVEL_MEMBERS on: the payload says who a group's members are */
-    FORMAT_LOG_BYTES = 10,  /* reserved: an entry whose payload stands in a file beside the log */
+    /* A flag added to the kind, from LEVEL_MEMBERS on: the payload lists the group's members. */
+    FORMAT_LOG_HAS_MEMBERS = 64,
+    FORMAT_LOG_BYTES = 10,  /* reserved: an entry whose payload is in a separate file */
 };
 
 /* Kinds of record in the store. */
 enum {
     FORMAT_RECORD_INLINE = 1,    /* the value follows */
-    FORMAT_RECORD_REFERENCE = 2, /* the value is what names the bytes (base/reference.h) */
-    FORMAT_RECORD_LINK = 3,      /* reserved: symbolic links, fifos and other files without content; the type stands in the mode */
+    FORMAT_RECORD_REFERENCE = 2, /* the value is a reference (base/reference.h) */
+    /* Reserved for symbolic links, fifos and other files without data. The mode holds the type. */
+    FORMAT_RECORD_LINK = 3,
 };
 
-/* Bits of a record's mask beside those of enum attribute_mask (store/record.h). */
+/* Bits of a record's mask in addition to those of enum attribute_mask (store/record.h). */
 enum {
     FORMAT_RECORD_HAS_FENCE = 64, /* reserved: 8 bytes, the greatest fencing number seen */
-    FORMAT_RECORD_HAS_MORE = 128, /* reserved: 4 bytes, a size, and so many bytes of fields to come */
+    /* reserved: a 4-byte size, then that many bytes of future fields */
+    FORMAT_RECORD_HAS_MORE = 128,
 };
 
-/* The checksum that rule 3 speaks of: it stands at sum_at, behind the format's number of 4 bytes. `first` is the first format that this kind
- * of thing had; in later ones the sum covers what stands before it, too. */
+/* Computes the checksum of rule 3, which is stored at offset sum_at, directly after the 4-byte
+ * format number. `first` is the first format that this kind of item had. In later formats the
+ * checksum also covers the bytes before sum_at. */
 uint32_t format_sum(struct span key, struct span value, size_t sum_at, uint32_t first);
 
-/* For people: ERR_FORMAT with "WHAT was written by a newer version of Cairn (format N); this one reads up to M"; ERR_CORRUPT for a number
- * below all that were ever written. `what` may be a path. */
+/* Reports an unreadable format in *err. Returns ERR_FORMAT if `format` is above `read`, the highest
+ * that this build reads, and otherwise ERR_CORRUPT, because no build ever wrote that number. `what`
+ * names the item and may be a path. */
 int format_refuse(struct err *err, const char *what, unsigned format, unsigned read);
 
 #endif

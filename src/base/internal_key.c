@@ -1,4 +1,4 @@
-/* See internal_key.h. */
+/* Parses and formats internal keys. See internal_key.h. */
 #include "base/internal_key.h"
 
 #include <inttypes.h>

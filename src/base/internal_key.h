@@ -1,16 +1,17 @@
 /* Internal keys: the records that belong to a file but are not stored under its name, and the
  * tickets that give access to them. request/tickets.c explains the mechanism.
  *
- *   .cairn-links/NUMBER            the content of a file with hard links (16 hex digits)
- *   .cairn-links/NUMBER.names      its link count
- *   .cairn-xattrs/NUMBER/          the extended attributes of a file (8 hex digits)
- *   .cairn-locks/HASH/             a lock table; HASH (32 hex digits) is that of its lock place
- *   .cairn-locks/mount-NUMBER/     the session of a mount that holds locks (16 hex digits)
+ *   .cairn-links/NUMBER          the linked inode ("content") of hard links (16 hex digits)
+ *   .cairn-links/NUMBER.names    its link count
+ *   .cairn-xattrs/NUMBER/        the extended attributes of a file (8 hex digits)
+ *   .cairn-locks/HASH/           a lock table; HASH (32 hex digits) is that of its lock place
+ *   .cairn-locks/mount-NUMBER/   the session of a mount that holds locks (16 hex digits)
  *
- * The lock place of a file is the key of its extended attributes, or else its own key
- * (fuse/lock_place.c). The place of a deleted file begins with INTERNAL_LOCAL_PLACE.
+ * The *lock place* of a file is the key that identifies it for locking: the key of its extended
+ * attributes, or else its own key (fuse/lock_place.c). The lock place of a deleted file begins with
+ * INTERNAL_LOCAL_PLACE.
  *
- * A ticket:
+ * A ticket has this layout:
  *   offset size field
  *        0    1 enum internal_kind
  *        1    8 number
@@ -31,7 +32,7 @@
 /* These numbers are sent in tickets. */
 enum internal_kind {
     INTERNAL_NONE,
-    INTERNAL_CONTENT, /* and its link count */
+    INTERNAL_CONTENT, /* a linked inode or its link count */
     INTERNAL_XATTR_LIST,
     INTERNAL_SESSION,
     INTERNAL_LOCK_TABLE,
@@ -56,12 +57,12 @@ enum {
 bool internal_key_is_inside(struct span key);
 /* INTERNAL_NONE unless the key has exactly one of the forms above. */
 struct internal_id internal_key_parse(struct span key);
-/* The key of a content, an attribute list or a session. The result borrows from `out`. */
+/* Returns the key of a linked inode, an attribute list or a session. It borrows from `out`. */
 struct span internal_key_format(struct internal_id id, char out[INTERNAL_KEY_BYTES]);
 /* The key of the lock table for a lock place. The result borrows from `out`. */
 struct span internal_key_of_place(struct span place, char out[INTERNAL_KEY_BYTES]);
 
-/* The content that a hard link with these attributes refers to, or INTERNAL_NONE. */
+/* The linked inode that a hard link with these attributes refers to, or INTERNAL_NONE. */
 struct internal_id internal_content_of(const struct attributes *attributes);
 /* The attribute list that a record with these attributes refers to, or INTERNAL_NONE. */
 struct internal_id internal_xattrs_of(const struct attributes *attributes);

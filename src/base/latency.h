@@ -1,10 +1,11 @@
-/* How long things took, as histograms: some ns a note, and a fixed size. */
+/* Latency histograms of a fixed size. Recording a sample takes a few nanoseconds. */
 #ifndef BASE_LATENCY_H
 #define BASE_LATENCY_H
 
 #include <stdint.h>
 
-/* counts[i]: took more than 2^(i-1) µs and at most 2^i; the last: longer (8 s and more). */
+/* counts[i] holds the samples above 2^(i-1) µs and up to 2^i µs. The last bucket holds all longer
+ * ones (from about 8 s). */
 enum { LATENCY_BUCKETS = 25 };
 struct latency {
     uint64_t counts[LATENCY_BUCKETS];
@@ -21,9 +22,12 @@ static inline void latency_note(struct latency *latency, uint64_t us)
 /* What a node measures. */
 enum { LATENCY_VERBS = 14 };
 struct latencies {
-    struct latency verbs[LATENCY_VERBS]; /* by the number of a client's verb: from a request's arrival to its answer */
-    struct latency replication;          /* of a write, from its arrival at the primary until a majority has it and it is applied */
-    struct latency log_sync, flush;      /* of a batch of the log; of the overlay into the store */
+    /* Indexed by the verb of a client request: the time from its arrival to its response. */
+    struct latency verbs[LATENCY_VERBS];
+    /* The time from a write's arrival at the primary until a majority has it and it is applied. */
+    struct latency replication;
+    /* The time to sync one log batch, and to flush the overlay into the store. */
+    struct latency log_sync, flush;
 };
 
 #endif

@@ -1,10 +1,13 @@
-/* The feature level: what every node of a cluster understands, as one number that only rises.
+/* The feature level: one number that says which features every node of a cluster supports. It never
+ * decreases.
  *
- * Each build knows the levels up to LEVEL_KNOWN, and says so when nodes greet (98c23db says nothing: level 1). The cluster's level stands in its
- * topology. It rises when all nodes know a higher one, and nothing above it is proposed, sent or stored: so until then any node may go back to
- * the build that it had. A build that meets a higher level than it knows stops before it applies or changes anything.
+ * Each build supports the levels up to LEVEL_KNOWN and announces that in the handshake between
+ * nodes. (Release 98c23db announces nothing, which means level 1.) The cluster's level is stored in
+ * its topology and rises once all nodes support a higher one. Nothing above the cluster's level is
+ * proposed, sent or stored, so until it rises any node can be downgraded to its previous build. A
+ * build that finds a level above LEVEL_KNOWN stops before it applies or changes anything.
  *
- * A new command, kind of record or verb between nodes names the level that it came with. */
+ * Every new command, record kind or verb between nodes must name the level that introduced it. */
 #ifndef BASE_LEVEL_H
 #define BASE_LEVEL_H
 
@@ -12,28 +15,33 @@
 
 enum {
     LEVEL_FIRST = 1,
-    LEVEL_STATE = 2, /* the store's format 3, and images that hold as much */
-    LEVEL_TXN = 3,   /* transactions: commands from COMMAND_TXN on, what a replica's state holds of them, VERB_STEP */
-    LEVEL_SNAPSHOT = 4, /* snapshots over all partitions: VERB_PIN */
-    LEVEL_USERS = 5, /* users and their rights: VERB_USERS, operations on keys of the control group */
-    LEVEL_MEMBERS = 6, /* groups whose members change: COMMAND_MEMBERS, FORMAT_LOG_HAS_MEMBERS, messages from RAFT_LEAVE on */
-    LEVEL_RAISE = 7, /* versions that are lifted: COMMAND_RAISE */
-    LEVEL_EXPIRY = 8, /* keys that end, fences: COMMAND_EXPIRE, COMMAND_HAS_FENCE, times to live */
-    LEVEL_LARGE = 9, /* large values: commands from COMMAND_CHUNK on, records of kind FORMAT_RECORD_REFERENCE */
-    LEVEL_NAMES = 10, /* files with several names: base/name.h; puts that take a large value's place while it moves to another key */
-    LEVEL_PROMISE = 11, /* nodes wait for clients that keep what they read: VERB_PROMISE, VERB_HOLD */
-    LEVEL_LOOK = 12, /* VERB_LOOK */
+    LEVEL_STATE = 2, /* store format 3, and the replica snapshot format that matches it */
+    LEVEL_TXN = 3, /* transactions: commands from COMMAND_TXN on, their replica state, VERB_STEP */
+    LEVEL_SNAPSHOT = 4, /* read snapshots across all partitions: VERB_PIN */
+    LEVEL_USERS = 5, /* users and grants: VERB_USERS, operations on keys of the control group */
+    /* Membership changes: COMMAND_MEMBERS, FORMAT_LOG_HAS_MEMBERS, messages from RAFT_LEAVE on. */
+    LEVEL_MEMBERS = 6,
+    LEVEL_RAISE = 7, /* raising versions after a restore: COMMAND_RAISE */
+    LEVEL_EXPIRY = 8, /* expiry, TTLs and fences: COMMAND_EXPIRE, COMMAND_HAS_FENCE */
+    LEVEL_LARGE = 9, /* large values: commands from COMMAND_CHUNK on, FORMAT_RECORD_REFERENCE */
+    /* Hard links (base/name.h), and puts that replace a large value while it moves to another
+     * key. */
+    LEVEL_NAMES = 10,
+    LEVEL_PROMISE = 11, /* cache leases: VERB_PROMISE, VERB_HOLD */
+    LEVEL_LOOK = 12, /* path lookups: VERB_LOOK */
     LEVEL_0_2 = 13, /* release 0.2.0; from here on, each release adds at most one level */
     LEVEL_KNOWN = LEVEL_0_2 + FORMAT_STEP,
 };
 
-/* The number of a format (base/format.h) as it is written at a level: `first` at the first one, `format` from LEVEL_STATE on. */
+/* Returns the format number (base/format.h) to write at `level`: `first` at level 1, and `format`
+ * from LEVEL_STATE on. */
 static inline uint32_t level_format(uint32_t level, uint32_t first, uint32_t format)
 {
     return level < LEVEL_STATE ? first : level == LEVEL_KNOWN ? format + FORMAT_STEP : format;
 }
 
-/* What was written in a format says that the cluster had come to this level at least. `found` is a number that this build reads. */
+/* Returns the lowest level that the cluster must have reached for format `found` to be written.
+ * `found` must be a format that this build reads. */
 static inline uint32_t level_of_format(uint32_t found, uint32_t first, uint32_t format)
 {
     uint32_t level = LEVEL_FIRST;

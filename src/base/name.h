@@ -1,13 +1,18 @@
-/* Names: records that stand for another key's value, so that a file can have several names (hard links). docs/internals/architecture.md, "A file with several
- * names", says how it all fits; client/features/names.c keeps it so.
+/* The records behind hard links. A hard link (a "name" in identifiers) is a record that refers to a
+ * linked inode (a "content"), which holds the file's data. client/features/names.c maintains these
+ * records, and docs/internals/architecture.md describes the design.
  *
- *   a name     mode: NAME_MODE, below it the file type of what it names (S_IFMT >> NAME_TYPE_SHIFT). uid and gid: the content's number, high and low
- *              half. No value. So whoever lists names knows what they name
- *   .cairn-links/NUMBER          the content: value and attributes of the file. The number in hexadecimal digits, 16
- *   .cairn-links/NUMBER.names    how many names it has, as text
+ *   .cairn-links/NUMBER          the linked inode: the file's value and attributes
+ *   .cairn-links/NUMBER.names    the link count, as decimal text
  *
- * Whoever writes to a name means the content, but for conditions on the name's own version: those have NAME_VERSION added to it. Nodes refuse all other
- * writes to a name with ERR_LINKED, so that a client which doesn't know names, or hadn't heard of this one, destroys nothing. */
+ * NUMBER has 16 hexadecimal digits. A hard link has no value. Its uid and gid hold the high and low
+ * half of NUMBER. Its mode is NAME_MODE plus the file type of the inode (S_IFMT >>
+ * NAME_TYPE_SHIFT), so a directory listing knows the type without reading the inode.
+ *
+ * A write to a hard link is intended for the inode, unless it has a condition on the link's own
+ * version, which is marked by adding NAME_VERSION. Nodes refuse all other writes to a hard link
+ * with ERR_LINKED. So a client that does not support hard links, or does not know that this key is
+ * one, cannot destroy it. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 
@@ -16,7 +21,7 @@
 #define NAME_VERSION (1ull << 63)
 
 enum {
-    NAME_MODE = 0150000, /* no type that stat(2) knows */
+    NAME_MODE = 0150000, /* a file type that stat(2) does not use */
     NAME_MODE_MASK = 0170000,
     NAME_TYPE_SHIFT = 12,
 };

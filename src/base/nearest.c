@@ -1,4 +1,5 @@
-/* See nearest.h. The distance is Levenshtein's; names are short. */
+/* Finds the most similar name by Levenshtein distance, which is cheap because names are short. See
+ * nearest.h. */
 #include "base/nearest.h"
 
 #include <stdbool.h>
@@ -38,7 +39,7 @@ struct nearest nearest_to(const char *typed)
 void nearest_weigh(struct nearest *nearest, const char *name)
 {
     size_t size = strlen(nearest->typed);
-    /* Whoever types the beginning of a name means it. */
+    /* A prefix of a name counts as a close match. */
     bool is_prefix = size >= PREFIX_BYTES_MIN && strncmp(name, nearest->typed, size) == 0;
     size_t found = is_prefix ? 1 : distance(nearest->typed, name);
     if (found < nearest->distance) {

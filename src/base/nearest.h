@@ -1,4 +1,4 @@
-/* "Did you mean …?": of the names that exist, the one that is most like what somebody typed. */
+/* Suggestions for "Did you mean …?": finds the known name most similar to what the user typed. */
 #ifndef BASE_NEAREST_H
 #define BASE_NEAREST_H
 
@@ -6,13 +6,14 @@
 
 struct nearest {
     const char *typed;
-    const char *name; /* the best so far; NULL: none is like it */
+    const char *name; /* the best match so far; NULL if no name is similar enough */
     size_t distance;
 };
 
-/* Changed, missing and added letters count one each; a third of the name, and one, may be wrong. */
+/* Starts a search. Each changed, missing or added letter counts as one edit. A match may need at
+ * most strlen(typed) / 3 + 1 edits. */
 struct nearest nearest_to(const char *typed);
-/* Weighs one more name; borrowed. */
+/* Considers one more candidate. `name` is borrowed and must outlive the search. */
 void nearest_weigh(struct nearest *nearest, const char *name);
 
 #endif

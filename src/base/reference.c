@@ -1,4 +1,4 @@
-/* References to large values, packed and read: see reference.h. */
+/* Packs and unpacks references to large values. See reference.h. */
 #include "base/reference.h"
 
 #include "base/limits.h"
@@ -38,7 +38,8 @@ bool reference_piece_is_hole(const struct reference_piece *piece)
     return memcmp(piece->key, no_upload, sizeof no_upload) == 0;
 }
 
-/* The pieces' sizes follow from the whole: all are full but the last, which begins somewhere below the end. */
+/* Checks that all pieces but the last are full, that pieces and tail add up to the value's size,
+ * and that the tail does not cross a chunk boundary. */
 static bool pieces_are_sound(const struct reference *reference)
 {
     uint64_t sum = 0;

@@ -1,24 +1,28 @@
-/* The reference: what a record holds in place of a large value. It names the chunks that hold the bytes, which stand in whatever partitions their
- * keys hash to, and has the last few bytes itself.
+/* A reference is what a record holds in place of a large value. The value's bytes are stored in
+ * *chunks*, each in the partition that its key hashes to. The reference lists one *piece* for each
+ * chunk and holds the last few bytes, the *tail*, itself. An *upload* is the set of chunks that a
+ * client writes for one new version of the value.
  *
  *   offset size field
  *        0    4 "CRL1"
- *        4    4 chunk size: the value is cut at multiples of it
+ *        4    4 chunk size: the value is split at multiples of it
  *        8    8 size of the value
- *       16   16 upload that brought the newest chunks; zeroes: none did
- *       32    4 how many numbers of that upload were given to chunks
+ *       16   16 id of the upload that wrote the newest chunks; zero if there was none
+ *       32    4 how many chunk numbers that upload used
  *       36    4 number of pieces
  *       40    4 size of the tail
  *       44    4 zero
- *       48    … pieces: upload 16, number 4, size 4, CRC32C of the chunk 4
- *        …      tail: the bytes behind the pieces
+ *       48    … pieces: upload id 16, chunk number 4, size 4, CRC32C of the chunk 4
+ *        …      tail: the bytes that follow the last piece
  *
- * All pieces but the last have the chunk size. A piece may be shorter than its chunk, whose further bytes are no part of the value: so cutting a
- * value off writes no chunk. A piece of upload 0 has no chunk: it stands for zeroes.
+ * All pieces but the last have the chunk size. A piece may be shorter than its chunk; the rest of
+ * the chunk is then not part of the value, so truncation writes no chunk. A piece with upload id 0
+ * is a hole: it has no chunk and reads as zeroes.
  *
- * The tail is what makes an append of a line cost a line: it is written with the reference, and becomes a chunk when it has grown.
+ * The tail makes small appends cheap. It is written with the reference, and becomes a chunk when it
+ * has grown.
  *
- * A chunk belongs to one reference at a time. store/store_large.c says how it is freed. */
+ * A chunk belongs to one reference at a time. store/store_large.c describes how it is freed. */
 #ifndef BASE_REFERENCE_H
 #define BASE_REFERENCE_H
 
@@ -33,11 +37,12 @@ enum {
     REFERENCE_TAIL_MAX = 64 << 10,
     CHUNK_KEY_BYTES = REFERENCE_UPLOAD_BYTES + 4,
     CHUNK_BYTES_MAX = 4 << 20,
-    CHUNK_BYTES = 1 << 20, /* of what is written now: a change in the middle costs as much */
+    CHUNK_BYTES = 1 << 20, /* for new values; a change in the middle rewrites this much */
 };
 
-/* What a client says of an upload: its id 16; how many numbers it may give to chunks, as far as the client knows 4; the value's size by now 8; how many
- * numbers it wants 4, 0: it is given up. */
+/* The size of the message in which a client reserves chunk numbers for an upload. Its fields, with
+ * sizes in bytes: the upload id 16, how many numbers the client believes it has 4, the value's
+ * current size 8, how many numbers it wants 4 (0 abandons the upload). */
 enum { UPLOAD_BYTES = REFERENCE_UPLOAD_BYTES + 16 };
 
 struct reference {
@@ -51,19 +56,19 @@ struct reference {
 };
 
 struct reference_piece {
-    uint8_t key[CHUNK_KEY_BYTES]; /* the chunk's: upload, number */
+    uint8_t key[CHUNK_KEY_BYTES]; /* the chunk's key: upload id, then chunk number */
     uint32_t size, checksum;
 };
 
-/* False: the bytes are no reference. */
+/* Returns false if the bytes are not a valid reference. *out borrows from `bytes`. */
 bool reference_unpack(struct span bytes, struct reference *out);
 void reference_piece(const struct reference *reference, uint32_t index, struct reference_piece *out);
-/* Both for who writes one: the head for `reference`, whose upload may be NULL, and a piece at its place. */
+/* Write the head of a reference (reference->upload may be NULL), and one piece, at `at`. */
 void reference_pack_head(uint8_t *at, const struct reference *reference);
 void reference_pack_piece(uint8_t *at, const struct reference_piece *piece);
-/* Zeroes without a chunk. */
+/* Returns whether the piece is a hole: zeroes without a chunk. */
 bool reference_piece_is_hole(const struct reference_piece *piece);
-/* The value's size, of bytes that were found to be a reference. */
+/* Returns the size of the value. `bytes` must already have been validated as a reference. */
 uint64_t reference_size(struct span bytes);
 
 #endif

@@ -1,4 +1,5 @@
-/* See units.h. A number is read in whole digits and up to nine of a fraction, so that 1.5G is exact and nothing hangs on a locale. */
+/* Parses and prints sizes, durations and flags. See units.h. A number is read as an integer and up
+ * to nine decimal places, so 1.5G is exact and the locale has no effect. */
 #include "base/units.h"
 
 #include <stdio.h>
@@ -15,7 +16,7 @@ struct unit {
 const char units_bytes_examples[] = "such as 4096, 64MiB or 1.5G";
 const char units_ms_examples[] = "such as 500ms, 5s or 2m";
 
-/* Whole digits and billionths. */
+/* A decimal number: its integer part, and its fraction in billionths. */
 struct quantity {
     uint64_t whole, billionths;
     bool has_fraction;
@@ -31,7 +32,7 @@ static const char *skip_blanks(const char *text)
     return text + strspn(text, " \t\r\n");
 }
 
-/* Returns what stands behind the number; NULL: there is none, or it does not fit. */
+/* Returns the text after the number, or NULL if there is no number or it overflows. */
 static const char *read_quantity(const char *text, struct quantity *out)
 {
     const char *at = skip_blanks(text);

@@ -1,4 +1,4 @@
-/* cairn.h: keeping what was read. */
+/* The cairn_keep_… functions of cairn.h (caching under leases): wrappers of features/cache.c. */
 #include "client/client_private.h"
 #include "client/features/cache.h"
 

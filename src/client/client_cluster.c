@@ -1,4 +1,4 @@
-/* cairn.h: where a key is, how the cluster is, and orders to it. */
+/* The cluster functions of cairn.h: locating a key, reading the status, and admin requests. */
 #include <stdio.h>
 
 #include "client/client_private.h"
@@ -54,8 +54,7 @@ static void status_done(void *arg, int status, const struct frame *frame)
     }
 }
 
-/* Asks one node; *out is its JSON object, without an end mark problem: it is a C string of its own.
- */
+/* Asks one node for its status. *out receives the JSON object as a string that the caller frees. */
 static int status_ask(struct cairn *cairn, const char *node, char **out)
 {
     struct client_waiting waiting = { 0 };
@@ -93,7 +92,8 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
     if (status) {
         return status;
     }
-    /* Who leads the control group does it; the others say that they don't. A token may be good at one node alone. */
+    /* Only the primary of the control group accepts the request, so try each node in turn. Also go
+     * on after an authentication failure, because a token may be valid at only one node. */
     struct topology *topology = topology_ref((struct topology *)core_topology(cairn->core));
     int code = ERR_UNAVAILABLE;
     for (size_t i = 0; i < topology->node_count; i++) {
@@ -127,7 +127,7 @@ static void overview_done(void *arg, int status, char *text)
 int cairn_status_json(struct cairn *cairn, const char *node, char **out)
 {
     if (node) {
-        /* A name needs the topology; an address does not. */
+        /* Finding a node by name needs the topology; an address does not. */
         int needed = strchr(node, ':') ? 0 : cairn_need_topology(cairn);
         return needed ? needed : status_ask(cairn, node, out);
     }

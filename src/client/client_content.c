@@ -1,4 +1,5 @@
-/* cairn.h: large values. */
+/* The cairn_content_… functions of cairn.h (large values): wrappers of features/content.c, and the
+ * loops that make them blocking. */
 #include "client/client_private.h"
 #include "client/features/content.h"
 
@@ -96,7 +97,7 @@ static void content_moved(void *arg)
     *(bool *)arg = true;
 }
 
-/* 0: to be tried again; or the hook's word. */
+/* Waits for progress. Returns 0 if the caller should try again, or the wait hook's error. */
 static int wait_for_content(struct cairn_content *content)
 {
     bool is_done = false;

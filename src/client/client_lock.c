@@ -1,4 +1,4 @@
-/* cairn.h: locks. */
+/* The lock functions of cairn.h: wrappers of features/lock.c, and their blocking forms. */
 #include "client/client_private.h"
 
 struct cairn_lock {
@@ -31,7 +31,7 @@ void cairn_lock_end(struct cairn_lock *lock, cairn_lock_told done, void *arg)
 }
 
 struct waiting_lock {
-    bool is_done, is_left; /* nobody waits any more */
+    bool is_done, is_left; /* is_left: the caller has stopped waiting, so the callback frees this */
     int status;
 };
 

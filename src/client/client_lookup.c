@@ -1,4 +1,4 @@
-/* cairn.h: looks. */
+/* cairn_look of cairn.h (path lookups): wrappers of features/path_lookup.c. */
 #include "client/client_private.h"
 
 int cairn_look(struct cairn *cairn, const void *key, size_t key_size, cairn_looked done, void *arg,

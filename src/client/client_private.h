@@ -1,4 +1,4 @@
-/* What the files of the public face share: the handle, and how a blocking call waits. */
+/* What client.c and the client_*.c files share: the handle, and the way a blocking call waits. */
 #ifndef CAIRN_CLIENT_PRIVATE_H
 #define CAIRN_CLIENT_PRIVATE_H
 
@@ -16,14 +16,16 @@ struct cairn {
     char located[256];
 };
 
-/* One turn of a blocking call: sends, waits (at most most_ms; -1: no limit), receives. 0, or the wait hook's word to give up. */
+/* Runs one iteration of a blocking call: sends, waits at most most_ms (-1: no limit), and receives.
+ * Returns 0, or the error with which the wait hook gave up. */
 int client_turn_for(struct cairn *cairn, const bool *is_done, int most_ms);
 int client_turn(struct cairn *cairn, const bool *is_done);
 
-/* Until *is_done; else the hook's word, after the request was forgotten. */
+/* Waits until *is_done and returns 0. If the wait hook gives up, abandons request `id` and returns
+ * the hook's error. */
 int client_wait_for(struct cairn *cairn, const bool *is_done, uint64_t id);
 
-/* What a blocking call waits for, and the callbacks that fill it. */
+/* The state that a blocking call waits on, and the callbacks that fill it in. */
 struct client_waiting {
     bool is_done;
     struct cairn_result *results;

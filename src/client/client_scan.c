@@ -1,20 +1,22 @@
-/* cairn.h: scans and watches, which fetch large values, and the files behind names, before the caller hears of them. */
+/* The scan and watch functions of cairn.h. They wrap features/stream.c and features/watcher.c,
+ * which return records as they are stored. This file resolves two kinds of record before the caller
+ * sees them: it fetches the chunks of a large value, and reads the linked inode of a hard link. */
 #include <string.h>
 
 #include "base/name.h"
 #include "client/client_private.h"
 #include "client/features/content.h"
 
-/* A large value, of which a scan or a watch has got what names it: it is fetched before the caller hears of it. */
+/* The fetch of a large value for which a scan or a watch returned only the reference. */
 struct fetching {
-    struct core_content *content; /* NULL: none is under way */
+    struct core_content *content; /* NULL if no fetch is in progress */
     uint8_t *value;
     size_t size, filled;
     void (*done)(void *arg, int status);
     void *done_arg;
 };
 
-/* A name was found (names.c): what it names is asked for. */
+/* The read of the linked inode for a hard link that a scan or watch found (features/names.c). */
 struct asking {
     enum { ASKING_NOT, ASKING, ASKING_DONE, ASKING_RETURNED } state;
     uint64_t request;
@@ -25,15 +27,16 @@ struct asking {
 
 struct cairn_scan {
     struct cairn *cairn;
-    struct core_scan *scan, *rest;                 /* rest: what comes behind; NULL: nothing */
-    uint64_t limit, given, counted, counted_bytes; /* of both together; limit 0: none */
+    struct core_scan *scan, *rest; /* rest: the second scan (see shared_begin), or NULL */
+    uint64_t limit, given, counted, counted_bytes; /* totals of both scans; limit 0 means none */
     void (*fetched)(void *arg, int status);
     void *fetched_arg;
-    bool is_second, may_be_denied; /* the second of both; the first was */
-    struct cairn_request question; /* of a name */
+    /* is_second: `scan` is now the second scan. may_be_denied: the first one was denied. */
+    bool is_second, may_be_denied;
+    struct cairn_request question; /* the request that reads through a hard link */
     struct cairn_snapshot snapshot;
     bool wants_references;
-    struct cairn_entry entry; /* whose value is being fetched */
+    struct cairn_entry entry; /* the entry whose value is being fetched */
     struct fetching fetching;
     struct asking asking;
 };
@@ -41,13 +44,13 @@ struct cairn_scan {
 struct cairn_watch {
     struct cairn *cairn;
     struct core_watch *watch;
-    struct cairn_change change; /* whose value is being fetched */
+    struct cairn_change change; /* the change whose value is being fetched */
     struct fetching fetching;
     bool meta_only;
     struct asking asking;
 };
 
-/* --- Names */
+/* --- Hard links */
 
 static void answered(void *arg, struct cairn_result *result)
 {
@@ -55,7 +58,7 @@ static void answered(void *arg, struct cairn_result *result)
     void (*done)(void *arg, int status) = asking->done;
     asking->state = ASKING_DONE;
     asking->result = *result;
-    result->value = NULL; /* it is ours now */
+    result->value = NULL; /* `asking` owns the value now */
     asking->done = NULL;
     if (done) {
         done(asking->done_arg, 0);
@@ -71,7 +74,7 @@ static void end_asking(struct cairn *cairn, struct asking *asking)
     *asking = (struct asking){ 0 };
 }
 
-/* ERR_BUSY: the answer will come. */
+/* Submits the read. Returns ERR_BUSY if it was submitted, or another error if not. */
 static int begin_asking(struct cairn *cairn, struct asking *asking,
                         const struct cairn_request *question)
 {
@@ -85,8 +88,10 @@ static int begin_asking(struct cairn *cairn, struct asking *asking,
 
 /* --- Scans */
 
-/* What files with several names share (names.c) belongs to them: who goes over all keys, to change or to delete them, is to meet each file once for each of its
- * names, and nothing else. So a scan that doesn't begin in that folder leaves it out: it is one of what comes before, and one of what comes behind. */
+/* The directory of linked inodes (features/names.c) is internal. A program that scans all keys to
+ * change or delete them should see each file once per hard link, and nothing else. So a scan that
+ * does not start inside that directory skips it, by running as two scans: one over the keys before
+ * it and one over the keys after it. */
 static const char shared_begin[] = CAIRN_NAMES_FOLDER;
 enum { SHARED_BYTES = sizeof shared_begin - 1 };
 
@@ -107,7 +112,7 @@ static int open_both(struct cairn_scan *scan, const struct cairn_scan_options *o
     char shared_end[SHARED_BYTES];
     struct cairn_scan_options before = *options, behind = *options;
     memcpy(shared_end, shared_begin, SHARED_BYTES);
-    shared_end[SHARED_BYTES - 1]++; /* the first key that doesn't lie in it */
+    shared_end[SHARED_BYTES - 1]++; /* the first key after the directory */
     before.to = shared_begin;
     behind.from = shared_end;
     before.to_size = behind.from_size = SHARED_BYTES;
@@ -154,7 +159,7 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
     return 0;
 }
 
-/* 1: the value is there; ERR_BUSY, or why it can't be had. */
+/* Continues the fetch. Returns 1 when the value is complete, ERR_BUSY, or another error. */
 static int go_on_fetching(struct fetching *fetching)
 {
     int64_t got = 1;
@@ -178,7 +183,7 @@ static void end_fetching(struct fetching *fetching)
     *fetching = (struct fetching){ 0 };
 }
 
-/* As go_on_fetching. */
+/* Starts the fetch. Returns the same as go_on_fetching. */
 static int begin_fetching(struct cairn *cairn, struct fetching *fetching, const void *reference,
                           size_t size)
 {
@@ -206,7 +211,8 @@ static void wait_for_value(struct fetching *fetching, void (*done)(void *arg, in
     core_content_fetch(fetching->content, value_moved, fetching);
 }
 
-/* 1: the entry, with what its name stands for; 0: that has gone; ERR_BUSY, or why it can't be had. */
+/* Completes the entry of a hard link with the value and metadata of its inode. Returns 1 on
+ * success, 0 if the file has been deleted meanwhile, ERR_BUSY, or another error. */
 static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     struct asking *asking = &scan->asking;
@@ -227,7 +233,7 @@ static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
     return 1;
 }
 
-/* From the one of two scans that it is the turn of. */
+/* Returns the next entry of the first scan or, once that has ended, of the second. */
 static int next_of_both(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     if (scan->limit != 0 && scan->given == scan->limit) {
@@ -245,13 +251,13 @@ static int next_of_both(struct cairn_scan *scan, struct cairn_entry *entry)
         status = core_scan_try(scan->scan, entry);
     }
     if (status == ERR_DENIED && scan->is_second && !scan->may_be_denied) {
-        status = 0; /* there is nothing that the caller may read in this part only */
+        status = 0; /* only this part was denied, so the scan as a whole ends normally */
     }
     scan->given += status == 1;
     return status;
 }
 
-/* The next entry, unless it is a name: then what that stands for is asked for. */
+/* Returns the next entry. For a hard link, first reads the linked inode. */
 static int next_entry(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     for (;;) {
@@ -280,7 +286,7 @@ int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     struct fetching *fetching = &scan->fetching;
     int status;
-    sockets_touch(scan->cairn->sockets); /* it may want a page now */
+    sockets_touch(scan->cairn->sockets); /* the scan may need to request a page now */
     if (fetching->content) {
         status = go_on_fetching(fetching);
     } else {
@@ -305,7 +311,7 @@ int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
     return status;
 }
 
-/* That one part is not for the caller is no word about both: cairn_scan_try goes on. */
+/* If only one of the two scans is denied, that is not an error: cairn_scan_try continues. */
 static void part_fetched(void *arg, int status)
 {
     struct cairn_scan *scan = arg;
@@ -327,7 +333,7 @@ int cairn_scan_fetch(struct cairn_scan *scan, void (*done)(void *arg, int status
         return 0;
     }
     int status = core_scan_fetch(scan->scan, part_fetched, scan, sockets_now_us());
-    if (status == 0) { /* it calls back from a later step */
+    if (status == 0) { /* the callback comes from a later step */
         scan->fetched = done;
         scan->fetched_arg = arg;
     }
@@ -345,7 +351,7 @@ int cairn_scan_next(struct cairn_scan *scan, struct cairn_entry *entry)
     for (;;) {
         int status = cairn_scan_try(scan, entry);
         if (status == 1 && core_scan_wants_page(scan->scan)) {
-            cairn_step(cairn); /* the nodes work on it while the caller does on what he has */
+            cairn_step(cairn); /* request the next page now, while the caller works on this one */
         }
         if (status != CAIRN_BUSY) {
             return status;
@@ -353,7 +359,7 @@ int cairn_scan_next(struct cairn_scan *scan, struct cairn_entry *entry)
         bool is_done = false;
         status = cairn_scan_fetch(scan, scan_fetched, &is_done);
         if (status) {
-            return status; /* an event-driven fetch is under way: one face at a time */
+            return status; /* a cairn_scan_fetch is pending; the two styles cannot be mixed */
         }
         while (!is_done) {
             status = client_turn(cairn, &is_done);
@@ -428,7 +434,7 @@ static int ask_for_change(struct cairn_watch *watch)
     return begin_asking(watch->cairn, &watch->asking, &question);
 }
 
-/* The next change; a name's is told with what it stands for by now. */
+/* Returns the next change. A hard link is reported with the current state of its inode. */
 static int next_change(struct cairn_watch *watch, struct cairn_change *change)
 {
     struct asking *asking = &watch->asking;
@@ -452,7 +458,7 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
     asking->state = ASKING_RETURNED;
     *change = watch->change;
     change->meta.version &= ~NAME_VERSION;
-    if (result->status == 0) { /* else it is gone, and that change follows */
+    if (result->status == 0) { /* otherwise the file is gone, and its deletion follows */
         change->meta.version = result->meta.version;
         change->meta.attributes = result->meta.attributes;
         change->meta.size = result->meta.size;
@@ -466,7 +472,7 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
 {
     struct fetching *fetching = &watch->fetching;
     int status;
-    sockets_touch(watch->cairn->sockets); /* it may ask on now */
+    sockets_touch(watch->cairn->sockets); /* the watch may send its next request now */
     if (fetching->content) {
         status = go_on_fetching(fetching);
     } else {
@@ -479,7 +485,8 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
         watch->change = *change;
         status = begin_fetching(watch->cairn, fetching, change->value, change->value_size);
     }
-    bool is_gone = status == ERR_SNAPSHOT_LOST; /* long replaced: that change follows */
+    /* The value was replaced so long ago that its chunks are gone. That change follows. */
+    bool is_gone = status == ERR_SNAPSHOT_LOST;
     *change = watch->change;
     change->value = is_gone ? NULL : fetching->value;
     change->value_size = is_gone ? 0 : fetching->size;
@@ -513,7 +520,7 @@ int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int
         bool is_done = false;
         status = cairn_watch_fetch(watch, scan_fetched, &is_done);
         if (status) {
-            return status; /* an event-driven fetch is under way: one face at a time */
+            return status; /* a cairn_watch_fetch is pending; the two styles cannot be mixed */
         }
         while (!is_done) {
             uint64_t now_us = sockets_now_us();

@@ -1,4 +1,4 @@
-/* cairn.h: transactions, loads and snapshots. */
+/* The functions of cairn.h for transactions, loads (streamed transactions) and read snapshots. */
 #include "client/client_private.h"
 
 /* --- Transactions */
@@ -21,7 +21,7 @@ static void transaction_done(void *arg, struct cairn_outcome *outcome)
     struct waiting_txn *waiting = arg;
     waiting->is_done = true;
     *waiting->outcome = *outcome;
-    outcome->reads = NULL; /* they are ours now */
+    outcome->reads = NULL; /* the waiting caller owns the reads now */
 }
 
 /* Returns the outcome's status, or why the wait hook gave up. */
@@ -79,7 +79,7 @@ int cairn_load_open(struct cairn *cairn, struct cairn_load **out)
     return 0;
 }
 
-/* What is ready to go leaves at once, and only too much of it makes the caller wait. */
+/* Adds one item and sends any piece that is ready. Blocks only while too much is in flight. */
 static int load_add(struct cairn_load *load, const struct cairn_request *write,
                     const struct cairn_check *check)
 {
@@ -170,7 +170,8 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
     status = status ? status : result.status;
     if (status) {
         mem_free(snapshot);
-        return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status; /* of older nodes */
+        /* older nodes lack the verb */
+        return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
     }
     *snapshot = (struct cairn_snapshot){ cairn, result.meta.version };
     *out = snapshot;
@@ -185,6 +186,6 @@ void cairn_snapshot_close(struct cairn_snapshot *snapshot)
     struct sockets *sockets = snapshot->cairn->sockets;
     core_snapshot_close(snapshot->cairn->core, snapshot->id, sockets_now_us());
     sockets_touch(sockets);
-    sockets_step(sockets); /* it leaves now: the program may end */
+    sockets_step(sockets); /* send the release now, because the program may exit next */
     mem_free(snapshot);
 }

@@ -1,4 +1,5 @@
-/* cairn.h: who the caller is, and the list of users. */
+/* Blocking and event-driven requests about users: cairn_check and cairn_may_write of cairn.h, and
+ * the functions of users.h, file_access.h and versions.h. */
 #include "client/client_private.h"
 #include "client/file_access.h"
 #include "client/core_private.h"
@@ -151,7 +152,7 @@ struct raising {
 
 static void raise_done(void *arg, int status, const struct frame *frame)
 {
-    (void)frame; /* it says nothing */
+    (void)frame; /* the response is empty */
     *(struct raising *)arg = (struct raising){ .is_done = true, .status = status };
 }
 

@@ -1,5 +1,6 @@
-/* What a mount tells the client library so that the nodes can judge a file's internal records by
- * the rights on the file's name (client/features/ticket_cache.c). Not part of the public interface. */
+/* Hints from a mount to the client library. They let the nodes authorize access to a file's
+ * internal records by the grants on the file's name (client/features/ticket_cache.c).
+ * base/internal_key.h defines the terms. Not part of the public interface. */
 #ifndef CLIENT_FILE_ACCESS_H
 #define CLIENT_FILE_ACCESS_H
 

@@ -1,4 +1,4 @@
-/* See overview.h. */
+/* Collects the status of all nodes into one JSON object. See overview.h. */
 #include "client/overview.h"
 
 #include <stdlib.h>
@@ -15,12 +15,12 @@ struct reply {
 
 struct overview {
     struct core *core;
-    struct topology *topology; /* whose nodes are asked */
+    struct topology *topology; /* the topology whose nodes are asked */
     uint32_t timeout_ms;
-    void (*done)(void *arg, int status, char *text); /* NULL: abandoned */
+    void (*done)(void *arg, int status, char *text); /* NULL once abandoned */
     void *arg;
     struct reply *nodes;
-    size_t missing; /* answers, and one while they are being asked for */
+    size_t missing; /* outstanding responses, plus 1 while requests are still being sent */
 };
 
 static void overview_free(struct overview *overview)
@@ -43,7 +43,7 @@ static void overview_finish(struct overview *overview, int status, char *text)
     overview_free(overview);
 }
 
-/* One node less is waited for. */
+/* Counts one response. After the last one, builds the JSON text and finishes. */
 static void overview_count(struct overview *overview)
 {
     struct buf text = { 0 };

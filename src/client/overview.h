@@ -1,4 +1,5 @@
-/* The state of the whole cluster: all nodes are asked at once, and those that don't answer are named. */
+/* The status of the whole cluster. All nodes are asked in parallel, and those that do not answer
+ * are listed as absent. */
 #ifndef CLIENT_OVERVIEW_H
 #define CLIENT_OVERVIEW_H
 
@@ -6,11 +7,12 @@
 
 struct overview;
 
-/* Calls back once, from a later core_step: status 0 and a JSON text, which the callee frees with free(3); or why there is not even a
- * topology. timeout_ms: how long the topology, and then each node, is waited for; 0: the core's. */
+/* Starts the requests. `done` is called once, from a later core_step, with status 0 and a JSON text
+ * that it must free with free(3), or with an error if the topology could not be fetched. timeout_ms
+ * limits the wait for the topology and then for each node; 0 uses the core's timeout. */
 int overview_begin(struct core *core, uint32_t timeout_ms, uint64_t now_us, void (*done)(void *arg, int status, char *text),
                    void *arg, struct overview **out);
-/* It doesn't call back any more. */
+/* Suppresses the callback. The overview frees itself when its requests have ended. */
 void overview_abandon(struct overview *overview);
 
 #endif

@@ -1,4 +1,4 @@
-/* What a record is where keys are files. */
+/* cairn_type of cairn.h: the file type of a record, as the mount shows it. */
 #include <sys/stat.h>
 
 #include "client/cairn.h"

@@ -1,14 +1,18 @@
-/* The list of users as a packed control.proto Users, for tools (cluster/rights.h reads it). Blocking. */
+/* Blocking calls with which tools read and replace the list of users. The list is a packed Users
+ * message of control.proto; cluster/rights.h unpacks it. */
 #ifndef CLIENT_USERS_H
 #define CLIENT_USERS_H
 
 #include "base/bytes.h"
 #include "client/cairn.h"
 
-/* Appends the list, or one of who asks alone (is_self), and tells its version; 0, and nothing, where there is none. A failure is the handle's last error. */
+/* Appends the packed list to `list` and sets *version. With is_self, the list holds only the
+ * calling user. If the cluster has no list, appends nothing and sets *version to 0. On failure,
+ * cairn_last_error has the details. */
 int users_read(struct cairn *cairn, bool is_self, struct buf *list, uint64_t *version);
-/* Puts another list in place of the one with this version, and tells the new one's. CAIRN_EXISTS, CAIRN_CONDITION_FAILED: it was replaced already. CAIRN_UNKNOWN_OUTCOME: reading
- * it tells. */
+/* Replaces the list if its version is still *version, and sets *version to the new one. Returns
+ * CAIRN_EXISTS or CAIRN_CONDITION_FAILED if another client has changed the list. After
+ * CAIRN_UNKNOWN_OUTCOME, read the list to see whether it was replaced. */
 int users_replace(struct cairn *cairn, struct span list, uint64_t *version);
 
 #endif

@@ -5,8 +5,10 @@
 #include "base/bytes.h"
 #include "client/cairn.h"
 
-/* Blocking. Whatever is written from now on, in any partition, gets a version above this one; versions that are there stay. May be repeated. Watches begin
- * anew. CAIRN_UNSUPPORTED: some node is of an older build. CAIRN_DENIED: for administrators. A failure is the handle's last error. */
+/* Blocking. Makes every later write, in any partition, get a version greater than `above`. Existing
+ * versions do not change. It is safe to repeat. Watches must start again afterwards. Returns
+ * CAIRN_UNSUPPORTED if a node runs an older build, and CAIRN_DENIED unless the user is an
+ * administrator. On failure, cairn_last_error has the details. */
 int versions_raise(struct cairn *cairn, uint64_t above);
 
 /* Where a listing of fences continues. Zeroed at the start; partition is 0 again at the end. */

@@ -1,25 +1,30 @@
-/* The plan: see plan.h. Greedy, by steps that each make the placement better or end: first copies that are missing or too many, then those that share a
- * zone or a host without need, then one move at a time from the fullest node to the emptiest, or an exchange, at last the order of replicas, which names
- * the preferred primary.
+/* Plans which nodes hold each partition's replicas. See plan.h. The algorithm is greedy, and each
+ * step either improves the placement or ends its phase:
  *
- * One measure for counts and bytes: each partition costs what it takes, and as much as PARTITION_BYTES for being there. So small ones are evened out by
- * their number, and one that is a hundred times as large as the others counts for a hundred.
+ * 1. Add missing replicas and drop surplus ones.
+ * 2. Separate replicas that share a zone or a host without need.
+ * 3. Move or exchange one replica at a time, from the fullest node to the emptiest.
+ * 4. Reorder each partition's replicas; the first one is the preferred primary.
  *
- * Every move costs the cluster a copy of a partition, so what differs by less than one stays as it is; and sizes that drift apart move nothing before the
- * nodes differ by an eighth. */
+ * One measure covers both counts and bytes: the *cost* of a partition is its size plus
+ * PARTITION_BYTES. So small partitions are balanced by number, and one that is a hundred times as
+ * large as the others counts as a hundred.
+ *
+ * Every move copies a partition, so a difference of less than one partition is left alone. Sizes
+ * that drift apart cause no move until the nodes differ by an eighth. */
 #include "cluster/plan.h"
 
 #include "base/check.h"
 #include "base/mem.h"
 
 enum {
-    CONTROL_COPIES = 5, /* as placement.c */
+    CONTROL_COPIES = 5, /* the same as in placement.c */
     PARTITION_BYTES = 16 << 20,
-    UNEVEN_PART = 8, /* of a node's mean */
+    UNEVEN_PART = 8, /* nodes may differ by 1/8 of the mean bytes per node */
     PRIMARIES_UNEVEN = 2,
     ROUNDS_MAX = 8,
-    SAME_ZONE = 16, /* is so much worse than the same host */
-    AWAY = 1 << 10, /* and a node that is away worse than any crowd: a copy there is none */
+    SAME_ZONE = 16, /* the penalty for sharing a zone; sharing a host costs 1 */
+    AWAY = 1 << 10, /* the penalty for an unreachable node, where a replica is of no use */
 };
 
 _Static_assert(LIMIT_NODES <= 64, "sets of nodes are words");
@@ -28,24 +33,25 @@ struct tally {
     uint32_t weight;
     uint64_t cost, primaries;
     uint32_t changes;
-    uint64_t zone, host; /* the nodes in the same one, itself included */
+    uint64_t zone, host; /* bitmaps of the nodes in the same zone and host, including this one */
 };
 
 struct plan {
     struct topology *topology;
     const uint64_t *bytes;
-    uint64_t *on; /* by partition: the nodes that hold it */
+    uint64_t *on; /* for each partition, a bitmap of the nodes that hold it */
     struct tally nodes[LIMIT_NODES];
-    /* Of two nodes between which nothing could be evened out: how often both had changed, and one. They needn't be looked at before one changes. */
+    /* For each pair of nodes that could not be balanced further: the sum of their `changes` at that
+     * time, plus 1. The pair is skipped until one of them changes. */
     uint32_t settled[LIMIT_NODES][LIMIT_NODES];
     size_t usable;
-    uint64_t away; /* nodes */
+    uint64_t away; /* bitmap of the unreachable nodes */
     bool is_changed;
 };
 
 /* --- Nodes and partitions */
 
-/* The control group weighs nothing. */
+/* The control group (partition 0) has no cost. */
 static uint64_t cost_of(const struct plan *plan, size_t partition)
 {
     return partition == 0 ? 0 : PARTITION_BYTES + (plan->bytes ? plan->bytes[partition] : 0);
@@ -54,7 +60,7 @@ static uint64_t cost_of(const struct plan *plan, size_t partition)
 static size_t position(const struct topology *topology, uint64_t node_id)
 {
     const struct topology_node *node = topology_find_node(topology, node_id);
-    CHECK(node); /* topology_unpack has looked */
+    CHECK(node); /* topology_unpack has checked this */
     return (size_t)(node - topology->nodes);
 }
 
@@ -78,7 +84,8 @@ static bool is_away(const struct plan *plan, size_t node)
     return plan->away >> node & 1;
 }
 
-/* Nodes without a host of their own are told apart by their addresses'. */
+/* Sets *host to the node's host name and returns its length. A node without a configured host uses
+ * the host part of its address. */
 static size_t host_size(const struct topology_node *node, const char **host)
 {
     const char *port = strrchr(node->address, ':');
@@ -122,7 +129,8 @@ static void begin(struct plan *plan)
     }
 }
 
-/* How much the partition would suffer together with others on `node`, where `but` (SIZE_MAX: nobody) doesn't hold it any more. */
+/* Returns the *crowding* of a replica on `node`: the penalty for sharing a zone or host with the
+ * partition's other replicas. The replica on node `but` is ignored (SIZE_MAX: none is). */
 static int crowd(const struct plan *plan, size_t partition, size_t node, size_t but)
 {
     CHECK(node < LIMIT_NODES);
@@ -178,14 +186,15 @@ static void move(struct plan *plan, size_t partition, size_t from, size_t to)
     add(plan, partition, at, to);
 }
 
-/* --- Copies */
+/* --- Number and spread of replicas */
 
 static bool is_emptier(const struct tally *a, const struct tally *b)
 {
     return a->cost * b->weight < b->cost * a->weight;
 }
 
-/* Who is to take the partition, from `but`: the emptiest of those with the least crowd; SIZE_MAX: nobody can. */
+/* Returns the node that should take over the replica from node `but`: the emptiest of those with
+ * the least crowding. Returns SIZE_MAX if no node can. */
 static size_t find_taker(const struct plan *plan, size_t partition, size_t but)
 {
     size_t best = SIZE_MAX;
@@ -204,7 +213,7 @@ static size_t find_taker(const struct plan *plan, size_t partition, size_t but)
     return best;
 }
 
-/* Of several, the one that should go: the most crowded, then the fullest. */
+/* Returns the node that should lose a surplus replica: the most crowded, then the fullest. */
 static size_t find_leaver(const struct plan *plan, size_t partition)
 {
     const struct topology_partition *of = &plan->topology->partitions[partition];
@@ -221,7 +230,7 @@ static size_t find_leaver(const struct plan *plan, size_t partition)
     return worst;
 }
 
-/* As many copies as there are to be, on nodes that are to hold any. */
+/* Gives the partition the configured number of replicas, all on nodes with a weight above 0. */
 static void fit_copies(struct plan *plan, size_t partition)
 {
     const struct topology *topology = plan->topology;
@@ -247,7 +256,7 @@ static void fit_copies(struct plan *plan, size_t partition)
     }
 }
 
-/* Copies that share a zone or a host go where they don't. */
+/* Moves replicas that share a zone or a host to nodes with less crowding. */
 static void spread(struct plan *plan, size_t partition)
 {
     const struct topology_partition *of = &plan->topology->partitions[partition];
@@ -261,14 +270,15 @@ static void spread(struct plan *plan, size_t partition)
     }
 }
 
-/* --- Even nodes */
+/* --- Balancing costs */
 
 static uint64_t distance(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : b - a;
 }
 
-/* What `from` has and `to` could take without more crowd, whose cost is nearest to `cost` and below `most`; 0: nothing. */
+/* Finds a partition that can move from `from` to `to` without more crowding, and whose cost is
+ * below `most` and nearest to `cost`. Returns 0 if there is none. */
 static size_t find_partition(const struct plan *plan, size_t from, size_t to, uint64_t cost,
                              uint64_t most)
 {
@@ -284,7 +294,7 @@ static size_t find_partition(const struct plan *plan, size_t from, size_t to, ui
     return best;
 }
 
-/* By how much `from` is fuller than `to`, as costs on `to`. */
+/* Returns how much cost `to` would have to gain to be as full as `from`, given their weights. */
 static uint64_t gap_between(const struct plan *plan, size_t from, size_t to)
 {
     const struct tally *full = &plan->nodes[from], *empty = &plan->nodes[to];
@@ -292,7 +302,8 @@ static uint64_t gap_between(const struct plan *plan, size_t from, size_t to)
     return fair > empty->cost ? fair - empty->cost : 0;
 }
 
-/* One move or exchange that makes the fuller node emptier, and the other not as full as it was. */
+/* Makes one move or exchange that relieves `from` and leaves `to` less full than `from` was.
+ * Returns false if there is none. */
 static bool even_two(struct plan *plan, size_t from, size_t to)
 {
     uint64_t gap = gap_between(plan, from, to);
@@ -317,7 +328,7 @@ static bool even_two(struct plan *plan, size_t from, size_t to)
     return true;
 }
 
-/* All nodes that may hold something and are there, the fullest first. */
+/* Fills `order` with the reachable nodes of weight above 0, fullest first. Returns the count. */
 static size_t sort_nodes(const struct plan *plan, size_t *order)
 {
     size_t count = 0;
@@ -352,7 +363,7 @@ static bool even_costs(struct plan *plan)
     return false;
 }
 
-/* Nodes differ by more than sizes that drift. */
+/* Returns whether the nodes differ by more than is tolerated for drifting sizes. */
 static bool are_uneven(const struct plan *plan)
 {
     size_t order[LIMIT_NODES];
@@ -369,7 +380,8 @@ static bool are_uneven(const struct plan *plan)
 
 /* --- Primaries */
 
-/* A node that is preferred for many partitions leaves one to a node that is for few. */
+/* Passes the role of preferred primary for one partition from a node that has it for many to a node
+ * that has it for few. Returns false if there is nothing to pass. */
 static bool even_primaries(struct plan *plan)
 {
     struct topology *topology = plan->topology;
@@ -398,13 +410,14 @@ static bool even_primaries(struct plan *plan)
     return false;
 }
 
-/* --- */
+/* --- The whole plan */
 
 static void balance(struct plan *plan)
 {
     struct topology *topology = plan->topology;
     bool goes_on = plan->usable > 0;
-    for (int round = 0; goes_on && round < ROUNDS_MAX; round++) { /* who has moved may leave room */
+    for (int round = 0; goes_on && round < ROUNDS_MAX; round++) {
+        /* A move may make room for another, so there are several rounds. */
         goes_on = false;
         memset(plan->settled, 0, sizeof plan->settled);
         for (size_t i = 0; i < topology->partition_count; i++) {

@@ -1,30 +1,40 @@
-/* The plan: which nodes are to hold which partitions when nodes have come, are to go, or hold more than others. Changes an existing placement
- * as little as it can; placement.h makes the first one. Pure. */
+/* Rebalancing: decides which nodes should hold which partitions after nodes have joined, are being
+ * removed, or hold more than others. It changes the existing placement as little as possible;
+ * placement.h makes the first one. The functions do no I/O and keep no state. */
 #ifndef CLUSTER_PLAN_H
 #define CLUSTER_PLAN_H
 
 #include "cluster/topology.h"
 
-/* Changes the partitions of `topology`, a copy of the one in force with an array of its own and the next epoch:
- *   every partition on as many nodes as configured, none of weight 0 or replaced; if there are fewer nodes, on all
- *   its copies in different zones, and then on different hosts, as far as there are such
- *   on each node as much as its weight says: of partitions, where these are small, else of bytes
- *   preferred primaries alike, within two
- *   nodes that are away (bits, by position) keep what they have, and get only the copies that nobody else can take
- * bytes: what each partition takes, by its position; NULL: not known. False: nothing is to be changed. Deterministic; a second call changes
- * nothing. Afterwards needs_balance says whether a node was away that is still owed its share. */
+/* Changes the partitions of `topology`, which must be a copy of the current topology with its own
+ * partition array and the next epoch. Afterwards:
+ *
+ * - Each partition has the configured number of replicas, or one on every node if there are fewer
+ *   nodes. Replaced nodes and nodes of weight 0 have none.
+ * - A partition's replicas are in different zones, and then on different hosts, where possible.
+ * - Each node's share matches its weight: by count for small partitions, otherwise by bytes.
+ * - The nodes' counts of preferred primaries differ by at most two.
+ * - Unreachable nodes keep their replicas, and get only those that no other node can take.
+ *
+ * `bytes` holds the size of each partition, or is NULL if sizes are unknown. `away` is a bitmap of
+ * the unreachable nodes. Both are indexed by position in the topology.
+ *
+ * Returns false if nothing needs to change. The result is deterministic, and a second call changes
+ * nothing. Afterwards needs_balance is set if an unreachable node is still owed its share. */
 bool plan_make(struct topology *topology, const uint64_t *bytes, uint64_t away);
 
-/* The plan that runs without an admin request. It is plan_make if needs_balance is set or a copy
- * is missing, surplus or needlessly shares a zone or a host. Otherwise it moves no copy, whatever
- * the sizes are and whichever nodes are away. */
+/* The plan that runs without an admin request. It is plan_make if needs_balance is set or a replica
+ * is missing, surplus or needlessly shares a zone or a host. Otherwise it moves no replica,
+ * whatever the sizes are and whichever nodes are unreachable. */
 bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t away);
 
 /* Sets needs_balance in `changed` if a node has another share, zone or host than in `before`. */
 void plan_note_nodes(const struct topology *before, struct topology *changed);
 
-/* Moves the copy of a partition, by its position, from one node to another, both by position: for who knows better. Else says why not. */
-enum plan_move { PLAN_MOVED, PLAN_HAS_NONE, PLAN_HAS_ONE, PLAN_IS_CROWDED /* two copies would share a zone or a host */ };
+/* plan_move moves one replica at an operator's request. `partition`, `from` and `to` are positions
+ * in the topology. It refuses if `from` has no replica (PLAN_HAS_NONE), if `to` has one
+ * (PLAN_HAS_ONE), or if more replicas would share a zone or a host (PLAN_IS_CROWDED). */
+enum plan_move { PLAN_MOVED, PLAN_HAS_NONE, PLAN_HAS_ONE, PLAN_IS_CROWDED };
 enum plan_move plan_move(struct topology *topology, size_t partition, size_t from, size_t to);
 
 #endif

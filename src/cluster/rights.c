@@ -1,5 +1,6 @@
-/* See rights.h. Prefixes become ranges of keys, sorted, and those that lie within others are left out: so a key's right is found by binary search,
- * and a scan is judged once, by its bounds, not at every key. */
+/* Evaluates users' grants. See rights.h. The granted prefixes are turned into sorted key ranges,
+ * and a range that lies within another is dropped. So a key is checked by binary search, and a scan
+ * is checked once, by its bounds, and not for every key. */
 #include "cluster/rights.h"
 
 #include <stdlib.h>
@@ -28,7 +29,8 @@ static int compare_ranges(const void *left, const void *right)
                         ((const struct rights_range *)right)->prefix);
 }
 
-/* The least string above all that begin with the prefix. */
+/* Returns the least string above all keys with this prefix, or an empty span if there is none. The
+ * caller frees the bytes. */
 static struct span end_of(struct span prefix)
 {
     size_t size = prefix.size;
@@ -67,7 +69,7 @@ static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, struct right
     return 0;
 }
 
-/* An end that is empty lies behind everything. */
+/* An empty `end` means no upper bound. */
 static bool is_before_end(struct span key, struct span end)
 {
     return end.size == 0 || span_compare(key, end) < 0;
@@ -212,7 +214,8 @@ const struct rights_user *rights_find_name(const struct rights *rights, const ch
     return NULL;
 }
 
-/* Hashes of secrets that nobody can guess: how long a comparison takes tells nothing of use. */
+/* The comparison need not take constant time: it compares hashes of unguessable secrets, so its
+ * timing reveals nothing useful. */
 const struct rights_user *rights_find_token(const struct rights *rights,
                                             const uint8_t hash[RIGHTS_HASH_BYTES])
 {
@@ -225,7 +228,7 @@ const struct rights_user *rights_find_token(const struct rights *rights,
     return NULL;
 }
 
-/* How many ranges begin at the key or before it. */
+/* Returns how many ranges begin at or before the key. */
 static size_t count_up_to(const struct rights_ranges *ranges, struct span key)
 {
     size_t low = 0, high = ranges->count;

@@ -1,7 +1,9 @@
-/* Users, and what each may do: read and write the keys that begin with certain prefixes; or, as an administrator, everything. The packed form is
- * control.proto Users, the value of key "users" in the control group.
+/* Users and their grants ("rights"). A grant allows reading or writing the keys with a given
+ * prefix. An administrator may do everything. The packed form is the message Users of
+ * control.proto, stored under the key "users" in the control group.
  *
- * A struct rights is immutable: what changes is a copy of the message (rights_edit.h). No I/O, no clock. */
+ * A struct rights is immutable; changes are made to a copy of the message (rights_edit.h). This
+ * module does no I/O and reads no clock. */
 #ifndef CLUSTER_RIGHTS_H
 #define CLUSTER_RIGHTS_H
 
@@ -14,7 +16,7 @@
 enum {
     RIGHTS_HASH_BYTES = 32,       /* of a token's hash */
     RIGHTS_SECRET_BYTES = 32,     /* of the secret that signs tickets */
-    RIGHTS_BYTES_MAX = 512 << 10, /* of the packed form: it travels whole */
+    RIGHTS_BYTES_MAX = 512 << 10, /* of the packed form, which is sent in one piece */
 };
 
 enum rights_kind { RIGHTS_READ, RIGHTS_WRITE, RIGHTS_KINDS };
@@ -22,10 +24,10 @@ enum rights_kind { RIGHTS_READ, RIGHTS_WRITE, RIGHTS_KINDS };
 /* The keys that begin with a prefix. */
 struct rights_range {
     struct span prefix;
-    struct span end; /* the least string above them all; empty: there is none */
+    struct span end; /* the least string above all these keys; empty if there is none */
 };
 
-/* In order; no two have a key in common. */
+/* Sorted ranges that do not overlap. */
 struct rights_ranges {
     struct rights_range *items;
     size_t count;
@@ -51,28 +53,31 @@ struct rights {
     void *message; /* holds names and prefixes */
 };
 
-/* Who shows neither token nor certificate has the rights of the user of this name, if there is one. */
+/* A client with neither token nor certificate acts as the user of this name, if it exists. */
 extern const char rights_anonymous[];
 
-/* 1 to 63 of letters, digits and . _ - @ +, not beginning with a dash: it stands in logs, options and certificates. */
+/* Returns whether `name` is a valid user name: 1 to 63 letters, digits or . _ - @ +, not beginning
+ * with a dash. The set is small because names appear in logs, options and certificates. */
 bool rights_is_name(const char *name);
 
-/* Unpacks and validates. ERR_BAD_REQUEST with a text for people: malformed, a name that is none or is there twice. */
+/* Unpacks and validates the list of users. The caller frees *out with rights_free. Returns
+ * ERR_BAD_REQUEST, with a message in *err, if the list is malformed or a name is invalid or
+ * duplicated. */
 int rights_unpack(struct span packed, uint64_t version, struct rights **out, struct err *err);
-/* Somebody can change the users, or there are none. */
+/* Returns whether the list is empty or has an administrator other than "anonymous". */
 bool rights_have_admin(const struct rights *rights);
 void rights_free(struct rights *rights); /* NULL allowed */
 
-/* NULL: none. */
+/* Both return the user, borrowed from `rights`, or NULL if there is none. */
 const struct rights_user *rights_find_name(const struct rights *rights, const char *name);
 const struct rights_user *rights_find_token(const struct rights *rights, const uint8_t hash[RIGHTS_HASH_BYTES]);
 
-/* Whether the user may do this with the key. */
+/* Returns whether the user may read or write (`kind`) the key. */
 bool rights_allow(const struct rights_user *user, enum rights_kind kind, struct span key);
 /* Whether scans and watches show the key to the user. They show internal keys
  * (base/internal_key.h) only to users who may read all keys. */
 bool rights_list(const struct rights_user *user, struct span key);
-/* Whether they show some keys with this prefix. */
+/* Whether scans and watches can show the user any key with this prefix. */
 bool rights_list_some(const struct rights_user *user, struct span prefix);
 
 /* Whether a grant on this prefix covers internal keys without covering all keys. */
@@ -80,12 +85,14 @@ bool rights_is_internal_grant(struct span prefix);
 /* How many users other than administrators have such a grant. `rights` may be NULL. */
 size_t rights_count_internal_grants(const struct rights *rights);
 
-/* What the user may do, as a number that is another one after a change; never 0. */
+/* Returns a hash of the user's grants of this kind, to detect changes. It is never 0. */
 uint64_t rights_mark(const struct rights_user *user, enum rights_kind kind);
 
-/* Cuts the range of keys [*from, *to) (*to empty: without an end) down to what one of the user's ranges has of it, the first, or the last in
- * reverse. *next: where the following one begins, in reverse: ends; empty: there is none. False: he may read nothing there. What is set borrows from
- * `user` and from what was given. */
+/* Narrows the scan range [*from, *to) to its overlap with one range that the user may list: the
+ * first such range, or the last if is_reverse. An empty *to means no upper bound. *next is set to
+ * where the following range begins (in reverse: ends), or is empty if there is none. Returns false
+ * if the user may list nothing in the range. The results borrow from `user` and from the
+ * arguments. */
 bool rights_narrow(const struct rights_user *user, bool is_reverse, struct span *from, struct span *to, struct span *next);
 
 #endif

@@ -1,8 +1,10 @@
-/* Listening: a socket for each address of the name, and how many connections may come (I2 of env_uv.c).
+/* Listening sockets: one for each address of a host name, and the limit on accepted connections
+ * (invariant I2 of env_uv.c).
  *
- * Connections take descriptors that the node's own files need: without them it can't begin a segment of its log, and stops for the sake of
- * a client too many. So the last ones are kept. The kernel gives the lowest free descriptor, hence a high one says that nearly all are used;
- * no count has to be kept. */
+ * Connections compete with the node's own files for descriptors. Without a free one the node cannot
+ * start a log segment and stops, so one client too many could bring it down. The highest
+ * descriptors are therefore reserved for files. The kernel always returns the lowest free
+ * descriptor, so a high number shows that nearly all are in use, and no counter is needed. */
 #include "env/env_uv_private.h"
 
 #include <dirent.h>
@@ -16,7 +18,8 @@
 
 enum { ENV_BACKLOG = 1024, RESERVED_SHARE = 8, RESERVED_MAX = 256 };
 
-/* An eighth is kept, 256 at most. */
+/* Returns the first descriptor number that connections may not use. An eighth of RLIMIT_NOFILE is
+ * reserved, but at most 256. */
 static int descriptors_for_conns(void)
 {
     struct rlimit limit;
@@ -34,7 +37,7 @@ static void listener_ready(uv_stream_t *stream, int status)
     struct env_uv *env = listener->env;
     int descriptor;
 
-    if (status < 0) { /* libuv itself sheds the connection, the peer sees it closed */
+    if (status < 0) { /* libuv has dropped the connection; the peer sees it closed */
         return;
     }
     struct env_conn *conn = env_uv_conn_new(env);
@@ -77,17 +80,17 @@ void env_uv_listener_close(struct env_listener *listener)
     }
 }
 
-/* Listens on one more address. A libuv status. */
+/* Listens on one more address. Returns a libuv status. */
 static int listen_at(struct env_listener *listener, struct sockaddr_storage *address)
 {
     int size = sizeof *address;
     uv_tcp_t *tcp = &listener->sockets[listener->count];
     int status = uv_tcp_init(&listener->env->loop, tcp);
 
-    CHECK(status == 0); /* makes no socket yet, so it can't fail */
+    CHECK(status == 0); /* creates no socket yet, so it cannot fail */
     tcp->data = listener;
     listener->count++;
-    /* uv_tcp_bind sets SO_REUSEADDR, and keeps an address in use for uv_listen to tell. */
+    /* uv_tcp_bind sets SO_REUSEADDR. It leaves EADDRINUSE for uv_listen to report. */
     status = uv_tcp_bind(tcp, (struct sockaddr *)address, 0);
     if (!status) {
         status = uv_listen((uv_stream_t *)tcp, ENV_BACKLOG, listener_ready);
@@ -95,7 +98,8 @@ static int listen_at(struct env_listener *listener, struct sockaddr_storage *add
     return status ? status : uv_tcp_getsockname(tcp, (struct sockaddr *)address, &size);
 }
 
-/* The addresses of a name, each once; resolved here and now, since listening happens once at the start. */
+/* Resolves a host name to its addresses, without duplicates. It blocks, which is acceptable because
+ * a node starts listening only once, at startup. */
 static int resolve(const char *address, struct sockaddr_storage *out, size_t *count,
                    struct err *err)
 {
@@ -119,7 +123,7 @@ static int resolve(const char *address, struct sockaddr_storage *out, size_t *co
         size_t i = 0;
         memcpy(&out[*count], at->ai_addr, at->ai_addrlen);
         while (memcmp(&out[i], &out[*count], sizeof *out) != 0) {
-            i++; /* ends at the new one itself */
+            i++; /* stops at the new entry at the latest */
         }
         if (i == *count) {
             ++*count;
@@ -131,13 +135,13 @@ static int resolve(const char *address, struct sockaddr_storage *out, size_t *co
     return 0;
 }
 
-/* Both families have the port at the same place. */
+/* Copies the port, which is at the same offset for IPv4 and IPv6. */
 static void set_port(struct sockaddr_storage *address, const struct sockaddr_storage *from)
 {
     ((struct sockaddr_in *)address)->sin_port = ((const struct sockaddr_in *)from)->sin_port;
 }
 
-/* /etc/hosts names ::1 on machines without IPv6, too. */
+/* /etc/hosts lists ::1 even on machines without IPv6, so these errors are tolerated. */
 static bool is_family_missing(int status)
 {
     return status == UV_EAFNOSUPPORT || status == UV_EADDRNOTAVAIL;
@@ -171,7 +175,7 @@ int env_uv_listen(struct env *base, const char *address,
     listener->ctx = ctx;
     list_append(&env->listeners, &listener->link);
     for (size_t i = 0; i < count; i++) {
-        if (first) { /* port 0: the one that was free */
+        if (first) { /* if port 0 was requested, reuse the port that the first socket got */
             set_port(&addresses[i], first);
         }
         int now = listen_at(listener, &addresses[i]);
@@ -214,6 +218,6 @@ void env_uv_descriptors(struct env *base, struct env_descriptors *out)
             out->used += entry->d_name[0] != '.';
         }
         closedir(dir);
-        out->used--; /* its own */
+        out->used--; /* the descriptor of `dir` */
     }
 }

@@ -1,17 +1,26 @@
-/* Keeping what was read (cairn.h; docs/concepts/caching.md says why it is never out of date; the nodes' side is replica/cache_leases.c).
+/* The client side of cache leases: tracks which of the caller's cached reads are still valid.
+ * cairn.h has the interface (cairn_keep_…), replica/cache_leases.c the node side, and
+ * docs/concepts/caching.md explains why a cached read is never stale.
  *
- * A *folder* is held with every node, as far as they answer. A *kept* answer remembers which nodes had promised to ask before its read began; it is good as long as
- * all but the *spare* ones of them keep that promise: whatever majority commits a change, one of them has a part in it, and has asked here first.
+ * The client *holds* a directory at every node that answers. A node that holds it recalls a name in
+ * that directory before a change to the name becomes visible. An *entry* (struct cairn_kept) is one
+ * cached read. It records which nodes held the directory before the read began, and is valid while
+ * all nodes of the cluster but `spare` are among those and have an unexpired lease. Every majority
+ * that can commit a change then includes one of them, which recalls the entry first.
  *
- * One question waits at each node (verb promise). Its answer names what is to be dropped; the next question says that this is done. Folders go with a question of
- * their own (verb hold).
+ * One long-poll request (VERB_PROMISE) waits at each node. Its response renews the lease and lists
+ * the recalled names, and the next request acknowledges them. A recalled name is *in doubt* at that
+ * node until the node reports the write as settled. Directories are held and released with a
+ * separate request (VERB_HOLD). Sets of nodes are bitmaps, indexed by slot in cache->nodes.
  *
  * Invariants
- *   K1  A node counts for a kept answer only if it held the folder when the read began, and without a break since.
- *   K2  What a node had dropped is in doubt there until it says that it is settled: for what is read of it meanwhile the node doesn't count.
- *   K3  A node is told that something was dropped when the caller has said so, and not before.
- *   K4  Times are counted from when a question was made, so before any node has heard it.
- *   K5  A folder is left only when whatever was made of its names has ended by itself. */
+ * K1  A node counts for an entry only if it has held the directory without a break since before the
+ *     read began.
+ * K2  A node does not count for a read of a name that is in doubt at that node.
+ * K3  A recall is acknowledged only after the caller has confirmed that it dropped the data.
+ * K4  A lease is timed from when its request was sent, which is before any node received it.
+ * K5  A directory is released at the nodes only after everything that the caller derived from its
+ *     entries has expired. */
 #include "client/features/cache.h"
 
 #include "base/hashtab.h"
@@ -21,31 +30,34 @@
 enum {
     DIRECTORIES_MAX = 8192,
     MUTED_MAX = 16384,
-    DOUBTS_MAX = 65536, /* of a node; more: it is begun with anew */
+    DOUBTS_MAX = 65536, /* per node; beyond that, the node stops counting for all entries */
     SLACK_US = 200 * 1000,
-    AGAIN_US = 50 * 1000,         /* a node can't be asked now */
-    REFUSED_US = 2 * 1000 * 1000, /* a node refuses */
-    DROPPING_US = 30 * 1000,      /* the caller takes so long: the promise is renewed meanwhile */
+    AGAIN_US = 50 * 1000,         /* retry delay when a node is unreachable */
+    REFUSED_US = 2 * 1000 * 1000, /* retry delay after a node has refused */
+    DROPPING_US = 30 * 1000,      /* renew the lease if the caller needs this long for a recall */
     REVIEW_US = 1000 * 1000,
-    UNUSED_US = 10 * 1000 * 1000,   /* then a folder is left */
-    BUSY_MIN_US = 1000 * 1000,      /* so long one isn't held that was left for its own sake; */
-    BUSY_MAX_US = 10 * 1000 * 1000, /* longer each time that it is still busy then */
-    LISTING_DOUBTS_MAX = 4096,      /* more: nothing that it shows is kept */
-    /* Of a folder in REVIEW_US: then it is left. So many round trips take some hundredths of their writers' time. */
+    UNUSED_US = 10 * 1000 * 1000,   /* a directory that is unused this long is released */
+    BUSY_MIN_US = 1000 * 1000,      /* how long a busy directory is not held again */
+    BUSY_MAX_US = 10 * 1000 * 1000, /* that time doubles up to this while it stays busy */
+    LISTING_DOUBTS_MAX = 4096,      /* beyond that, nothing from the listing is cached */
+    /* A directory with this many recalls within REVIEW_US is *busy* and is released. That many
+     * round trips cost its writers a few percent of their time. */
     DROPS_MAX = 128,
 };
 
 struct keep_folder {
     struct core_cache *cache;
-    struct list link; /* in keep->folders */
+    struct list link; /* in cache->directories */
     struct cairn_kept *entries;
     uint64_t hash;
-    uint64_t nodes, asked; /* by slot: hold it with us; are being asked to */
+    uint64_t nodes, asked; /* nodes that hold it; nodes with a VERB_HOLD in flight for it */
     uint64_t used_us;
-    uint64_t left_us;                        /* nothing new is kept since; 0: it is in use */
-    uint64_t barred_until_us, barred_for_us; /* not to be held; the last time for so long */
-    uint32_t drops;                          /* since it was looked at last */
-    uint64_t doubted_at; /* keep->asked when a name in it was last read while in doubt */
+    uint64_t left_us;                        /* when its release began; 0 while it is in use */
+    /* It is not held again before barred_until_us. barred_for_us is the length of the last such
+     * ban. */
+    uint64_t barred_until_us, barred_for_us;
+    uint32_t drops;                          /* recalls since the last review */
+    uint64_t doubted_at; /* cache->asked when a name in it was last read while in doubt */
     size_t size;
     uint8_t bytes[];
 };
@@ -56,28 +68,29 @@ struct doubt {
 
 struct cache_node {
     struct core_cache *cache;
-    uint64_t id; /* 0: the slot is free */
+    uint64_t id; /* 0 if the slot is free */
     struct question question, hold;
     struct timer timer;
-    uint64_t reign; /* 0: it has promised nothing */
+    uint64_t reign; /* identifies the node's current lease; 0 if there is none */
     uint64_t sent_us, until_us;
     uint64_t heard, dropped;
-    uint64_t retry_us; /* not to be asked before */
+    uint64_t retry_us; /* send no request before this time */
     uint32_t spare;
-    struct hashtab doubted; /* K2: name → how often; CACHE_LEASE_ALL is one */
-    struct doubt *doubts;   /* the same by number, from first_doubt on */
+    struct hashtab doubted; /* K2: name → number of doubts; includes CACHE_LEASE_ALL */
+    struct doubt *doubts;   /* the same doubts in order of recall number, from first_doubt on */
     size_t first_doubt, doubt_count, doubt_capacity;
-    struct buf muted; /* names that it is to be told of, u64 each */
+    struct buf muted; /* names to mute with the next request, a u64 each */
 };
 
-/* A read of many names that is under way. Which they are isn't known before they come, so it remembers what it would be wrong to keep. */
+/* A directory listing in progress. Its names are not known in advance, so it records the names that
+ * must not be cached. */
 struct cairn_listing {
     struct core_cache *cache;
-    struct list link;           /* in keep->listings */
-    struct keep_folder *directory; /* NULL: nothing that it shows may be kept any more */
+    struct list link;           /* in cache->listings */
+    struct keep_folder *directory; /* NULL once nothing from the listing may be cached */
     uint64_t nodes;             /* K1 */
     struct hashtab
-        doubted; /* K2: name → nodes that don't count for it. All: it has changed since */
+        doubted; /* K2: name → nodes that do not count for it (all, if it was recalled) */
 };
 
 struct core_cache {
@@ -87,13 +100,13 @@ struct core_cache {
     uint64_t id;
     uint64_t turns;
     uint32_t drops_max;
-    uint64_t asked; /* names that nodes have told */
-    bool is_ending; /* nodes are told that nothing is kept any more */
-    uint64_t epoch; /* of the topology that the slots are of */
+    uint64_t asked; /* number of recalled names received so far */
+    bool is_ending; /* requests now give up the leases */
+    uint64_t epoch; /* of the topology that `nodes` reflects */
     struct cache_node nodes[LIMIT_NODES];
     struct list directories, listings;
     size_t directory_count;
-    struct hashtab by_directory, by_name; /* struct keep_folder; struct cairn_kept, the first */
+    struct hashtab by_directory, by_name; /* values: struct keep_folder; struct name_head */
     struct hashtab muted;
     struct timer timer;
 };
@@ -101,7 +114,7 @@ struct core_cache {
 static void node_ask(struct cache_node *node);
 static void node_hold(struct cache_node *node);
 
-/* --- What is kept */
+/* --- Entries */
 
 static void unlink_entry(struct core_cache *cache, struct cairn_kept *entry)
 {
@@ -119,7 +132,8 @@ static void unlink_entry(struct core_cache *cache, struct cairn_kept *entry)
     *entry = (struct cairn_kept){ 0 };
 }
 
-/* The heads of names stay in the table while anything of them is kept: `link` of the first points to here. */
+/* The head of the list of one name's entries. It stays in by_name while the name has entries,
+ * because the first entry's `link` points into it. */
 struct name_head {
     struct cairn_kept *first;
 };
@@ -189,7 +203,8 @@ static void release_directory(struct keep_folder *directory)
     directory->left_us = directory->left_us ? directory->left_us : directory->cache->core->now_us;
 }
 
-/* Where names change all the time, keeping them costs those who write more than it is worth here; mostly that is the caller himself. */
+/* Releases a busy directory and bars it for a while. Caching names that change constantly costs the
+ * writers more than it saves, and usually the writer is the caller itself. */
 static void release_busy(struct keep_folder *directory)
 {
     uint64_t now_us = directory->cache->core->now_us, for_us = 2 * directory->barred_for_us;
@@ -222,7 +237,7 @@ static void drop_name(struct core_cache *cache, uint64_t name)
     }
 }
 
-/* What doesn't hang on what lies below the name stays. */
+/* Drops the entries of a name that depend on the keys below it, or whose read is in flight. */
 static void drop_below(struct core_cache *cache, uint64_t name)
 {
     const struct name_head *head = hashtab_find(&cache->by_name, name);
@@ -249,7 +264,7 @@ static void drop_all(struct core_cache *cache)
 
 /* --- Doubts */
 
-/* What the listing shows of the name doesn't count on these nodes. */
+/* Records that `nodes` do not count for this name in the listing. */
 static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t nodes)
 {
     uintptr_t before = (uintptr_t)hashtab_find(&listing->doubted, name);
@@ -261,7 +276,7 @@ static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t 
     }
 }
 
-/* The name changes, or all do. */
+/* Records in all running listings that the name, or CACHE_LEASE_ALL, was recalled. */
 static void doubt_listings(struct core_cache *cache, uint64_t name)
 {
     LIST_FOR(at, &cache->listings)
@@ -312,7 +327,7 @@ static void settle_doubts(struct cache_node *node, uint64_t number)
     }
 }
 
-/* Of these nodes those to which the name isn't in doubt. */
+/* Returns those of `nodes` at which the name is not in doubt. */
 static uint64_t without_doubts(const struct core_cache *cache, uint64_t nodes, uint64_t name)
 {
     for (size_t i = 0; nodes >> i && i < LIMIT_NODES; i++) {
@@ -331,7 +346,7 @@ static uint64_t bit_of(const struct cache_node *node)
     return 1ull << (node - node->cache->nodes);
 }
 
-/* It holds nothing for us any more. K1 */
+/* Forgets the node's lease: it no longer counts for any directory, entry or listing (K1). */
 static void node_forget(struct cache_node *node)
 {
     uint64_t bit = bit_of(node);
@@ -396,7 +411,7 @@ static struct cache_node *find_node(struct core_cache *cache, uint64_t id)
     return NULL;
 }
 
-/* The cluster has other nodes. */
+/* Updates the node slots after a change of the topology. */
 static void follow_topology(struct core_cache *cache)
 {
     const struct topology *topology = cache->core->topology;
@@ -419,7 +434,7 @@ static void follow_topology(struct core_cache *cache)
     }
 }
 
-/* --- The question that waits */
+/* --- The lease request */
 
 static void lease_send(struct core *core, struct question *question, uint64_t request_id)
 {
@@ -453,7 +468,7 @@ static void node_ask(struct cache_node *node)
     struct link *link = link_of(node);
     question_withdraw(&node->question);
     if (node->cache->directory_count == 0) {
-        return; /* nothing is to be kept */
+        return; /* no lease is needed */
     }
     if (!link || core->now_us < node->retry_us) {
         node_retry(node, link ? node->retry_us - core->now_us : AGAIN_US);
@@ -466,10 +481,11 @@ static void node_ask(struct cache_node *node)
 static void node_timer_fired(struct core *core, struct timer *timer)
 {
     struct cache_node *node = container_of(timer, struct cache_node, timer);
-    node_ask(node); /* late, or to be repeated */
+    node_ask(node); /* the response is overdue, or a retry is due */
 }
 
-/* Nobody is asked any more when this name is touched below: nothing is kept that hangs on it. */
+/* Mutes a name: asks the node to stop recalling it for writes below it. From now on, no entry of
+ * that name is cached if it depends on the keys below. */
 static void mute(struct cache_node *node, uint64_t name)
 {
     struct core_cache *cache = node->cache;
@@ -482,7 +498,7 @@ static void mute(struct cache_node *node, uint64_t name)
     hashtab_put(&cache->muted, name, cache);
 }
 
-/* False: there is no memory to remember it. */
+/* Handles one recalled name. Returns false if the doubt could not be recorded. */
 static bool take_name(struct cache_node *node, uint64_t number, uint64_t name)
 {
     struct core_cache *cache = node->cache;
@@ -494,7 +510,7 @@ static bool take_name(struct cache_node *node, uint64_t number, uint64_t name)
         drop_below(cache, name);
         mute(node, name);
         if (hashtab_find(&cache->muted, name)) {
-            return true; /* K2: nothing that hangs on what lies below is kept of it any more */
+            return true; /* K2 needs no doubt: entries that depend on keys below are not cached */
         }
     } else {
         drop_name(cache, name);
@@ -527,7 +543,7 @@ static void take_lease(struct cache_node *node, const Cairn__V1__PromiseResponse
     if (cache->events.dropped(cache->arg, ticket)) {
         node->dropped = response->asked;
     }
-    if (!is_noted) { /* K2 can't be kept: what it has promised counts for nothing */
+    if (!is_noted) { /* K2 cannot be upheld, so stop counting this node for existing entries */
         uint64_t reign = node->reign, heard = node->heard, dropped = node->dropped;
         node_forget(node);
         node->reign = reign;
@@ -541,7 +557,7 @@ static int lease_answered(struct core *core, struct question *question, const st
     struct cache_node *node = container_of(question, struct cache_node, question);
     follow_topology(node->cache);
     if (node->id == 0) {
-        return 0; /* it is gone */
+        return 0; /* the node has left the cluster */
     }
     if (node->cache->is_ending) {
         return 0;
@@ -557,7 +573,8 @@ static int lease_answered(struct core *core, struct question *question, const st
     }
     take_lease(node, response);
     node_hold(node);
-    if (node->dropped < node->heard) { /* it waits for that; else the promise is renewed */
+    if (node->dropped < node->heard) {
+        /* Wait for the caller to confirm the recall, but renew the lease if that takes long. */
         timer_set(core, &node->timer, core->now_us + DROPPING_US);
     } else {
         node_ask(node);
@@ -576,7 +593,7 @@ void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_
     }
 }
 
-/* --- Folders */
+/* --- Directories */
 
 static bool is_missing(const struct keep_folder *directory, uint64_t bit)
 {
@@ -589,7 +606,7 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
 {
     struct cache_node *node = container_of(question, struct cache_node, hold);
     Cairn__V1__HoldRequest request = CAIRN__V1__HOLD_REQUEST__INIT;
-    struct buf names[2] = { 0 }; /* of those to be held, and to be left */
+    struct buf names[2] = { 0 }; /* directories to hold, and directories to release */
     size_t count = 0;
     request.holder = node->cache->id;
     request.reign = node->reign;
@@ -644,11 +661,11 @@ static int hold_answered(struct core *core, struct question *question, const str
     }
     if (is_ok) {
         node_hold(node);
-    } /* else it is tried again with the next promise */
+    } /* otherwise it is retried after the next lease response */
     return 0;
 }
 
-/* Folders that it doesn't hold, or is to hold no more. */
+/* Sends VERB_HOLD if the node has directories to hold or to release. */
 static void node_hold(struct cache_node *node)
 {
     const struct core_cache *cache = node->cache;
@@ -695,7 +712,8 @@ static struct keep_folder *get_directory(struct core_cache *cache, struct span n
     return directory;
 }
 
-/* K5: until then whoever writes asks, and what is kept of it is dropped as usual. */
+/* Releases an unused directory, and frees a released one once a lease period has passed. Until then
+ * the nodes still recall its names, and entries are dropped as usual (K5). */
 static void review_directory(struct keep_folder *directory)
 {
     struct core_cache *cache = directory->cache;
@@ -750,7 +768,7 @@ void core_cache_leave(struct core_cache *cache, struct span name, uint64_t now_u
 
 /* --- Reads */
 
-/* So many nodes must stand by a kept answer. */
+/* Returns how many nodes must count for an entry to be valid. */
 static size_t count_needed(const struct core_cache *cache)
 {
     size_t count = cache->core->topology ? cache->core->topology->node_count : 0;
@@ -764,7 +782,8 @@ static size_t count_needed(const struct core_cache *cache)
     return count - spare > 0 ? count - spare : 1;
 }
 
-/* When fewer of these nodes than that are left. */
+/* Returns the time at which fewer than count_needed of these nodes will have a lease, or 0 if there
+ * are too few already. */
 static uint64_t find_end(const struct core_cache *cache, uint64_t nodes)
 {
     uint64_t ends[LIMIT_NODES];
@@ -775,7 +794,7 @@ static uint64_t find_end(const struct core_cache *cache, uint64_t nodes)
         }
         uint64_t end = cache->nodes[i].until_us;
         size_t at = count++;
-        for (; at > 0 && ends[at - 1] < end; at--) { /* the last to end first */
+        for (; at > 0 && ends[at - 1] < end; at--) { /* insertion sort, latest expiry first */
             ends[at] = ends[at - 1];
         }
         ends[at] = end;
@@ -783,7 +802,8 @@ static uint64_t find_end(const struct core_cache *cache, uint64_t nodes)
     return count >= needed ? ends[needed - 1] : 0;
 }
 
-/* The folder that something is to be kept of, held where that is possible; NULL: it is left. */
+/* Returns the directory for a new entry, and asks the nodes that do not hold it yet to do so.
+ * Returns NULL if it is released or cannot be added. */
 static struct keep_folder *use_directory(struct core_cache *cache, struct span name,
                                          uint64_t now_us)
 {
@@ -798,7 +818,7 @@ static struct keep_folder *use_directory(struct core_cache *cache, struct span n
     if (directory->left_us != 0 && directory->nodes == 0 &&
         core->now_us >= directory->barred_until_us &&
         core->now_us - directory->left_us > CACHE_LEASE_US) {
-        directory->left_us = 0; /* held anew */
+        directory->left_us = 0; /* hold it again */
     }
     if (directory->left_us != 0) {
         return NULL;
@@ -811,7 +831,7 @@ static struct keep_folder *use_directory(struct core_cache *cache, struct span n
     return directory;
 }
 
-/* False: there is no memory. */
+/* Attaches the entry to this directory and name. Returns false if out of memory. */
 static bool relink_entry(struct core_cache *cache, struct cairn_kept *entry,
                          struct keep_folder *directory, uint64_t name)
 {
@@ -832,7 +852,9 @@ uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry,
         return 0;
     }
     uint64_t nodes = without_doubts(cache, directory->nodes, hash); /* K1, K2 */
-    /* What is in doubt whenever it is read is never kept, nor dropped. Reads without news between them meet the same change. */
+    /* A name that is in doubt at every read is never cached and so never dropped, yet it makes the
+     * directory busy. Count it as a drop, but only once between recalls, because such reads all see
+     * the same change. */
     if (nodes != directory->nodes && directory->doubted_at != cache->asked) {
         directory->doubted_at = cache->asked;
         count_drop(directory);
@@ -849,7 +871,7 @@ bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_
                      bool depends_below)
 {
     if (!entry->folder || entry->turn != turn) {
-        return false; /* dropped meanwhile, or read anew */
+        return false; /* it was recalled meanwhile, or a newer read has begun */
     }
     if (depends_below && hashtab_find(&cache->muted, entry->name)) {
         core_cache_forget(cache, entry);
@@ -901,7 +923,7 @@ bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *entry, 
         return false;
     }
     entry->nodes = nodes;
-    entry->turn = ++cache->turns; /* a read that is under way takes nobody's place */
+    entry->turn = ++cache->turns; /* a read still in flight must not replace this entry */
     entry->has_come = true;
     entry->depends_below = depends_below;
     return true;
@@ -927,7 +949,7 @@ uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_k
     return end_us > now_us ? end_us - now_us : 0;
 }
 
-/* --- Beginning and end */
+/* --- Opening and closing */
 
 int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg,
                     uint64_t now_us, struct core_cache **out)

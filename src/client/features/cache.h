@@ -1,4 +1,5 @@
-/* What a client may keep of what it has read: see cache.c, and cairn.h for the caller's side. */
+/* The client side of cache leases. cache.c explains the mechanism, and cairn.h documents the
+ * calls. */
 #ifndef CLIENT_CACHE_H
 #define CLIENT_CACHE_H
 
@@ -7,11 +8,12 @@
 struct core_cache;
 struct cairn_listing;
 
-/* As cairn_keep_… in cairn.h. */
+/* These functions behave like their cairn_keep_… counterparts in cairn.h. */
 int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg, uint64_t now_us, struct core_cache **out);
-/* Nothing is kept any more, here or elsewhere: nodes hear so with the next step, and writers don't wait. Only core_cache_close may follow. */
+/* Gives up all leases with the next step, so that writers need not wait for them to expire. The
+ * caller must have dropped all cached data. Only core_cache_close may follow. */
 void core_cache_end(struct core_cache *cache);
-/* NULL allowed. core_close does it, too. */
+/* Frees the cache. Accepts NULL. core_close also calls it. */
 void core_cache_close(struct core_cache *cache);
 uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry, struct span directory, struct span name, uint64_t now_us);
 bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn, bool depends_below);
@@ -21,9 +23,9 @@ void core_cache_list_end(struct cairn_listing *listing);
 uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry, uint64_t now_us);
 void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry);
 void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us);
-/* So many drops in a folder are stood in a second, before it is left by itself. */
+/* Sets how many recalls per second a directory tolerates before it is released as busy. */
 void core_cache_stand(struct core_cache *cache, uint32_t drops_max);
-/* Holds the folder no more, for a while. */
+/* Releases the directory and does not hold it again for 10 seconds. */
 void core_cache_leave(struct core_cache *cache, struct span directory, uint64_t now_us);
 
 #endif

@@ -1,20 +1,26 @@
-/* Contents: see content.h.
+/* Reads and writes a value by byte ranges. See content.h for the interface, and base/reference.h
+ * for chunks, references and uploads.
  *
- * The value is cut into cells of one chunk each:
+ * The value is divided into *cells* of one chunk each. A cell passes through these states:
  *
- *   STORED ──read, or changed in part──▶ loading ──▶ resident ──written──▶ dirty ──sent as a new chunk──▶ resident ──▶ STORED
+ *   stored ──read, or changed in part──▶ loading ──▶ resident ──written──▶ dirty
+ *      ▲                                              │    ▲                 │
+ *      └───────────────────evicted────────────────────┘    └──sent as chunk──┘
  *
- * A cell without chunk and bytes is zeroes. The last one may have a tail: some bytes behind its chunk that travel with the reference, so that an
- * append costs what it adds.
+ * A cell with neither a chunk nor bytes in memory reads as zeroes. The last cell may have a *tail*:
+ * bytes after its chunk that are stored in the reference, so an append sends only what it adds.
  *
- * What stays small is stored as other values are, in one piece. Else full cells leave while others are written, under numbers of an *upload* that
- * the key's partition knows of (store/store_large.c); at the end the reference is put, which is what others see.
+ * A small value is stored inline, like any other value. For a large one, full cells are sent while
+ * the caller writes further ones. Their chunk numbers belong to an upload that is registered with
+ * the key's partition (store/store_large.c). Finally the reference is put (*published*), which
+ * makes the new value visible.
  *
  * Invariants
- *   C1  A chunk is written once: a cell that changes again gets another number.
- *   C2  ERR_BUSY means that something is under way whose end calls `moved`, and nothing else.
- *   C3  Whoever is called back may close the content: nothing is touched after that.
- *   C4  A cell's bytes are right whenever it has any: one that is loaded gets its memory when they have come. */
+ * C1  A chunk is written once. A cell that changes again gets a new chunk number.
+ * C2  ERR_BUSY is returned only while a request is in flight whose completion calls `moved`.
+ * C3  A callback may close the content, so the content is not touched after a callback.
+ * C4  If a cell has bytes in memory, they are valid. A loading cell gets its buffer only when the
+ *     chunk has arrived. */
 #include "client/features/content.h"
 
 #include <stdlib.h>
@@ -25,29 +31,29 @@
 #include "client/core_private.h"
 
 enum {
-    AHEAD_CELLS = 6,     /* loaded while the caller reads in order */
-    CLEAN_CELLS_MAX = 8, /* kept for who reads on */
-    SENDING_MAX = 4,     /* chunks on their way */
-    SPARE_CELLS = 4,     /* dirty beyond what could still be stored in one piece */
-    NUMBERS_FIRST = 16,  /* of an upload; then always twice as many */
+    AHEAD_CELLS = 6,     /* read ahead during sequential reads */
+    CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
+    SENDING_MAX = 4,     /* chunk writes in flight */
+    SPARE_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
+    NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
     PATIENCE =
-        4, /* a chunk may take so many times as long as another request: there is much before it */
+        4, /* timeout factor for chunks, which queue behind much other data */
 };
 
 enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
 
 struct cell {
     uint8_t key[CHUNK_KEY_BYTES]; /* of its chunk, if stored > 0 */
-    uint32_t stored;              /* bytes of the chunk that count; 0: there is none */
+    uint32_t stored;              /* bytes of the chunk that are in use; 0 if there is no chunk */
     uint32_t checksum;            /* of the chunk */
     uint32_t size;
-    uint8_t *bytes; /* chunk_bytes of them; NULL: not here */
-    uint64_t used;  /* when it was used last, counted by content->uses */
+    uint8_t *bytes; /* a buffer of chunk_bytes; NULL if not resident */
+    uint64_t used;  /* content->uses at the last access, for LRU eviction */
     uint8_t state;
     bool is_dirty;
 };
 
-/* A chunk on its way, or a question. */
+/* A request in flight: a chunk read or write, a reservation, or a hard link lookup. */
 struct transfer {
     struct list link;
     struct core_content *content;
@@ -63,41 +69,41 @@ struct core_content {
     struct cell *cells;
     uint32_t count;
     size_t capacity;
-    struct buf tail;    /* of the last cell, behind `stored`, if that has no bytes here */
-    uint32_t *resident; /* cells that have bytes */
+    struct buf tail;    /* the last cell's bytes after `stored`, unless that cell is resident */
+    uint32_t *resident; /* indexes of the cells that have bytes in memory */
     uint32_t resident_count, resident_capacity;
     uint64_t uses, next_read;
     uint32_t last_written;
     uint64_t base_sum,
-        sent_sum; /* of the value as it stands in the record: what this rests on; what was put last */
-    bool has_base; /* it was a key's value before: others may append to it again */
+        sent_sum; /* sum_value of the record that this is based on, and of the last put */
+    bool has_base; /* it began as an existing value, so more appends are likely */
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
     uint32_t next_number, granted;
     bool is_asking;
     struct list transfers;
     uint32_t sending;
     int error;
-    bool is_lost; /* the cluster has given up the upload: nothing mends that */
+    bool is_lost; /* the cluster has discarded the upload; the error is permanent */
     bool is_opening;
-    bool is_called; /* by the caller: who is told by what he gets back */
+    bool is_called; /* inside a call, which returns errors directly instead of calling back */
     void (*moved)(void *arg);
     void *moved_arg;
-    /* While it is being stored. */
+    /* Set while a store is in progress. */
     cairn_done done;
     void *done_arg;
     struct cairn_request request;
     struct buf key;
     struct buf
-        inode_key; /* the key is a name, and this one is its content's; empty: it is none, as far as is known */
+        inode_key; /* the linked inode's key, if `key` is known to be a hard link */
     bool is_publishing;
-    uint64_t publishing; /* the request */
+    uint64_t publishing; /* request id of the final put */
 };
 
 static void pump(struct core_content *content);
 
 /* --- Opening and closing */
 
-/* The key under which the value is to stand. */
+/* Returns the key under which the value will be stored. */
 static struct span target(const struct core_content *content)
 {
     return buf_span(content->inode_key.size > 0 ? &content->inode_key : &content->key);
@@ -161,7 +167,7 @@ static int take_reference(struct core_content *content, struct span value)
     return 0;
 }
 
-/* Nothing has the sum 0. */
+/* Returns a hash of a record's value. It is never 0. */
 static uint64_t sum_value(struct span value, bool is_reference)
 {
     return hash_key(is_reference, value) | 1;
@@ -202,7 +208,8 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
     return 0;
 }
 
-/* What it has brought and nobody refers to is to be freed. Does it get lost, the cluster notices after an hour. */
+/* Asks the cluster to free the upload's unreferenced chunks. If the request is lost, the cluster
+ * frees them after an hour. */
 static void give_up_upload(struct core_content *content)
 {
     uint8_t value[UPLOAD_BYTES] = { 0 };
@@ -267,7 +274,7 @@ static uint32_t place_of(const struct core_content *content, uint32_t index)
     return place;
 }
 
-/* Forgets what was used longest ago, where enough is kept that stands in the cluster too. */
+/* Evicts the least recently used clean cell if CLEAN_CELLS_MAX of them are resident. */
 static void evict_clean(struct core_content *content)
 {
     uint32_t clean = 0, oldest = 0;
@@ -284,7 +291,7 @@ static void evict_clean(struct core_content *content)
     }
 }
 
-/* Gives a cell its memory, zeroed. False: there is none. */
+/* Gives a cell a zeroed buffer. Returns false if out of memory. */
 static bool make_resident(struct core_content *content, uint32_t index)
 {
     struct cell *cell = &content->cells[index];
@@ -309,7 +316,8 @@ static bool is_last(const struct core_content *content, uint32_t index)
     return index + 1 == content->count;
 }
 
-/* Whether it has more than one piece can hold, or is worth to be cut so that the next change costs less. */
+/* Returns whether the value is stored as chunks: it has chunks already, is too large to be inline,
+ * or is an existing value of more than one chunk, for which chunks make the next change cheaper. */
 static bool is_chunked(const struct core_content *content)
 {
     const struct core *core = content->core;
@@ -330,7 +338,8 @@ static bool is_chunked(const struct core_content *content)
 
 static void fail(struct core_content *content, int status)
 {
-    status = status == ERR_BUSY ? ERR_TIMEOUT : status; /* C2: nodes were busy to the deadline */
+    /* C2: the nodes stayed busy until the deadline */
+    status = status == ERR_BUSY ? ERR_TIMEOUT : status;
     content->error = content->error ? content->error : status;
 }
 
@@ -361,7 +370,7 @@ static void end_transfer(struct transfer *transfer)
     mem_free(transfer);
 }
 
-/* False: it has failed, and is gone. */
+/* Submits the transfer. On failure, records the error, frees the transfer and returns false. */
 static bool submit(struct transfer *transfer, struct core_question *question, cairn_done done)
 {
     struct core_content *content = transfer->content;
@@ -374,7 +383,8 @@ static bool submit(struct transfer *transfer, struct core_question *question, ca
     return status == 0;
 }
 
-/* What failed is told once; who tries again begins where it stopped. */
+/* Returns the pending error and clears it, unless the upload is lost. A retry then continues where
+ * the failed call stopped. */
 static int take_error(struct core_content *content)
 {
     int error = content->error;
@@ -389,7 +399,7 @@ static void finish_store(struct core_content *content, struct cairn_result *resu
     done(content->done_arg, result);
 }
 
-/* Tells who waits. The content may be gone after that (C3). */
+/* Calls the waiting callback, if any. The content may be freed afterwards (C3). */
 static void notify(struct core_content *content)
 {
     if (content->is_called) {
@@ -416,7 +426,8 @@ static void loaded(void *arg, struct cairn_result *result)
     bool is_stale = transfer->is_stale_read;
     end_transfer(transfer);
     cell->state = CELL_IDLE;
-    if (result->status == ERR_NOT_FOUND && is_stale) { /* that replica hasn't got it yet */
+    if (result->status == ERR_NOT_FOUND && is_stale) {
+        /* that replica does not have the chunk yet */
         load(content, index, false);
         if (cell->state != CELL_LOADING) {
             notify(content);
@@ -440,7 +451,8 @@ static void loaded(void *arg, struct cairn_result *result)
     notify(content);
 }
 
-/* Chunks never change, so any replica's will do. */
+/* Starts reading a cell's chunk. Chunks never change, so a stale read from any replica is
+ * correct. */
 static void load(struct core_content *content, uint32_t index, bool is_stale)
 {
     struct cell *cell = &content->cells[index];
@@ -483,7 +495,7 @@ static void named(void *arg, struct cairn_result *result)
     }
 }
 
-/* The key is one of several names of a file (names.c): chunks come for its content. */
+/* The key is a hard link (names.c). Looks up its linked inode, to which the upload must belong. */
 static void find_inode_key(struct core_content *content)
 {
     struct transfer *transfer = begin_transfer(content, 0);
@@ -526,7 +538,7 @@ static void granted(void *arg, struct cairn_result *result)
     }
 }
 
-/* Tells the key's partition how many chunks to expect, at most. */
+/* Reserves chunk numbers, so that the key's partition knows the most chunks to expect. */
 static void ask_for_numbers(struct core_content *content)
 {
     uint8_t value[UPLOAD_BYTES];
@@ -594,7 +606,8 @@ static void send(struct core_content *content, uint32_t index)
     }
 }
 
-/* A cell that may leave now: full, and not the one that is being written; all of them when it is stored. */
+/* Returns whether a dirty cell may be sent now. It must be full and not the one being written,
+ * except during a store, which sends all cells. */
 static bool may_send(const struct core_content *content, uint32_t index)
 {
     const struct cell *cell = &content->cells[index];
@@ -647,14 +660,14 @@ static void published(void *arg, struct cairn_result *result)
         content->has_base = true;
         content->base_sum = content->sent_sum;
         if (!is_chunked(content)) {
-            give_up_upload(content); /* it was cut down to what is stored in one piece */
+            give_up_upload(content); /* the value was truncated and stored inline */
         }
         begin_upload(content);
     }
     finish_store(content, result);
 }
 
-/* The last cell's bytes that are to travel with the reference. */
+/* Turns a short, dirty last cell into the tail, so that it is stored in the reference. */
 static void make_tail(struct core_content *content)
 {
     struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
@@ -697,7 +710,7 @@ static bool pack_reference(const struct core_content *content, struct buf *out)
     return true;
 }
 
-/* All its bytes, where they are here. */
+/* Packs the whole value for an inline put. No cell may have a chunk. False if out of memory. */
 static bool pack_whole(const struct core_content *content, struct buf *out)
 {
     if (!buf_try_reserve(out, content->core->gate, content->size + 1)) {
@@ -731,7 +744,7 @@ static void publish(struct core_content *content)
     request.key = target(content).data;
     request.key_size = target(content).size;
     if (content->inode_key.size > 0 && request.condition == CAIRN_ALWAYS) {
-        request.condition = CAIRN_IF_PRESENT; /* no content without a name */
+        request.condition = CAIRN_IF_PRESENT; /* do not recreate an inode whose last link is gone */
     }
     request.value = value.data;
     request.value_size = value.size;
@@ -772,7 +785,8 @@ int core_content_store(struct core_content *content, const struct cairn_request 
     return 0;
 }
 
-/* Whether all but the last cell are the same. What stands in that can't be told without its bytes. */
+/* Returns whether the reference `value` is at least as long and has the same chunks in all cells
+ * but the last. The last cell cannot be compared without reading it. */
 static bool is_continued(const struct core_content *content, struct span value)
 {
     struct reference reference;
@@ -838,13 +852,13 @@ static int busy(const struct core_content *content)
     return ERR_BUSY;
 }
 
-/* Loads what comes next, too, where the caller reads in order. */
+/* Loads the cell at `index` and, during sequential reads, the following ones. */
 static void load_ahead(struct core_content *content, uint32_t index, bool is_in_order)
 {
     uint32_t end = index + (is_in_order ? AHEAD_CELLS : 1);
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
         struct cell *cell = &content->cells[i];
-        cell->used = ++content->uses; /* else what has been read outlives what is still to be */
+        cell->used = ++content->uses; /* so that cells already read are evicted before these */
         if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE) {
             load(content, i, true);
         }
@@ -862,7 +876,7 @@ static void copy_out(struct core_content *content, uint32_t index, uint32_t from
     }
     memset(out, 0, size);
     if (is_last(content, index) && content->tail.size > 0) {
-        uint32_t behind = from + size - cell->stored; /* what lies in the tail ends there */
+        uint32_t behind = from + size - cell->stored; /* end of the range, relative to the tail */
         uint32_t begin = from > cell->stored ? from - cell->stored : 0;
         if (from + size > cell->stored && begin < content->tail.size) {
             uint32_t end = behind < content->tail.size ? behind : (uint32_t)content->tail.size;
@@ -905,7 +919,7 @@ void core_content_fetch(struct core_content *content, void (*moved)(void *arg), 
 
 /* --- Writing */
 
-/* Some bytes behind the last cell's chunk. */
+/* Returns whether this write can go into the tail, after the last cell's chunk. */
 static bool may_be_tail(const struct core_content *content, uint32_t index, uint32_t from,
                         uint32_t size)
 {
@@ -935,7 +949,7 @@ static bool write_tail(struct core_content *content, uint32_t index, uint32_t fr
     return true;
 }
 
-/* Too much that is written waits to leave. */
+/* Returns whether too many written cells are waiting to be sent. */
 static bool is_crowded(const struct core_content *content)
 {
     uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + SPARE_CELLS;
@@ -946,13 +960,14 @@ static bool is_crowded(const struct core_content *content)
     return dirty >= most && !content->is_opening;
 }
 
-/* 0: the cell's bytes are here and may be changed. */
+/* Makes a cell resident and dirty so that it can be changed. is_replaced means that all its bytes
+ * will be overwritten. Returns 0, ERR_BUSY or another error. */
 static int open_cell(struct core_content *content, uint32_t index, bool is_replaced)
 {
     struct cell *cell = &content->cells[index];
     if (!cell->is_dirty && is_crowded(content)) {
         content->last_written = UINT32_MAX;
-        return ERR_BUSY; /* the caller pumps */
+        return ERR_BUSY; /* the caller calls pump */
     }
     if (cell->state == CELL_LOADING) {
         return ERR_BUSY;
@@ -979,7 +994,8 @@ static int open_cell(struct core_content *content, uint32_t index, bool is_repla
     return 0;
 }
 
-/* A cell is being loaded, or too many are to leave. */
+/* Sends what can be sent while a write waits for a cell to load or for dirty cells to drain.
+ * Returns ERR_BUSY, or a pending error. */
 static int wait_for_room(struct core_content *content)
 {
     content->is_called = true;
@@ -988,7 +1004,7 @@ static int wait_for_room(struct core_content *content)
     return content->error ? take_error(content) : busy(content);
 }
 
-/* A cell that gets others behind it must be full: zeroes stand where nothing was written. */
+/* Pads the last cell with zeroes to the full chunk size, before cells are added after it. */
 static int fill_last(struct core_content *content)
 {
     struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
@@ -1075,7 +1091,7 @@ int core_content_resize(struct core_content *content, uint64_t size)
         uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
         for (uint32_t i = count > 0 ? (uint32_t)count - 1 : 0; i < content->count; i++) {
             if (content->cells[i].state != CELL_IDLE) {
-                return busy(content); /* its end would not find it */
+                return busy(content); /* the transfer's callback still needs this cell */
             }
         }
         cut(content, size);
@@ -1100,7 +1116,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
     if (most == 0) {
         return 0;
     }
-    /* A write right behind the end needs no zeroes first. */
+    /* A write that starts beyond the end first extends the value with zeroes. */
     int status = offset > content->size ? core_content_resize(content, offset) : 0;
     uint32_t index = (uint32_t)(offset / content->chunk_bytes);
     if (status == 0 && index == content->count) {

@@ -1,7 +1,9 @@
-/* The content of a key as something that is read and written by ranges, in bounded memory: large values stand in chunks (base/reference.h), of which
- * only a few are here at a time. cairn.h, "Large values", says what callers see.
+/* A *content* is a key's value, opened for reading and writing by byte ranges in bounded memory. A
+ * large value is stored in chunks (base/reference.h), of which only a few are in memory at a time.
+ * "Large values" in cairn.h documents the public interface.
  *
- * Nothing here waits. What can't be done at once returns ERR_BUSY; core_content_fetch then calls back when it is worth to be tried again. */
+ * No function here blocks. One that cannot proceed returns ERR_BUSY, and core_content_fetch then
+ * calls back when it is worth trying again. */
 #ifndef CLIENT_CONTENT_H
 #define CLIENT_CONTENT_H
 
@@ -9,28 +11,38 @@
 
 struct core_content;
 
-/* From a value as a get gave it: its bytes, or (is_reference) what names them. An empty one begins a new key. All is copied. key: where it is to be
- * stored; empty: it is only read. ERR_PROTOCOL: it is no reference; ERR_NO_MEMORY. */
+/* Opens a content from `value` as a get returned it: the bytes, or a reference if is_reference. An
+ * empty value starts a new one. `key` is where it will be stored; an empty key makes it read-only.
+ * Both are copied. Returns 0, ERR_PROTOCOL for a malformed reference, or ERR_NO_MEMORY. */
 int core_content_open(struct core *core, struct span key, struct span value, bool is_reference, struct core_content **out);
-/* At any time; what was not stored is dropped, here and in the cluster. NULL allowed. */
+/* Frees the content at any time, and discards changes that were not stored. Accepts NULL. */
 void core_content_close(struct core_content *content);
 uint64_t core_content_size(const struct core_content *content);
-/* How many bytes were read or taken, mostly fewer than asked for; 0: the end; ERR_BUSY, or why it failed: it may be tried again. */
+/* Both return the number of bytes transferred, which is often less than `size`. A read returns 0 at
+ * the end. They return ERR_BUSY or another error otherwise, and may then be retried. */
 int64_t core_content_read(struct core_content *content, uint64_t offset, void *out, size_t size);
 int64_t core_content_write(struct core_content *content, uint64_t offset, const void *data, size_t size);
-/* Cuts it off, or adds zeroes, which take no room. 0, ERR_BUSY, or why it failed. */
+/* Truncates the value, or extends it with zeroes that use no space. Returns 0, ERR_BUSY or another
+ * error. */
 int core_content_resize(struct core_content *content, uint64_t size);
-/* After ERR_BUSY, once. From a later core_step. */
+/* Call this after ERR_BUSY. `moved` is called once, from a later core_step. */
 void core_content_fetch(struct core_content *content, void (*moved)(void *arg), void *arg);
-/* Makes it the key's value, in one step: as core_submit with a PUT, whose value is this, and whose key it may leave out. Until `done` nothing can be
- * changed (ERR_BUSY). ERR_ABORTED: somebody else has changed the value from which this one began, or the upload was left alone for too long. After
- * another answer that is no success it may be tried again. ERR_USAGE: the request is no PUT, one is under way, or there is no key. */
+/* Atomically makes the content the key's value, like core_submit with a PUT. The request's value is
+ * ignored, and its key may be empty. Until `done` is called, changes return ERR_BUSY.
+ *
+ * Returns ERR_USAGE if the request is not a PUT, a store is in progress, or the content is
+ * read-only. The result is ERR_ABORTED if another client has changed the value that the content was
+ * opened from, or the upload was idle for too long. After any other failure the store may be
+ * retried. */
 int core_content_store(struct core_content *content, const struct cairn_request *request, cairn_done done, void *arg);
-/* What a get with attributes.form = CAIRN_LARGE found later, beside what this one began with or was stored as last. */
+/* Compares a value that a later get with attributes.form = CAIRN_LARGE returned with the one that
+ * this content was opened from or last stored. Returns a CAIRN_CONTENT_… constant. */
 int core_content_compare(const struct core_content *content, struct span value, bool is_reference);
-/* It is to be stored under another key from now on. ERR_BUSY: something of it has been sent already, for the old one. */
+/* Changes the key under which the content will be stored. Returns ERR_BUSY if an upload for the old
+ * key has begun. */
 int core_content_rename(struct core_content *content, struct span key);
-/* Nobody waits for that any more: what was sent may take effect. */
+/* Abandons a running store without a callback. A put that was already sent may still take
+ * effect. */
 void core_content_forget(struct core_content *content);
 
 #endif

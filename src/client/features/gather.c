@@ -1,7 +1,8 @@
-/* Gets of large values: what comes is a reference, and the caller is to have the bytes. They are fetched as a reader of the content would fetch them
- * (content.h), and the operation ends with them.
+/* Completes a get of a large value. The node returns only the reference, so this file reads all
+ * chunks through a content (content.h) and then finishes the operation with the whole value.
  *
- * Meanwhile the operation is on no link's queue and has no timer: each chunk has its own time. */
+ * Meanwhile the operation is in no link's queue and has no timer. Each chunk read has its own
+ * timeout. */
 #include <stdlib.h>
 
 #include "client/features/content.h"
@@ -38,7 +39,7 @@ static void go_on(void *arg)
         result->value_size = (size_t)gathering->size;
         gathering->value = NULL;
     }
-    operation_finish(core, operation, (int)got); /* which frees this */
+    operation_finish(core, operation, (int)got); /* also frees `gathering` */
 }
 
 bool gather_begin(struct core *core, struct operation *operation, struct span reference)
@@ -58,7 +59,7 @@ bool gather_begin(struct core *core, struct operation *operation, struct span re
         gather_abandon(operation);
         return false;
     }
-    list_remove(&operation->node); /* another attempt may have waited for its turn */
+    list_remove(&operation->node); /* another attempt may have been queued */
     operation->state = OPERATION_SENT;
     timer_clear(core, &operation->timer);
     while (operation->flight_count) {

@@ -1,18 +1,22 @@
-/* Locks between hosts (cairn.h): a key whose value lists the holders, and which ends unless they keep it alive.
+/* Distributed locks (cairn.h). A lock is a key whose value lists the holders. The key has a TTL, so
+ * it expires unless the holders renew it.
  *
- *   LOOK ──free──▶ put, if nobody else was faster ──▶ HELD ──every third of its time──▶ look, put again
- *    ▲  └─others have it─▶ waits for a change of the key, a second at most
- *    └──────────────────────┘
+ *   read the key ──free──▶ conditional put ──▶ HELD ──every third of the TTL──▶ read, put again
+ *    ▲  └─taken─▶ wait until the key changes, at most a second
+ *    └─────────────┘
  *
- * Each holder is a line of the value, so that people can read it:
+ * Each holder is one human-readable line of the value. BEAT counts the holder's renewals:
  *
  *   exclusive|shared ID BEAT TTL_MS OWNER
  *
- * Who holds it alone is gone when the key has ended. Of several that share it, some may go while the others keep the key alive: then their BEAT stands
- * still, and who waits for longer than their time, by his own clock, counts them no more. A holder counts its time from before it asked, others from
- * after they saw the answer's effect, so two never hold it at once, unless clocks run at different rates (a tenth is kept in reserve).
+ * A sole holder that dies loses the lock when the key expires. A shared holder may die while the
+ * others keep the key alive. Its BEAT then stops, and a waiter ignores the line once it has seen no
+ * change for TTL_MS on its own clock. A holder measures its TTL from before it sent the put, and
+ * others from after they saw its effect. So conflicting holders never overlap, unless clock rates
+ * differ by more than the margin of a tenth of the TTL.
  *
- * The version that the key got with a holder is the holder's fence: versions only grow, also where the key was gone meanwhile. */
+ * A holder's fence is the version that the key got when that holder acquired the lock. Versions
+ * only grow, even if the key was deleted in between. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,7 +29,7 @@ enum {
     TTL_DEFAULT_MS = 10 * 1000,
     TTL_MIN_MS = 1000,
     POLL_US =
-        1000 * 1000, /* while others have it: a change that was missed, a holder that is gone */
+        1000 * 1000, /* while waiting, to notice a missed change or a dead holder */
     RETRY_US = 200 * 1000,
     RELEASE_MS = 5000,
     ID_BYTES = 52,
@@ -40,7 +44,7 @@ struct holder {
     struct span line; /* with its line feed */
 };
 
-/* Another holder, since its beat was seen to change. */
+/* Another holder's last beat, and when this client first saw that beat. */
 struct seen {
     char id[ID_BYTES];
     uint64_t beat, since_us;
@@ -52,19 +56,20 @@ struct core_lock {
     struct list node; /* in core->locks */
     struct core *core;
     enum lock_state state;
-    enum lock_state asked_as; /* the state as the put under way was sent */
-    bool is_writing;          /* there is one */
+    enum lock_state asked_as; /* the state when the put in flight was sent */
+    bool is_writing;          /* a put is in flight */
     struct buf key;
     char id[ID_BYTES], owner[OWNER_BYTES + 1];
-    bool is_shared, is_try, may_be_there; /* a put was sent: the own line may stand there */
-    uint64_t ttl_us, deadline_us;         /* 0: no limit */
+    /* may_be_there: a put was sent, so the value may contain this holder's line. */
+    bool is_shared, is_try, may_be_there;
+    uint64_t ttl_us, deadline_us;         /* deadline_us is 0 if there is no limit */
     uint64_t beat, fence;
-    uint64_t version;  /* that the last look found; 0: there is no key */
-    uint64_t asked_us; /* when the put under way was sent */
-    uint64_t until_us; /* HELD: certainly held */
-    uint64_t request;  /* under way; 0: none */
+    uint64_t version;  /* found by the last read; 0 if the key did not exist */
+    uint64_t asked_us; /* when the put in flight was sent */
+    uint64_t until_us; /* in LOCK_HELD: the lock is certainly held until then */
+    uint64_t request;  /* id of the request in flight, or 0 */
     struct timer timer;
-    struct core_watch *watch; /* while others have it */
+    struct core_watch *watch; /* watches the key while others hold the lock */
     struct seen *seen;
     size_t seen_count, seen_capacity;
     cairn_lock_told callback;
@@ -103,7 +108,8 @@ static void lock_free(struct core_lock *lock)
     mem_free(lock);
 }
 
-/* Last of all: the callback may end the lock. */
+/* Calls the callback. This must be the caller's last action, because the callback may end the
+ * lock. */
 static void notify(struct core_lock *lock, int status)
 {
     if (lock->callback) {
@@ -127,7 +133,8 @@ static void end_with(struct core_lock *lock, int status)
     notify(lock, status);
 }
 
-/* The cluster can't be asked now, or didn't say what became of it. */
+/* Handles a failed request or an unknown outcome: retries after RETRY_US, unless the deadline has
+ * passed, or the error is permanent and the lock is not held. */
 static void try_later(struct core_lock *lock, int status)
 {
     const struct core *core = lock->core;
@@ -142,7 +149,7 @@ static void try_later(struct core_lock *lock, int status)
 
 /* --- The value */
 
-/* Takes the first line. False: it is none of ours, or nothing is left. */
+/* Parses and consumes the first line. Returns false at the end, or if it is not a holder's line. */
 static bool next_holder(struct span *rest, struct holder *out)
 {
     char text[ID_BYTES + OWNER_BYTES + 80], kind[10];
@@ -173,7 +180,7 @@ bool lock_is_value(const void *value, size_t size)
     return size > 0 && rest.size == 0;
 }
 
-/* Whether it is gone: its beat has stood still for longer than its time. */
+/* Returns whether the holder is dead: its beat has not changed for longer than its TTL. */
 static bool is_gone(struct core_lock *lock, const struct holder *holder)
 {
     uint64_t now_us = lock->core->now_us;
@@ -187,7 +194,7 @@ static bool is_gone(struct core_lock *lock, const struct holder *holder)
     }
     size_t capacity = mem_try_grow(lock->core->gate, &lock->seen, lock->seen_capacity,
                                    lock->seen_count + 1, sizeof *lock->seen);
-    if (capacity != 0) { /* else it is looked at anew each time, and waited for */
+    if (capacity != 0) { /* without memory the holder is never considered dead */
         lock->seen_capacity = capacity;
         struct seen *seen = &lock->seen[lock->seen_count++];
         *seen = (struct seen){ .beat = holder->beat, .since_us = now_us };
@@ -196,11 +203,11 @@ static bool is_gone(struct core_lock *lock, const struct holder *holder)
     return false;
 }
 
-/* What the key says, and what it would say with this holder, or without. */
+/* What the lock's value says, from this holder's point of view. */
 struct reading {
-    bool is_own, is_taken; /* the own line stands there; others keep this one out */
-    struct buf others;     /* their lines */
-    uint64_t ttl_ms;       /* the longest of them */
+    bool is_own, is_taken; /* the value has this holder's line; another holder conflicts */
+    struct buf others;     /* the other holders' lines */
+    uint64_t ttl_ms;       /* the longest TTL among them */
 };
 
 static bool read_value(struct core_lock *lock, struct span value, struct reading *out)
@@ -225,7 +232,7 @@ static bool read_value(struct core_lock *lock, struct span value, struct reading
 
 /* --- Writing */
 
-/* What the put that was answered has made certain. */
+/* Returns the time until which the last successful put guarantees the lock. */
 static uint64_t certain_until_us(const struct core_lock *lock)
 {
     return lock->asked_us + lock->ttl_us - lock->ttl_us / 10;
@@ -238,15 +245,15 @@ static void written(void *arg, struct cairn_result *result)
     lock->request = 0;
     lock->is_writing = false;
     if (lock->state != lock->asked_as) {
-        read_key(lock); /* it was ended meanwhile: what it wrote is to go */
+        read_key(lock); /* the lock was ended meanwhile, so remove the line just written */
     } else if (status == ERR_EXISTS || status == ERR_CONDITION_FAILED || status == ERR_NOT_FOUND) {
-        read_key(lock); /* somebody was faster */
+        read_key(lock); /* another client changed the key first */
     } else if (status != 0) {
         try_later(lock, status);
     } else if (lock->state == LOCK_RELEASING) {
         end_with(lock, 0);
     } else if (lock->state == LOCK_WAITING && lock->core->now_us >= certain_until_us(lock)) {
-        read_key(lock); /* the process stood still since it asked: others may have it by now */
+        read_key(lock); /* the process stalled since the put; others may hold the lock by now */
     } else {
         bool is_new = lock->state == LOCK_WAITING;
         lock->until_us = certain_until_us(lock);
@@ -274,7 +281,8 @@ static void submit(struct core_lock *lock, struct cairn_request *request, cairn_
     }
 }
 
-/* The key becomes what it was, with or without this holder, if it has not changed since. */
+/* Writes the other holders' lines, plus this holder's unless it is releasing, on condition that the
+ * key has not changed. Deletes the key if no line is left. */
 static void write_value(struct core_lock *lock, struct reading *reading)
 {
     bool is_held = lock->state != LOCK_RELEASING;
@@ -302,7 +310,7 @@ static void write_value(struct core_lock *lock, struct reading *reading)
     submit(lock, &request, written);
 }
 
-/* --- Looking */
+/* --- Reading and waiting */
 
 static void changed(void *arg, int status)
 {
@@ -315,14 +323,14 @@ static void changed(void *arg, int status)
     }
     if (status != ERR_BUSY ||
         core_watch_fetch(lock->watch, changed, lock, lock->core->now_us) != 0) {
-        stop_watching(lock); /* the next look that finds it taken begins another */
+        stop_watching(lock); /* the next read that finds the lock taken opens a new watch */
     }
     if (is_news && lock->request == 0) {
         read_key(lock);
     }
 }
 
-/* Others have it. */
+/* Other holders conflict: fails, or waits for the key to change. */
 static void wait(struct core_lock *lock)
 {
     struct core *core = lock->core;
@@ -380,7 +388,7 @@ static void read_key(struct core_lock *lock)
 {
     struct cairn_request request = { .verb = CAIRN_GET };
     if (lock->state == LOCK_HELD) {
-        /* The timer says when it is lost, whatever becomes of this. */
+        /* The timer reports the loss of the lock even if this read never returns. */
         timer_set(lock->core, &lock->timer, lock->until_us);
     }
     submit(lock, &request, on_read);
@@ -398,7 +406,7 @@ static void fired(struct core *core, struct timer *timer)
     }
 }
 
-/* --- From outside */
+/* --- Interface */
 
 int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
                     cairn_lock_told callback, void *arg, uint64_t now_us, struct core_lock **out)
@@ -431,7 +439,8 @@ int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
     lock->callback = callback;
     lock->arg = arg;
     list_append(&core->locks, &lock->node);
-    timer_set(core, &lock->timer, core->now_us); /* so that nothing is told within this call */
+    /* Start from the timer, so that the callback never runs inside this call. */
+    timer_set(core, &lock->timer, core->now_us);
     *out = lock;
     return 0;
 }
@@ -440,7 +449,7 @@ void core_lock_end(struct core_lock *lock, cairn_lock_told done, void *arg, uint
 {
     struct core *core = lock->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    if (!lock->is_writing) { /* else what becomes of that is waited for */
+    if (!lock->is_writing) { /* a put in flight must be awaited */
         stop(lock);
     }
     stop_watching(lock);

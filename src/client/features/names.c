@@ -1,20 +1,26 @@
-/* Files with several names: what a client does when a key turns out to be a name (base/name.h).
+/* Hard links in the client. base/name.h describes the records. Identifiers call a hard link a
+ * "name" and the linked inode a "content".
  *
- * Following, for who means the file:
+ * When the key of a request turns out to be a hard link, the client *follows* it:
  *
- *   a read      name ──▶ content ──▶ name again: still the same? ──▶ answer
- *   a write     refused with ERR_LINKED ──▶ name ──▶ the same write on the content ──▶ answer
- *   a delete    refused with ERR_LINKED ──▶ name ──▶ how many names? ──▶ transaction: the name goes, the number falls, or the content goes too
+ *   read     read the link ──▶ read the inode ──▶ check that the link is unchanged
+ *   write    refused with ERR_LINKED ──▶ read the link ──▶ repeat the write on the inode
+ *   delete   refused with ERR_LINKED ──▶ read the link ──▶ read the link count ──▶ in one
+ *            transaction, delete the link and either lower the count or delete the inode
  *
- * A name may get another content at any time, or none. Whoever notices begins anew, so what a read answers was the value of that key at some moment
- * while it was under way; and a write that reaches a content which has lost the name meanwhile came before that.
+ * A link may be replaced or deleted at any time. An operation that notices this restarts. So a read
+ * returns a value that the key had at some time during the call. A write that reaches an inode
+ * after the link was removed is ordered before that removal.
  *
- * Linking, in one transaction: the new name is made and the number rises. A file without other names becomes a content first: its value moves to a key of its
- * own, and the file's record becomes a name. That key is chosen so that it lies in the same partition: the file's versions go on from where they were.
+ * *Linking* creates the new link and raises the count in one transaction. A file that has no hard
+ * links yet is converted in that transaction: its value moves to a new inode, and its own record
+ * becomes a link. The inode's key is chosen to lie in the same partition, so the file's versions
+ * keep increasing.
  *
  * Invariants
- *   N1  The number under CAIRN_NAMES_FOLDER n ".names" is that of the records which name n: each transaction that makes or removes one changes it.
- *   N2  A content without a name doesn't exist. */
+ * N1  The link count of an inode equals the number of links that refer to it. Every transaction
+ *     that creates or removes a link updates the count.
+ * N2  No inode exists without a link. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -23,10 +29,10 @@
 #include "client/features/names.h"
 
 enum {
-    ATTEMPTS_MAX = 1000, /* mostly the deadline comes first */
-    NAMES_MAX = 65000,   /* of one content, as ext4 has it */
+    ATTEMPTS_MAX = 1000, /* the deadline usually comes first */
+    NAMES_MAX = 65000,   /* links per inode, as in ext4 */
     CHECKS_MAX = 4,
-    NUMBERS_TRIED = 1 << 16, /* for one whose key lies in the file's partition */
+    NUMBERS_TRIED = 1 << 16, /* to find an inode key in the file's partition */
 };
 
 struct name_key name_key_of(uint64_t number, const char *suffix)
@@ -62,7 +68,7 @@ uint64_t name_read_count(const struct cairn_result *result)
     return strtoull(text, NULL, 10);
 }
 
-/* How many names there will be; `room` holds the value. */
+/* Returns the put of a new link count. The request borrows `key`, and `room` for its value. */
 static struct cairn_request put_count(const struct name_key *key, uint64_t count, uint64_t version,
                                       char room[NAME_COUNT_BYTES])
 {
@@ -81,13 +87,13 @@ static struct cairn_request put_count(const struct name_key *key, uint64_t count
 struct following {
     struct core *core;
     struct operation *operation;
-    uint64_t request;     /* 0: none is under way */
-    struct core_txn *txn; /* the same */
+    uint64_t request;     /* id of the request in flight, or 0 */
+    struct core_txn *txn; /* the transaction in flight, or NULL */
     uint64_t deadline_us;
     uint32_t attempts;
     struct cairn_meta name;
-    struct cairn_result found; /* of the content, while the name is looked at again */
-    uint64_t left;             /* names, when this one is gone */
+    struct cairn_result found; /* the result from the inode, while the link is reread */
+    uint64_t left;             /* links that remain after this delete */
 };
 
 static void read_link(struct following *following, cairn_done done);
@@ -110,7 +116,7 @@ void names_abandon(struct operation *operation)
     mem_free(following);
 }
 
-/* The operation ends with this result, whose value goes along. */
+/* Finishes the operation with this result, and takes over its value. */
 static void adopt(struct following *following, struct cairn_result *result)
 {
     struct operation *operation = following->operation;
@@ -133,7 +139,7 @@ static uint32_t left_ms(const struct following *following)
                : 1;
 }
 
-/* As the caller has asked, for this key. */
+/* Submits the caller's operation for `key`, with `condition`. */
 static void submit(struct following *following, struct span key, enum cairn_condition condition,
                    cairn_done done)
 {
@@ -177,7 +183,8 @@ static void on_answered(void *arg, struct cairn_result *result)
     adopt(following, result);
 }
 
-/* The name is none any more, or another content's: what was asked is asked anew, and follows by itself. */
+/* The key is no longer a link to the same inode. Submits the original operation again, which
+ * follows a new link on its own. */
 static void restart(struct following *following)
 {
     const struct operation *operation = following->operation;
@@ -185,7 +192,7 @@ static void restart(struct following *following)
     submit(following, operation->key, (enum cairn_condition)operation->condition, on_answered);
 }
 
-/* Whether the name still is what it was. */
+/* Returns whether the link is unchanged. */
 static bool is_same(const struct following *following, const struct cairn_result *result)
 {
     return result->status == 0 && result->meta.version == following->name.version;
@@ -236,7 +243,8 @@ static void on_link_reread_after_write(void *arg, struct cairn_result *result)
     if (result->status != 0 && result->status != ERR_NOT_FOUND) {
         finish(following, result->status);
     } else if (is_same(following, result) || is_over(following)) {
-        adopt(following, &following->found); /* somebody has deleted the content alone */
+        /* the link is there, but its inode was deleted directly */
+        adopt(following, &following->found);
     } else {
         restart(following);
     }
@@ -265,7 +273,8 @@ static void write_content(struct following *following)
     bool is_to_end = (operation->attributes.mask & ends) && operation->attributes.expires_at_us &&
                      operation->attributes.expires_at_us != CAIRN_END_KEPT;
     struct attributes given = attributes_of_caller(&operation->attributes);
-    if (is_to_end || attributes_are_name(&given)) { /* its names would stay, and mean nothing */
+    if (is_to_end || attributes_are_name(&given)) {
+        /* An inode must not expire or become a link, because its links would dangle. */
         finish(following, ERR_LINKED);
         return;
     }
@@ -357,7 +366,7 @@ static void delete_name(struct following *following)
                                  .timeout_ms = left_ms(following) };
     struct core *core = following->core;
     if (following->operation->fence !=
-        0) { /* the content's key remembers fences, and this writes the name's */
+        0) { /* fences are recorded on the inode, but a delete writes the link */
         finish(following, ERR_LINKED);
         return;
     }
@@ -368,7 +377,7 @@ static void delete_name(struct following *following)
     }
 }
 
-/* --- The name */
+/* --- Reading the link */
 
 static void read_link(struct following *following, cairn_done done)
 {
@@ -418,7 +427,7 @@ bool names_follow(struct core *core, struct operation *operation)
     following->deadline_us = core->now_us + operation->timeout_us;
     cairn_result_free(result);
     operation->following = following;
-    list_remove(&operation->node); /* another attempt may have waited for its turn */
+    list_remove(&operation->node); /* another attempt may have been queued */
     operation->state = OPERATION_SENT;
     timer_clear(core, &operation->timer);
     while (operation->flight_count) {
@@ -439,15 +448,15 @@ struct linking {
     struct core *core;
     cairn_done done;
     void *arg;
-    struct buf bytes; /* of the keys, and of those that are checked */
+    struct buf bytes; /* storage for `key`, `name` and the keys of the checks */
     struct span key, name;
     struct cairn_check checks[CHECKS_MAX];
     size_t check_count;
     uint64_t deadline_us;
     uint32_t attempts;
-    uint64_t number;        /* the key is the content's with this one; 0: it isn't */
-    struct cairn_meta made; /* the new name */
-    uint64_t count;         /* of names, then */
+    uint64_t number;        /* the inode's number if `key` is an inode's key, else 0 */
+    struct cairn_meta made; /* the new link */
+    uint64_t count;         /* the link count including the new link */
     struct core_txn *txn;
 };
 
@@ -469,14 +478,16 @@ static uint32_t link_left_ms(const struct linking *linking)
                                                 : 1;
 }
 
-/* Another client was faster with the file, or its names; or a condition of the caller has failed, or there is such a name. */
+/* Handles the outcome of the transaction. Retries if another client changed the file or its link
+ * count first. Fails if a condition of the caller failed or the new name exists. */
 static void on_linked(void *arg, struct cairn_outcome *outcome)
 {
     struct linking *linking = arg;
     int status = outcome->status;
     bool is_refused = status == ERR_EXISTS || status == ERR_NOT_FOUND ||
                       status == ERR_CONDITION_FAILED || status == ERR_LINKED;
-    /* The caller's conditions come first, then the new name. If the file has become a name meanwhile, none of them has failed. */
+    /* The caller's checks are the first items, followed by the new link. ERR_LINKED means that the
+     * file has become a link meanwhile, not that one of those failed. */
     bool is_callers = is_refused && status != ERR_LINKED && outcome->failed <= linking->check_count;
     if (is_refused && !is_callers && ++linking->attempts < ATTEMPTS_MAX &&
         linking->core->now_us < linking->deadline_us) {
@@ -520,7 +531,7 @@ static void link_transact(struct linking *linking, const struct cairn_request *w
     }
 }
 
-/* One more name for a content that has some. */
+/* Adds a link to an existing inode, now that its link count has been read. */
 static void on_link_counted(void *arg, struct cairn_result *result)
 {
     struct linking *linking = arg;
@@ -533,7 +544,7 @@ static void on_link_counted(void *arg, struct cairn_result *result)
         link_finish(linking, ERR_LIMIT);
         return;
     }
-    if (result->status != 0 || count == 0) { /* the last name has just gone */
+    if (result->status != 0 || count == 0) { /* the last link has just been deleted */
         link_finish(linking, result->status ? result->status : ERR_CORRUPT);
         return;
     }
@@ -560,7 +571,7 @@ static void link_content(struct linking *linking, const struct cairn_meta *name)
     }
 }
 
-/* A number that nobody has, whose content lies in the file's partition where that can be had. */
+/* Returns a random inode number, if possible one whose key lies in the same partition as `key`. */
 static uint64_t choose_number(struct core *core, struct span key)
 {
     uint64_t number = 0;
@@ -576,7 +587,7 @@ static uint64_t choose_number(struct core *core, struct span key)
     return number;
 }
 
-/* The file's value goes to a key of its own. */
+/* Makes the first hard link of a file: moves its value to a new inode and writes both links. */
 static void link_file(struct linking *linking, const struct cairn_result *file)
 {
     uint64_t number = choose_number(linking->core, linking->key);
@@ -628,7 +639,7 @@ static void on_found(void *arg, struct cairn_result *result)
     } else if (attributes->form == CAIRN_NAME) {
         link_content(linking, &result->meta);
     } else if (!core->topology || core->topology->feature_level < LEVEL_NAMES) {
-        core->topology_wanted = true; /* perhaps it has risen */
+        core->topology_wanted = true; /* the feature level may have risen */
         link_finish(linking, ERR_UNSUPPORTED);
     } else if (is_directory || ends) {
         link_finish(linking, is_directory ? ERR_USAGE : ERR_LINKED);

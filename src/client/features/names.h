@@ -1,4 +1,4 @@
-/* What names.c and txn_names.c share of files with several names: base/name.h. */
+/* Hard link helpers that names.c and txn_names.c share. base/name.h describes the records. */
 #ifndef CLIENT_NAMES_H
 #define CLIENT_NAMES_H
 
@@ -6,31 +6,34 @@
 #include "client/cairn.h"
 #include "client/core.h"
 
-/* A key below CAIRN_NAMES_FOLDER. */
+/* The key of a linked inode or of its link count, below CAIRN_NAMES_FOLDER. */
 struct name_key {
     char text[CAIRN_CONTENT_KEY_BYTES];
 };
-#define NAME_COUNT ".names" /* the suffix of the key that has the number of names */
+#define NAME_COUNT ".names" /* the suffix of the link count's key */
 enum { NAME_COUNT_BYTES = 24 };
 
 struct name_key name_key_of(uint64_t number, const char *suffix);
-/* The number of the content that a name's record means. */
+/* Returns the number of the inode that a hard link refers to. */
 uint64_t name_number(const struct cairn_meta *name);
-/* That of the content which stands under this key; 0: none does. */
+/* Returns the number in a linked inode's key, or 0 if `key` is not such a key. */
 uint64_t name_read_number(struct span key);
-/* 0: that is no such number. */
+/* Parses the link count that a get returned. Returns 0 if it is missing or malformed. */
 uint64_t name_read_count(const struct cairn_result *result);
 
 /* --- txn_names.c */
 
 struct txn_names;
-/* Finds out what a transaction's items (borrowed) mean. `done` comes from a later step: then txn_names_batch has what is to be sent instead.
- * ERR_LINKED: it can't be done. NULL: there is no memory. */
+/* Starts resolving the hard links among a transaction's items. `batch` is borrowed. `done` is
+ * called from a later step. With status 0, txn_names_batch then returns the batch to send instead;
+ * ERR_LINKED means that the transaction cannot be applied to hard links. Returns NULL if out of
+ * memory. */
 struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t timeout_ms, void (*done)(void *arg, int status), void *arg);
 struct span txn_names_batch(const struct txn_names *names);
-/* The item that has failed isn't the caller's condition: what was found out is outdated. */
+/* Returns whether item `failed` has a condition that the rewrite added, not one of the caller's. If
+ * so, the links have changed and must be resolved again. */
 bool txn_names_is_ours(const struct txn_names *names, size_t failed);
-/* At any time; NULL allowed. */
+/* May be called at any time. Accepts NULL. */
 void txn_names_free(struct txn_names *names);
 
 #endif

@@ -1,17 +1,18 @@
-/* What the user of this core may do, as the cluster said within the last second: asked for by a timer, from the first question on. It is a hint for
- * people; nodes judge each request. */
+/* A cached copy of the current user's grants, for cairn_may_write. From the first call on, a timer
+ * refreshes it every second. It only serves to report errors early; the nodes still authorize every
+ * request. */
 #include "client/core_private.h"
 #include "client/features/ticket_cache.h"
 #include "cluster/rights.h"
 
 enum {
     AGAIN_US = 1000 * 1000,
-    IDLE_US = 5 * AGAIN_US, /* where there are no users */
+    IDLE_US = 5 * AGAIN_US, /* refresh interval if the cluster has no users */
 };
 
 struct own_rights {
     struct timer timer;
-    struct rights *rights; /* NULL: not known; of nobody where there are no users */
+    struct rights *rights; /* NULL if unknown; an empty list if the cluster has no users */
     bool is_asking;
     uint64_t id;
 };

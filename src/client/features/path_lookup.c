@@ -1,8 +1,12 @@
-/* Looks: what stands under a name, and whether anything lies below it.
+/* Path lookups (cairn_look): finds out in one round trip whether a key exists, whether its
+ * directory marker (the key plus '/') exists, and whether any keys lie below it.
  *
- * All nodes are asked at once (VERB_LOOK), each answers for the partitions that it leads and can speak for. If that makes all of them, it is certain. Else the
- * caller is told so, and asks by other verbs, which wait until it can be said: after a new primary, say. That also makes it known again which nodes
- * confirm whom, so the next look mostly succeeds; where it doesn't, none is tried for a while. */
+ * The client sends VERB_LOOK to all nodes in parallel. Each node answers for the partitions of
+ * which it is the confirmed primary. If the responses cover all partitions that matter, the result
+ * is certain. Otherwise the lookup fails, and the caller falls back to a get and a scan, which
+ * wait, for example for an election. Those requests also refresh the nodes' knowledge of which
+ * primaries are confirmed, so the next lookup usually succeeds. After repeated failures, lookups
+ * are suspended for a growing time. */
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/features/ticket_cache.h"
@@ -10,19 +14,19 @@
 enum {
     PAUSE_MIN_US = 1000,
     PAUSE_MAX_US = 100 * 1000,
-    PATIENCE_US = 250 * 1000, /* then the other verbs take over */
+    PATIENCE_US = 250 * 1000, /* timeout, after which the caller falls back */
     GROUP_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1,
 };
 
 struct core_lookup {
-    struct list node; /* core->looks, core->looks_done once done */
+    struct list node; /* in core->looks, or in core->looks_done once finished */
     struct core *core;
-    cairn_looked done; /* NULL: nobody waits any more */
+    cairn_looked done; /* NULL once cancelled */
     void *arg;
     struct timer timer;
     int status;
     struct cairn_look result;
-    uint64_t groups[GROUP_WORDS]; /* that an answer speaks for */
+    uint64_t groups[GROUP_WORDS]; /* bitmap of the groups that the responses cover */
     size_t key_size;
     uint8_t key[LIMIT_KEY_BYTES];
     size_t part_count, waiting;
@@ -64,7 +68,8 @@ static bool is_covered(const struct core_lookup *lookup, size_t partition)
     return group / 64 < GROUP_WORDS && (lookup->groups[group / 64] >> group % 64 & 1);
 }
 
-/* What is known of the records must come from who leads them; what is below, from all. */
+/* The result is certain if the responses cover the partitions of the key and of its marker, and
+ * either show a key below it or cover all partitions. */
 static bool is_certain(const struct core_lookup *lookup)
 {
     const struct topology *topology = lookup->core->topology;
@@ -139,7 +144,7 @@ static void part_send(struct core *core, struct question *question, uint64_t req
     link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
 }
 
-/* Who is out of reach leads nothing, or will soon lead nothing. */
+/* Unreachable nodes are skipped: such a node is no primary, or will soon stop being one. */
 static bool may_ask(const struct core *core, const struct link *link)
 {
     return link_is_usable(link) && !link_is_doubtful(core, link);
@@ -178,7 +183,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
     memcpy(lookup->key, key.data, key.size);
     list_append(&core->looks, &lookup->node);
     timer_set(core, &lookup->timer, core->now_us + PATIENCE_US);
-    lookup->waiting = count + 1; /* an answer may come at once: that there is none */
+    lookup->waiting = count + 1; /* one extra, because question_ask may report a failure at once */
     for (size_t i = 0; i < core->topology->node_count && lookup->part_count < count; i++) {
         struct lookup_part *part = &lookup->parts[lookup->part_count];
         if (may_ask(core, core->node_links[i])) {

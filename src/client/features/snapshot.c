@@ -1,7 +1,9 @@
-/* Snapshots of the client: their nodes hold them, here is only the name. */
+/* Opens and closes read snapshots. The nodes hold a snapshot's state; the client has only its
+ * id. */
 #include "client/core_private.h"
 
-/* Any key leads to a node, and any node knows the one that takes snapshots. */
+/* Requests are routed by key. Any key will do, because every node knows which node takes
+ * snapshots. */
 static const uint8_t any_key[] = { 0 };
 
 static int ask(struct core *core, uint64_t snapshot, uint32_t timeout_ms, cairn_done done,

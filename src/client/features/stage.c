@@ -1,8 +1,11 @@
-/* See stage.h.
+/* Sends the items of a large transaction ahead of its commit. See stage.h. A *part* is the set of
+ * items for one partition, and a *piece* is the portion of a part that one request carries.
  *
  * Invariants
- *   S1  A part's pieces are numbered as they were cut, and its items as they came: the answer's "item n of group g" names one.
- *   S2  What waits here is at most HELD_BYTES and an item; what is on its way, FLYING_BYTES and a piece. */
+ * S1  A part's pieces are numbered in the order sent, and its items in the order added. So "item n
+ *     of group g" in a response identifies one item.
+ * S2  At most HELD_BYTES plus one item are buffered, and at most FLYING_BYTES plus one piece are in
+ *     flight. */
 #include "client/features/stage.h"
 
 #include "client/core_private.h"
@@ -11,27 +14,27 @@ enum {
     HELD_BYTES = 16 << 20,
     FLYING_BYTES = 8 << 20,
     FLYING_MAX = 32,
-    PLACES = FLYING_MAX + 1, /* stage_add cuts two pieces at most, and begins below FLYING_MAX */
-    PIECES_MAX = 1024,       /* of a part: the nodes take no more */
+    PLACES = FLYING_MAX + 1, /* stage_add starts below FLYING_MAX and sends at most two pieces */
+    PIECES_MAX = 1024,       /* per part; the nodes accept no more */
 };
-/* 256 MiB of values, and what is packed around some 100,000 of them. */
+/* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
 #define STAGE_BYTES_MAX (320ull << 20)
-/* Nodes forget pieces that nobody has used for a minute. */
+/* A margin below the minute after which nodes discard unused pieces. */
 #define STAGE_AGE_US (45ull * 1000 * 1000)
 
-/* What belongs to one partition. */
+/* The items of one partition. */
 struct part {
     struct buf items; /* not yet sent */
     uint32_t group, pieces;
-    uint64_t sent_us;  /* the last piece */
-    uint32_t *numbers; /* of all items, as they were added */
+    uint64_t sent_us;  /* when the last piece was sent */
+    uint32_t *numbers; /* for each item, its index in the whole transaction */
     size_t count, capacity;
 };
 
-/* Where a piece is noted whose answer has not come. */
+/* A slot for a piece in flight. */
 struct flying {
     struct stage *stage;
-    uint64_t id; /* 0: free */
+    uint64_t id; /* request id; 0 if the slot is free */
     size_t size;
 };
 
@@ -39,8 +42,8 @@ struct stage {
     struct core *core;
     void (*moved)(void *arg);
     void *arg;
-    uint64_t number, asked; /* asked: for the topology */
-    struct part *parts;     /* by partition; NULL: the topology is awaited */
+    uint64_t number, asked; /* asked: id of the request for the topology */
+    struct part *parts;     /* one per partition; NULL until the topology is known */
     size_t part_count;
     uint64_t bytes, held_bytes, flying_bytes;
     uint32_t count;
@@ -49,7 +52,7 @@ struct stage {
     int status;
 };
 
-/* --- Beginning and end */
+/* --- Creating and freeing */
 
 static void on_topology(void *arg, int status, const struct frame *frame)
 {
@@ -117,7 +120,8 @@ static void on_staged(void *arg, struct cairn_result *result)
     stage->moved(stage->arg);
 }
 
-/* The message and the part's items, as CORE_STAGE has them. False: there is no memory. */
+/* Packs the value of a CORE_STAGE request: the message's size, the message, and the part's buffered
+ * items. Returns false if out of memory. */
 static bool pack_piece(const struct stage *stage, const struct part *part, struct buf *out)
 {
     const struct core *core = stage->core;
@@ -139,7 +143,7 @@ static bool pack_piece(const struct stage *stage, const struct part *part, struc
     return true;
 }
 
-/* Sends what the part holds: a piece. */
+/* Sends the part's buffered items as one piece. */
 static int cut(struct stage *stage, struct part *part)
 {
     struct core *core = stage->core;
@@ -178,7 +182,7 @@ static int cut(struct stage *stage, struct part *part)
     part->pieces++;
     part->sent_us = core->now_us;
     buf_fini(
-        &part->items); /* parts take turns: all that they may need would be far more than they hold */
+        &part->items); /* free it: full-size buffers for all parts would far exceed HELD_BYTES */
     return 0;
 }
 
@@ -199,7 +203,7 @@ int stage_status(const struct stage *stage)
     return stage->status ? stage->status : !stage->parts || is_full ? CORE_LOAD_WAITS : 0;
 }
 
-/* Room for an item's number and bytes. */
+/* Reserves room for one item's index and bytes. Returns false if out of memory. */
 static bool reserve(struct stage *stage, struct part *part, size_t size)
 {
     struct mem_gate *gate = stage->core->gate;
@@ -258,7 +262,7 @@ int stage_end(struct stage *stage)
     return status;
 }
 
-/* --- What the transaction says of it */
+/* --- Referring to the stage from the transaction */
 
 bool stage_name(const struct stage *stage, struct buf *out)
 {

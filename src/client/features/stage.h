@@ -1,9 +1,12 @@
-/* A transaction's items on their way before it: more than a frame holds, or than the caller wants to keep in memory.
+/* Staging sends a transaction's items to the nodes ahead of the commit. It is used when they exceed
+ * one frame, or when the caller does not want to hold them all in memory.
  *
- *   stage_new → { stage_add | stage_status }* → stage_end → stage_name → a question CORE_TXN that names it → stage_free
+ *   stage_new → { stage_add | stage_status }* → stage_end → stage_name
+ *             → a CORE_TXN request that refers to the stage → stage_free
  *
- * Items are sorted by partition as they come, and leave in pieces (the verb stage); the nodes keep them, without locks, until the
- * transaction uses them, or for a minute. So the caller's memory holds some MiB, whatever comes. */
+ * Items are grouped by partition as they are added, and sent in pieces (the verb `stage`). The
+ * nodes keep the pieces, without taking locks, until the transaction uses them or for one minute.
+ * So the client buffers a bounded amount, whatever the size of the transaction. */
 #ifndef CLIENT_STAGE_H
 #define CLIENT_STAGE_H
 
@@ -12,24 +15,30 @@
 
 struct stage;
 
-/* `moved` is called from core_step whenever there may be news: as its last act, so it may free the stage. ERR_NO_MEMORY. */
+/* Creates a stage. Returns 0 or ERR_NO_MEMORY. `moved` is called from core_step whenever the status
+ * may have changed. It may free the stage. */
 int stage_new(struct core *core, void (*moved)(void *arg), void *arg, struct stage **out);
-/* Forgets what is on its way. NULL allowed. */
+/* Abandons the pieces in flight and frees the stage. Accepts NULL. */
 void stage_free(struct stage *stage);
 
-/* 0: items may be added; CORE_LOAD_WAITS: not now, `moved` says when to look again; else why it has failed for good. */
+/* Returns 0 if items may be added, CORE_LOAD_WAITS if the caller must wait for `moved`, or a
+ * permanent error. */
 int stage_status(const struct stage *stage);
-/* Copies the item. Only after stage_status was 0. No key may be written twice. 1: a piece wants to be sent by core_step; 0; ERR_LIMIT, ERR_NO_MEMORY. */
+/* Copies an item into the stage. Call it only after stage_status has returned 0. No key may be
+ * written twice. Returns 1 if a piece is ready for core_step to send, 0 if not, or ERR_LIMIT or
+ * ERR_NO_MEMORY. */
 int stage_add(struct stage *stage, const struct batch_item *item);
-/* Sends what is left. 0: the nodes have everything; CORE_LOAD_WAITS: `moved` says when to call this again; ERR_ABORTED: it took so long that they may have
- * forgotten the first pieces; else why it has failed. */
+/* Sends the remaining items. Returns 0 once the nodes have all of them, or CORE_LOAD_WAITS if it
+ * must be called again after `moved`. Returns ERR_ABORTED if staging took so long that the nodes
+ * may have discarded pieces, or another error. */
 int stage_end(struct stage *stage);
 
-/* Appends what a CORE_TXN that uses it has as its value. False: there is no memory. */
+/* Appends the value of a CORE_TXN request that commits this stage. False if out of memory. */
 bool stage_name(const struct stage *stage, struct buf *out);
-/* The group that will decide. Something was added. */
+/* Returns the group that decides the transaction. At least one item must have been added. */
 uint32_t stage_home(const struct stage *stage);
-/* What was added as which number, counted from 0, from what the answer tells of a failed item: group and place in it. */
+/* Converts a failed item as the response reports it (group << 32 | index in the group) to its index
+ * in the order of stage_add, counted from 0. */
 size_t stage_item(const struct stage *stage, uint64_t reported);
 
 #endif

@@ -1,17 +1,20 @@
-/* Tickets in the client (request/tickets.c explains them). Callers never see a ticket.
+/* The client's cache of tickets. A ticket is a node's signed permission to access one of a file's
+ * internal records (base/internal_key.h; request/tickets.c explains the mechanism). Callers of the
+ * library never see a ticket.
  *
- * For each internal record that it has heard of, the handle remembers the key that referred to it
- * (its source) and the ticket, if one came. Gets and lookups bring tickets; scans bring
- * only sources. Each request is sent with the tickets of the internal records that it touches or
- * refers to. If a ticket is missing, or a node denies the request because the user's grants have
- * changed, the handle reads the source again and then sends the request.
+ * For each internal record that it has seen, the handle remembers the key that referred to it (its
+ * *source*) and the ticket, if one came. Gets and lookups return tickets; scans reveal only
+ * sources. Each request is sent with the tickets of the internal records that it touches or refers
+ * to. If a ticket is missing, or a node denies the request because the user's grants have changed,
+ * the handle reads the source again and then sends the request.
  *
- * The source of a content is an ordinary key, that of an attribute list may be a content, and that
- * of a lock table (its lock place) may be either of them. So following sources always ends.
+ * The source of a linked inode is an ordinary key. The source of an attribute list may also be a
+ * linked inode, and that of a lock table (its lock place) may be either of them. So a chain of
+ * sources always ends.
  *
- * The least recently used entries are forgotten: beyond ENTRIES_KEPT if they have not been used for
+ * The least recently used entries are evicted: beyond ENTRIES_KEPT if they have not been used for
  * ENTRY_IDLE_US, and beyond ENTRIES_MAX in any case. A mount keeps those of its open files in use
- * (file_access.h). Without memory an entry is not made, and the node denies the request. */
+ * (file_access.h). If there is no memory for an entry, the node denies the request. */
 #include "client/features/ticket_cache.h"
 
 #include "base/batch.h"
@@ -29,11 +32,11 @@ struct entry {
     struct list node; /* in tickets->by_use */
     struct internal_id id;
     uint64_t used_us;
-    uint64_t visit; /* the last one that has met it */
+    uint64_t visit; /* number of the last visit that reached this entry */
     uint8_t *source;
-    size_t source_size; /* 0: this handle has created the record, or it is a session */
+    size_t source_size; /* 0 if this handle created the record, or it is a session */
     bool has_ticket;
-    bool is_doubted; /* a request with it was denied, so a ticket with fewer rights replaces it */
+    bool is_doubted; /* a request with it was denied, so even a weaker ticket replaces it */
     uint8_t ticket[TICKET_BYTES];
 };
 
@@ -155,7 +158,7 @@ void tickets_fini(struct core *core)
 
 /* --- Learning */
 
-/* Only records of an earlier kind can be sources: see the head of this file. */
+/* Records the source of `id`. A source must be of a lower kind, which rules out cycles. */
 static void note_source(struct core *core, struct internal_id id, struct span source)
 {
     if (id.kind <= internal_key_parse(source).kind) {
@@ -189,7 +192,8 @@ static bool note_references(struct core *core, struct span key, const struct att
     return id.kind != INTERNAL_NONE;
 }
 
-/* A file can have names with different rights. The ticket with more rights is kept. */
+/* Stores a ticket. A file's hard links can have different grants, so the stronger ticket is
+ * kept. */
 static void note_ticket(struct core *core, ProtobufCBinaryData ticket)
 {
     struct entry *entry =
@@ -278,8 +282,8 @@ bool tickets_may_write(const struct core *core, const struct rights_user *user, 
 
 struct visit {
     struct core *core;
-    void (*meet)(struct visit *visit, struct entry *entry); /* once for each entry */
-    bool meets_replaced; /* also the attribute lists of the files that are deleted or replaced */
+    void (*meet)(struct visit *visit, struct entry *entry); /* called once for each entry */
+    bool meets_replaced; /* also visit the attribute lists of deleted or replaced files */
     bool was_denied;
     bool is_starved;
     struct span lock_place;
@@ -453,7 +457,7 @@ bool tickets_fetch(struct core *core, struct operation *operation, bool was_deni
     operation->fetch.core = core;
     operation->state = OPERATION_SENT;
     list_remove(&operation->node);
-    timer_clear(core, &operation->timer); /* the reads have their own */
+    timer_clear(core, &operation->timer); /* the reads have their own timeouts */
     return true;
 }
 

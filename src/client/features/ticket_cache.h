@@ -1,4 +1,4 @@
-/* Tickets in the client: see ticket_cache.c. For the files of the client's core only. */
+/* The client's cache of tickets; ticket_cache.c explains it. For the client's core only. */
 #ifndef CLIENT_TICKET_CACHE_H
 #define CLIENT_TICKET_CACHE_H
 
@@ -15,26 +15,28 @@ void tickets_note_record(struct core *core, struct span key,
 void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta);
 /* A write has succeeded. The keys under which it has stored references become their sources. */
 void tickets_note_stored(struct core *core, const struct operation *operation);
-/* Keeps the ticket of an answer to a write. It may be empty. */
+/* Stores the ticket from the response to a write. `ticket` may be empty. */
 void tickets_note_created(struct core *core, ProtobufCBinaryData ticket);
 
-/* What to send with these operations. It is valid until the next call. If there is no memory, the
- * link is marked as starved. */
+/* The tickets and lock place to send with these operations, valid until the next call. If memory
+ * runs out, tickets_show marks the link as starved. */
 struct tickets_shown {
     ProtobufCBinaryData tickets, lock_place;
 };
 struct tickets_shown tickets_show(struct core *core, struct link *link,
                                   const struct operation *const *operations, size_t count);
 
-/* Reads names to get the tickets that the operation lacks or, after a denial, all its tickets
- * again. Each happens once. True: the operation waits, and is then routed again or finished. */
+/* Reads the source keys to get the tickets that the operation lacks or, after a denial, to renew
+ * all its tickets. Each is tried once per operation. Returns true if the operation now waits for
+ * those reads; it is then routed again or finished. */
 bool tickets_fetch(struct core *core, struct operation *operation, bool was_denied);
 void tickets_abandon(struct core *core, struct operation *operation);
 
-/* Whether a transaction creates a content, which a node can check only if it gets all items. */
+/* Whether a transaction creates a linked inode, which a node can check only if it gets all
+ * items. */
 bool tickets_need_one_frame(struct span batch);
 
-/* Whether the user may write an internal key, judged by the name under which it was seen last. */
+/* Whether the user may write an internal key, judged by the key that last referred to it. */
 bool tickets_may_write(const struct core *core, const struct rights_user *user, struct span key);
 
 #endif

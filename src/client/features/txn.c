@@ -1,19 +1,24 @@
-/* Transactions of the client.
+/* Runs a transaction in the client: sends it, retries it after conflicts, and performs its reads if
+ * a condition fails.
  *
- *   TRYING ──committed, or failed for good──▶ callback
- *     │ ▲ └─aborted: others held its keys──▶ TRYING, patiently (see TxnRequest)
+ *   TRYING ──committed, or failed permanently──▶ callback
+ *     │ ▲ └─aborted: others held its keys──▶ TRYING, with is_patient (see TxnRequest)
  *     │ └───────────the conditions hold now──┐
- *     └─a condition failed─▶ READING ──▶ JUDGING ──nothing has changed──▶ callback, with what was read
+ *     └─a condition failed─▶ READING ──▶ VALIDATING ──nothing changed──▶ callback with the reads
  *                              ▲             │
  *                              └──changed────┘
  *
- * Each attempt is a write of its own in the session (call.c): repeated when its answer is lost, applied once. The next one begins only when the
- * last is known to have done nothing.
+ * Each attempt is a separate write in the session (call.c), so it is resent if its response is
+ * lost, and applied at most once. The next attempt starts only when the previous one is known to
+ * have had no effect.
  *
- * A large one sends its items before (stage.h); each attempt then only names them. So does one that is written item by item (core_load_open).
+ * A large transaction stages its items first (stage.h), and each attempt only refers to them. So
+ * does a *load*, a transaction that the caller writes item by item (core_load_open).
  *
- * What is read instead belongs to a moment at which a condition fails: so the conditions' keys are read beside the others, and a transaction that
- * only checks versions finds out whether all of it was there at once. One key needs no check. */
+ * The reads must all come from one point in time at which a condition fails. So the keys of the
+ * conditions are read together with them. A second transaction (the *judgement*), which only checks
+ * versions, then validates that all those values existed at the same time. A single key needs no
+ * validation. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -24,8 +29,8 @@
 #include "client/features/stage.h"
 #include "client/features/ticket_cache.h"
 
-enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; mostly the deadline comes first */
-/* 256 MiB of values, and what is packed around some 100,000 of them. */
+enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
+/* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
 #define BATCH_BYTES_MAX (320ull << 20)
 
 struct core_txn {
@@ -33,21 +38,21 @@ struct core_txn {
     cairn_done_transaction done;
     void *arg;
     struct buf batch;     /* conditions and writes, packed */
-    struct buf judgement; /* versions of what was read */
-    struct span home;     /* its first key */
+    struct buf judgement; /* packed checks of the versions that were read */
+    struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
     struct cairn_request *
-        asked; /* reads, then the keys of conditions that aren't among them; keys lie in `keys` or the batch */
+        asked; /* the reads, then the conditions' other keys; borrows from `keys` and `batch` */
     size_t read_count, asked_count;
-    uint32_t *places; /* of each condition's key in `asked` */
+    uint32_t *places; /* for each condition, the index of its key in `asked` */
     struct buf keys;
     struct cairn_outcome outcome;
-    struct stage *stage;     /* NULL: it goes in one frame */
-    struct span rest;        /* of the batch: what is not in the stage yet */
-    struct buf named;        /* stage_name */
-    struct txn_names *names; /* what is sent instead of the batch; NULL: it has met no name */
-    /* While it is written item by item: the caller's. */
+    struct stage *stage;     /* NULL if the transaction fits in one frame */
+    struct span rest;        /* the part of the batch that is not staged yet */
+    struct buf named;        /* the output of stage_name */
+    struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
+    /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
     void *moved_arg;
 };
@@ -79,7 +84,7 @@ void cairn_outcome_free(struct cairn_outcome *outcome)
     outcome->reads = NULL;
 }
 
-/* The limit behind a refusal by add_item; NULL: it is no such refusal. */
+/* Returns a description of the limit for which add_item returned `status`, or NULL. */
 static const char *name_limit(int status)
 {
     if (status == ERR_LIMIT) {
@@ -98,7 +103,7 @@ static void finish(struct core_txn *txn, int status)
     txn_free(txn);
 }
 
-/* What goes to the nodes. */
+/* Returns the batch that is sent to the nodes. */
 static struct span sent_batch(const struct core_txn *txn)
 {
     return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
@@ -119,7 +124,7 @@ static bool is_refusal(int status)
 
 /* --- Attempts */
 
-/* Names the attempt that has just ended, or is given up. */
+/* Sets outcome.id to identify the attempt that has just ended or is being abandoned. */
 static void note_id(struct core_txn *txn)
 {
     const struct core *core = txn->core;
@@ -138,16 +143,17 @@ static void note_id(struct core_txn *txn)
              core->session.id_high, core->session.id_low, mark.number, mark.client_time, group);
 }
 
-/* Whether a question may have failed only because time ended: nodes answer that a little earlier (operation_answer_due_us), and what they
- * say then, that no primary was elected in time, is seldom why. */
+/* Returns whether a request may have failed only because the deadline was near. Nodes answer
+ * slightly before it (operation_answer_due_us), and their error then, that no primary was elected
+ * in time, is rarely the real cause. */
 static bool is_time_over(const struct core_txn *txn)
 {
     uint64_t fifth = txn->timeout_us / 5;
     return txn->core->now_us + (fifth < CORE_WORD_US ? fifth : CORE_WORD_US) >= txn->deadline_us;
 }
 
-/* Whether time ended while others held the keys, again and again. A node says ERR_LOCKED only when
- * its own deadline has passed, which is earlier with each node that the step was forwarded to. */
+/* Returns whether time ran out during repeated conflicts. A node returns ERR_LOCKED only when its
+ * own deadline has passed, and that deadline is earlier with each forwarding of the step. */
 static bool is_crowded_out(const struct core_txn *txn, int status)
 {
     bool is_late = is_time_over(txn) && (status == ERR_UNAVAILABLE || status == ERR_TIMEOUT);
@@ -164,7 +170,8 @@ static void on_names(void *arg, int status)
     }
 }
 
-/* Some of its keys are names, or aren't any more what they were: it is told apart which, and tried again. False: it can't be. */
+/* If the attempt failed because keys are hard links, or because resolved links have changed, starts
+ * resolving them for another attempt. Returns false if it did not start. */
 static bool find_names(struct core_txn *txn, int status, size_t failed)
 {
     bool is_due = status == ERR_LINKED ||
@@ -181,7 +188,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
 static void on_tried(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
-    int status = result->status == ERR_UNKNOWN_VERB /* of a node that is older than transactions */
+    int status = result->status == ERR_UNKNOWN_VERB /* the node predates transactions */
                      ? ERR_UNSUPPORTED
                      : is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
     note_id(txn);
@@ -220,14 +227,14 @@ static void try(struct core_txn *txn)
     }
 }
 
-/* --- Large ones */
+/* --- Large transactions */
 
-/* What is not in the stage goes there; when the nodes have all of it, the transaction is tried. */
+/* Stages the remaining items. Once the nodes have all of them, makes the first attempt. */
 static void fill_stage(void *arg)
 {
     struct core_txn *txn = arg;
     struct batch_item item;
-    if (txn->moved) { /* the caller still writes */
+    if (txn->moved) { /* the caller is still adding items */
         txn->moved(txn->moved_arg);
         return;
     }
@@ -247,13 +254,14 @@ static void fill_stage(void *arg)
         finish(txn, status);
         return;
     }
-    txn->deadline_us = txn->core->now_us + txn->timeout_us; /* sending took what it took */
+    /* staging does not count toward the timeout */
+    txn->deadline_us = txn->core->now_us + txn->timeout_us;
     try(txn);
 }
 
-/* --- Instead of the writes */
+/* --- Reads after a failed condition */
 
-/* Whether the item says something of what is there. */
+/* Returns whether the item depends on the key's state. A setattr requires the key to exist. */
 static bool has_condition(const struct batch_item *item)
 {
     return item->condition != BATCH_ALWAYS || item->kind == BATCH_SETATTR;
@@ -284,7 +292,7 @@ static bool do_conditions_hold(const struct core_txn *txn, const struct cairn_re
     return true;
 }
 
-/* Keeps what the caller asked for. False: there is no memory. */
+/* Moves the results of the caller's reads into the outcome. Returns false if out of memory. */
 static bool keep_reads(struct core_txn *txn, struct cairn_result *results)
 {
     cairn_outcome_free(&txn->outcome);
@@ -294,8 +302,8 @@ static bool keep_reads(struct core_txn *txn, struct cairn_result *results)
         return false;
     }
     memcpy(txn->outcome.reads, results, txn->read_count * sizeof *results);
-    memset(results, 0, txn->read_count * sizeof *results);  /* the values are ours now */
-    txn->outcome.reads[txn->read_count].status = INT32_MIN; /* where it ends */
+    memset(results, 0, txn->read_count * sizeof *results);  /* the outcome owns the values now */
+    txn->outcome.reads[txn->read_count].status = INT32_MIN; /* end marker */
     return true;
 }
 
@@ -303,13 +311,13 @@ static void on_judged(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
     if (result->status == 0 ||
-        result->status == ERR_LINKED) { /* of names it isn't known whether all was there at once */
+        result->status == ERR_LINKED) { /* reads through hard links cannot be validated */
         finish(txn, txn->outcome.status);
     } else if ((is_refusal(result->status) || result->status == ERR_ABORTED) &&
                txn->core->now_us < txn->deadline_us) {
         read_else(txn);
     } else {
-        /* Nothing was to be written, whatever became of the question. */
+        /* The judgement writes nothing, so an unknown outcome is reported as a timeout. */
         bool is_late = result->status == ERR_UNKNOWN_OUTCOME || result->status == ERR_LOCKED ||
                        is_time_over(txn);
         cairn_outcome_free(&txn->outcome);
@@ -317,7 +325,8 @@ static void on_judged(void *arg, struct cairn_result *result)
     }
 }
 
-/* Checks that all that was read has the version that it had. False: there is no memory. */
+/* Submits the judgement, which checks that no key has changed since it was read. Returns false if
+ * out of memory. */
 static bool judge_reads(struct core_txn *txn, const struct cairn_result *results)
 {
     buf_clear(&txn->judgement);
@@ -350,7 +359,7 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
             return;
         }
     }
-    if (do_conditions_hold(txn, results)) { /* nothing was written: it may be tried once more */
+    if (do_conditions_hold(txn, results)) { /* nothing was written, so it is safe to try again */
         try(txn);
         return;
     }
@@ -374,9 +383,9 @@ static void read_else(struct core_txn *txn)
     }
 }
 
-/* --- Beginning */
+/* --- Building and starting */
 
-/* 1, of one that is written item by item: there is something to send. */
+/* Adds an item. Returns 0 or an error; for a load, 1 if a piece is ready to be sent. */
 static int add_item(struct core_txn *txn, const struct batch_item *item)
 {
     struct mem_gate *gate = txn->core->gate;
@@ -416,7 +425,9 @@ static int add_check(struct core_txn *txn, const struct cairn_check *check)
     return is_right ? add_item(txn, &item) : ERR_USAGE;
 }
 
-/* What names a large value goes to another key: see batch.h and request/verb_txn.c. A value that only came with the attributes of one is none. */
+/* Returns whether the write moves a large value's reference to another key (see batch.h and
+ * request/verb_txn.c). An ordinary value that merely carries the attributes of a large one does not
+ * count. */
 static bool is_reference(const struct cairn_request *request)
 {
     struct reference reference;
@@ -467,10 +478,10 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
     return add_item(txn, &item);
 }
 
-/* Where the condition's key is asked for. */
+/* Adds the condition's key to `asked` unless it is there already, and returns its index. */
 static uint32_t place_condition(struct core_txn *txn, const struct batch_item *item)
 {
-    enum { SEARCHED_MAX = 64 }; /* a key that is asked for twice only costs */
+    enum { SEARCHED_MAX = 64 }; /* a missed duplicate only costs an extra read */
     size_t at = 0, end = txn->asked_count < SEARCHED_MAX ? txn->asked_count : SEARCHED_MAX;
     while (at < end &&
            !span_equal(item->key, span_of(txn->asked[at].key, txn->asked[at].key_size))) {
@@ -490,7 +501,7 @@ static uint32_t place_condition(struct core_txn *txn, const struct batch_item *i
     return (uint32_t)at;
 }
 
-/* What is read when a condition fails: what the caller wants to see, and the keys of all conditions. */
+/* Prepares what is read if a condition fails: the caller's reads and the keys of all conditions. */
 static int add_reads(struct core_txn *txn, const struct cairn_transaction *transaction)
 {
     size_t count = transaction->read_count, bytes = 0;
@@ -541,7 +552,7 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
     struct batch_item first;
     struct span rest = buf_span(&txn->batch);
     if (status == 0 && !batch_next(&rest, &first)) {
-        status = ERR_USAGE; /* nothing to do */
+        status = ERR_USAGE; /* the transaction is empty */
     }
     txn->home = status == 0 ? first.key : span_of(NULL, 0);
     return status == 0 && transaction->read_count > 0 ? add_reads(txn, transaction) : status;
@@ -587,7 +598,8 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
 
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
 {
-    if (txn->judgement.size == 0) { /* else it has ended, and a question about reads is under way */
+    if (txn->judgement.size == 0) {
+        /* otherwise the attempt has ended and the judgement is in flight */
         note_id(txn);
     }
     memcpy(id, txn->outcome.id, sizeof txn->outcome.id);
@@ -595,7 +607,7 @@ void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
     txn_free(txn);
 }
 
-/* --- Item by item */
+/* --- Loads */
 
 static void on_commit(void *arg, int status, const struct frame *frame)
 {
@@ -632,7 +644,7 @@ int core_load_add(struct core_txn *txn, const struct cairn_request *write,
     struct core *core = txn->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     int status = stage_status(txn->stage);
-    if (status == 0 && txn->keys.size == 0) { /* where the transaction goes */
+    if (status == 0 && txn->keys.size == 0) { /* the first key routes the transaction */
         struct span key =
             write ? span_of(write->key, write->key_size) : span_of(check->key, check->key_size);
         if (!buf_try_reserve(&txn->keys, core->gate, key.size)) {
@@ -689,7 +701,8 @@ int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *a
     message_pack(&message.base, packed);
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     struct core_question question = { .verb = CORE_OUTCOME,
-                                      .key = span_of_string(id), /* any node can ask */
+                                      /* any key will do: every node can find the outcome */
+                                      .key = span_of_string(id),
                                       .value = span_of(packed, size),
                                       .timeout_ms = core->timeout_ms };
     return call_submit_question(core, &question, done, arg, request_id);

@@ -1,12 +1,14 @@
-/* Transactions that meet names (base/name.h). They are sent as they were written, and most never hear of names. If one is refused with ERR_LINKED, the names
- * among its keys are found out, and it is sent once more with other items in their place:
+/* Rewrites a transaction whose keys include hard links (base/name.h). A transaction is first sent
+ * as the caller wrote it, and most involve no links. If it is refused with ERR_LINKED, this file
+ * finds out which keys are links and replaces their items:
  *
- *   a condition        on the content
- *   a put, a setattr   of the content, if that is there
- *   a delete           of the name's own record; the number of names falls, or the content goes, too
+ *   a condition        is checked on the linked inode
+ *   a put or setattr   is applied to the inode, on condition that it exists
+ *   a delete           removes the link, and lowers the link count or deletes the inode
  *
- * Each name that is spoken of must still be what it was: that is a condition more. All that is added stands behind the caller's items, so that their numbers
- * stay. If one of those conditions fails, everything is found out anew. */
+ * For each link, a condition is added that the link has not changed. Added items follow the
+ * caller's, so the caller's items keep their indexes. If an added condition fails, the links are
+ * resolved again. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,16 +17,17 @@
 #include "client/features/names.h"
 
 struct named_item {
-    struct cairn_meta name; /* of the key; form 0: it is no name */
+    struct cairn_meta name; /* the key's metadata; form is 0 unless it is a hard link */
     uint64_t count, count_version;
-    uint32_t deleted; /* names of the content of which this is the first that is deleted */
-    bool is_written;  /* the content is, by this item */
-    bool is_ours;     /* a failure of this item says nothing of the caller's conditions */
+    /* on the first delete of a link to an inode: how many of its links are deleted */
+    uint32_t deleted;
+    bool is_written;  /* this item writes the inode */
+    bool is_ours;     /* the item's condition was added here, not by the caller */
 };
 
 struct txn_names {
     struct core *core;
-    struct span batch; /* the caller's, as are the keys in it */
+    struct span batch; /* borrowed from the caller, with its keys */
     size_t count;
     struct named_item *items;
     struct buf out;
@@ -52,7 +55,7 @@ static struct batch_item check_name(const struct named_item *named, struct span 
                                 .key = key };
 }
 
-/* The caller means the content. */
+/* Returns whether the item applies to the linked inode and not to the link's own record. */
 static bool is_followed(const struct named_item *named, const struct batch_item *item)
 {
     return named->name.attributes.form == CAIRN_NAME && item->condition != BATCH_IF_ABSENT &&
@@ -64,7 +67,8 @@ static bool is_deletion(const struct named_item *named, const struct batch_item 
     return item->kind == BATCH_DELETE && is_followed(named, item);
 }
 
-/* The first item that has to do with the same content, of those before `end`; or `end`. */
+/* Returns the first item before `end` that writes the same inode (is_written) or deletes a link to
+ * it (otherwise). Returns `end` if there is none. */
 static size_t find_same(const struct txn_names *names, size_t end, bool is_written)
 {
     uint64_t number = name_number(&names->items[end].name);
@@ -77,7 +81,7 @@ static size_t find_same(const struct txn_names *names, size_t end, bool is_writt
     return end;
 }
 
-/* Puts what the caller's item means in its place. 0, ERR_LINKED, ERR_NO_MEMORY. */
+/* Adds the replacement for one of the caller's items. Returns 0, ERR_LINKED or ERR_NO_MEMORY. */
 static int place(struct txn_names *names, size_t index, const struct batch_item *from)
 {
     struct named_item *named = &names->items[index];
@@ -88,7 +92,7 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
     struct name_key key = name_key_of(name_number(&named->name), "");
     bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
     if (from->kind == BATCH_DELETE && from->fence != 0) {
-        return ERR_LINKED; /* as outside of transactions */
+        return ERR_LINKED; /* as for a delete outside a transaction */
     }
     if (from->kind == BATCH_DELETE) {
         names->items[find_same(names, index, false)].deleted++;
@@ -97,7 +101,7 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
         bool ends = (from->attributes.mask & ATTRIBUTE_EXPIRES) &&
                     from->attributes.expires_at_us != ATTRIBUTE_END_KEPT &&
                     (from->attributes.expires_at_us || from->attributes.ttl);
-        /* Or it would be written twice, or become a name itself. */
+        /* An inode must not expire, become a link, or be written twice. */
         if (ends || attributes_are_name(&from->attributes) ||
             find_same(names, index, true) != index) {
             return ERR_LINKED;
@@ -117,21 +121,22 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
     return add(names, &item) ? 0 : ERR_NO_MEMORY;
 }
 
-/* What goes with it, behind the caller's items. */
+/* Adds the check or delete of the link itself, after the caller's items. False if out of memory. */
 static bool append(struct txn_names *names, size_t index, const struct batch_item *from)
 {
     const struct named_item *named = &names->items[index];
     bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
     bool is_there = from->kind != BATCH_PUT && from->kind != BATCH_SETATTR && !has_condition;
     if (!is_followed(named, from) || is_there) {
-        return true; /* it speaks of the name itself */
+        return true; /* the replacement already applies to the link itself */
     }
     struct batch_item item = check_name(named, from->key);
     item.kind = from->kind == BATCH_DELETE ? BATCH_DELETE : BATCH_CHECK;
     return add(names, &item);
 }
 
-/* A content has lost names. 0, ERR_LINKED, ERR_NO_MEMORY. */
+/* Lowers the link count of an inode that loses links, or deletes the inode with its last link.
+ * Returns 0, ERR_LINKED or ERR_NO_MEMORY. */
 static int release(struct txn_names *names, size_t index)
 {
     const struct named_item *named = &names->items[index];
@@ -181,7 +186,7 @@ static void make(struct txn_names *names)
     names->done(names->arg, status);
 }
 
-/* --- Finding out */
+/* --- Resolving the links */
 
 static void submit(struct txn_names *names, const struct cairn_request *asks, size_t count,
                    cairn_done_many done)
@@ -194,7 +199,7 @@ static void submit(struct txn_names *names, const struct cairn_request *asks, si
     }
 }
 
-/* 0, or what keeps us from knowing. */
+/* Returns the first error among the results other than ERR_NOT_FOUND, or 0. */
 static int judge(const struct cairn_result *results, size_t count)
 {
     int status = 0;

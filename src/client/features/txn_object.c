@@ -1,5 +1,6 @@
-/* The transaction as an object (cairn.h), over the blocking calls: remembers what was read and what is to be written. Its commit is one
- * transaction, which checks the version of every key that was read. */
+/* Optimistic transactions (struct cairn_txn in cairn.h), built on the blocking calls. The object
+ * records what was read and buffers the writes. Its commit is one cairn_transact that also checks
+ * the version of every key that was read. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,10 +12,10 @@
 
 /* What the transaction knows of a key. */
 struct entry {
-    struct entry *next; /* of the same hash */
+    struct entry *next; /* the next entry with the same hash */
     bool is_read, is_written;
-    struct cairn_result read;   /* as the cluster had it; the value is the entry's */
-    struct cairn_request write; /* its value, too */
+    struct cairn_result read;   /* as the cluster returned it; the entry owns the value */
+    struct cairn_request write; /* the buffered write; the entry owns the value */
     size_t key_size;
     uint8_t key[];
 };
@@ -22,7 +23,7 @@ struct entry {
 struct cairn_txn {
     struct cairn *cairn;
     struct hashtab by_hash;
-    struct entry **entries; /* in the order in which they came */
+    struct entry **entries; /* in order of first use */
     size_t count, capacity;
 };
 
@@ -48,7 +49,7 @@ void cairn_txn_abandon(struct cairn_txn *txn)
     mem_free(txn);
 }
 
-/* The key's entry, made if need be. NULL: there is no memory. */
+/* Returns the key's entry, creating it if needed, or NULL if out of memory. */
 static struct entry *find(struct cairn_txn *txn, const void *key, size_t key_size)
 {
     uint64_t hash = hash_bytes(key, key_size);
@@ -81,7 +82,7 @@ static int check_key(size_t key_size)
                                             : 0;
 }
 
-/* A result of its own with a copy of the value. */
+/* Copies `from` into *result, with a copy of the value that the caller owns. Returns the status. */
 static int give(struct cairn_result *result, const struct cairn_result *from, const void *value,
                 size_t value_size)
 {
@@ -153,7 +154,8 @@ int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
     if (request->value_size > 0) {
         memcpy(value, request->value, request->value_size);
     }
-    /* Of several writes the first one's condition speaks of what the cluster holds. */
+    /* If a key is written several times, the first write's condition is kept, because only that one
+     * refers to the state in the cluster. */
     struct cairn_request before = entry->write;
     entry->write = *request;
     if (entry->is_written) {
@@ -192,7 +194,7 @@ static int commit(struct cairn_txn *txn, struct cairn_outcome *outcome)
         status = is_empty ? 0 : cairn_transact(txn->cairn, &transaction, outcome);
         bool is_read = status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED;
         if (is_read && outcome->failed < transaction.check_count) {
-            status = CAIRN_ABORTED; /* what was read has changed */
+            status = CAIRN_ABORTED; /* a key that was read has changed */
         }
     }
     mem_free(checks);

@@ -52,7 +52,7 @@ static void encode(struct span bytes, char *out)
     *out = '\0';
 }
 
-/* Returns the size; -1: it is something else. */
+/* Decodes base64url into `out`. Returns the size, or -1 for an invalid character. */
 static int64_t decode(const char *text, uint8_t *out)
 {
     uint32_t bits = 0, count = 0;
@@ -72,7 +72,7 @@ static int64_t decode(const char *text, uint8_t *out)
     return size;
 }
 
-/* --- Places */
+/* --- Fields */
 
 static uint8_t *put_known(uint8_t *at, const struct hashtab *known)
 {

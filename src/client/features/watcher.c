@@ -1,21 +1,27 @@
-/* Watches: places in all partitions, kept by asking for what follows, again and again.
+/* Watches: follows the changes of all partitions by long polling.
  *
- * A watch knows of each partition up to where it was delivered: its *place*, which means the same on every replica. Partitions are dealt out to nodes,
- * mostly to those that lead them, and each node is asked one question for all of its (VERB_WATCH), which waits there until something has changed. Its
- * answer has changes, or places that moved on because only other keys changed. When a node is lost, silent, behind or does not remember so much, its
- * partitions go to others and continue from their places. So nothing is missed and nothing comes twice, and all that is held is one answer a node.
+ * For each partition (struct part), a watch stores its *place*: the position up to which changes
+ * were delivered. A place means the same on every replica. Each partition is assigned to a node
+ * (struct source), usually its primary. One request (VERB_WATCH) per node covers all its
+ * partitions, and waits there until something changes. The response has a *page* of changes, or
+ * only new places if other keys changed. If a node is unreachable, silent or lagging, or its
+ * history is too short, its partitions are reassigned and continue from their places. So no change
+ * is missed or repeated, and the watch buffers at most one response per node.
  *
- *   homeless → (dealt out) → asked → answered → page → (used up) → asked …
- *      ▲                       └── lost, silent, elsewhere, too old ──┐
- *      └──────────────────────────────────────────────────────────────┘
+ *   unassigned → assigned → requested → answered → page consumed → requested …
+ *       ▲                       └── lost, silent, wrong node, too old ──┐
+ *       └───────────────────────────────────────────────────────────────┘
  *
- * With `initial`, the places are found first and a scan follows; what it shows that is newer than the places will come once more, as changes, and is left
- * out then: those versions are remembered, and no others.
+ * With `initial`, the watch first gets the places and then scans the keys. A scanned version that
+ * is newer than its partition's place will arrive again as a change. The watch remembers only those
+ * versions (`known`) and skips them when they arrive.
  *
  * Invariants
- *   W1  A partition is asked of one node at a time, and only when nothing of it is held that was not delivered.
- *   W2  A place moves when the change is handed out, or when an answer without more of it says so.
- *   W3  What was handed out stays until the next call on the watch. */
+ * W1  A partition is requested from one node at a time, and only when none of its changes are
+ *     buffered.
+ * W2  A place advances when a change is returned to the caller, or to the place in a response once
+ *     that response has no more changes for the partition.
+ * W3  A returned change stays valid until the next call on the watch. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -28,34 +34,34 @@
 #include "wire/change_page.h"
 
 enum {
-    WAIT_US = 1000 * 1000, /* of a question at a node: so old is what is known of places, at most */
-    SLACK_US = 300 * 1000, /* then its answer is late, and others are asked */
+    WAIT_US = 1000 * 1000, /* how long a request waits at a node; bounds the age of places */
+    SLACK_US = 300 * 1000, /* extra time, after which other nodes are asked */
     RETRY_MAX_US = 500 * 1000,
     NO_NODE = -1,
 };
 
 struct part {
     struct watch_place place;
-    struct watch_place next; /* when the page held of its node is used up; from 0: no word */
-    int32_t node;            /* index into core->topology->nodes, or NOBODY */
+    struct watch_place next; /* the place once the node's page is consumed; from is 0 if none */
+    int32_t node;            /* index into core->topology->nodes, or NO_NODE */
     uint64_t tried,
-        too_old; /* nodes, as bits: failed since it was heard last; don't remember so much */
+        too_old; /* node bitmaps: failed since the last success; history too short */
     uint32_t failures;
-    uint64_t retry_us; /* homeless until then */
+    uint64_t retry_us; /* stays unassigned until then */
     uint64_t heard_us;
-    uint64_t too_old_us; /* when the first node since then said "too old"; 0: none has */
-    bool is_heard; /* some node has said that it goes on from this place */
+    uint64_t too_old_us; /* time of the first "too old" since the last success, or 0 */
+    bool is_heard; /* a node has confirmed that it can continue from this place */
 };
 
-/* A node, as one that is asked. */
+/* One node from which the watch requests changes. */
 struct source {
     struct core_watch *watch;
     struct question question;
     struct timer timer;
-    uint32_t *parts; /* asked for, as places in watch->parts */
+    uint32_t *parts; /* its partitions, as indexes into watch->parts */
     size_t part_count;
-    bool is_changed; /* others were dealt to it since it was asked */
-    uint8_t *memory; /* the page, NULL: none */
+    bool is_changed; /* more partitions were assigned since the request was sent */
+    uint8_t *memory; /* the buffered page, or NULL */
     struct span rest;
 };
 
@@ -64,25 +70,26 @@ struct core_watch {
     struct core *core;
     struct buf filter;
     bool is_key, is_initial, meta_only;
-    uint64_t rights;         /* of who asks, as nodes tell: WatchResponse */
-    bool is_built, is_ready; /* CAIRN_CHANGE_READY was handed out */
-    int status, trouble;     /* why it ended; what went wrong last before it began */
+    uint64_t rights;         /* hash of the user's grants, from WatchResponse */
+    bool is_built, is_ready; /* is_ready: CAIRN_CHANGE_READY was returned */
+    int status, trouble;     /* the error that ended it; the last error before it was ready */
     uint64_t timeout_us, opened_us;
-    struct timer timer; /* homeless partitions; the time to begin is over */
-    struct part *parts; /* by group */
+    struct timer timer; /* for unassigned partitions and the timeout of the start */
+    struct part *parts; /* sorted by group */
     size_t part_count;
-    struct source *sources; /* by node of the topology */
+    struct source *sources; /* indexed like the topology's nodes */
     size_t source_count;
-    uint64_t epoch;            /* of that */
-    size_t turn;               /* whose page comes next */
+    uint64_t epoch;            /* of the topology that `sources` reflects */
+    size_t turn;               /* the source whose page is read next */
     struct watch_token since;  /* of a resumed watch; else zeroed */
-    uint8_t *last; /* the page of the change that was handed out last, */
-    uint8_t *lent; /* if it is this one, it only waits for the next call (W3) */
+    uint8_t *last; /* the page that holds the last returned change */
+    uint8_t *lent; /* that page once consumed; the next call frees it (W3) */
     struct core_scan *scan;
-    bool is_scan_fetched; /* its next page: scan_has_more will be called */
+    bool is_scan_fetched; /* a page of the scan was requested; scan_has_more will be called */
     struct hashtab
-        known; /* versions that the scan has shown, and that will come as changes, by the key's hash */
-    struct buf token; /* as returned last; until a resumed watch is ready, the one that it was given */
+        known; /* key hash → version that the scan returned and that will come again */
+    /* the last token returned; until a resumed watch is ready, the one passed in */
+    struct buf token;
     void (*done)(void *arg, int status);
     void *arg;
     uint64_t called_step;
@@ -102,7 +109,8 @@ static void watch_fail(struct core_watch *watch, int status, const char *text)
     }
 }
 
-/* The cluster doesn't hear who asks. A watch that has begun outlasts that: a node that has just started may not know its users yet. */
+/* The cluster has rejected the client's credentials. Only watches that have not started fail,
+ * because a node that has just restarted may not know the users yet. */
 void watches_refused(struct core *core, int status)
 {
     LIST_FOR(at, &core->watches)
@@ -164,7 +172,7 @@ static void free_sources(struct core_watch *watch)
     watch->source_count = 0;
 }
 
-/* One for each node. False: there is no memory. */
+/* Creates one source for each node. Returns false if out of memory. */
 static bool make_sources(struct core_watch *watch)
 {
     struct core *core = watch->core;
@@ -178,7 +186,7 @@ static bool make_sources(struct core_watch *watch)
         source->parts = mem_try_alloc(core->gate, watch->part_count * sizeof *source->parts);
         if (!source->parts || !timers_reserve(core, 1)) {
             mem_free(source->parts);
-            return false; /* those before stay to be freed */
+            return false; /* free_sources frees the earlier ones */
         }
         watch->source_count++;
         source->watch = watch;
@@ -190,7 +198,7 @@ static bool make_sources(struct core_watch *watch)
     return true;
 }
 
-/* The place that a token names for a group; false: none. */
+/* Finds the group's place in the token that the watch resumes from. False if it has none. */
 static bool find_since(const struct core_watch *watch, uint32_t group, struct watch_place *out)
 {
     for (size_t i = 0; i < watch->since.place_count; i++) {
@@ -208,7 +216,7 @@ static int compare_parts(const void *a, const void *b)
     return first->place.group < second->place.group ? -1 : first->place.group > second->place.group;
 }
 
-/* 0, or an error. */
+/* Creates the watched partitions, with places from the token if any. Returns 0 or an error. */
 static int make_parts(struct core_watch *watch)
 {
     struct core *core = watch->core;
@@ -234,7 +242,7 @@ static int make_parts(struct core_watch *watch)
     return 0;
 }
 
-/* All groups that are watched are still there. */
+/* Returns whether the topology still has the partitions that are being watched. */
 static bool are_parts_there(const struct core_watch *watch)
 {
     for (size_t i = 0; i < watch->part_count; i++) {
@@ -246,7 +254,7 @@ static bool are_parts_there(const struct core_watch *watch)
     return watch->is_key || watch->part_count == count;
 }
 
-/* Begins, or goes on with other nodes. */
+/* Sets up the partitions and sources, at the start and after each change of the topology. */
 static void watch_build(struct core_watch *watch)
 {
     struct core *core = watch->core;
@@ -283,21 +291,22 @@ static void watch_build(struct core_watch *watch)
     }
 }
 
-/* --- Dealing out */
+/* --- Assigning partitions to nodes */
 
 static bool may_ask(const struct core *core, const struct part *part, size_t node)
 {
     return !((part->tried | part->too_old) >> node & 1) && link_is_usable(core->node_links[node]);
 }
 
-/* The node to ask next; NOBODY: all were tried. *remember: some replica may still know what this one wants. */
+/* Returns the node to ask next, or NO_NODE if all were tried. Sets *remember if some replica may
+ * still have the history that the partition needs. */
 static int32_t choose_node(const struct core *core, const struct part *part, bool *remember)
 {
     size_t partition = route_find_group(core, part->place.group);
     const struct topology_partition *of = &core->topology->partitions[partition];
     size_t preferred = route_preferred(core, partition);
     int32_t found = may_ask(core, part, preferred) ? (int32_t)preferred : NO_NODE;
-    /* While members change, who leads may be none of those that are to hold it. */
+    /* During a membership change, the primary may not be among the topology's replicas. */
     *remember = !(part->too_old >> preferred & 1);
     for (int i = 0; i < of->replica_count; i++) {
         const struct topology_node *node =
@@ -325,8 +334,9 @@ static void assign_part(struct core_watch *watch, uint32_t number)
         source->is_changed = true;
         return;
     }
-    /* A replica that may remember gets the watch's timeout to come back, but it may be gone for good.
-     * The outage before does not count: only a partition with a majority says "too old". */
+    /* A replica that may have the history gets the watch's timeout to come back, but no longer,
+     * because it may be gone for good. The time counts from the first "too old", not from the start
+     * of an outage: only a partition with a majority gives that answer. */
     bool is_over = part->too_old != 0 && core->now_us - part->too_old_us > watch->timeout_us;
     if (!remember || is_over) {
         watch_fail(watch, ERR_TOO_OLD, "start a new watch without the token");
@@ -337,7 +347,7 @@ static void assign_part(struct core_watch *watch, uint32_t number)
         core->now_us + 1 + core_backoff(core, part->failures++, CORE_RETRY_MIN_US, RETRY_MAX_US);
 }
 
-/* It is to be asked of another node. */
+/* Takes the partition from its node, so that it is assigned to another. */
 static void unassign(struct core_watch *watch, struct part *part)
 {
     part->tried |= 1ull << part->node;
@@ -346,7 +356,7 @@ static void unassign(struct core_watch *watch, struct part *part)
     watch->core->watches_dirty = true;
 }
 
-/* The node can't be asked now. */
+/* The node cannot be used now: unassigns all its partitions. */
 static void source_lost(struct source *source)
 {
     struct core_watch *watch = source->watch;
@@ -366,7 +376,7 @@ static void source_timer_fired(struct core *core, struct timer *timer)
     source_lost(container_of(timer, struct source, timer));
 }
 
-/* --- Questions */
+/* --- Requests */
 
 static void source_ask(struct core *core, struct source *source)
 {
@@ -389,7 +399,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     Cairn__V1__WatchPlace *places = arena_try_alloc(&core->arena, count * sizeof *places);
     request.places = arena_try_alloc(&core->arena, count * sizeof *request.places);
     if (!places || !request.places) {
-        question->link->is_starved = true; /* the link fails, and tells */
+        question->link->is_starved = true; /* the link then fails and reports that */
         return;
     }
     request.n_places = count;
@@ -413,9 +423,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
 }
 
-/* --- Answers */
+/* --- Responses */
 
-/* Of groups that were asked for, in order. */
+/* Validates a page: each change must belong to a partition of this source and not precede its
+ * place. Returns 0 or ERR_PROTOCOL. */
 static int check_page(const struct core_watch *watch, const struct source *source, struct span page)
 {
     struct change_page_entry change;
@@ -429,7 +440,7 @@ static int check_page(const struct core_watch *watch, const struct source *sourc
     return page.size == 0 ? 0 : ERR_PROTOCOL;
 }
 
-/* The same groups, and no place before the one that was asked for. */
+/* Validates that the response lists the requested groups, and that no place has moved backwards. */
 static int check_places(const struct source *source, const Cairn__V1__WatchResponse *response)
 {
     if (response->n_places != source->part_count) {
@@ -456,7 +467,7 @@ static void take_places(struct source *source)
     }
 }
 
-/* What it says of each partition. */
+/* Applies the node's verdict on each partition: records its next place, or unassigns it. */
 static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse *response)
 {
     struct core_watch *watch = source->watch;
@@ -478,7 +489,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
             continue;
         }
         part->next = (struct watch_place){ place->group, place->seen, place->from };
-        if (part->place.from == 0) { /* the page has nothing of what it begins with */
+        if (part->place.from == 0) { /* a new watch starts here; the page has no changes for it */
             part->place = part->next;
         }
         part->tried = part->too_old = part->too_old_us = 0;
@@ -489,7 +500,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
     }
     source->part_count = kept;
     if (is_elsewhere) {
-        route_want_topology(watch->core, NULL); /* somebody knows who leads them */
+        route_want_topology(watch->core, NULL); /* to learn the current primaries */
     }
 }
 
@@ -548,7 +559,7 @@ static int source_answered(struct core *core, struct question *question, const s
 
 /* --- Driving */
 
-/* Of all partitions, and there is a node that goes on from them. */
+/* Returns whether a node has confirmed the place of every partition. */
 static bool has_places(const struct core_watch *watch)
 {
     for (size_t i = 0; i < watch->part_count; i++) {
@@ -559,7 +570,7 @@ static bool has_places(const struct core_watch *watch)
     return watch->is_built;
 }
 
-/* The time to begin is over. */
+/* Returns whether the watch has failed to start within its timeout. */
 static bool is_late(const struct core_watch *watch)
 {
     return !watch->is_ready && !watch->scan && !has_places(watch) &&
@@ -595,8 +606,10 @@ static void assign_all(struct core_watch *watch)
     }
 }
 
-/* A page that came before the watch could begin, while another partition was dealt to its node: the node is asked for all of them anew, because the page
- * can't be used up before that partition is heard of. Nothing of it was handed out, so the places are still those that it was asked for. */
+/* Discards a page that arrived before the watch was ready, because its node was assigned another
+ * partition and must be asked again. Otherwise the watch would deadlock: the page cannot be
+ * consumed until that partition's place is confirmed. No change of the page was returned, so the
+ * places are still those of the request. */
 static void return_page(struct core_watch *watch, struct source *source)
 {
     drop_page(watch, source);
@@ -633,7 +646,7 @@ static void drive(struct core_watch *watch)
     for (size_t i = 0; i < watch->source_count && watch->status == 0; i++) {
         struct source *source = &watch->sources[i];
         if (source->is_changed && source->question.link) {
-            question_withdraw(&source->question); /* it is told again what that would have told */
+            question_withdraw(&source->question); /* the new request returns the same changes */
         }
         if (source->is_changed && source->memory && !watch->is_ready) {
             return_page(watch, source);
@@ -666,7 +679,8 @@ static void scan_has_more(void *arg, int status)
     }
 }
 
-/* Whether core_watch_try has something to say. What the scan has it says itself. */
+/* Returns whether core_watch_try would return a change or an error. The initial scan reports its
+ * entries through scan_has_more instead. */
 static bool has_news(const struct core_watch *watch)
 {
     return watch->status != 0 ||
@@ -700,7 +714,7 @@ int watch_callbacks(struct core *core)
             watch->called_step = core->steps;
             done(watch->arg, watch->status);
             calls++;
-            at = core->watches.next; /* the callback may close any */
+            at = core->watches.next; /* restart, because the callback may have closed any watch */
         }
     }
     return calls;
@@ -789,7 +803,8 @@ static uint64_t hash_of(struct span key)
     return hash_key(0x5eed, key);
 }
 
-/* It will come once more, as a change, if it is newer than its partition's place. */
+/* Records a scanned version that is newer than its partition's place, because it will arrive again
+ * as a change. */
 static int remember(struct core_watch *watch, const struct cairn_entry *entry)
 {
     const struct topology *topology = watch->core->topology;
@@ -806,7 +821,7 @@ static int remember(struct core_watch *watch, const struct cairn_entry *entry)
     return 0;
 }
 
-/* Whether the scan has shown this change, or a later one of its key. */
+/* Returns whether the scan has already returned this version of the key, or a later one. */
 static bool is_known(struct core_watch *watch, const struct scan_page_entry *entry)
 {
     if (watch->known.count == 0) {
@@ -840,7 +855,7 @@ static int open_scan(struct core_watch *watch)
     return core_scan_open(watch->core, &options, watch->core->now_us, &watch->scan);
 }
 
-/* As core_watch_try; 0: all was told. */
+/* Like core_watch_try, for the initial scan. Returns 0 when the scan has ended. */
 static int try_scan(struct core_watch *watch, struct cairn_change *change)
 {
     struct cairn_entry entry = { 0 };
@@ -893,7 +908,7 @@ static void give(const struct change_page_entry *from, struct cairn_change *to)
     }
 }
 
-/* The next change of a page. False: it is used up. */
+/* Takes the next change from the source's page. Returns false if the page is consumed. */
 static bool take_change(struct core_watch *watch, struct source *source,
                         struct cairn_change *change)
 {
@@ -919,7 +934,7 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
         if (is_given) {
             watch->last = source->memory;
         }
-        if (has_page && source->rest.size == 0) { /* used up: the node may be asked on */
+        if (has_page && source->rest.size == 0) { /* consumed, so the node can be asked again */
             drop_page(watch, source);
             take_places(source);
             watch->core->watches_dirty = true;
@@ -980,7 +995,8 @@ void core_watch_unfetch(struct core_watch *watch)
     watch->done = NULL;
 }
 
-/* Whether a token can hold the known keys. Below LEVEL_0_2 a node's HTTP interface may not read it. */
+/* Whether a token can hold the known keys. Below LEVEL_0_2, a node's HTTP gateway may be unable to
+ * read such a token. */
 static bool can_make_token(const struct core_watch *watch)
 {
     return watch->known.count == 0 || (watch->known.count <= WATCH_TOKEN_KNOWN_MAX &&

@@ -1,4 +1,4 @@
-/* See credentials.h. */
+/* Loads and reloads a client's TLS files. See credentials.h. */
 #include "client/transport/credentials.h"
 
 #include <errno.h>
@@ -15,17 +15,17 @@
 
 enum {
     FILES = 3,
-    RELOAD_US = 1000 * 1000, /* seldom enough for who connects again and again */
+    RELOAD_US = 1000 * 1000, /* limits rereading when a client reconnects in a loop */
 };
 static const char *const options[FILES] = { "tls-ca", "tls-cert", "tls-key" };
 
 struct credentials {
     uint32_t owners;
-    char *paths[FILES]; /* NULL: none */
+    char *paths[FILES]; /* CA, certificate and key; NULL if not given */
     struct buf texts[FILES];
     struct tls *tls;
     uint64_t reloaded_us;
-    char *first_address; /* that was dialled; NULL: none yet */
+    char *first_address; /* the first address that was dialled; NULL before that */
 };
 
 static void texts_fini(struct buf *texts)
@@ -67,7 +67,8 @@ static int read_file(const char *path, struct buf *out, struct err *err)
     return status;
 }
 
-/* Programs that go to the background change their folder. */
+/* Returns an allocated absolute path, because a program that daemonizes changes its working
+ * directory. */
 static char *absolute(const char *path)
 {
     char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
@@ -98,8 +99,8 @@ static bool is_changed(const struct credentials *credentials, const struct buf *
     return !is_same;
 }
 
-/* The HTTP interface of a node is a client that uses the node's files and dials that node first. It
- * must keep a working certificate whenever the node does (wire/tls_files.h). */
+/* A node's HTTP gateway is a client that uses the node's files and dials that node first. It must
+ * keep a working certificate whenever the node does (wire/tls_files.h). */
 static int check_replacement(const struct credentials *credentials, const struct tls *tls,
                              struct err *err)
 {
@@ -114,7 +115,7 @@ static int check_replacement(const struct credentials *credentials, const struct
                : err_set(err, ERR_USAGE, "tls-cert: the file is empty");
 }
 
-/* Reads the files, and takes them where they are new and right. */
+/* Reads the files, and replaces the TLS context if they have changed and are valid. */
 static int reload(struct credentials *credentials, struct err *err)
 {
     struct buf texts[FILES] = { 0 };

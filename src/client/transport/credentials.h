@@ -1,5 +1,5 @@
-/* The files by which a client's connections speak TLS (cairn.h: struct cairn_tls), and what was made of them. They are looked at again when
- * a connection begins. */
+/* A client's TLS files (struct cairn_tls in cairn.h) and the TLS context built from them. The files
+ * are reread when a connection is opened, at most once a second. */
 #ifndef CLIENT_CREDENTIALS_H
 #define CLIENT_CREDENTIALS_H
 
@@ -11,13 +11,13 @@
 struct credentials;
 struct tls;
 
-/* ERR_USAGE, ERR_IO with the file in the text. */
+/* Loads the files. Returns 0, or ERR_USAGE or ERR_IO with a message that names the file. */
 int credentials_open(const struct cairn_tls *files, struct credentials **out, struct err *err);
-/* For one more owner, of the same thread; NULL allowed, for these two. */
+/* Add and drop a reference. All owners must be in one thread. Both accept NULL. */
 struct credentials *credentials_ref(struct credentials *credentials);
 void credentials_close(struct credentials *credentials);
-/* For a connection to `host` that begins now; borrowed until the next call. Files that have become
- * unreadable or don't fit each other leave what was made before in use. */
+/* Returns the TLS context for a new connection to `host`, borrowed until the next call. If the
+ * files have become unreadable or do not match each other, the previous context stays in use. */
 struct tls *credentials_tls(struct credentials *credentials, const char *host, uint64_t now_us);
 
 #endif

@@ -2,19 +2,21 @@
  * or after `cairnd recover`. Waiting cannot help then, so requests, scans and watches end with
  * ERR_CLUSTER_MISMATCH.
  *
- * One node of another cluster proves little: it may have inherited a member's former address. So the
- * cluster counts as replaced only if a recent attempt to connect has failed at every known address,
- * and at least one of them reached another cluster. If most members' addresses did, that decides at
- * once. Otherwise the state must last for GRACE_US, in case the real members are only restarting.
+ * One node of another cluster proves little: it may have inherited a member's former address. So
+ * the cluster counts as replaced only if a recent attempt to connect has failed at every known
+ * address, and at least one of them reached another cluster. If most members' addresses did, that
+ * decides at once. Otherwise the state must last for GRACE_US, in case the real members are only
+ * restarting.
  *
- * The handle never adopts the other cluster: versions, tokens, locks and sessions mean nothing there.
- * The verdict is not stored either, so the handle works again if its own cluster returns. */
+ * The handle never adopts the other cluster: versions, tokens, locks and sessions mean nothing
+ * there. The verdict is not stored either, so the handle works again if its own cluster returns. */
 #include <stdio.h>
 
 #include "client/core_private.h"
 
 enum {
-    /* Covers one round of attempts: a link's longest backoff and its timeout, with room to spare. */
+    /* Covers one round of attempts: a link's longest backoff and its timeout, with room to
+     * spare. */
     RECENT_US = CORE_LINK_BACKOFF_MAX_US + 2 * CORE_HELLO_TIMEOUT_US,
     GRACE_US = 4 * 1000 * 1000,
 };

@@ -1,18 +1,24 @@
-/* See resolver.h.
+/* Resolves host names without blocking the caller. See resolver.h.
  *
- * getaddrinfo waits for name servers, by default 5 s for each and twice, and nothing can end it. cairn.h promises its users that no
- * call outlasts its timeout and that event-driven calls never wait; and no threads, for hosts that can't bear them: because of signals
- * that arrive in the wrong one, and of data that two of them touch. So a name is looked up by a thread that can do neither: all signals
- * are blocked in it, it has its own copy of the name and one end of a socket pair, sends the answer there, and ends. Addresses
- * in numbers, and names that were found before, need none.
+ * getaddrinfo blocks while it waits for name servers (by default 5 s for each, twice) and cannot be
+ * interrupted. But cairn.h guarantees that no call outlasts its timeout and that event-driven calls
+ * never block. The library must also suit programs that cannot tolerate threads, because a signal
+ * could reach the wrong thread or two threads could touch the same data. So each lookup runs in a
+ * thread that can cause neither problem. It blocks all signals, owns a copy of the name and one end
+ * of a socket pair, sends the result there, and exits. Numeric addresses and cached names need no
+ * thread.
  *
- * Not a child process: hosts would get its SIGCHLD, or wait for it in the place of their own, and forking a PostgreSQL backend
- * copies the tables of all its shared memory. Not getaddrinfo_a: threads as well, which stay. Not a resolver library: it doesn't
- * know what nsswitch.conf may name (mdns, the own host, containers), and what ping finds this must find.
+ * These alternatives were rejected:
+ * - A child process: the program would get its SIGCHLD or reap it instead of its own child, and
+ *   forking a PostgreSQL backend copies the page tables of all its shared memory.
+ * - getaddrinfo_a: it also uses threads, and they stay alive.
+ * - A DNS library: it ignores the other sources in nsswitch.conf (mDNS, the local host name,
+ *   containers), and Cairn must find every name that ping finds.
  *
- * An address is kept as long as it works. After LOOKUP_FRESH_US, and when a connection failed, the name is looked up again, while the
- * old addresses are still used: a node that moved is found one attempt later, and a dead name server harms nobody who knows
- * the way. */
+ * An address is cached for as long as it works. After LOOKUP_FRESH_US, or after a failed
+ * connection, the name is looked up again while the old addresses stay in use. So a node that moved
+ * is found one attempt later, and a dead name server does not affect a client that has the
+ * address. */
 #include "client/transport/resolver.h"
 
 #include <errno.h>
@@ -28,12 +34,12 @@
 
 enum {
     LOOKUP_FRESH_US = 60 * 1000 * 1000,
-    LOOKUP_AGAIN_US = 1000 * 1000, /* between two questions for one name */
+    LOOKUP_AGAIN_US = 1000 * 1000, /* least time between two lookups of one name */
     LOOKUP_HOSTS_MAX = 4 * LIMIT_NODES,
     HOST_BYTES = 256,
 };
 
-/* What the thread has to itself. */
+/* The input of a lookup thread, which owns and frees it. */
 struct question {
     char name[HOST_BYTES];
     int fd;
@@ -63,7 +69,8 @@ static void answer_add(struct answer *answer, const struct sockaddr *from)
     answer->count++;
 }
 
-/* No AI_ADDRCONFIG: a machine with nothing but loopback has no "configured" address, and would not find itself. */
+/* AI_ADDRCONFIG is not set: a machine with only loopback has no "configured" address, and could not
+ * resolve its own name. */
 static void ask_system(const char *name, int flags, struct answer *out)
 {
     struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = flags };
@@ -85,7 +92,8 @@ static void *question_main(void *arg)
     struct question *question = arg;
     struct answer answer;
     ask_system(question->name, 0, &answer);
-    send(question->fd, &answer, sizeof answer, MSG_NOSIGNAL); /* perhaps nobody listens any more */
+    /* The other end may have been closed already. */
+    send(question->fd, &answer, sizeof answer, MSG_NOSIGNAL);
     close(question->fd);
     mem_free(question);
     return NULL;
@@ -116,7 +124,7 @@ static void host_ask(struct host *host, uint64_t now_us)
         mem_free(question);
         return;
     }
-    strcpy(question->name, host->name); /* resolver_find judged its size */
+    strcpy(question->name, host->name); /* host_new has checked the size */
     question->fd = pair[1];
     if (!question_start(question)) {
         host->trouble = "cannot start a thread to look up the host name";
@@ -192,7 +200,7 @@ void resolver_fini(struct resolver *resolver)
     }
 }
 
-/* Nodes may come and go under new names for years. */
+/* Evicts one unused host if the table is full. Nodes may come and go under new names for years. */
 static void lookup_make_room(struct resolver *resolver)
 {
     LIST_FOR(node, &resolver->hosts)

@@ -1,5 +1,5 @@
-/* Host names to addresses, off the caller's path. One table for each set of sockets (sockets.c): what was found is kept, so that a
- * name server is waited for once, and by nobody but the connections that need its answer. */
+/* Asynchronous DNS resolution with a cache. Each set of sockets (sockets.c) has one resolver. A
+ * name is waited for only once, and only by the connections that need it. */
 #ifndef CLIENT_RESOLVER_H
 #define CLIENT_RESOLVER_H
 
@@ -23,12 +23,12 @@ struct host {
     char *name;
     struct address addresses[RESOLVER_ADDRESSES_MAX]; /* in getaddrinfo's order */
     size_t count;
-    size_t best;         /* the one that was connected last */
-    const char *trouble; /* why there are none, static; NULL: not known yet */
+    size_t best;         /* index of the address that last accepted a connection */
+    const char *trouble; /* why there are no addresses (static string); NULL if not known yet */
     bool is_numeric, was_refused;
-    int fd; /* becomes readable when an answer is there; -1: none is under way */
+    int fd; /* becomes readable when the lookup has finished; -1 if none is running */
     uint64_t asked_us;
-    uint32_t users; /* who hold on to it: the caller's to count */
+    uint32_t users; /* reference count, maintained by the caller */
 };
 
 struct resolver {
@@ -37,16 +37,18 @@ struct resolver {
 };
 
 void resolver_init(struct resolver *resolver);
-/* Answers that are under way are not waited for. */
+/* Frees the table without waiting for running lookups. */
 void resolver_fini(struct resolver *resolver);
-/* The host of this name or number, the table's. While `count` is 0 and `fd` is not -1, its addresses are still to come. *is_asked:
- * fd is new, and to be watched. NULL: there is no memory. */
+/* Returns the entry for a host name or numeric address, or NULL if out of memory. The resolver owns
+ * the entry. While `count` is 0 and `fd` is not -1, the lookup is still running. *is_asked is set
+ * if this call started a lookup; the caller must then poll `fd`. */
 struct host *resolver_find(struct resolver *resolver, const char *name, uint64_t now_us, bool *is_asked);
-/* The host whose fd this is; NULL: none. */
+/* Returns the host whose lookup uses `fd`, or NULL. */
 struct host *resolver_find_fd(const struct resolver *resolver, int fd);
-/* fd was readable: takes the answer and closes it. What an earlier one said stays when this one has nothing. */
+/* Reads the result and closes host->fd. Call it when that descriptor is readable. If the lookup
+ * found nothing, the previous addresses are kept. */
 void resolver_take(struct host *host);
-/* None of its addresses could be connected: they may have changed. */
+/* Notes that no address of the host accepted a connection, so the name is looked up again. */
 void resolver_doubt(struct host *host);
 
 bool address_is_loopback(const struct address *address);

@@ -1,4 +1,4 @@
-/* See token_file.h. */
+/* Reads and validates authentication tokens. See token_file.h. */
 #include "client/transport/token_file.h"
 
 #include <errno.h>
@@ -9,7 +9,8 @@
 
 enum { TOKEN_BYTES_MAX = 512 };
 
-/* Nobody but its owner reads the file; or a group, where root has allowed that (as libpq wants its keys). Pipes are no files that others find. */
+/* Returns whether only the owner can access the file. If root owns it, the group may also read it
+ * (libpq has the same rule for key files). A pipe always counts as private. */
 static bool is_private(const struct stat *stat)
 {
     unsigned open = stat->st_uid == 0 ? 037 : 077;

@@ -1,13 +1,15 @@
-/* Tokens from files. */
+/* Reads authentication tokens from files and checks their syntax. */
 #ifndef CLIENT_TOKEN_FILE_H
 #define CLIENT_TOKEN_FILE_H
 
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* The first line of the file that is not blank, trimmed and NUL-terminated. ERR_USAGE with the file in the text: it can't be read, or others can read it, too. */
+/* Appends the file's first non-blank line to `out`, trimmed and NUL-terminated. Returns ERR_USAGE,
+ * with a message that names the file, if it cannot be read, other users can read it, or it holds no
+ * valid token. */
 int token_file_read(const char *path, struct buf *out, struct err *err);
-/* ERR_USAGE: it can't be one. */
+/* Returns ERR_USAGE unless the token is 1 to 512 printable ASCII characters without spaces. */
 int token_judge(const char *token, struct err *err);
 
 #endif
