@@ -1,6 +1,6 @@
 /* Files with several names: hard links.
  *
- * In the cluster each name's record says which content it means (cairn.h, "Files with several names"). Here the content has a node, and all its names lead to
+ * In the cluster each name's record says which content it means (cairn.h, "Hard links"). Here the content has a node, and all its names lead to
  * that: so the kernel knows them for one file, whatever is open through one name is open through all, and what works on nodes (reading, writing, attributes,
  * locks) needn't know of names. The node's path is one that no name can have, "//" and the content's number (mapping.c); it stands for the content's key.
  *
