@@ -1,4 +1,4 @@
-/* cairn.h: where a key is, how the cluster is, and orders to it. */
+/* The cluster functions of cairn.h: locating a key, reading the status, and admin requests. */
 #include <stdio.h>
 
 #include "client/client_private.h"
@@ -54,8 +54,7 @@ static void status_done(void *arg, int status, const struct frame *frame)
     }
 }
 
-/* Asks one node; *out is its JSON object, without an end mark problem: it is a C string of its own.
- */
+/* Asks one node for its status. *out receives the JSON object as a string that the caller frees. */
 static int status_ask(struct cairn *cairn, const char *node, char **out)
 {
     struct client_waiting waiting = { 0 };
@@ -72,7 +71,7 @@ static int status_ask(struct cairn *cairn, const char *node, char **out)
     return status;
 }
 
-static void order_done(void *arg, int status, const struct frame *frame)
+static void admin_request_done(void *arg, int status, const struct frame *frame)
 {
     struct client_waiting *waiting = arg;
     waiting->is_done = true;
@@ -93,14 +92,15 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
     if (status) {
         return status;
     }
-    /* Who leads the control group does it; the others say that they don't. A token may be good at one node alone. */
+    /* Only the primary of the control group accepts the request, so try each node in turn. Also go
+     * on after an authentication failure, because a token may be valid at only one node. */
     struct topology *topology = topology_ref((struct topology *)core_topology(cairn->core));
     int code = ERR_UNAVAILABLE;
     for (size_t i = 0; i < topology->node_count; i++) {
         struct client_waiting waiting = { 0 };
         uint64_t id;
         status = core_admin_request(cairn->core, topology->nodes[i].address, node, (uint32_t)change,
-                                    order_done, &waiting, sockets_now_us(), &id);
+                                    admin_request_done, &waiting, sockets_now_us(), &id);
         status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
         status = status ? status : waiting.status;
         bool is_elsewhere = status == ERR_NOT_PRIMARY || status == ERR_CONNECT ||
@@ -116,7 +116,7 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
     return code;
 }
 
-static void overview_told(void *arg, int status, char *text)
+static void overview_done(void *arg, int status, char *text)
 {
     struct client_waiting *waiting = arg;
     waiting->is_done = true;
@@ -127,14 +127,14 @@ static void overview_told(void *arg, int status, char *text)
 int cairn_status_json(struct cairn *cairn, const char *node, char **out)
 {
     if (node) {
-        /* A name needs the topology; an address does not. */
+        /* Finding a node by name needs the topology; an address does not. */
         int needed = strchr(node, ':') ? 0 : cairn_need_topology(cairn);
         return needed ? needed : status_ask(cairn, node, out);
     }
     struct client_waiting waiting = { 0 };
     struct overview *overview;
     int status =
-        overview_begin(cairn->core, 0, sockets_now_us(), overview_told, &waiting, &overview);
+        overview_begin(cairn->core, 0, sockets_now_us(), overview_done, &waiting, &overview);
     while (status == 0 && !waiting.is_done) {
         status = client_turn(cairn, &waiting.is_done);
         if (status) {

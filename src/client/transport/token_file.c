@@ -1,4 +1,4 @@
-/* See token_file.h. */
+/* Reads and validates authentication tokens. See token_file.h. */
 #include "client/transport/token_file.h"
 
 #include <errno.h>
@@ -9,7 +9,8 @@
 
 enum { TOKEN_BYTES_MAX = 512 };
 
-/* Nobody but its owner reads the file; or a group, where root has allowed that (as libpq wants its keys). Pipes are no files that others find. */
+/* Returns whether only the owner can access the file. If root owns it, the group may also read it
+ * (libpq has the same rule for key files). A pipe always counts as private. */
 static bool is_private(const struct stat *stat)
 {
     unsigned open = stat->st_uid == 0 ? 037 : 077;
@@ -33,12 +34,12 @@ int token_judge(const char *token, struct err *err)
 {
     for (const char *at = token; *at; at++) {
         if (*at <= ' ' || *at > '~') {
-            return err_set(err, ERR_USAGE, "a token has no blanks and no letters beyond ASCII");
+            return err_set(err, ERR_USAGE, "a token must be printable ASCII without spaces");
         }
     }
     return token[0] && strlen(token) <= TOKEN_BYTES_MAX
                ? 0
-               : err_set(err, ERR_USAGE, "a token has 1 to %d bytes", TOKEN_BYTES_MAX);
+               : err_set(err, ERR_USAGE, "a token must have 1 to %d bytes", TOKEN_BYTES_MAX);
 }
 
 /* The first line that is not blank, without what editors and shells put around it: a byte order
@@ -73,8 +74,10 @@ int token_file_read(const char *path, struct buf *out, struct err *err)
     }
     if (!is_private(&stat)) {
         close(fd);
-        return err_set(err, ERR_USAGE,
-                       "%.150s: others may read this token (chmod 600), or it is no file", path);
+        return err_set(
+            err, ERR_USAGE,
+            "%.150s: others may read this token (run chmod 600), or it is not a regular file",
+            path);
     }
     int size = read_some(fd, text, sizeof text - 1);
     close(fd);
