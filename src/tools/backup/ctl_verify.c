@@ -1,4 +1,5 @@
-/* `cairn verify`: which backups of a folder (backup_set.h) can be restored, and what is to be done about the others. */
+/* `cairn verify`: reports which backups in a directory (backup_set.h) can be restored, and what to
+ * do about the others. */
 #include "tools/backup/ctl_verify.h"
 
 #include "base/mem.h"
@@ -9,15 +10,15 @@
 #include "tools/cli/ctl_follow.h"
 #include "tools/cli/ctl_progress.h"
 
-int verify_open(struct backup_set *set, const char *folder)
+int verify_open(struct backup_set *set, const char *directory)
 {
     struct err err = { 0 };
     *set = (struct backup_set){ .lock = -1 };
-    int code = backup_set_read(set, folder, false, &err);
+    int code = backup_set_read(set, directory, false, &err);
     return code ? ctl_fail(code, "%s", err.text) : 0;
 }
 
-static void tell_progress(void *ctx, uint64_t done)
+static void report_progress(void *ctx, uint64_t done)
 {
     progress_tell(ctx, done);
 }
@@ -35,11 +36,12 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
     for (size_t i = from; i <= last && !follow_is_over(); i++) {
         err = set->layers[i].err;
         int code =
-            err.code ? err.code : backup_verify(set, i, tell_progress, &progress, &done, &err);
+            err.code ? err.code : backup_verify(set, i, report_progress, &progress, &done, &err);
         size_t first;
         if (code == 0) {
             code = backup_set_chain(set, i, &first, &err);
-            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code; /* that was told */
+            /* the previous layer's error is already reported */
+            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code;
         }
         if (code != 0) {
             progress_end(&progress);
@@ -53,7 +55,8 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
     return exit_code ? exit_code : follow_is_over() ? ctl_fail(CAIRN_CANCELLED, "interrupted") : 0;
 }
 
-/* A layer is of no use if it rests on a bad one. So no good one needs any that is bad, and all of those can be deleted. */
+/* Marks each layer that depends on a bad one as bad. Afterwards no good layer needs a bad one, so
+ * all bad ones can be deleted. */
 static void spread_damage(const struct backup_set *set, bool *is_bad)
 {
     for (size_t i = 1; i < set->count; i++) {
@@ -61,13 +64,14 @@ static void spread_damage(const struct backup_set *set, bool *is_bad)
     }
 }
 
-/* That the newest good moment has what its names mean; each layer by itself is whole. */
+/* Checks that every hard link in the newest good backup has its inode. The layers themselves have
+ * been verified already. */
 static int verify_links(const struct backup_set *set, bool *is_bad)
 {
     struct backup_links links = { 0 };
     struct err err = { 0 };
     size_t at = set->count;
-    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_moment)) {
+    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_complete)) {
         at--;
     }
     int code = at > 0 ? backup_links_open(&links, set, at - 1, span_of(NULL, 0), &err) : 0;
@@ -82,12 +86,12 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
 
 /* --- The verdict */
 
-/* Of the good backups, or of all layers that are bad. */
+/* Lists the numbers of the good backups or, with wants_bad, of all bad layers. */
 static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bool wants_bad)
 {
     json_t *numbers = json_array();
     for (size_t i = 0; i < set->count; i++) {
-        if (wants_bad ? is_bad[i] : !is_bad[i] && set->layers[i].end.is_moment) {
+        if (wants_bad ? is_bad[i] : !is_bad[i] && set->layers[i].end.is_complete) {
             json_array_append_new(numbers, json_integer(set->layers[i].number));
         }
     }
@@ -99,7 +103,7 @@ static long long number_at(const json_t *numbers, size_t index)
     return json_integer_value(json_array_get(numbers, index));
 }
 
-/* As "1 to 4, 7". */
+/* Prints ranges, such as "1 to 4, 7". */
 static void print_numbers(const char *title, const json_t *numbers)
 {
     size_t count = json_array_size(numbers);
@@ -116,15 +120,15 @@ static void print_numbers(const char *title, const json_t *numbers)
     putchar('\n');
 }
 
-static void print_damage(const char *folder, const json_t *good, const json_t *bad,
+static void print_damage(const char *directory, const json_t *good, const json_t *bad,
                          bool is_newest_bad)
 {
     print_numbers("good backups", good);
-    print_numbers("damaged, or resting on what is", bad);
+    print_numbers("damaged, or dependent on a damaged one", bad);
     if (is_newest_bad) {
-        printf("take a new one first: cairn backup --full %s\n", folder);
+        printf("take a new backup first: cairn backup --full %s\n", directory);
     }
-    printf("no good backup needs these files of %s; delete them:", folder);
+    printf("no good backup needs these files of %s; delete them:", directory);
     for (size_t i = 0; i < json_array_size(bad); i++) {
         printf(" %06lld*", number_at(bad, i));
     }
@@ -146,10 +150,10 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
                                  bad, "bytes", (json_int_t)bytes),
                        ctl->output == CTL_JSON);
     } else if (is_whole) {
-        printf("%zu backup%s, %s of values: whole\n", count, count == 1 ? "" : "s",
+        printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
-        print_damage(set->folder, good, bad, is_bad[set->count - 1]);
+        print_damage(set->directory, good, bad, is_bad[set->count - 1]);
     }
     json_decref(good);
     json_decref(bad);
@@ -161,7 +165,8 @@ static int verify_all(const struct ctl *ctl, const struct backup_set *set)
     int *codes = mem_zalloc(set->count * sizeof *codes);
     follow_until_signal();
     int exit_code = verify_layers(set, 0, set->count - 1, codes);
-    /* What was not read, for want of rights or of a newer program, is neither good nor to be deleted. */
+    /* A layer that could not be read (no permission, or a newer format) is neither good nor safe to
+     * delete, so there is no verdict then. */
     bool is_all_read = !follow_is_over();
     for (size_t i = 0; i < set->count; i++) {
         is_bad[i] = codes[i] != 0;
