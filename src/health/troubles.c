@@ -147,7 +147,7 @@ static void add_partitions(json_t *troubles, const json_t *cluster, size_t count
 /* Returns whether any partition takes no writes. */
 static bool add_outages(json_t *troubles, const json_t *cluster)
 {
-    static const char recover[] = "; only if they are lost for good, use `cairnd recover`";
+    static const char recover[] = "; only if they are permanently lost, use `cairnd recover`";
     static const char network[] = "check the nodes' logs and the network between them";
     size_t lost, orphans = cluster_count_orphans(cluster, &lost);
     size_t stalled = cluster_count_stalled(cluster);
@@ -156,8 +156,8 @@ static bool add_outages(json_t *troubles, const json_t *cluster)
                    network);
     add_partitions(troubles, cluster, orphans - lost, "have no primary: no reads, no writes",
                    recover, network);
-    add_partitions(troubles, cluster, stalled, "wait for a copy that is behind: no writes",
-                   ", or wait until the copy has caught up", "wait until it has caught up");
+    add_partitions(troubles, cluster, stalled, "wait for a replica that is behind: no writes",
+                   ", or wait until the replica has caught up", "wait until it has caught up");
     return orphans + stalled > 0;
 }
 
@@ -181,12 +181,12 @@ json_t *troubles_of_copies(const json_t *cluster)
         return NULL;
     }
     char text[TROUBLES_TEXT_BYTES];
-    snprintf(text, sizeof text, "%zu of %zu partitions have fewer than %zu copies, some only %zu",
+    snprintf(text, sizeof text, "%zu of %zu partitions have fewer than %zu replicas, some only %zu",
              thin, json_array_size(partitions) - 1, wanted, least);
     return trouble_new(NULL, text,
                        nodes < wanted ? "a node is missing: add one (cairnd --join)"
-                                      : "wait until the copies are made, end a drain (cairn node "
-                                        "drain --undo), or add a node");
+                                      : "wait until the replicas are created, end a drain (cairn "
+                                        "node drain --undo), or add a node");
 }
 
 /* --- Users */
@@ -201,7 +201,7 @@ static void add_grants(json_t *troubles, const json_t *cluster)
     }
     if (users > 0) {
         char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld %s rights on .cairn-, which only mounts of 0.1.0 need",
+        snprintf(text, sizeof text, "%lld %s grants on .cairn-, which only mounts of 0.1.0 need",
                  users, users == 1 ? "user has" : "users have");
         troubles_add(troubles, NULL, text,
                      "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
@@ -228,7 +228,7 @@ static void add_absent(json_t *troubles, const json_t *cluster, const char *name
 {
     if (is_replaced(cluster, name)) {
         troubles_add(troubles, name, "replaced",
-                     "other nodes now hold its copies; start it, or run `cairn node remove`");
+                     "other nodes now hold its replicas; start it, or run `cairn node remove`");
     } else if (does_one_reach_all(cluster)) {
         troubles_add(troubles, name, "unreachable",
                      "other nodes still reach it; check the network from here, and its "
@@ -277,7 +277,7 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "replicas_suspect", "suspect",
           "wait until the other nodes have repaired its replicas; stop none of them" },
         { "replicas_in_repair", "in repair",
-          "wait until the other nodes have sent it new copies; stop none of them" },
+          "wait until the other nodes have replaced its damaged replicas; stop none of them" },
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
         { "store_full", "store full", "delete keys, or restart it with a larger --map-bytes" },
         { "flush_awaited", "waits for a flush", "if this lasts, check its disk" },

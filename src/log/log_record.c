@@ -885,7 +885,8 @@ static enum log_record_found scan_end(struct log_record_scan *scan)
     case LOG_RECORD_SECTOR_OLD:
         return scan_old(scan);
     case LOG_RECORD_SECTOR_BAD:
-        hurt(scan, scan->next, "the sector is neither of this segment nor what was there before");
+        hurt(scan, scan->next,
+             "the sector holds neither this segment's data nor its previous content");
         break;
     case LOG_RECORD_SECTOR_BODY:
         hurt(scan, scan->next, "a batch should begin here");

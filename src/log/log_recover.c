@@ -91,7 +91,7 @@ int recovery_refuse(struct recovery *recovery, const struct found *found,
 {
     return err_set(recovery->err, ERR_FORMAT,
                    "log segment %016llx holds records of kind %u, written by a newer version of "
-                   "Cairn; this one knows kinds up to %u",
+                   "Cairn; this version supports kinds up to %u: start the newer version",
                    (unsigned long long)found->header.number, scan->newer_kind, LOG_RECORD_KIND_MAX);
 }
 
@@ -237,10 +237,10 @@ int log_open(const struct log_config *config, struct log **out, struct err *err)
     uint64_t bytes = config->segment_bytes ? config->segment_bytes : LIMIT_LOG_SEGMENT_BYTES;
     if (bytes < LOG_SEGMENT_BYTES_MIN || bytes > 1u << 31 ||
         bytes % env_file_block(config->env) != 0 || strlen(config->directory) > 400) {
-        return err_set(
-            err, ERR_USAGE,
-            "log: %llu bytes a segment, or the length of the directory's name, are not possible",
-            (unsigned long long)bytes);
+        return err_set(err, ERR_USAGE,
+                       "cannot open the log: the segment size of %llu bytes is invalid, or the "
+                       "directory's path is longer than 400 bytes",
+                       (unsigned long long)bytes);
     }
     struct log *log = log_new(config);
     struct recovery recovery = { .log = log, .err = err };

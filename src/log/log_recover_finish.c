@@ -32,7 +32,7 @@ int recovery_read_votes(struct recovery *recovery)
         return err_set(recovery->err, ERR_CORRUPT, "log damaged: there are votes but no segment");
     }
     return recovery_lose(recovery, &recovery->found[recovery->count - 1], 1,
-                         "there are votes but not one batch");
+                         "there are votes but no batch");
 }
 
 /* D3. Ids of replicas only grow: the vote is of one that the records that are left don't name any more. */
@@ -134,7 +134,8 @@ static int finish_group(struct recovery *recovery, struct log_group *group)
         if (slot->segment == 0 || slot->term < term) {
             index->last_index = last;
             rc = finish_short(recovery, group, i,
-                              slot->segment ? "its term goes back" : "it is missing");
+                              slot->segment ? "its term is lower than the previous entry's"
+                                            : "it is missing");
             last = i - 1;
             break;
         }

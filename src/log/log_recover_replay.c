@@ -125,7 +125,7 @@ static const char *apply_moved(struct recovery *recovery, struct log_group *grou
         if (slot->segment == 0 || slot->term == record->term) {
             set_place(slot, record, segment);
         } else if (group->trusted_from == 0) {
-            reason = "a moved entry has another term than the entry";
+            reason = "a moved entry has a different term than the original";
         } else {
             log_index_truncate(index, record->index); /* from before the gap, and stale */
         }
@@ -407,7 +407,7 @@ static int look_behind(struct recovery *recovery, const struct found *found,
     if (head.durable_segment != found->header.number || head.durable_sector < 1 ||
         head.durable_sector > found_sectors(found)) {
         return recovery_lose(recovery, next, 1,
-                             "the durable position is not in the segment before");
+                             "the durable position is not in the previous segment");
     }
     look->is_known = true;
     look->end = head.durable_sector;
@@ -424,7 +424,7 @@ int recovery_replay(struct recovery *recovery)
             i + 1 < recovery->chain_count ? &recovery->found[recovery->chain[i + 1]] : NULL;
         struct look look = { 0 };
         if (found->is_gap_before) {
-            rc = recovery_lose(recovery, found, 0, "a segment is missing before");
+            rc = recovery_lose(recovery, found, 0, "an earlier segment is missing");
             recovery->sequence = 0;
         }
         if (rc == 0 && next) {

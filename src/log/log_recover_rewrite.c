@@ -108,9 +108,10 @@ int recovery_rewrite_last(struct recovery *recovery)
                            log->pending.bytes + log_checkpoint_bytes(log)) +
             log->block_sectors >=
         log->segment_sectors) {
-        return err_set(recovery->err, ERR_USAGE,
-                       "log: %llu bytes a segment are too few for what the log holds",
-                       (unsigned long long)log->config.segment_bytes);
+        return err_set(
+            recovery->err, ERR_USAGE,
+            "cannot open the log: a segment size of %llu bytes is too small for its content",
+            (unsigned long long)log->config.segment_bytes);
     }
     log->sequence = is_empty ? 0 : recovery->last.sequence - 1; /* the number of what it repeats */
     log->batch_bytes = UINT32_MAX;                              /* in one piece */

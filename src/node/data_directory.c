@@ -50,7 +50,8 @@ static int read_genesis(uint64_t id, struct span packed, struct data_directory *
         cairn__control__genesis__unpack(NULL, packed.size, packed.data);
 
     if (!genesis) {
-        return err_set(err, ERR_CORRUPT, "malformed genesis");
+        return err_set(err, ERR_CORRUPT,
+                       "the cluster's founding record (genesis) in the file identity is malformed");
     }
     *out = (struct data_directory){ .cluster = mem_strdup(genesis->cluster_name),
                                     .partitions = genesis->partitions,
@@ -71,7 +72,8 @@ int data_directory_read(struct env *env, const char *data, struct data_directory
     int status = files_load(env, data, "identity", MAGIC_IDENTITY, &content, err);
 
     if (status == 0 && content.size <= ID_BYTES) {
-        status = err_set(err, ERR_NOT_FOUND, "%s: no cluster was formed yet", data);
+        status = err_set(err, ERR_NOT_FOUND,
+                         "%s: no cluster has been formed in this data directory yet", data);
     }
     if (status == 0) {
         struct span genesis = span_of(content.data + ID_BYTES, content.size - ID_BYTES);
@@ -83,7 +85,9 @@ int data_directory_read(struct env *env, const char *data, struct data_directory
     buf_fini(&content);
     if (status == 0 && !out->name) {
         data_directory_fini(out);
-        status = err_set(err, ERR_CORRUPT, "%s: its cluster doesn't know this node", data);
+        status = err_set(
+            err, ERR_CORRUPT,
+            "%s: this node is not a member of the cluster that its data directory records", data);
     }
     return status;
 }

@@ -64,7 +64,9 @@ int files_save(struct env *env, const char *directory, const char *name, uint32_
 static int check_file(struct span bytes, const char *path, uint32_t magic, struct err *err)
 {
     if (bytes.size < FILES_HEAD_BYTES || get_u32(bytes.data) != magic) {
-        return err_set(err, ERR_CORRUPT, "%s: not such a file", path);
+        return err_set(err, ERR_CORRUPT,
+                       "%s: the file is damaged or was not written by Cairn (wrong magic number)",
+                       path);
     }
     struct span content = span_of(bytes.data + FILES_HEAD_BYTES, bytes.size - FILES_HEAD_BYTES);
     if (get_u32(bytes.data + 8) != content.size ||
@@ -92,7 +94,7 @@ int files_load(struct env *env, const char *directory, const char *name, uint32_
     buf_clear(out);
     status = env_file_size(env, file, &size, err);
     if (status == 0 && size > FILES_CONTENT_MAX + FILES_HEAD_BYTES) {
-        status = err_set(err, ERR_CORRUPT, "%s: too large", path);
+        status = err_set(err, ERR_CORRUPT, "%s: the file is damaged (too large)", path);
     }
     if (status == 0) {
         status = env_file_read(env, file, 0, buf_reserve(out, size + 1), size, &got, err);

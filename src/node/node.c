@@ -380,7 +380,8 @@ static void tell_verdict(struct node *node, const char *measure,
 {
     LOG_WARN(node->logger, "event=%s_%s own_us=%lu median_us=%lu %s", measure,
              verdict->is_slow ? "slow" : "well", own_us, verdict->middle_us,
-             verdict->is_slow ? "its primaries are handed to other nodes" : "primaries may return");
+             verdict->is_slow ? "this node's primaries move to other nodes; check its disk"
+                              : "primaries may return");
 }
 
 static uint32_t u32_at_most(uint64_t value)
@@ -413,8 +414,8 @@ static void probe_disk(struct node *node, uint64_t now_us)
 void node_tell_room(struct node *node)
 {
     if (node->disks.room.is_full) {
-        LOG_WARN(node->logger, "event=room_short the disk or the store is full: primaries are "
-                               "handed over where the other replicas have room");
+        LOG_WARN(node->logger, "event=room_short the disk or the store is full: primaries move to "
+                               "replicas that have free space");
     } else {
         LOG_INFO(node->logger, "event=room_found primaries may return");
     }

@@ -291,8 +291,8 @@ void node_look_at_budget(struct node *node)
     if (node->is_refusing && !was_refusing) {
         node->counters.log_refusals++;
         LOG_WARN(node->logger,
-                 "event=log_refuses log=%lu budget=%lu flushes are slower than writes: these are "
-                 "refused until the next has ended",
+                 "event=log_refuses log=%lu budget=%lu the store flushes more slowly than clients "
+                 "write: writes are refused until the next flush ends",
                  view.load, view.budget);
     }
 }

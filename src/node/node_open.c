@@ -71,11 +71,12 @@ static bool has_log(struct node *node)
 static int begin_store_anew(struct node *node, const struct store_config *config, struct err *err)
 {
     char *aside;
-    LOG_ERROR(node->logger, "store: %s; begins anew, to be repaired by the other replicas",
+    LOG_ERROR(node->logger,
+              "store: %s; starting with an empty store, which the other replicas will repair",
               err->text);
     int status = store_set_aside(node->env, config->directory, &aside, err);
     if (status == 0) {
-        LOG_WARN(node->logger, "store: the damaged one was moved to %s", aside);
+        LOG_WARN(node->logger, "store: the damaged store was moved to %s", aside);
         mem_free(aside);
         status = store_open(config, &node->store, err);
     }

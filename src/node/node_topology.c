@@ -70,8 +70,8 @@ void node_publish_topology(struct node *node)
 int node_refuse_level(uint32_t level, struct err *err)
 {
     return err_set(err, ERR_FORMAT,
-                   "the cluster uses feature level %u, and this version of Cairn knows up to %d: "
-                   "start a newer version",
+                   "the cluster uses feature level %u, but this version of Cairn supports only up "
+                   "to %d: start a newer version",
                    level, LEVEL_KNOWN);
 }
 
@@ -176,7 +176,8 @@ bool node_propose_topology(struct node *node, const struct topology *changed)
         if (may_propose) {
             publish(node, changed->epoch, buf_span(&packed), record.version);
         } else {
-            LOG_ERROR(node->logger, "a topology that is not sound was not proposed: %s", err.text);
+            LOG_ERROR(node->logger, "the next topology is invalid and was not proposed: %s",
+                      err.text);
         }
         topology_unref(checked);
         buf_fini(&packed);

@@ -227,7 +227,7 @@ static void on_hello(struct peer_link *link, const struct frame *frame)
                links->events->admit(links->ctx, link->conn, hello, &err) != 0) {
         refuse(link, &err);
     } else if (hello && link->is_seed && !take_name(link, hello)) {
-        err_set(&err, ERR_BUSY, "%s is known already", hello->name);
+        err_set(&err, ERR_BUSY, "%s already has a link to this node", hello->name);
         refuse(link, &err);
     } else if (!hello || find_caller(links, hello) != link) {
         err_set(&err, ERR_PROTOCOL, "the node at %s is not %s", link->address, link->name);
@@ -367,8 +367,10 @@ static int judge_rival(struct peer_link *link, const Cairn__V1__Hello *hello, st
     if (now_us - link->rival_first_us < RIVAL_US) {
         return err_set(err, ERR_BUSY, "an earlier process of %s is still connected", link->name);
     }
-    return err_set(err, ERR_ALREADY_RUNS, "%s already runs at %s: this is a copy of its data",
-                   link->name, link->told ? link->told : link->address);
+    return err_set(
+        err, ERR_ALREADY_RUNS,
+        "%s already runs at %s: this process was started on a copy of its data directory",
+        link->name, link->told ? link->told : link->address);
 }
 
 bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct frame *frame)
@@ -390,7 +392,7 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
         if (hello && links->events->stranger) {
             links->events->stranger(links->ctx, hello);
         }
-        err_set(&err, ERR_CLUSTER_MISMATCH, "no node of this cluster is called '%s'",
+        err_set(&err, ERR_CLUSTER_MISMATCH, "the cluster has no node named '%s'",
                 hello ? hello->name : "?");
         refuse_caller(links, link, conn, frame, &err);
     } else if (links->events->judge(links->ctx, link, hello, 0, &err) != 0 ||

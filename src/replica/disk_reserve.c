@@ -165,8 +165,8 @@ static void reserve_done(struct env_job *at)
                  reserve->room);
     } else if (job->what == RESERVE_REMOVE) {
         LOG_WARN(reserve->config.logger,
-                 "event=reserve_spent room=%lu the disk is full: no room for writes, reads and "
-                 "deletes go on",
+                 "event=reserve_spent room=%lu the disk is full: writes are refused until space is "
+                 "freed; reads and deletes still work",
                  reserve->room);
     }
 }

@@ -143,7 +143,7 @@ static bool read_members(struct replica *replica, struct raft_message *message,
         if (replica_unpack_members(payloads[i], &scratch->members[count]) != 0) {
             LOG_ERROR(
                 replica->host->logger,
-                "part=%u index=%lu: who the members are can't be read; the message is dropped",
+                "part=%u index=%lu: cannot decode the membership entry; the message is dropped",
                 replica->group.group, message->index + 1 + i);
             return false;
         }
@@ -358,7 +358,8 @@ static void fill_holes(struct replica *replica, const struct raft_message *messa
         filled += is_filled;
     }
     if (filled > 0) {
-        LOG_INFO(replica->host->logger, "part=%u index=%lu damaged entries were given back: %u",
+        LOG_INFO(replica->host->logger,
+                 "part=%u index=%lu damaged log entries were repaired from another replica: %u",
                  replica->group.group, message->index + 1, filled);
         replica_settle(replica);
     }
@@ -497,7 +498,7 @@ void replica_hole(struct replica *replica)
 
 void replica_healed(struct replica *replica)
 {
-    LOG_WARN(replica->host->logger, "part=%u holds again what it may have lost; it counts again",
+    LOG_WARN(replica->host->logger, "part=%u the suspect replica is repaired and can vote again",
              replica->group.group);
     raft_healed(&replica->raft);
     replica_settle(replica);
@@ -623,12 +624,13 @@ static void tell_digests(struct replica *replica)
     const struct raft_effects *out = &replica->raft.out;
     if (out->digest_refuted && !replica->is_damaged) {
         store_replica_mark_damaged(
-            replica->store, "a majority of the replicas holds other content at the same index");
+            replica->store, "a majority of the replicas has different content at the same index");
     }
     if (out->digest_undecided) {
-        LOG_ERROR(replica->host->logger,
-                  "part=%u replicas differ at the same index, and no majority says which is right",
-                  replica->group.group);
+        LOG_ERROR(
+            replica->host->logger,
+            "part=%u replicas differ at the same index, and no majority agrees on the content",
+            replica->group.group);
         replica->host->undecided(replica->host->ctx, replica);
     }
 }
@@ -662,10 +664,10 @@ void replica_turn(struct replica *replica)
         note_role(replica);
     }
     if (raft->out.diverged) {
-        LOG_ERROR(
-            replica->host->logger,
-            "part=%u term=%lu a leader contradicts what is committed here; its message was dropped",
-            replica->group.group, raft->term);
+        LOG_ERROR(replica->host->logger,
+                  "part=%u term=%lu a primary sent entries that conflict with committed entries on "
+                  "this node; its message was dropped",
+                  replica->group.group, raft->term);
     }
     tell_images(replica);
     tell_digests(replica);

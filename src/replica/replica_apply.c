@@ -202,13 +202,15 @@ void replica_damaged(struct replica *replica)
     replica->stats.damages++;
     if (!replica_is_alone(replica)) {
         LOG_WARN(replica->host->logger,
-                 "part=%u the store is damaged: serves nothing until an image has replaced it",
+                 "part=%u the store is damaged: this replica serves no requests until a replica "
+                 "snapshot from another node has replaced it",
                  replica->group.group);
         (void)replica_begin_resigning(replica); /* else raft_need_image steps down */
         raft_need_image(&replica->raft);
     } else {
         LOG_ERROR(replica->host->logger,
-                  "part=%u the store is damaged, and there is no other replica to repair it from",
+                  "part=%u the store is damaged, and there is no other replica to repair it from: "
+                  "restore a backup",
                   replica->group.group);
     }
     replica_settle(replica);
@@ -280,7 +282,7 @@ void replica_image_installed(struct replica *replica, uint64_t index, uint64_t t
     replica->is_installing = false;
     if (replica->is_damaged) {
         LOG_WARN(replica->host->logger,
-                 "part=%u the damaged store is whole again, by an image of index %lu",
+                 "part=%u the damaged store was repaired from a replica snapshot at index %lu",
                  replica->group.group, index);
         replica->is_damaged = false;
         replica->stats.repairs++;

@@ -65,9 +65,10 @@ static void restore_reset(struct replica *replica, struct raft_start *start)
     if (own_term == term) {
         return;
     }
-    LOG_INFO(replica->host->logger,
-             "part=%u an image of index=%lu term=%lu was installed; the log begins anew behind it",
-             replica->group.group, index, term);
+    LOG_INFO(
+        replica->host->logger,
+        "part=%u a replica snapshot at index=%lu term=%lu was installed; the log restarts after it",
+        replica->group.group, index, term);
     log_reset(replica->host->log, replica->group.group, index + 1, term);
     *start = (struct raft_start){ .term = start->term,
                                   .vote = start->vote,
@@ -182,7 +183,7 @@ static int check_start(const struct replica *replica, const struct raft_start *s
     }
     if (start->log_start > applied + 1 && !replica_is_alone(replica)) {
         store_replica_mark_damaged(replica->store,
-                                   "entries are missing that the log has not any more");
+                                   "it lacks entries that are no longer in the log");
     } else if (start->log_start > applied + 1) {
         return err_set(err, ERR_CORRUPT,
                        "part=%u: the log begins at %lu, but the store has applied only to %lu",
@@ -196,7 +197,7 @@ static void check_members(const struct replica *replica, const struct raft_start
                           const struct raft_members *newest)
 {
     if (start->is_suspect && newest->count == 0 && newest->index == 0) {
-        store_replica_mark_damaged(replica->store, "it isn't known any more who the members are");
+        store_replica_mark_damaged(replica->store, "the record of the group's members was lost");
     }
 }
 
@@ -240,11 +241,12 @@ static void begin(struct replica *replica, struct raft_start *start,
     const struct replica_host *host = replica->host;
     replica->has_holes = log_first_hole(host->log, replica->group.group, 0) != 0;
     if (start->is_suspect) {
-        LOG_WARN(host->logger,
-                 "part=%u the disk has lost something: the replica may lack what it promised, and "
-                 "counts for nothing until a leader elected without it has made it whole; if a "
-                 "majority of its replicas are such, the partition is unavailable",
-                 replica->group.group);
+        LOG_WARN(
+            host->logger,
+            "part=%u the disk has lost data: this replica is suspect, because it may lack entries "
+            "that it acknowledged. It cannot vote until a primary elected without it has repaired "
+            "it; if a majority of the replicas is suspect, the partition is unavailable",
+            replica->group.group);
     }
     replica->applied = replica->dropped = store_replica_applied(replica->store);
     bool is_damaged = store_replica_is_damaged(replica->store) && !replica_is_alone(replica);
@@ -278,13 +280,15 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
     /* Replicas didn't change before that level. One that came later has a greater id: then it's the folder's topology that is older than the log, as
      * after a crash soon behind an upgrade. */
     if (start && own && start->replica < own->id && host->feature_level < LEVEL_MEMBERS) {
-        return err_set(err, ERR_CORRUPT,
-                       "part=%u: the log is of replica %lu, the topology says %lu", group->group,
-                       start->replica, own->id);
+        return err_set(
+            err, ERR_CORRUPT,
+            "part=%u: the log belongs to replica %lu, but the topology names replica %lu",
+            group->group, start->replica, own->id);
     }
     uint64_t self = find_self(host, group, self_node_id, &is_new);
     if (self == 0) {
-        return err_set(err, ERR_BUSY, "part=%u: the last replica of it here isn't gone yet",
+        return err_set(err, ERR_BUSY,
+                       "part=%u: the previous replica on this node has not been removed yet",
                        group->group);
     }
     start = is_new ? NULL : start;

@@ -290,7 +290,8 @@ static void on_accept(void *ctx, struct env_conn *raw)
 {
     struct server *server = ctx;
     if (server->client_count >= CLIENTS_MAX) {
-        LOG_WARN(server->logger, "too many connections: %d", CLIENTS_MAX);
+        LOG_WARN(server->logger, "refused a connection: too many connections (the limit is %d)",
+                 CLIENTS_MAX);
         env_conn_close(server->env, raw);
         return;
     }

@@ -20,7 +20,8 @@ static struct topology_node *find_named(struct order *order, const char *name)
 {
     const struct topology_node *found = topology_find_name(&order->changed, name);
     if (!found) {
-        err_set(order->err, ERR_USAGE, "no node of this cluster is called '%.80s'", name);
+        err_set(order->err, ERR_USAGE,
+                "the cluster has no node named '%.80s' (`cairn status` lists the nodes)", name);
     }
     return (struct topology_node *)(uintptr_t)found;
 }
@@ -44,11 +45,12 @@ int admin_check_leave(const struct node *node, uint64_t id, struct err *err)
         bool has_it = others < group->replica_count, is_up = node_is_connected(node, id);
         if (has_it &&
             ((others > 0 && alive * 2 <= others) || (alive + is_up) * 2 <= group->replica_count)) {
-            return err_set(err, ERR_FAILED,
-                           "partition %u has no majority without %s: %s doesn't answer. Bring that "
-                           "back or remove it first; if most are lost, see `cairnd recover`",
-                           group->group, topology_find_node(topology, id)->name,
-                           topology_find_node(topology, missing)->name);
+            return err_set(
+                err, ERR_FAILED,
+                "partition %u has no majority without %s: %s is unreachable. Bring it back or "
+                "remove it first; if a majority is permanently lost, see `cairnd recover`",
+                group->group, topology_find_node(topology, id)->name,
+                topology_find_node(topology, missing)->name);
         }
     }
     return 0;
@@ -59,7 +61,7 @@ static int warn(struct order *order)
 {
     struct err why = *order->err;
     if (!order->asked->is_forced) {
-        return err_set(order->err, why.code, "%s (--force does it all the same)", why.text);
+        return err_set(order->err, why.code, "%s (--force overrides this check)", why.text);
     }
     if (!order->asked->wants_json) {
         buf_printf(order->text, "forced, although %s\n", why.text);
@@ -83,7 +85,8 @@ static int judge_emptied(struct order *order)
     size_t holders = count_holders(changed);
     bool takes_copies = false;
     if (holders == 0) {
-        return err_set(order->err, ERR_USAGE, "one node at least must hold the partitions");
+        return err_set(order->err, ERR_USAGE,
+                       "at least one node must keep a weight above 0 to hold the partitions");
     }
     for (size_t i = 0; i < now->node_count; i++) {
         if (now->nodes[i].weight == 0 || changed->nodes[i].weight > 0) {
@@ -99,12 +102,12 @@ static int judge_emptied(struct order *order)
         return 0;
     }
     err_set(order->err, ERR_FAILED,
-            "no other node can take the copies: each partition is left with %zu of %u, and %s. Let "
-            "a node join first",
+            "no other node can take the replicas: each partition would have %zu of %u, and %s. Add "
+            "a node first",
             holders, now->replicas,
             holders == 1   ? "one lost disk loses everything"
             : holders == 2 ? "the next failure stops all writes"
-                           : "outlasts fewer failures");
+                           : "it survives fewer failures");
     return warn(order);
 }
 
@@ -115,8 +118,7 @@ static int pause_moves(struct order *order, bool is_paused)
     order->changed.is_paused = is_paused;
     order->changed.held_below = is_paused ? order->changed.next_replica_id : 0;
     buf_printf(order->text, "%s",
-               is_paused ? "partitions stay where they are from now on"
-                         : "partitions move again where that is needed");
+               is_paused ? "partition moves are paused" : "partition moves are resumed");
     return 0;
 }
 
@@ -135,7 +137,7 @@ static int fill(struct order *order)
     set_weight(of, of->weight ? of->weight : of->former_weight ? of->former_weight : 1);
     of->is_leaving = false;
     plan_note_nodes(order->node->groups.topology, &order->changed);
-    buf_printf(order->text, "%s is to hold its share of the partitions", of->name);
+    buf_printf(order->text, "%s will hold its share of the partitions", of->name);
     return 0;
 }
 
@@ -149,8 +151,8 @@ static int empty(struct order *order, bool leaves)
     of->is_leaving = of->is_leaving || leaves;
     plan_note_nodes(order->node->groups.topology, &order->changed);
     int status = judge_emptied(order);
-    buf_printf(order->text, "%s is to hold nothing%s", of->name,
-               of->is_leaving ? ", and leaves the cluster then" : "");
+    buf_printf(order->text, "%s will be drained%s", of->name,
+               of->is_leaving ? " and then removed from the cluster" : "");
     return status;
 }
 
@@ -162,7 +164,8 @@ static int take_weight(struct order *order, char *item)
     char *equals = strchr(item, '=');
     uint64_t weight;
     if (!equals || !units_parse_number(equals + 1, &weight) || weight > 100) {
-        return err_set(order->err, ERR_USAGE, "'%.80s' is not NODE=WEIGHT, from 0 to 100", item);
+        return err_set(order->err, ERR_USAGE,
+                       "'%.80s' is not NODE=WEIGHT with a weight from 0 to 100", item);
     }
     *equals = '\0';
     struct topology_node *of = find_named(order, item);
@@ -170,7 +173,9 @@ static int take_weight(struct order *order, char *item)
         return ERR_USAGE;
     }
     if (weight > 0 && of->is_leaving) {
-        return err_set(order->err, ERR_USAGE, "%s is about to leave", of->name);
+        return err_set(order->err, ERR_USAGE,
+                       "cannot set the weight of %s: it is being removed from the cluster",
+                       of->name);
     }
     set_weight(of, (uint32_t)weight);
     return 0;
@@ -214,18 +219,21 @@ static int take_move(struct order *order)
     }
     if (other->weight == 0 || !node_is_connected(order->node, other->id)) {
         return err_set(order->err, ERR_USAGE, "%s %s", to,
-                       other->weight == 0 ? "is to hold nothing (cairn topology apply NODE=WEIGHT)"
-                                          : "doesn't answer");
+                       other->weight == 0 ? "has weight 0 and takes no replicas (set a weight "
+                                            "with: cairn topology apply NODE=WEIGHT)"
+                                          : "is unreachable, so no replica can move to it");
     }
     switch (plan_move(changed, (size_t)(of - changed->partitions), (size_t)(one - changed->nodes),
                       (size_t)(other - changed->nodes))) {
     case PLAN_HAS_NONE:
-        return err_set(order->err, ERR_USAGE, "partition %u has no copy on %s", group, from);
+        return err_set(order->err, ERR_USAGE, "partition %u has no replica on %s", group, from);
     case PLAN_HAS_ONE:
-        return err_set(order->err, ERR_USAGE, "partition %u has a copy on %s already", group, to);
+        return err_set(order->err, ERR_USAGE, "partition %u already has a replica on %s", group,
+                       to);
     case PLAN_IS_CROWDED:
         return err_set(order->err, ERR_USAGE,
-                       "partition %u has another copy in the zone or on the host of %s", group, to);
+                       "partition %u already has a replica in the zone or on the host of %s", group,
+                       to);
     case PLAN_MOVED:
         break;
     }
@@ -270,8 +278,9 @@ static int change(struct order *order)
         return revocations_serve(order->node, order->asked, &order->changed, order->text,
                                  order->err);
     default:
-        return err_set(order->err, ERR_UNSUPPORTED,
-                       "this node's version of Cairn doesn't know that");
+        return err_set(
+            order->err, ERR_UNSUPPORTED,
+            "this node's version of Cairn does not support this admin request: upgrade the node");
     }
 }
 
@@ -283,12 +292,14 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *tex
     if (!control || !replica_is_primary(control)) {
         return err_set(err, ERR_NOT_PRIMARY, "%s",
                        groups_leader(&node->groups, 0)
-                           ? "another node leads the control group"
-                           : "nobody leads the control group: most of its nodes are away");
+                           ? "this node is not the primary of the control group"
+                           : "the control group has no primary: a majority of its nodes may be "
+                             "unreachable (see `cairn health`)");
     }
     if (topology->feature_level < LEVEL_MEMBERS) {
-        return err_set(err, ERR_FORMAT,
-                       "partitions can't move before all nodes run this version of Cairn");
+        return err_set(
+            err, ERR_FORMAT,
+            "admin requests need Cairn 0.1.0 or later on every node: finish the upgrade");
     }
     struct order order = { node, asked, *topology, text, err };
     order.changed.epoch++;
@@ -299,7 +310,7 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *tex
     if (status == 0 && asked->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
         asked->change != CAIRN__V1__NODE_CHANGE__CERT_LIST &&
         !node_propose_topology(node, &order.changed)) {
-        status = err_set(err, ERR_BUSY, "another change is on its way: try again");
+        status = err_set(err, ERR_BUSY, "another topology change is in progress: try again");
     }
     mem_free(order.changed.nodes);
     mem_free(order.changed.partitions);

@@ -60,7 +60,7 @@ static void tell_move(struct telling *telling, size_t partition, uint64_t from, 
         buf_printf(telling->text, "}");
     } else if (telling->moves < MOVES_MAX) {
         buf_printf(telling->text, "partition %u: %s -> %s, %s\n", group,
-                   from ? name_of(after, from) : "new copy", to ? name_of(after, to) : "gone",
+                   from ? name_of(after, from) : "new replica", to ? name_of(after, to) : "gone",
                    units_format_bytes(bytes, size));
     }
     telling->moves++;
@@ -133,6 +133,6 @@ void admin_report_plan(const struct node *node, const struct topology *changed,
         return;
     }
     tell_nodes(&telling);
-    buf_printf(text, "%zu copies to make, %s in all", telling.copies,
+    buf_printf(text, "%zu replicas to create, %s in total", telling.copies,
                units_format_bytes(telling.bytes, size));
 }

@@ -123,7 +123,7 @@ static void check_own_weight(struct node *node)
     const char *cause = own->is_leaving || own->former_weight > 0 ? "the node is drained"
                         : !is_upgraded ? "not all nodes run release 0.2.0 yet"
                         : weight == 0
-                            ? "an admin request set it, or no other node could take the copies"
+                            ? "an admin request set it, or no other node could take the replicas"
                             : "an admin request or an earlier release set it";
     LOG_WARN(node->logger,
              "--weight %u is not in effect: the weight is %u because %s (to change it: cairn "

@@ -41,10 +41,10 @@ static int insert_listed(struct listed *list, size_t *count, char *item, struct 
     }
     *equals = 0;
     if (!is_good_name(item)) {
-        return err_set(
-            err, ERR_USAGE,
-            "--bootstrap: '%.80s' is not a node's name (letters, digits, - _ ., at most %d)", item,
-            LIMIT_NAME_BYTES);
+        return err_set(err, ERR_USAGE,
+                       "--bootstrap: '%.80s' is not a valid node name (use letters, digits, - _ . "
+                       "and at most %d bytes)",
+                       item, LIMIT_NAME_BYTES);
     }
     if (*count == LIMIT_NODES) {
         return err_set(err, ERR_USAGE, "--bootstrap: more than %d nodes", LIMIT_NODES);
@@ -52,7 +52,7 @@ static int insert_listed(struct listed *list, size_t *count, char *item, struct 
     size_t at = *count;
     for (; at > 0 && strcmp(list[at - 1].name, item) >= 0; at--) {
         if (strcmp(list[at - 1].name, item) == 0) {
-            return err_set(err, ERR_USAGE, "--bootstrap: %s stands there twice", item);
+            return err_set(err, ERR_USAGE, "--bootstrap: %s is listed twice", item);
         }
         list[at] = list[at - 1];
     }
@@ -84,8 +84,10 @@ static int parse_bootstrap(struct node *node, struct err *err)
         node_add_link(node, list[i].name, list[i].address);
     }
     if (status == 0 && !found && !node->genesis) {
-        status =
-            err_set(err, ERR_USAGE, "--bootstrap does not name this node (%s)", node->config.name);
+        status = err_set(
+            err, ERR_USAGE,
+            "--bootstrap does not name this node (%s): add it to the list, or correct --name",
+            node->config.name);
     }
     buf_append(&canonical, "", 1);
     node->bootstrap = (char *)canonical.data;
@@ -152,7 +154,8 @@ static int check_list(const struct node *node, struct err *err)
     return node->links.count == 0
                ? 0
                : err_set(err, ERR_CLUSTER_MISMATCH,
-                         "--bootstrap names %s, which is not in the cluster '%s' of this data",
+                         "--bootstrap names %s, which is not in the cluster '%s' of this data "
+                         "directory: correct --bootstrap or --data",
                          node->links.items[0]->name, node->groups.topology->cluster_name);
 }
 
@@ -168,7 +171,8 @@ static int enter_cluster(struct node *node, struct err *err)
     const struct topology_node *own =
         status == 0 ? topology_find_node(node->groups.topology, node->id) : NULL;
     if (own && node_address(node)[0] && strcmp(own->address, node_address(node)) != 0) {
-        LOG_INFO(node->logger, "this node was at %s, and is at %s now: the others are told",
+        LOG_INFO(node->logger,
+                 "this node's address changed from %s to %s: notifying the other nodes",
                  own->address, node_address(node));
         node->links.has_moved = true;
     }

@@ -139,9 +139,10 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
         memcmp(hello->cluster_id.data, node->genesis->cluster_id.data, 16) != 0) {
         bool replaced = is_replaced(node, hello);
         err_set(err, ERR_CLUSTER_MISMATCH,
-                replaced ? "%s was recovered without this node, and is another cluster now: this "
-                           "one comes back with an empty data folder and --join"
-                         : "%s belongs to another cluster",
+                replaced
+                    ? "%s was recovered without this node and now belongs to a new cluster: to add "
+                      "this node to it, start it with an empty data directory and --join"
+                    : "%s belongs to another cluster",
                 hello->name);
         if (replaced && env_now_us(node->env) - node->started_us < STARTING_US) {
             node_fail(node, err);
@@ -150,15 +151,15 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
     }
     if (hello->receiver_id != 0 &&
         hello->receiver_id != node->id) { /* what it remembers is of that one */
-        return err_set(err, ERR_BUSY, "%s takes this node for an earlier one of its name",
-                       hello->name);
+        return err_set(err, ERR_BUSY,
+                       "%s mistakes this node for an earlier node with the same name", hello->name);
     }
     if (link->node_id != hello->node_id) {
         on_stranger(node, hello);
-        return err_set(
-            err, ERR_CLUSTER_MISMATCH,
-            "%s has another node id than the member of this name: its data was lost or replaced",
-            hello->name);
+        return err_set(err, ERR_CLUSTER_MISMATCH,
+                       "%s has a different node id than the member with this name: its data "
+                       "directory was lost or replaced",
+                       hello->name);
     }
     return 0;
 }
@@ -175,8 +176,8 @@ static int judge_level(struct node *node, const Cairn__V1__Hello *hello, struct 
     }
     return known >= used ? 0
                          : err_set(err, ERR_FORMAT,
-                                   "%s knows feature level %u, and the cluster uses %u: it needs "
-                                   "the newer version of Cairn",
+                                   "%s supports feature level %u, but the cluster uses %u: upgrade "
+                                   "Cairn on that node",
                                    hello->name, known, used);
 }
 
@@ -186,8 +187,10 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     struct node *node = ctx;
     int status = 0;
     if (hello->protocol_min > PROTOCOL_MAX || hello->protocol_max < PROTOCOL_MIN) {
-        return err_set(err, ERR_PROTOCOL_VERSION, "%s speaks protocol %u to %u", hello->name,
-                       hello->protocol_min, hello->protocol_max);
+        return err_set(err, ERR_PROTOCOL_VERSION,
+                       "%s supports only protocol versions %u to %u, which this node does not: run "
+                       "compatible releases",
+                       hello->name, hello->protocol_min, hello->protocol_max);
     }
     if (join_is_under_way(node->join)) {
         return join_hear(node->join, hello, refusal, err);
@@ -204,7 +207,7 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
         }
     } else if (strcmp(hello->bootstrap, node->bootstrap) != 0) {
         status = err_set(err, ERR_CLUSTER_MISMATCH,
-                         "%s was started with another --bootstrap list: '%s' there, '%s' here",
+                         "%s was started with a different --bootstrap list: '%s' there, '%s' here",
                          hello->name, hello->bootstrap, node->bootstrap);
     } else {
         link->node_id = hello->node_id;
@@ -219,7 +222,8 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
             node_hear_topology(node, span_of(hello->topology.data, hello->topology.len));
         }
         status = err_set(err, refusal, "%s",
-                         hello->refusal[0] ? hello->refusal : "it does not accept this node");
+                         hello->refusal[0] ? hello->refusal
+                                           : "it refused this node without giving a reason");
     }
     return status;
 }

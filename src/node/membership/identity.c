@@ -44,15 +44,17 @@ static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis
     const char *name = node->config.name;
     for (size_t i = 0; i < genesis->n_nodes; i++) {
         if (genesis->nodes[i]->id == node->id) {
-            return err_set(err, ERR_CLUSTER_MISMATCH, "this data belongs to %s, not to %s",
-                           genesis->nodes[i]->name, name);
+            return err_set(
+                err, ERR_CLUSTER_MISMATCH,
+                "this data directory belongs to node %s, not to %s: correct --name or --data",
+                genesis->nodes[i]->name, name);
         }
         if (strcmp(genesis->nodes[i]->name, name) == 0) {
-            return err_set(err, ERR_CLUSTER_MISMATCH,
-                           "cluster '%s' was formed with another node of the name %s: this node's "
-                           "data is not the one that belongs to it (restore its data folder, or "
-                           "start it with --join)",
-                           genesis->cluster_name, name);
+            return err_set(
+                err, ERR_CLUSTER_MISMATCH,
+                "cluster '%s' was formed with another node named %s, and this is not that node's "
+                "data directory (restore its data directory, or start it with --join)",
+                genesis->cluster_name, name);
         }
     }
     struct buf topology = { 0 };
@@ -60,10 +62,10 @@ static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis
         files_load(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, &topology, NULL) == 0;
     buf_fini(&topology);
     return err_set(err, ERR_CLUSTER_MISMATCH,
-                   was_in ? "%s is not in the cluster '%s' any more: with --join and an empty data "
-                            "folder it can come back"
-                          : "%s: cluster '%s' has been formed without it: with --join and an empty "
-                            "data folder it can be added",
+                   was_in ? "%s is not in the cluster '%s' any more: to add it again, start it "
+                            "with --join and an empty data directory"
+                          : "%s: cluster '%s' was formed without this node: to add it, start it "
+                            "with --join and an empty data directory",
                    name, genesis->cluster_name);
 }
 
@@ -76,7 +78,7 @@ int identity_take_genesis(struct node *node, struct span packed, struct err *err
         if (genesis) {
             cairn__control__genesis__free_unpacked(genesis, NULL);
         }
-        return err_set(err, ERR_CORRUPT, "malformed genesis");
+        return err_set(err, ERR_CORRUPT, "the cluster's founding record (genesis) is malformed");
     }
     bool is_in = false;
     for (size_t i = 0; i < genesis->n_nodes; i++) {
@@ -119,7 +121,8 @@ int identity_load(struct node *node, struct err *err)
         } while (node->id == 0);
         status = identity_save(node, err);
     } else if (status == 0 && content.size < 8) {
-        status = err_set(err, ERR_CORRUPT, "%s/identity: too short", node->config.data);
+        status = err_set(err, ERR_CORRUPT, "%s/identity is damaged: the file is too short",
+                         node->config.data);
     } else if (status == 0) {
         node->id = get_u64(content.data);
         if (content.size > 8) {

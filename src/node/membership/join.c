@@ -95,10 +95,10 @@ int join_begin(struct join *join, struct err *err)
     }
     mem_free(text);
     if (status == 0 && node->links.count == 0) {
-        status =
-            err_set(err, ERR_USAGE,
-                    "--join names only this node itself (%s): it needs one that is in the cluster",
-                    node_address(node));
+        status = err_set(err, ERR_USAGE,
+                         "--join names only this node itself (%s): give the address of a node that "
+                         "is in the cluster",
+                         node_address(node));
     }
     join->is_under_way = status == 0;
     node->links.has_moved = true; /* it calls, whatever its name */
@@ -153,7 +153,8 @@ int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, str
     struct topology *topology;
     if (refusal != 0 && refusal != ERR_BUSY) {
         err_set(err, refusal, "%s",
-                hello->refusal[0] ? hello->refusal : "the cluster does not take this node");
+                hello->refusal[0] ? hello->refusal
+                                  : "the cluster refused this node's join request");
         node_fail(node, err);
         return refusal;
     }
@@ -312,17 +313,17 @@ static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, s
         const struct topology_node *other = &topology->nodes[i];
         if (other != same && !other->is_leaving && strcmp(other->address, hello->address) == 0) {
             return err_set(err, ERR_CLUSTER_MISMATCH,
-                           "%s is at %s already: give this node a --listen or --advertise of its "
-                           "own",
+                           "%s already uses the address %s: give this node a different --listen or "
+                           "--advertise",
                            other->name, hello->address);
         }
     }
     if (same && node_is_connected(node, same->id)) {
         return same->is_leaving
-                   ? err_set(err, ERR_BUSY, "%s is about to leave", same->name)
+                   ? err_set(err, ERR_BUSY, "%s is being removed from the cluster", same->name)
                    : err_set(err, ERR_CLUSTER_MISMATCH,
-                             "the cluster '%s' has a node of the name %s, and it runs: choose "
-                             "another name",
+                             "the cluster '%s' already has a running node named %s: choose another "
+                             "--name",
                              topology->cluster_name, same->name);
     }
     const struct replica *control = groups_find(&node->groups, 0);
@@ -330,7 +331,7 @@ static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, s
         return err_set(err,
                        control && replica_is_primary(control) ? ERR_CLUSTER_MISMATCH : ERR_BUSY,
                        "the cluster '%s' has a node %s, which is down: start it with its own data "
-                       "folder. If that is lost, say `cairn node remove %s` first",
+                       "directory. If that is lost, run `cairn node remove %s` first",
                        topology->cluster_name, same->name, same->name);
     }
     return 0;
@@ -342,17 +343,20 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
     const struct topology *topology = node->groups.topology;
     uint64_t now_us = env_now_us(node->env);
     if (!node->log) {
-        err_set(err, ERR_BUSY, "the cluster isn't formed yet");
+        err_set(err, ERR_BUSY, "the cluster is not formed yet");
         return;
     }
     if (!is_good_name(hello->name) || hello->node_id == 0 || !hello->address[0] ||
         strlen(hello->address) >= sizeof join->wishes[0].address) {
-        err_set(err, ERR_USAGE, "a node needs a name and an address that others can reach");
+        err_set(err, ERR_USAGE,
+                "cannot join: a node needs a valid --name and an --advertise address that the "
+                "other nodes can reach");
     } else if (judge_claim(node, hello, err) != 0) {
         return;
     } else if (topology->feature_level < LEVEL_MEMBERS) {
         err_set(err, ERR_BUSY, /* it asks again */
-                "the cluster '%s' takes no nodes before all that it has run this version of Cairn",
+                "the cluster '%s' accepts no new nodes until all its nodes run Cairn 0.1.0 or "
+                "later: finish the upgrade",
                 topology->cluster_name);
     } else {
         struct wish *wish = &join->wishes[0];

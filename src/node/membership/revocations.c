@@ -200,7 +200,7 @@ static int undo(struct node *node, struct topology *changed, const struct finger
     }
     fingerprint_format(&subject->key, digits);
     if (kept == changed->revoked_count) {
-        return err_set(err, ERR_USAGE, "%s is not revoked; `cairn cert list` shows what is",
+        return err_set(err, ERR_USAGE, "%s is not revoked; `cairn cert list` lists the revocations",
                        digits);
     }
     changed->revoked_count = kept;

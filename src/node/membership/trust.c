@@ -218,7 +218,7 @@ int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__H
     if (!conn_identity(conn, &identity) || !identity.is_server) {
         return err_set(err, ERR_DENIED,
                        "%.64s has a client's certificate: a node needs one that names its host and "
-                       "permits the server use",
+                       "permits server authentication",
                        hello->name);
     }
     if (identity.is_revoked) {

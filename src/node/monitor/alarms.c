@@ -67,11 +67,10 @@ static void look_at_majority(struct node *node, uint64_t now_us)
         char missing[160];
         list_missing(node, now_us, missing, sizeof missing);
         if (alarm->is_on) {
-            LOG_WARN(
-                node->logger,
-                "event=majority_lost partitions=%zu not connected: %s (no writes there, no reads "
-                "but stale ones)",
-                count, missing[0] ? missing : "none");
+            LOG_WARN(node->logger,
+                     "event=majority_lost partitions=%zu not connected: %s (these partitions take "
+                     "no writes and serve only stale reads; check those nodes and the network)",
+                     count, missing[0] ? missing : "none");
         } else {
             LOG_INFO(node->logger, "event=majority_found after_ms=%lu", (now_us - lost_us) / 1000);
         }
@@ -135,8 +134,7 @@ static void look_at_room(struct node *node, uint64_t now_us)
         if (alarms->store.is_on) {
             LOG_WARN(node->logger,
                      "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
-                     "something "
-                     "is deleted, or --map-bytes is larger",
+                     "keys are deleted or it is restarted with a larger --map-bytes",
                      used, stats->quota_bytes);
         } else {
             LOG_INFO(node->logger, "event=store_has_room used_bytes=%lu of %lu", used,
@@ -147,8 +145,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
         uint64_t room = disk_reserve_room(node->reserve);
         if (alarms->disk.is_on) {
             LOG_WARN(node->logger,
-                     "event=disk_full free_bytes=%lu: this node stores no new data until its disk "
-                     "has room",
+                     "event=disk_full free_bytes=%lu: this node stores no new data until space is "
+                     "freed on its disk",
                      room);
         } else {
             LOG_INFO(node->logger, "event=disk_has_room free_bytes=%lu", room);
@@ -172,7 +170,7 @@ static void list_awaited(const struct node *node, char *out, size_t size)
         }
     }
     if (at == 0) {
-        snprintf(out, size, "%s (%s), which does not hear all others yet", founder->name,
+        snprintf(out, size, "%s (%s), which has not reached all other nodes yet", founder->name,
                  founder->address);
     }
 }
@@ -187,7 +185,7 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
     list_awaited(node, awaited, sizeof awaited);
     snprintf(text, sizeof text, "%s %s",
              join_is_under_way(node->join)
-                 ? "not taken in yet, which needs most of the cluster: waiting for"
+                 ? "not joined yet (joining needs a majority of the cluster): waiting for"
                  : "the cluster is not formed yet: waiting for",
              awaited);
     if (strcmp(text, alarms->missing) != 0 || now_us - alarms->told_us >= WAITING_AGAIN_US) {

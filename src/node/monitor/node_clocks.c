@@ -63,12 +63,12 @@ void node_check_clocks(struct node *node)
     static const struct {
         const char *event, *text;
     } words[] = {
-        [CLOCK_WRONG] = { "clock_wrong", "this machine's clock is off: its primaries are handed to "
-                                         "nodes whose clocks are right" },
+        [CLOCK_WRONG] = { "clock_wrong", "this machine's clock is wrong: its primaries move to "
+                                         "nodes with correct clocks; set the clock and run NTP" },
         [CLOCK_RIGHT] = { "clock_right", "primaries may return" },
-        [CLOCK_SPLIT] = { "clocks_differ",
-                          "no majority agrees which is right: check the machines' clocks" },
-        [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes shows the same time again" },
+        [CLOCK_SPLIT] = { "clocks_differ", "no majority of the nodes agrees on the time: check the "
+                                           "machines' clocks" },
+        [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes agrees on the time again" },
     };
     if (node->ticks % LOOK_TICKS != 0) {
         return;

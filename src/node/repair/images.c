@@ -216,7 +216,7 @@ static void sending_give_up(struct sending *sending)
 {
     struct node *node = sending->images->node;
     LOG_WARN(node->logger,
-             "part=%u image=%lu given up: it keeps pages of the store that writes need",
+             "part=%u image=%lu replica snapshot abandoned: it pins store pages that writes need",
              sending->group, sending->id);
     node->counters.images_given_up++;
     sending->images->given_up_us = env_now_us(node->env);
@@ -270,8 +270,8 @@ void images_want(struct images *images, struct replica *replica, const struct ra
     }
     if (status != 0 || is_too_old) {
         if (status != 0 && status != ERR_BUSY && status != ERR_NOT_FOUND) {
-            LOG_WARN(node->logger, "part=%u no image can be opened: %s", replica_group(replica),
-                     err.text);
+            LOG_WARN(node->logger, "part=%u cannot open a replica snapshot: %s",
+                     replica_group(replica), err.text);
         }
         store_image_close(status == 0 ? image : NULL);
         return; /* it is asked again */
@@ -401,7 +401,9 @@ void images_question(struct images *images, struct peer_link *link, const struct
         if (status == ERR_NOT_FOUND && sending->id == asked->id && sending->group == asked->group &&
             sending->node_id == link->node_id && !sending->is_over) {
             if (asked->is_refused) {
-                LOG_WARN(node->logger, "part=%u image=%lu refused by replica %lu: it is scrubbed",
+                LOG_WARN(node->logger,
+                         "part=%u image=%lu refused by replica %lu: checking this node's replica "
+                         "for damage (scrub)",
                          sending->group, sending->id, sending->to);
                 scrub_hurry(node->scrub, sending->group);
                 replica_image_withdraw(node_find_replica(node, sending->group), sending->to);
@@ -598,8 +600,9 @@ static void on_written(void *ctx, int status, const struct err *err)
         go_on(receiving);
         return;
     }
-    LOG_WARN(receiving->images->node->logger, "part=%u image=%lu a piece cannot be written: %s",
-             receiving->group, receiving->image.id, err->text);
+    LOG_WARN(receiving->images->node->logger,
+             "part=%u image=%lu cannot write a part of the replica snapshot: %s", receiving->group,
+             receiving->image.id, err->text);
     receiving_rest(receiving, RETRY_US);
 }
 
@@ -647,7 +650,8 @@ static void receiving_give_up(struct receiving *receiving, uint64_t now_us)
     struct images *images = receiving->images;
     struct node *node = images->node;
     LOG_WARN(node->logger,
-             "part=%u image=%lu given up with %lu bytes: the store has no room for it",
+             "part=%u image=%lu replica snapshot abandoned at %lu bytes: the store has no room for "
+             "it (delete keys, or raise --map-bytes)",
              receiving->group, receiving->image.id, receiving->bytes);
     node->counters.images_without_room++;
     images->yielded_us = now_us;

@@ -65,7 +65,7 @@ int rollback_begin(struct rollback *recall, struct err *err)
     boot_history_begin(&recall->starts, node->boot_id);
     status = boot_history_save(&recall->starts, err);
     if (status == ERR_DISK_FULL) { /* others will take the disk for an old one, which heals */
-        LOG_WARN(node->logger, "starts: not saved: %s", err->text);
+        LOG_WARN(node->logger, "cannot save the boot history (file starts): %s", err->text);
         status = 0;
     }
     return status;
@@ -279,8 +279,9 @@ static void suspect_all(struct rollback *recall, struct boot_history_mark known,
         return;
     }
     LOG_ERROR(node->logger,
-              "this disk is older than the node's last start (number %lu there, %lu here): its "
-              "replicas count for nothing until the others have made them whole",
+              "this disk is older than the node's last start (other nodes know start %lu, the disk "
+              "only %lu): its replicas cannot vote until the other nodes have repaired them; keep "
+              "those nodes running",
               known.number, boot_history_newest(&recall->starts).number);
     node->counters.disks_older++;
     recall->may_have_suspects = true;
@@ -343,7 +344,7 @@ static void learn_start(struct rollback *recall, const struct peer_link *link,
     }
     int status = boot_history_save(&recall->starts, &err);
     if (status == ERR_DISK_FULL) { /* it is known as long as this process lives */
-        LOG_WARN(recall->node->logger, "starts: not saved: %s", err.text);
+        LOG_WARN(recall->node->logger, "cannot save the boot history (file starts): %s", err.text);
     } else if (status != 0) {
         node_fail(recall->node, &err);
     }
@@ -404,8 +405,9 @@ static void hear_memory(struct node *node, const struct peer_link *link, struct 
     }
     if (forgotten > 0) {
         LOG_ERROR(node->logger,
-                  "peer=%s remembers promises of %lu replicas here that the disk knows nothing of; "
-                  "they are kept",
+                  "peer=%s remembers votes or acknowledgements of %lu replicas on this node that "
+                  "the disk has lost; the replicas honor them (check whether the disk was rolled "
+                  "back or ignores syncs)",
                   link->name, forgotten);
         node->counters.promises_recalled += forgotten;
     }
@@ -497,7 +499,7 @@ void rollback_tick(struct rollback *recall)
     if (recall->is_asleep && !lease_grace_rest(&node->lease_grace) &&
         !is_waiting(recall, env_now_us(node->env))) {
         recall->is_asleep = false;
-        LOG_DEBUG(node->logger, "awake: the others have told what they remember");
+        LOG_DEBUG(node->logger, "rollback check finished: this node now takes part in Raft");
     }
     if (node->ticks % NODE_TELL_TICKS == 0) {
         look_at_suspects(recall);

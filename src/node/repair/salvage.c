@@ -79,12 +79,13 @@ int salvage_add(struct salvage *salvage, struct node *node, struct err *err)
     for (size_t i = 0; i < salvage->count; i++) {
         const struct node *other = salvage->nodes[i];
         if (memcmp(other->genesis->cluster_id.data, node->genesis->cluster_id.data, 16) != 0) {
-            return err_set(err, ERR_CLUSTER_MISMATCH, "%s is of another cluster than %s",
+            return err_set(err, ERR_CLUSTER_MISMATCH, "%s belongs to a different cluster than %s",
                            node->config.data, other->config.data);
         }
         if (other->id == node->id) {
-            return err_set(err, ERR_USAGE, "%s and %s are of the same node, %s", node->config.data,
-                           other->config.data, node->config.name);
+            return err_set(err, ERR_USAGE,
+                           "%s and %s are data directories of the same node, %s: pass only one",
+                           node->config.data, other->config.data, node->config.name);
         }
     }
     salvage->nodes[salvage->count++] = node;
@@ -253,8 +254,8 @@ int salvage_plan(struct salvage *salvage, struct err *err)
     }
     if (salvage->outlooks[0].count > 0 && !salvage->outlooks[0].best.replica) {
         return err_set(err, ERR_CORRUPT,
-                       "the control group's only copies are damaged: add another node's folder, or "
-                       "restore a backup");
+                       "the control group's only remaining replicas are damaged: add another "
+                       "node's data directory, or restore a backup");
     }
     return make_topology(salvage, err);
 }
@@ -304,13 +305,14 @@ void salvage_tell(const struct salvage *salvage, struct buf *out)
 {
     bool has_control = salvage->outlooks[0].best.replica != NULL;
     tell_nodes(salvage, out);
-    tell_some(salvage, true, "have no copy here: all their keys are LOST", out);
-    tell_some(salvage, false,
-              "have lost their majority: their last writes may be lost, acknowledged ones, too",
-              out);
+    tell_some(salvage, true, "have no usable replica here: all their keys are LOST", out);
+    tell_some(
+        salvage, false,
+        "have lost their majority: their last writes may be lost, including acknowledged ones",
+        out);
     if (!has_control && salvage->newest->has_users) {
-        buf_printf(out, "the list of users is LOST: nobody is let in before an administrator makes "
-                        "it anew\n");
+        buf_printf(out, "the list of users is LOST: no user can connect until an administrator "
+                        "creates the users again\n");
     }
 }
 
@@ -554,7 +556,7 @@ void salvage_tick(struct node *node)
     }
     char *path = mem_printf("%s/salvage", node->config.data);
     if (env_file_remove(node->env, path, &err) != 0) {
-        LOG_WARN(node->logger, "salvage: %s", err.text);
+        LOG_WARN(node->logger, "cannot remove the file salvage after the recovery: %s", err.text);
     }
     mem_free(path);
     salvage_fini(node);

@@ -78,7 +78,7 @@ bool scrub_give_way(struct scrub *scrub, uint64_t before_us)
     if (!scrub->open || scrub->opened_us >= before_us) {
         return false;
     }
-    LOG_WARN(scrub->node->logger, "part=%u scrub given up: it keeps pages that writes need",
+    LOG_WARN(scrub->node->logger, "part=%u scrub abandoned: it pins store pages that writes need",
              scrub->group);
     scrub->node->counters.images_given_up++;
     scrub->is_stepping = false; /* a step under way is not told */
@@ -97,7 +97,7 @@ static void on_step(void *ctx, int status, const struct err *err)
         node->counters.scrub_failures++;
         close_it(scrub);
     } else if (store_scrub_is_complete(scrub->open)) {
-        LOG_DEBUG(node->logger, "part=%u scrub index=%lu fine", scrub->group,
+        LOG_DEBUG(node->logger, "part=%u scrub index=%lu found no damage", scrub->group,
                   store_scrub_index(scrub->open));
         node->counters.scrubs++;
         close_it(scrub);
