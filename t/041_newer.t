@@ -118,7 +118,7 @@ is(ends($pids[0]), 0, 'one node stops in order');
 kill 'KILL', @pids[ 1, 2 ];
 ends($_) for @pids[ 1, 2 ];
 
-refuses(bin('cairnd'), qr/can't start: .*the cluster uses feature level $coming, and this version of Cairn knows up to $known: start a newer version/);
+refuses(bin('cairnd'), qr/can't start: .*the cluster uses feature level $coming, but this version of Cairn supports only up to $known: start a newer version/);
 
 @pids = start_all($next);
 is(cairn('get', $_->[0]), $_->[1], "$_->[0] is there") for [ 'old/20', 'before 20' ], [ 'new/20', 'after 20' ];

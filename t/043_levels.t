@@ -69,7 +69,8 @@ sub spoil_and_mend {
     $cluster->start($n);
     $cluster->wait_ready;
     is(($cluster->cairn('put', '--if-version', $version, "victim/$n", 'new'))[0], 0, "a write looks at what rotted on n$n");
-    wait_until("n$n to be whole again", sub { $cluster->log_text($n) =~ / whole again/ });
+    # The releases log "whole again".
+    wait_until("n$n to be repaired", sub { $cluster->log_text($n) =~ /damaged store was repaired| whole again/ });
 }
 
 # What each node said last; $first if it said nothing.
@@ -99,7 +100,7 @@ sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_
     $cluster->program(3, undef);
     $cluster->start(3);
     is($cluster->reap(3), 1, "today's build ends");
-    like($cluster->log_text(3), qr/the cluster uses feature level $coming, and this version of Cairn knows up to $known: start a newer version/, 'and says why');
+    like($cluster->log_text(3), qr/the cluster uses feature level $coming, but this version of Cairn supports only up to $known: start a newer version/, 'and says why');
     $cluster->destroy;
 }
 

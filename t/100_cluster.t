@@ -87,7 +87,7 @@ $pids{3} = start_by_environment(3);
 waitpid $pids{3}, 0;
 is($? >> 8, 1, 'a node whose data is gone stops: exit 1');
 delete $pids{3};
-like(slurp("$folder/n3.log"), qr/formed with another node of the name n3/, 'and says why');
+like(slurp("$folder/n3.log"), qr/formed with another node named n3/, 'and says why');
 ($exit, $out) = cairn('get', 'while/n2/is/down');
 is("$exit $out", '0 x', 'the others go on');
 

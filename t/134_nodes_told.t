@@ -34,9 +34,9 @@ if ($pid == 0) {
     open STDERR, '>', $cluster->folder . '/other.log';
     exec bin('cairnd'), '--name', 'n3', '--data', $cluster->folder . '/other', '--listen', $cluster->address(3), '--bootstrap', $other;
 }
-ok(wait_for_line(1, 'another --bootstrap list'), 'a node with another list is refused');
+ok(wait_for_line(1, 'a different --bootstrap list'), 'a node with another list is refused');
 sleep 1.5;
-is(count_lines(1, 'another --bootstrap list'), 1, 'which is said once');
+is(count_lines(1, 'a different --bootstrap list'), 1, 'which is said once');
 kill 'KILL', $pid;
 waitpid $pid, 0;
 is(count_lines(1, $missing), 1, 'as is who is missing') or diag $cluster->log_text(1);

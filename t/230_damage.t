@@ -136,7 +136,7 @@ flip("$folder/identity", length($identity) - 3);
 refuses($cluster, 1, 'a flipped byte in the identity', qr{identity: checksum does not match \(ERR_CORRUPT\)});
 flip("$folder/identity", length($identity) - 3);
 flip("$folder/identity", 0);
-refuses($cluster, 1, 'another magic', qr{identity: not such a file \(ERR_CORRUPT\)});
+refuses($cluster, 1, 'another magic', qr{identity: the file is damaged .*wrong magic number\) \(ERR_CORRUPT\)});
 flip("$folder/identity", 0);
 truncate "$folder/identity", 10;
 refuses($cluster, 1, 'a short identity', qr{identity: .*\(ERR_CORRUPT\)});

@@ -60,7 +60,7 @@ wait_until('n3 to be repaired', sub { counter($cluster, 3, 'replicas_repaired') 
 is(counter($cluster, 3, 'replicas_damaged'), 1, 'one replica was damaged');
 is(counter($cluster, 3, 'images_received'), 1, 'and one image came for it');
 is(counter($cluster, 3, 'replicas_in_repair'), 0, 'nothing is left to repair');
-like($cluster->log_text(3), qr/warn.*the store is damaged.*\n(.*\n)*.*warn.*whole again/, 'the log tells both');
+like($cluster->log_text(3), qr/warn.*the store is damaged.*\n(.*\n)*.*warn.*damaged store was repaired/, 'the log tells both');
 
 # --- One record that nobody looks at
 my $forgotten = 'a value that nobody reads, so that only the scrub finds it rotten';
@@ -108,7 +108,7 @@ wait_until('n3 to be whole', sub {
     my $status = status($cluster, 3);
     return $status->{groups} && @{ $status->{groups} } >= 16 && !grep { $_->{damaged} || $_->{applied_index} < $_->{commit_index} } @{ $status->{groups} };
 });
-like($cluster->log_text(3), qr/begins anew/, 'its log says what happened');
+like($cluster->log_text(3), qr/starting with an empty store/, 'its log says what happened');
 ok(-d $cluster->folder(3) . '/store.damaged-1', 'the damaged store was moved aside');
 $cluster->stop(1);
 my $out;
@@ -139,7 +139,7 @@ is(waitpid($writer, WNOHANG), 0, 'while the load went on');
 kill 'TERM', $writer;
 waitpid $writer, 0;
 is(counter($busy, 3, 'scrub_failures'), 0, 'it could not see that by itself');
-like($busy->log_text(3), qr/a majority of the replicas holds other content/, 'it was told');
+like($busy->log_text(3), qr/a majority of the replicas has different content/, 'it was told');
 is(counter($busy, $_, 'replicas_damaged'), 0, "n$_ was not blamed") for 1, 2;
 is($busy->stop($_), 0, "n$_ stops") for 1, 2, 3;
 

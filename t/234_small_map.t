@@ -38,7 +38,7 @@ $cluster->wait_ready;
 wait_until('n3 to give an image up', sub { counter($cluster, 3, 'images_without_room') >= 1 });
 wait_until('those begun before it to become whole', sub { counter($cluster, 3, 'images_received') >= 1 });
 pass('others had room');
-like($cluster->log_text(3), qr/given up with \d+ bytes: the store has no room for it/, 'the log tells');
+like($cluster->log_text(3), qr/snapshot abandoned at \d+ bytes: the store has no room for it/, 'the log tells');
 my $flushes = counter($cluster, 3, 'store_flushes');
 $failed = 0;
 for my $n (1 .. 64) {

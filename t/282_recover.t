@@ -60,7 +60,7 @@ sub count_keys {
     $cluster->start($_) for 2, 3;
     for my $n (2, 3) {
         is(eval { $cluster->reap($n, 20) }, 1, "n$n ends, with its old folder") or diag $cluster->log_text($n);
-        like($cluster->log_text($n), qr/n1 was recovered without this node, and is another cluster now: .*--join/, 'and says why') or diag $cluster->log_text($n);
+        like($cluster->log_text($n), qr/n1 was recovered without this node and now belongs to a new cluster: .*--join/, 'and says why') or diag $cluster->log_text($n);
     }
     is(count_keys($cluster, 'new'), 500, 'they harm nobody');
     remove_tree($cluster->folder($_)) for 2, 3;
@@ -83,8 +83,8 @@ sub count_keys {
     remove_tree($cluster->folder($_)) for 3 .. 5;
     ($exit, $out, $err) = recover($cluster->folder(1), $cluster->folder(2), '--accept-loss');
     is($exit, 0, 'two of five go on') or diag $err;
-    like($out, qr/^left: n1, n2\nlost: n3, n4, n5\n\d+ of 64 partitions have no copy here: all their keys are LOST/, 'it says what is lost');
-    my ($gone) = $out =~ /^(\d+) of 64 partitions have no copy/m;
+    like($out, qr/^left: n1, n2\nlost: n3, n4, n5\n\d+ of 64 partitions have no usable replica here: all their keys are LOST/, 'it says what is lost');
+    my ($gone) = $out =~ /^(\d+) of 64 partitions have no usable replica/m;
     $cluster->start($_) for 1, 2;
     $cluster->wait_ready;
     my $count = count_keys($cluster, 'kept');
@@ -100,7 +100,7 @@ sub count_keys {
     $_->kill9(1) for $one, $other;
     my ($exit, $out, $err) = recover($one->folder(1), $other->folder(1), '--accept-loss');
     is($exit, 1, 'folders of two clusters are refused');
-    like($err, qr/is of another cluster than/, 'and named');
+    like($err, qr/belongs to a different cluster than/, 'and named');
     ($exit, $out, $err) = recover($one->folder(1) . '/none');
     is($exit, 1, 'so is a folder that isn\'t there');
     ok(!-e $one->folder(1) . '/none', 'which is not made');

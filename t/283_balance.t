@@ -32,7 +32,7 @@ ok(eval { wait_until('sizes to be known', sub { ($exit, $out, $err) = $cluster->
 my @moves = $out =~ /^partition \d+: n\d -> n4, /mg;
 cmp_ok(@moves, '>=', 10, 'the plan says which partitions go there');
 like($out, qr/^n4: 0 partitions, 0 B; then 1\d, .*MiB$/m, 'and what it will hold');
-like($out, qr/^\d+ copies to make, [\d.]+ MiB in all$/m, 'and how much is copied');
+like($out, qr/^\d+ replicas to create, [\d.]+ MiB in total$/m, 'and how much is copied');
 my ($planned) = $out =~ /([\d.]+) MiB in all$/m;
 is(($cluster->cairn('mput', { input => join '', map { "small/$_\t" . 'x' x 100_000 . "\n" } 1 .. 60 }))[0], 0, '6 MB more come');
 ok(eval { wait_until('them to be known', sub { ($cluster->cairn('topology', 'plan', 'n4=1'))[1] =~ /([\d.]+) MiB in all$/m && $1 > $planned + 2 }, 30) },
@@ -66,8 +66,8 @@ ok(eval { wait_until('it to be there', sub { my %now = partitions(); $now{$group
 sleep 1;
 my %now = partitions();
 like($now{$group}, qr/n4/, 'where it stays');
-for ([ [ 'partition', 'move', $group, $from, 'n4' ], qr/no copy on $from/ ], [ [ 'partition', 'move', 99, 'n1', 'n2' ], qr/no partition 99/ ],
-    [ [ 'partition', 'move', $group, 'n4', 'n9' ], qr/called 'n9'/ ], [ [ 'topology', 'plan', 'n1' ], qr/not NODE=WEIGHT/ ], [ [ 'topology', 'apply', 'n7=2' ], qr/called 'n7'/ ])
+for ([ [ 'partition', 'move', $group, $from, 'n4' ], qr/no replica on $from/ ], [ [ 'partition', 'move', 99, 'n1', 'n2' ], qr/no partition 99/ ],
+    [ [ 'partition', 'move', $group, 'n4', 'n9' ], qr/no node named 'n9'/ ], [ [ 'topology', 'plan', 'n1' ], qr/not NODE=WEIGHT/ ], [ [ 'topology', 'apply', 'n7=2' ], qr/no node named 'n7'/ ])
 {
     ($exit, $out, $err) = $cluster->cairn(@{ $_->[0] });
     is($exit, 2, "refused: @{ $_->[0] }");
@@ -81,6 +81,6 @@ ok(eval { wait_until('copies to lie in three zones', sub { my %at = partitions()
   or diag explain { partitions() };
 my ($in_a) = +{ partitions() }->{1} =~ /(n[12])/;
 ($exit, $out, $err) = $cluster->cairn('partition', 'move', 1, 'n3', $in_a eq 'n1' ? 'n2' : 'n1');
-like($err, qr/another copy in the zone/, 'no copy is moved into the zone of another');
+like($err, qr/already has a replica in the zone/, 'no copy is moved into the zone of another');
 is(($cluster->cairn('get', 'large/7'))[1], $value, 'the values are there');
 done_testing;

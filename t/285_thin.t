@@ -12,17 +12,17 @@ my ($exit, $out, $err);
 for my $order ([qw(node drain n1)], [qw(node remove n1)], [qw(topology apply n1=0)]) {
     ($exit, $out, $err) = $cluster->cairn(@$order);
     is($exit, 1, "refused: @$order");
-    like($err, qr/left with 2 of 3, and the next failure stops all writes.*--force/, 'and it says why');
+    like($err, qr/would have 2 of 3, and the next failure stops all writes.*--force/, 'and it says why');
 }
 is(($cluster->cairn(qw(topology apply --force n1=0 n2=0 n3=0)))[0], 2, 'somebody must hold them');
 is(($cluster->cairn(qw(topology apply n1=2)))[0], 0, 'n1 has a weight');
 ($exit, $out, $err) = $cluster->cairn(qw(node drain --force n1));
 is($exit, 0, 'one of three is drained by force');
-like($err, qr/^forced, although .*left with 2 of 3/, 'which says what that means');
-like(($cluster->cairn('status'))[1], qr/^n1 +\S+ +drained .*^16 of 16 partitions have fewer than 3 copies/ms, 'and so does the status');
+like($err, qr/^forced, although .*would have 2 of 3/, 'which says what that means');
+like(($cluster->cairn('status'))[1], qr/^n1 +\S+ +drained .*^16 of 16 partitions have fewer than 3 replicas/ms, 'and so does the status');
 ($exit, $out) = $cluster->cairn('health');
 is($exit, 1, 'which is not well');
-like($out, qr/^16 of 16 partitions have fewer than 3 copies, some only 2; wait .*cairn node drain --undo/m, 'and health says why');
+like($out, qr/^16 of 16 partitions have fewer than 3 replicas, some only 2; wait .*cairn node drain --undo/m, 'and health says why');
 is(($cluster->cairn(qw(node drain --undo n1)))[0], 0, 'it comes back');
 ok(eval { wait_until('all copies', sub { ($cluster->cairn('health'))[0] eq '0' }, 30) }, 'and all is well');
 like(($cluster->cairn(qw(topology show)))[1], qr/^node n1 .*weight=2$/m, 'it has its weight again');

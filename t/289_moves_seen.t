@@ -55,7 +55,7 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
         'a node that needs images is named') or diag $out;
     is($exit, 1, 'which is not well');
     $cluster->kill9(2);
-    ok(eval { wait_until('writes to stop', sub { ($exit, $out) = $cluster->cairn('health'); $out =~ /wait for a copy that is behind: no writes/ }) },
+    ok(eval { wait_until('writes to stop', sub { ($exit, $out) = $cluster->cairn('health'); $out =~ /wait for a replica that is behind: no writes/ }) },
         'without another one, writes wait for it') or diag $out;
     is($exit, 5, 'and that is down');
 }

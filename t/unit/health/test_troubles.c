@@ -98,7 +98,7 @@ static void grants_on_internal_keys_are_reported_once(void **state)
 {
     const char *counters = "\"counters\":{\"users_with_internal_grants\":2}";
     check(LEADS, counters, counters,
-          "degraded|-: 2 users have rights on .cairn-, which only mounts of 0.1.0 need");
+          "degraded|-: 2 users have grants on .cairn-, which only mounts of 0.1.0 need");
 }
 
 int main(void)
