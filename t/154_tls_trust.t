@@ -207,6 +207,11 @@ subtest 'a removed node' => sub {
     ok(ends($stream), 'which ends its connections');
     ok(wait_until('the refusal', sub { (at(1, 'n4', qw(--timeout 300ms user list)))[2] =~ /refused: the certificate is revoked/ }),
         'and is refused with the cause, although members have its host');
+    my $refusals = sub { scalar(() = $cluster->log_text(1) =~ /client=\S+ refused: the certificate is revoked/g) };
+    my ($logged, $began) = ($refusals->(), time);
+    cmp_ok($logged, '>', 0, 'the refusal is logged');
+    at(1, 'n4', qw(--timeout 300ms user list)) for 1 .. 5;
+    cmp_ok($refusals->() - $logged, '<=', 1 + (time - $began + 1) / 10, 'at most once in 10 s');
     $cluster->join_node(4, files('n4'));
     is($cluster->reap(4), 1, 'n4 starts and exits');
     like($cluster->log_text(4), qr/n4 is not in the cluster 'cairn' any more/, 'having learned why');

@@ -18,6 +18,7 @@
 #include "wire/secret.h"
 
 enum { CLIENTS_MAX = 10000, PAUSED_OUT_BYTES = LIMIT_CONN_OUT_BYTES / 4 };
+enum { REVOKED_LOG_US = 10 * 1000 * 1000 };
 
 struct server {
     struct env *env;
@@ -26,6 +27,7 @@ struct server {
     struct env_listener *listener;
     struct list clients;
     size_t client_count;
+    uint64_t next_revoked_log_us; /* until then, revoked certificates are refused silently */
 };
 
 struct client {
@@ -197,6 +199,19 @@ static void promote_if_member(struct client *client)
     }
 }
 
+/* A revoked client, such as the HTTP gateway of a revoked node, reconnects for as long as it runs.
+ * The refusal is therefore logged at most once in REVOKED_LOG_US. */
+static void log_revoked(const struct client *client, const char *reason)
+{
+    struct server *server = client->server;
+    uint64_t now_us = env_now_us(server->env);
+    if (now_us >= server->next_revoked_log_us) {
+        server->next_revoked_log_us = now_us + REVOKED_LOG_US;
+        LOG_WARN(server->logger, "client=%s refused: %s (ERR_TLS)", conn_peer(client->conn),
+                 reason);
+    }
+}
+
 static void on_hello(struct client *client, const struct frame *frame)
 {
     struct arena arena = { .gate = env_gate(client->server->env, MEM_CONN) };
@@ -225,8 +240,7 @@ static void on_hello(struct client *client, const struct frame *frame)
         conn_close(client->conn);
     } else if (status == ERR_TLS) {
         static const char revoked[] = "the certificate is revoked";
-        LOG_WARN(client->server->logger, "client=%s refused: %s (ERR_TLS)", conn_peer(client->conn),
-                 revoked);
+        log_revoked(client, revoked);
         send_error(client, frame, FRAME_HELLO_OK, status, revoked);
         conn_close(client->conn);
     } else if (is_node) {
