@@ -1,6 +1,8 @@
-/* See cluster_view.h. The primary of a partition comes from the nodes' reports, because the client
- * library only knows the last one that it used. A node's own claim counts first, then a follower's
- * report: the other nodes may reach a primary that this client cannot. */
+/* Combines the nodes' status reports into one view of the cluster; see cluster_view.h.
+ *
+ * The primary of a partition comes from the nodes' reports, because the client library only knows
+ * the last one that it used. A node's own claim counts first, then a follower's report: the other
+ * nodes may reach a primary that this client cannot. */
 #include "health/cluster_view.h"
 
 #include <string.h>
@@ -117,7 +119,7 @@ bool cluster_is_wanted_on(const json_t *partition, const char *name)
     return false;
 }
 
-/* From the primary's report. Nodes of release 98c23db report no members. */
+/* Copies the members from the primary's report. Nodes of release 98c23db report no members. */
 static void note_members(const json_t *cluster, json_t *partition, const json_t *group)
 {
     size_t i;

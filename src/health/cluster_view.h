@@ -7,7 +7,7 @@
 #include <stdbool.h>
 
 /* Call this first. It sets each partition's "primary" from the nodes' reports, and adds what the
- * primary knows: "members" (the nodes whose copies vote), "behind" (members that are far behind)
+ * primary knows: "members" (the nodes whose replicas vote), "behind" (members that are far behind)
  * and "moving" (the members differ from "replicas", the target). It also replaces the ids in each
  * node's "cannot_reach" by names. */
 void cluster_settle(json_t *cluster);
@@ -17,7 +17,8 @@ const json_t *cluster_node(const json_t *cluster, const char *name);
 bool cluster_has_majority(const json_t *cluster, const json_t *partition);
 /* Counts partitions without a primary. *lost is how many of them also have no majority. */
 size_t cluster_count_orphans(const json_t *cluster, size_t *lost);
-/* Counts partitions that cannot commit, because their majority needs a copy that is far behind. */
+/* Counts partitions that cannot commit, because their majority needs a replica that is far
+ * behind. */
 size_t cluster_count_stalled(const json_t *cluster);
 size_t cluster_count_moving(const json_t *cluster);
 int cluster_count_primaries(const json_t *cluster, const char *name);
@@ -26,11 +27,11 @@ bool cluster_names(const json_t *object, const char *list, const char *name);
 /* Whether the partition's "replicas" include the node. */
 bool cluster_is_wanted_on(const json_t *partition, const char *name);
 
-/* False while the view is likely to change within seconds: a copy is far behind, a partition with
- * a majority has no primary yet, or one without a majority still has a primary. */
+/* False while the view is likely to change within seconds: a replica is far behind, a partition
+ * with a majority has no primary yet, or one without a majority still has a primary. */
 bool cluster_is_settled(const json_t *cluster);
 
-/* Members of an object; "-" and 0 if the member or the object is missing. */
+/* Return a member of a JSON object, or "-" and 0 if the member or the object is missing. */
 const char *cluster_text(const json_t *object, const char *name);
 long long cluster_number(const json_t *object, const char *name);
 /* Bytes that count against the size of a node's store, including those not yet flushed. */

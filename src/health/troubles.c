@@ -1,8 +1,8 @@
-/* See troubles.h.
+/* Diagnoses a cluster from its status reports; see troubles.h.
  *
  * The cluster is down only if a partition cannot take writes. What one node says about its own
- * partitions does not decide that: a node behind a cut link sees no primary for partitions that
- * the others serve well. */
+ * partitions does not decide that: a node behind a cut link sees no primary for partitions that the
+ * others serve well. */
 #include "health/troubles.h"
 
 #include <stdio.h>
@@ -50,7 +50,7 @@ static const json_t *counters_of(const json_t *cluster, const char *name)
     return json_object_get(cluster_node(cluster, name), "counters");
 }
 
-/* Ends the text in the buffer and returns it. */
+/* Terminates the text in the buffer with a NUL and returns it. */
 static const char *text_of(struct buf *text)
 {
     buf_append(text, "", 1);
@@ -83,7 +83,7 @@ static size_t list_cut_links(const json_t *cluster, const char *name, size_t fir
 static const char link_advice[] =
     "check the network, firewalls and certificates between them; their logs have the cause";
 
-/* Each cut link appears once. */
+/* Reports each cut link once. */
 static void add_links(json_t *troubles, const json_t *cluster)
 {
     for (size_t i = 0; i < member_count(cluster); i++) {
@@ -116,7 +116,7 @@ static bool does_one_reach_all(const json_t *cluster)
 
 /* --- Partitions */
 
-/* Advice that names the members that did not answer. False if all did. */
+/* Appends advice that names the members that did not answer. Returns false if all answered. */
 static bool advise_absent(const json_t *cluster, struct buf *advice)
 {
     size_t count = 0;
@@ -165,7 +165,7 @@ json_t *troubles_of_copies(const json_t *cluster)
 {
     const json_t *partitions = json_object_get(cluster, "partitions");
     size_t i, thin = 0, nodes = member_count(cluster);
-    /* A cluster that never had a second node is meant to have one copy. */
+    /* A cluster that never had a second node is expected to have one replica. */
     bool is_alone = nodes == 1 && !json_is_true(json_object_get(cluster, "members_changed"));
     size_t wanted = is_alone ? 1 : (size_t)cluster_number(cluster, "replicas"), least = wanted;
     json_t *partition;
@@ -367,7 +367,7 @@ static void add_certificate(json_t *troubles, const char *name, const json_t *co
     }
 }
 
-/* All but cut links, which concern two nodes. */
+/* Adds all troubles of a node except cut links, which concern two nodes. */
 static void add_node(json_t *troubles, const json_t *cluster, const char *name, int64_t now_s)
 {
     const json_t *counters = counters_of(cluster, name);

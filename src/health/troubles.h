@@ -25,9 +25,10 @@ const char *health_name(enum health health);
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles);
 /* Returns a new array with the troubles of one member, its cut links included. */
 json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s);
-/* Returns a new trouble if partitions have too few copies, else NULL. */
+/* Returns a new trouble if partitions have too few replicas, else NULL. */
 json_t *troubles_of_copies(const json_t *cluster);
-/* Describes a certificate that expires within 14 days. False if it lasts longer, or expiry_s is 0. */
+/* Describes a certificate that expires within 14 days. False if it lasts longer, or expiry_s is
+ * 0. */
 bool troubles_describe_expiry(int64_t expiry_s, int64_t now_s, char text[TROUBLES_TEXT_BYTES]);
 /* Appends one trouble. `node` may be NULL. */
 void troubles_add(json_t *troubles, const char *node, const char *text, const char *advice);

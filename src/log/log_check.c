@@ -1,9 +1,12 @@
-/* The invariants of the log (log.c) that can be seen while it runs: of the log, once a batch was begun at the end of a turn; of a group,
- * where its replica's turn ends. What a disk holds is the simulator's to check (t/sim/checker_state.h). */
+/* Run-time checks of the log's invariants, which log.c lists and numbers (I1, I2, ...).
+ *
+ * log_check runs at the end of a turn of the event loop, after a batch was started. log_check_group
+ * runs at the end of a replica's turn. The simulator checks what the disk holds
+ * (t/sim/checker_state.h). */
 #include "base/check.h"
 #include "log/log_private.h"
 
-/* I1, I2, I4 */
+/* Checks the batch that is being written (I1, I2, I4). */
 static void check_batch(const struct log *log)
 {
     const struct log_batch *batch = &log->batch;
@@ -28,7 +31,8 @@ void log_check(const struct log *log)
     CHECK(pending->others <= pending->count &&
           pending->first + pending->count <= pending->capacity);
     for (size_t i = 1; i < log->chain_count && i < 3; i++) {
-        CHECK(log->chain[i - 1]->number < log->chain[i]->number); /* I5: it only loses its front */
+        /* I5: removed from the front only */
+        CHECK(log->chain[i - 1]->number < log->chain[i]->number);
     }
     if (log->is_in_flight && !log->is_failed) {
         check_batch(log);
@@ -43,6 +47,7 @@ void log_check_group(const struct log *log, const struct raft *raft, uint64_t la
     CHECK(index->log_start == raft->log_start && index->last_index == raft->last_index);
     CHECK(index->start_term == raft->start_term);
     CHECK(log_index_term(index, index->last_index) == last_term);
-    /* I3: the core believes no more than it was told, by the log or by the store. */
+    /* I3: the Raft core considers an entry durable only after the log or the store has reported
+     *     so. */
     CHECK(raft->durable_index <= group->durable_index || raft->durable_index <= raft->flushed);
 }

@@ -1,4 +1,7 @@
-/* The identity says who the node is and how its cluster was formed; the topology, where there is one already, who is in it now. */
+/* Reads the node's name and cluster from a data directory; see data_directory.h.
+ *
+ * The file `identity` holds the node's id and the genesis, which is the record of how the cluster
+ * was formed. The file `topology`, if it exists yet, lists the current members. */
 #include "node/data_directory.h"
 
 #include "node/node_private.h"
@@ -20,7 +23,8 @@ static void take_nodes(struct data_directory *out, Cairn__Control__Node *const *
     out->node_count = count;
 }
 
-/* It has the node's name, too: that may be another one since the cluster was formed. */
+/* Reads the current members. It also reads the node's name, which may have changed since the
+ * cluster was formed. */
 static void read_topology(struct env *env, const char *data, uint64_t id,
                           struct data_directory *out)
 {

@@ -1,4 +1,5 @@
-/* What a data folder holds, for whoever is about to start a node on it. Reads only. */
+/* Describes a data directory to a program that is about to start a node on it. Nothing is
+ * written. */
 #ifndef NODE_DATA_DIRECTORY_H
 #define NODE_DATA_DIRECTORY_H
 
@@ -6,14 +7,15 @@
 #include "env/env.h"
 
 struct data_directory {
-    char *name, *cluster; /* the node's and its cluster's */
-    char *nodes;          /* "n1=HOST:PORT,…": the cluster's, as the node knew them last */
+    char *name, *cluster; /* names of the node and of its cluster */
+    char *nodes;          /* "n1=HOST:PORT,…": the members that the node last knew */
     size_t node_count;
-    bool began_alone;              /* the cluster was formed of this one node */
-    uint32_t partitions, replicas; /* as the cluster was formed */
+    bool began_alone;              /* the cluster was formed with only this node */
+    uint32_t partitions, replicas; /* at the time the cluster was formed */
 };
 
-/* ERR_NOT_FOUND where no cluster was formed yet; else what reading the file gave. *out needs a fini only after 0. */
+/* Returns 0, ERR_NOT_FOUND if no cluster has been formed yet, or the error from reading the file.
+ * Call data_directory_fini on *out only after success. */
 int data_directory_read(struct env *env, const char *data, struct data_directory *out, struct err *err);
 void data_directory_fini(struct data_directory *folder);
 

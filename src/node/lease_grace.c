@@ -1,9 +1,10 @@
-/* See lease_grace.h. */
+/* The lease grace period after a restart; see lease_grace.h. */
 #include "node/lease_grace.h"
 
 #include "node/node_private.h"
 
-enum { KEPT_US = 30 * 1000 * 1000 }; /* the file costs a sync each time that it comes */
+/* How long the file outlives the last lease. Creating it again costs a sync. */
+enum { KEPT_US = 30 * 1000 * 1000 };
 
 static const char name[] = "vows";
 
@@ -13,7 +14,7 @@ static bool is_there(struct node *node)
     struct err err;
     int status = files_load(node->env, node->config.data, name, MAGIC_LEASE_GRACE, &content, &err);
     buf_fini(&content);
-    return status != ERR_NOT_FOUND; /* a damaged one has been written */
+    return status != ERR_NOT_FOUND; /* a damaged file counts as present */
 }
 
 void lease_grace_begin(struct node *node, bool has_joined)
@@ -46,7 +47,7 @@ static void remove_file(struct node *node)
     struct err err;
     char *path = mem_printf("%s/%s", node->config.data, name);
     if (env_file_remove(node->env, path, &err) ==
-        0) { /* should it come back, a start takes longer */
+        0) { /* If a crash undoes the removal, the next start only takes longer. */
         node->lease_grace.is_written = false;
     }
     mem_free(path);

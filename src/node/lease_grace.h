@@ -1,8 +1,12 @@
-/* Whether this node may have promised something to holders (replica/cache_leases.h) in the life before this one. If so it *rests* after its start for as long as a
- * promise lasts: it takes part in nothing and answers nobody, since it doesn't know any more whom it would have to ask.
+/* The lease grace period: a pause after a start, until the cache leases that the node's previous
+ * process granted have expired (replica/cache_leases.h).
  *
- * The file "vows" in the data folder says so. It is there before the first promise is given, and goes when nobody has held anything for a while. A node that
- * has just joined rests, too: holders who can't reach it are to hear of it first. */
+ * A restarted node no longer knows which clients hold leases, so it cannot recall them. It
+ * therefore takes no part in Raft and answers no requests for the duration of one lease.
+ *
+ * The file `vows` in the data directory records that leases may exist. It is written before the
+ * first lease is granted, and removed when no client has held one for 30 s. A node that has just
+ * joined also waits, so that lease holders that cannot reach it learn of it first. */
 #ifndef NODE_LEASE_GRACE_H
 #define NODE_LEASE_GRACE_H
 
@@ -15,17 +19,18 @@ struct node;
 
 struct lease_grace {
     bool is_written;
-    uint64_t rests_until_us; /* 0: it doesn't rest */
-    uint64_t held_us;        /* when somebody was seen to hold something */
+    uint64_t rests_until_us; /* end of the grace period; 0: not in one */
+    uint64_t held_us;        /* when a lease holder was last seen */
 };
 
-/* The cluster's data are open. */
+/* Starts the grace period if one is needed. Call it once the log and the store are open. */
 void lease_grace_begin(struct node *node, bool has_joined);
 static inline bool lease_grace_rest(const struct lease_grace *lease_grace)
 {
     return lease_grace->rests_until_us != 0;
 }
-/* Before a promise is given; ctx: the node. 0, or why none can be. */
+/* Writes the file, unless it exists. Call it before granting a lease; `ctx` is the node. Returns 0,
+ * or an error, in which case no lease may be granted. */
 int lease_grace_write(void *ctx);
 void lease_grace_tick(struct node *node);
 

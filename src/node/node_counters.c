@@ -1,4 +1,5 @@
-/* What the node counts and shows (tbl/metrics.def): its own counters, joined by those that log, store and replicas keep. */
+/* Collects the node's metrics (tbl/metrics.def) from its own counters and from those of the log,
+ * the store and the replicas. */
 #include "node/node_private.h"
 
 #include <stdlib.h>
@@ -8,7 +9,8 @@
 
 enum { REFUSED_BYTES = 64 << 10 }; /* see node_count_refusals */
 
-/* Whether an ordinary write would be refused now: one of some size, since a full store may still take a byte. */
+/* Sets the gauges that show whether an ordinary write would be refused now. It tests a write of 64
+ * KiB, because a full store may still accept a very small one. */
 void node_count_refusals(struct node *node, struct counters *out)
 {
     int store = store_admit(node->store, REFUSED_BYTES);

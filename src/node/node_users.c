@@ -1,9 +1,14 @@
-/* The users hold on every node. They are key "users" of the control group (request/verb_users.c): who has a replica of that hears of a change when it is
- * applied, and tells the nodes that have none, or are behind, by a greeting. The topology says whether there are any, and lies in each node's folder: so
- * a node that has just started, and has not heard yet who they are, lets nobody in. */
+/* Distributes the list of users to every node.
+ *
+ * The list is the key "users" of the control group (request/verb_users.c). A node with a replica of
+ * that group sees a change when it applies it. It then sends the list in a greeting to the nodes
+ * that have no such replica or are behind.
+ *
+ * The topology, which every data directory holds, records whether any users exist. So a node that
+ * has just started refuses clients until it has received the list. */
 #include "node/node_private.h"
 
-/* There may be users whose names are not known yet. */
+/* Whether clients must authenticate. Until the list has arrived, the topology decides. */
 static bool is_closed(const struct node *node, const struct rights *rights)
 {
     const struct topology *topology = node->groups.topology;
@@ -19,7 +24,7 @@ void node_hear_users(struct node *node, struct span packed, uint64_t version)
         return;
     }
     if (rights_unpack(packed, version, &rights, &err) !=
-        0) { /* it was judged before it was written */
+        0) { /* unexpected: the list was validated before it was written */
         LOG_ERROR(node->logger, "event=users_refused %s", err.text);
         return;
     }

@@ -10,19 +10,23 @@
 
 enum {
     RETRY_US = 100 * 1000,
-    /* Who refuses this node will do so again: it takes people to change that. */
+    /* A refusal usually lasts until an operator acts, so retry less often. */
     REFUSED_RETRY_US = 1000 * 1000,
-    /* Who is to be called waits so long, and so long between its own calls. */
+    /* The node that normally accepts waits this long for a call, and this long between its own
+     * calls. */
     UNCALLED_US = 1500 * 1000,
-    /* From dialling to the other side's greeting: twice as long with each attempt in vain. A machine that lost its power answers nothing,
-     * and when it is back it waits for an election timeout at most for what others remember of it (docs/concepts/consistency.md). */
+    /* Time allowed from dialing to the peer's greeting. It doubles with each failed attempt. It
+     * starts short because a machine without power does not answer at all, and after it restarts it
+     * waits only one election timeout for what its peers remember of it
+     * (docs/concepts/consistency.md). */
     GREET_MIN_US = 200 * 1000,
     GREET_MAX_US = 2 * 1000 * 1000,
-    NOTICE_US = 600 * 1000 * 1000, /* the same is logged again after */
-    /* So long a second process asks while the first is heard, before it is taken for a copy. */
+    NOTICE_US = 600 * 1000 * 1000, /* before the same refusal is logged again */
+    /* A second process that keeps greeting for this long, while the first is still heard, is taken
+     * for a copy. */
     RIVAL_US = 1000 * 1000,
     RIVAL_GONE_US = 5 * 1000 * 1000,
-    QUIET_US = 3 * 1000 * 1000, /* nothing was heard for so long: then it is greeted, so often */
+    QUIET_US = 3 * 1000 * 1000, /* a link that is silent for this long is probed */
     PROBE_US = 1000 * 1000,     /* between probes, and the time allowed for an answer */
     PROBE_REQUEST_ID = 1,       /* other hellos between nodes have 0 */
 };
@@ -47,7 +51,8 @@ static struct peer_link *find_by_name(const struct peer_links *links, const char
     return NULL;
 }
 
-/* Whoever answers at the address is met now. False: another link is that node's already. */
+/* Names a seed link after the node that answered at its address. Returns false if another link
+ * already leads to that node. */
 static bool take_name(struct peer_link *link, const Cairn__V1__Hello *hello)
 {
     if (hello->node_id == 0 || peer_links_find(link->links, hello->node_id) ||
@@ -61,7 +66,8 @@ static bool take_name(struct peer_link *link, const Cairn__V1__Hello *hello)
     return true;
 }
 
-/* Who greets is known by its id, once the cluster is formed: names may change. */
+/* Finds the link for a greeting. Once the cluster is formed the node id decides, because names may
+ * change. */
 static struct peer_link *find_caller(const struct peer_links *links, const Cairn__V1__Hello *hello)
 {
     struct peer_link *link = hello->node_id ? peer_links_find(links, hello->node_id) : NULL;
@@ -70,7 +76,7 @@ static struct peer_link *find_caller(const struct peer_links *links, const Cairn
 
 /* --- Greeting */
 
-/* link: who hears it; NULL: somebody who is refused. */
+/* Sends a hello. `link` is the receiver's link, or NULL if the receiver is being refused. */
 static void send_hello(struct peer_links *links, struct peer_link *link, struct conn *conn,
                        uint8_t type, const struct err *refusal, uint64_t request_id)
 {
@@ -83,7 +89,7 @@ static void send_hello(struct peer_links *links, struct peer_link *link, struct 
                                .time = links->hlc->time };
         conn_send(conn, &frame, NULL);
     } else {
-        conn_close(conn); /* it is dialled again */
+        conn_close(conn); /* the link is dialed again */
     }
     buf_fini(&message);
 }
@@ -182,7 +188,7 @@ static void settle_hello(struct peer_link *link, const Cairn__V1__Hello *hello)
     links->events->greeted(links->ctx, link, hello);
 }
 
-/* Whether it was not said of late. */
+/* Whether this error should be logged: it differs from the last one, or NOTICE_US has passed. */
 static bool is_news(struct peer_notice *notice, const struct err *err, uint64_t now_us)
 {
     uint64_t hash = hash_bytes(err->text, strlen(err->text));
@@ -205,7 +211,7 @@ static void refuse(struct peer_link *link, const struct err *err)
     conn_close(link->conn);
 }
 
-/* In the arena. NULL: malformed, or there is no memory for it. */
+/* Unpacks a hello into the arena. Returns NULL if it is malformed or memory is short. */
 static Cairn__V1__Hello *unpack_hello(struct peer_links *links, const struct frame *frame,
                                       struct arena *arena)
 {
@@ -285,7 +291,7 @@ static bool is_caller(const struct peer_link *link)
     return link->dials || (link->links->has_moved && !link->knows_us);
 }
 
-/* Until the next attempt. */
+/* Returns the delay before the next connection attempt. */
 static uint64_t pause_us(const struct peer_link *link)
 {
     return !is_caller(link) ? UNCALLED_US : link->is_refused ? REFUSED_RETRY_US : RETRY_US;
@@ -321,8 +327,8 @@ static void dial(struct env_timer *timer)
     struct peer_links *links = link->links;
     struct err err;
     if (link->conn) {
-        /* No greeting within greet_us. The kernel would wait for minutes for a machine that lost its power or a route that
-         * drops packets; a fresh attempt does as well, and sooner. */
+        /* No greeting arrived within greet_us. The kernel would wait minutes for a machine without
+         * power or a route that drops packets, so a new attempt succeeds sooner. */
         if (!link->is_introduced) {
             conn_close(link->conn);
         }
@@ -350,7 +356,9 @@ static void refuse_caller(struct peer_links *links, struct peer_link *link, stru
     send_hello(links, NULL, conn, FRAME_HELLO_OK, err, frame->request_id);
 }
 
-/* A process greets while another one is connected as this node: it follows that one, whose end was not noticed yet, or it is a copy. */
+/* Judges a process that greets while another one is connected under the same node id. It is either
+ * a restart, and the old connection's end was not noticed yet, or it runs on a copy of the data
+ * directory. Returns 0, ERR_BUSY while that is undecided, or ERR_ALREADY_RUNS for a copy. */
 static int judge_rival(struct peer_link *link, const Cairn__V1__Hello *hello, struct err *err)
 {
     struct peer_links *links = link->links;
@@ -384,7 +392,7 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
         goto out;
     }
     if (arena.has_refused) {
-        conn_close(conn); /* it calls again */
+        conn_close(conn); /* the peer dials again */
     } else if (hello && hello->joins && !peer_links_find(links, hello->node_id)) {
         links->events->join(links->ctx, hello, &err);
         refuse_caller(links, NULL, conn, frame, &err);
@@ -399,7 +407,7 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
                judge_rival(link, hello, &err) != 0) {
         refuse_caller(links, link, conn, frame, &err);
     } else {
-        if (link->conn) { /* the caller restarted, or lost the old one before us */
+        if (link->conn) { /* the peer restarted, or noticed the loss first */
             struct conn *old = link->conn;
             conn_close(old);
             on_close(link, old, ERR_CLOSED, "replaced by a new connection");
@@ -416,7 +424,7 @@ out:
     return is_accepted;
 }
 
-/* --- Beginning and end */
+/* --- Creating and removing links */
 
 struct peer_link *peer_links_add(struct peer_links *links, const char *own_name, const char *name,
                                  const char *address)

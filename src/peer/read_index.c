@@ -1,4 +1,4 @@
-/* Read rounds: see read_index.h. */
+/* Confirms linearizable reads in rounds that all groups share. read_index.h defines the terms. */
 #include "peer/read_index.h"
 
 #include <string.h>
@@ -7,18 +7,20 @@
 
 enum {
     PATIENCE_US =
-        5 * 1000, /* so long a round waits for those asked at the same time, and the next for it */
-    LOST_US = 1000 * 1000, /* then a round is taken for lost, and the peer is asked anew */
+        /* How long an answered round waits for the rounds sent with it, and how long an unanswered
+         * round delays the next one. */
+        5 * 1000,
+    LOST_US = 1000 * 1000, /* after this a round counts as lost and is repeated */
 };
 
-/* What was asked of one peer. */
+/* The current round of one peer. Each array has room for all groups. */
 struct read_round {
     uint64_t asked_us;
-    /* Groups that are piggybacked on the question, and the count of changes that they go by. Room for all groups, */
+    /* The groups that ride on the request, and the peer's change count that they rely on. */
     struct replica_ride *rides;
     size_t ride_count;
     uint64_t ride_changes;
-    /* likewise for those whose followers here ask for the commit index by it, and for what was told. */
+    /* The groups whose followers here ask for the commit index, and the answers. */
     uint32_t *asks;
     struct read_tell {
         uint32_t group;
@@ -26,11 +28,13 @@ struct read_round {
     } * tells;
     size_t ask_count, tell_count;
     uint64_t *
-        covers; /* groups of which this peer's word confirms all reads (read_index_all), as of cover.peers; a bit for each, */
-    bool is_useful;   /* and some that no earlier slot's does */
-    bool is_for_all;  /* such reads wait for the answer */
-    bool is_answered; /* and waits for others */
-    bool is_late; /* the last round was not answered in PATIENCE_US: nobody waits for the next */
+        /* A bitmap of the groups whose reads this peer's answer confirms for read_index_all, as of
+         * cover.peers. */
+        covers;
+    bool is_useful;   /* it covers a group that no earlier slot covers */
+    bool is_for_all;  /* read_index_all is waiting for the answer */
+    bool is_answered; /* answered, and waiting for the other peers' rounds */
+    bool is_late; /* the last round took over PATIENCE_US: do not wait for the next */
 };
 
 void read_index_want(struct read_index *reads, const struct replica *replica)
@@ -48,7 +52,7 @@ void read_index_all(struct read_index *reads, struct read_all *read)
     reads->wake(reads->ctx);
 }
 
-/* Whether a round is on its way that is not overdue yet. */
+/* Whether a round has been sent and is not overdue yet. */
 static bool is_in_flight(const struct read_index *reads, size_t slot, uint64_t now_us)
 {
     const struct peer *peer = &reads->links->items[slot]->peer;
@@ -56,7 +60,8 @@ static bool is_in_flight(const struct read_index *reads, size_t slot, uint64_t n
            now_us - reads->rounds[slot].asked_us < PATIENCE_US;
 }
 
-/* A peer that stands still, or can't be reached, keeps its connection for a while. */
+/* Whether the peer is connected but silent. A hung or unreachable peer keeps its connection for a
+ * while. */
 static bool is_silent(const struct read_index *reads, size_t slot, uint64_t now_us)
 {
     const struct peer_link *link = reads->links->items[slot];
@@ -70,7 +75,7 @@ static void observe(struct read_index *reads, const struct replica *replica)
     }
 }
 
-/* --- Ends */
+/* --- Completing rounds */
 
 static void settle_rides(struct read_index *reads, struct read_round *round,
                          const struct peer_link *link)
@@ -80,14 +85,14 @@ static void settle_rides(struct read_index *reads, struct read_round *round,
     round->ride_count = 0;
     for (size_t i = 0; i < count; i++) {
         struct replica *replica = reads->groups->replicas[round->rides[i].group];
-        if (replica) { /* else the group is gone since */
+        if (replica) { /* else the replica has been removed meanwhile */
             replica_read_ridden(replica, &round->rides[i], is_confirmed);
             observe(reads, replica);
         }
     }
 }
 
-/* A follower's question without a commit index in the answer was refused. */
+/* Passes the commit indexes to the followers. A group that got none in the answer was refused. */
 static void settle_asks(struct read_index *reads, struct read_round *round,
                         const struct peer_link *link)
 {
@@ -113,7 +118,8 @@ static size_t cover_words(const struct read_index *reads)
     return (reads->group_room + 63) / 64;
 }
 
-/* All have answered who were asked for all groups, or can't any more. */
+/* Completes the waiting read_index_all calls, once every peer that was asked has answered or
+ * failed. */
 static void settle_all(struct read_index *reads)
 {
     struct read_cover *cover = &reads->cover;
@@ -129,7 +135,7 @@ static void settle_all(struct read_index *reads)
     }
 }
 
-/* The peer has answered, or won't. */
+/* Notes for read_index_all that the peer has answered, or never will. */
 static void end_for_all(struct read_index *reads, struct read_round *round, bool is_confirmed)
 {
     if (!round->is_for_all) {
@@ -144,7 +150,8 @@ static void end_for_all(struct read_index *reads, struct read_round *round, bool
     }
 }
 
-/* Who waits to read all gets what the others have confirmed. */
+/* Stops waiting for silent peers. read_index_all then gets the groups that the other peers
+ * confirmed. */
 static void leave_silent(struct read_index *reads, uint64_t now_us)
 {
     for (size_t i = 0; i < reads->links->count && reads->all_awaited > 0; i++) {
@@ -171,7 +178,7 @@ void read_index_told(struct read_index *reads, const struct peer_link *link, uin
                      uint64_t commit)
 {
     struct read_round *round = &reads->rounds[link->slot];
-    if (round->tell_count < reads->groups->count) { /* no sound peer tells more */
+    if (round->tell_count < reads->groups->count) { /* a correct peer never sends more */
         round->tells[round->tell_count++] = (struct read_tell){ group, commit };
     }
 }
@@ -201,7 +208,7 @@ static void stop_waiting(struct env_timer *timer)
         const struct peer *peer = &reads->links->items[i]->peer;
         reads->rounds[i].is_late |= peer->conn && !peer_round_is_free(peer);
     }
-    reads->cover.is_whole = false; /* who is late isn't asked */
+    reads->cover.is_whole = false; /* recompute it without the late peers */
     settle_answered(reads);
     reads->wake(reads->ctx);
 }
@@ -218,9 +225,10 @@ void read_index_lost(struct read_index *reads, const struct peer_link *link)
     }
 }
 
-/* --- Questions */
+/* --- Starting rounds */
 
-/* Those whose reads are confirmed meanwhile, or are not to be confirmed here any more. */
+/* Drops the groups whose reads have been confirmed meanwhile, or can no longer be confirmed
+ * here. */
 static void forget_wanted(struct read_index *reads)
 {
     size_t kept = 0;
@@ -248,7 +256,7 @@ static void gather_ask(struct read_round *round, struct peer_link *link, struct 
     }
 }
 
-/* True: there is something to ask. */
+/* Adds the waiting groups to the peer's round. Returns whether there is anything to ask. */
 static bool gather_round(struct read_index *reads, struct read_round *round, struct peer_link *link)
 {
     size_t before = link->peer.message_count;
@@ -273,7 +281,7 @@ static void set_bit(uint64_t *bits, size_t at, bool is_set)
     bits[at / 64] |= (uint64_t)is_set << at % 64;
 }
 
-/* A hash of what the peers have counted, and of which are silent. */
+/* Returns a hash of the peers' change counts and of which peers are silent. */
 static uint64_t peers_changes(const struct read_index *reads, uint64_t now_us)
 {
     uint64_t hash = reads->links->count;
@@ -283,7 +291,9 @@ static uint64_t peers_changes(const struct read_index *reads, uint64_t now_us)
     return hash;
 }
 
-/* Which peers' words stand for the group. Its first one that is there is to be among them: so few peers have to be asked. False: none, or not that. */
+/* Records which peers' answers confirm reads of the group. Its first available member should be
+ * among them, so that few peers have to be asked. Returns true if that member covers the group, or
+ * if the group needs no peer. */
 static bool cover_group(struct read_index *reads, uint32_t group, uint64_t now_us)
 {
     struct replica *replica = reads->groups->replicas[group];
@@ -305,7 +315,8 @@ static bool cover_group(struct read_index *reads, uint32_t group, uint64_t now_u
     return is_whole;
 }
 
-/* Looks at all groups that are led here, so it is done again only where something has changed, or where there is more to hope for. */
+/* Computes the cover. This visits every group led here, so it is repeated only if something has
+ * changed or the last result was incomplete. */
 static void find_cover(struct read_index *reads, uint64_t now_us)
 {
     struct read_cover *cover = &reads->cover;
@@ -330,7 +341,8 @@ static void find_cover(struct read_index *reads, uint64_t now_us)
     cover->peers = peers;
 }
 
-/* Whether those who wait to read all can be asked for now. Who still owes an answer is late by then: others are asked. */
+/* Whether a round for read_index_all can start now. If so, peers that still owe an answer are
+ * marked late, and the cover is computed without them. */
 static bool may_ask_for_all(struct read_index *reads, uint64_t now_us)
 {
     if (list_is_empty(&reads->all_waiting) || reads->all_awaited > 0) {
@@ -362,10 +374,10 @@ static void begin_all(struct read_index *reads)
     }
 }
 
-/* Asks a read round for the groups whose reads wait: each group asks only as many peers as make a
- * majority, and the peers take turns. While a round is in flight nothing new is asked: what arrives
- * meanwhile shares the next one. A peer that is slow to answer holds up nobody for long: after a
- * while the others are asked. Silent ones are asked last, where the others don't make a majority. */
+/* Starts a round for the groups whose reads are waiting. Each group asks only as many peers as it
+ * needs for a majority, and the peers take turns. No round starts while another is in flight, so
+ * reads that arrive meanwhile share the next one. If a peer does not answer within PATIENCE_US, the
+ * others are asked. Silent peers are asked last, and only if the others are not a majority. */
 void read_index_ask(struct read_index *reads)
 {
     if (reads->all_awaited > 0) {
@@ -410,7 +422,7 @@ void read_index_ask(struct read_index *reads)
     }
 }
 
-/* --- Beginning and end */
+/* --- Setup and teardown */
 
 static void fit_round(struct read_round *round, size_t room)
 {
@@ -438,7 +450,7 @@ void read_index_fit(struct read_index *reads)
         reads->wanted = mem_realloc(reads->wanted, room * sizeof *reads->wanted);
         reads->group_room = room;
         size_t words = cover_words(reads);
-        reads->cover.changes = 0; /* what is under way doesn't know the new ones */
+        reads->cover.changes = 0; /* rounds in flight do not cover the new groups */
         reads->cover.alone = mem_realloc(reads->cover.alone, words * sizeof(uint64_t));
         reads->cover.found = mem_realloc(reads->cover.found, words * sizeof(uint64_t));
         memset(reads->cover.alone, 0, words * sizeof(uint64_t));

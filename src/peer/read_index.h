@@ -1,16 +1,22 @@
-/* Read rounds: one question to a peer confirms the reads of all groups that wait (ReadIndex, Raft dissertation §6.4, batched over groups;
- * docs/internals/architecture.md, the way of a get).
+/* Confirms linearizable reads for many groups at once. A *round* is one request to a peer and its
+ * answer. It confirms the waiting reads of all groups (ReadIndex, Raft dissertation §6.4, batched
+ * over groups; see docs/internals/architecture.md).
  *
- * What a question may stand for, of each group whose reads wait:
- *   led here     the peer's replica confirms: by a message of its own, or it is only piggybacked on the question, if it has confirmed
- *                before: the answer's count of changes says whether that still holds (raft.c, I18)
- *   led there    the follower here asks for the commit index (raft.c, I22)
+ * A round serves each group with waiting reads in one of these ways:
+ * - The primary is here. The peer's replica confirms the leadership in a message of its own.
+ * - The primary is here, and the peer's replica has confirmed it before. The group *rides* on the
+ *   round without a message. Each node counts the events that could void a confirmation, and this
+ *   *change count* in the answer shows whether the earlier one still holds (raft.c, I18).
+ * - The primary is on the peer. The follower here asks for the commit index (raft.c, I22).
  *
- * Who wants to read in all groups that are led here (read_index_all) waits for a question, too, but none of them is looked at for it: which ones a
- * peer's word stands for is worked out once, and holds as long as neither node has counted a change. So that costs by nodes, not by groups.
+ * A read of all groups led here (read_index_all) also waits for a round, but does not visit each
+ * group. The *cover* records which groups each peer's answer confirms. It is computed once and
+ * stays valid until either node's change count moves. The cost thus depends on the number of nodes,
+ * not of groups.
  *
- * Peers that are asked at the same time end their rounds together: gets that came in one frame, of groups led here and there, can leave
- * in one then. Who answers late is not waited for any more, until it has answered in time again. */
+ * Rounds that are sent together complete together, so gets that arrived in one frame can be
+ * answered in one frame even if their primaries differ. A peer that answers late is not waited for
+ * until it has answered in time again. */
 #ifndef PEER_READ_INDEX_H
 #define PEER_READ_INDEX_H
 
@@ -18,63 +24,67 @@
 #include "peer/peer_link.h"
 #include "replica/groups.h"
 
-/* A read in all groups that are led here and can be confirmed at once. */
+/* A read of all groups that are led here and can be confirmed in one round. */
 struct read_all {
     struct list link; /* zeroed: not waiting */
-    /* The stores of these groups may be read now, in this call: a bit for each group number; NULL: of none. */
+    /* `groups` is a bitmap, by group number, of the groups whose stores may be read during this
+     * call. NULL means none. */
     void (*done)(struct read_all *read, const uint64_t *groups);
 };
 
 struct read_index {
-    /* The owner's to set. */
+    /* Set by the owner. */
     struct env *env;
     struct peer_links *links;
     const struct groups *groups;
     struct counters *counters;
-    const uint64_t *changes; /* the own node's count of them */
-    const uint32_t *behind;  /* primaries here that lack what is committed */
-    /* Answered rounds were settled outside of a turn: its end is to follow. */
+    const uint64_t *changes; /* this node's change count */
+    const uint32_t *behind;  /* number of primaries here with unapplied committed entries */
+    /* Requests an end of turn, because rounds were completed outside a turn of the event loop. */
     void (*wake)(void *ctx);
-    /* A replica's core did what a turn may do; NULL: nobody looks. */
+    /* Reports that a replica's Raft core has advanced outside its turn. May be NULL. */
     void (*observe)(void *ctx, uint32_t group);
     void *ctx;
 
-    size_t group_room; /* of the arrays by group: here and in each round */
+    size_t group_room; /* capacity of the arrays by group, here and in each round */
     bool *is_wanted;  /* by group number */
     uint32_t *wanted; /* groups with reads that wait for a round */
     size_t wanted_count;
     size_t next_asked;     /* slot that the next round begins with */
-    struct env_timer hold; /* the answered rounds wait no longer for the others */
-    struct read_round *rounds; /* by slot; NULL: not open */
-    struct list all_waiting, all_asked; /* struct read_all: for a question, for its answer */
-    size_t all_awaited;                 /* peers who were asked for these and have not answered */
+    struct env_timer hold; /* limits how long answered rounds wait for the others */
+    struct read_round *rounds; /* by link slot; NULL before read_index_fit */
+    struct list all_waiting, all_asked; /* struct read_all: waiting for a round, for its answers */
+    size_t all_awaited;                 /* peers that still owe an answer for all_asked */
     struct read_cover {
-        uint64_t changes, peers; /* as of these counts: the own one, a hash of the others' */
-        bool is_whole;           /* of all groups that are led here, by as few peers as possible */
-        uint64_t *alone, *found; /* groups that need no peer's word; those confirmed for all_asked so far. A bit for each */
+        uint64_t changes, peers; /* valid for this change count and this hash of the peers' */
+        bool is_whole;           /* covers all groups led here, with as few peers as possible */
+        /* Bitmaps: the groups that need no peer, and those confirmed for all_asked so far. */
+        uint64_t *alone, *found;
     } cover;
 };
 
-/* Makes room for the groups and links that there are now. */
+/* Grows the arrays for the current groups and links. */
 void read_index_fit(struct read_index *reads);
-/* The link has ended; the last one takes its slot. */
+/* Drops the round of a link that has ended. The last link's round takes its slot. */
 void read_index_remove(struct read_index *reads, const struct peer_link *link);
-/* The group has no replica here any more. */
+/* Forgets a group that no longer has a replica here. */
 void read_index_drop(struct read_index *reads, uint32_t group);
-/* No timer fires any more. */
+/* Stops the timer. */
 void read_index_stop(struct read_index *reads);
 void read_index_fini(struct read_index *reads);
 
-/* Reads of the replica wait for a round; the end of the turn asks. */
+/* read_index_want notes that reads of the replica wait for a round. read_index_ask starts the
+ * rounds at the end of the turn. */
 void read_index_want(struct read_index *reads, const struct replica *replica);
 void read_index_ask(struct read_index *reads);
-/* Once all have answered who were asked after this, and can confirm something; never inside this call. The caller has a time limit. */
+/* Calls read->done once all peers that are asked after this call have answered or failed, and never
+ * from inside this call. The caller must enforce its own timeout. */
 void read_index_all(struct read_index *reads, struct read_all *read);
-/* The peer told to where the leader there has committed, in answer to the round. */
+/* Records the commit index that the primary on the peer sent in its answer. */
 void read_index_told(struct read_index *reads, const struct peer_link *link, uint32_t group, uint64_t commit);
-/* The peer answered the round. */
+/* Notes that the peer has answered the round. */
 void read_index_answered(struct read_index *reads, const struct peer_link *link);
-/* No answer will come: the connection is another one, or none. */
+/* Abandons the peer's round, because the connection was closed or replaced. */
 void read_index_lost(struct read_index *reads, const struct peer_link *link);
 
 #endif

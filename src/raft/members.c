@@ -1,4 +1,4 @@
-/* See members.h. */
+/* Serializes the members of a Raft group; members.h describes the format. */
 #include "raft/members.h"
 
 #include <stddef.h>

@@ -1,9 +1,11 @@
-/* The invariants of the Raft core (raft.c) that one replica's state shows, looked at where a turn ends. What takes other replicas, or what was
- * before, to see is the simulator's to check (t/sim/checker.h): I2, I7, I8, I11 to I13, I15 to I22. */
+/* Run-time checks of the Raft core's invariants, which raft.c lists and numbers. They run at the
+ * end of a replica's turn and use only that replica's state. The simulator checks the invariants
+ * that involve other replicas or history (t/sim/checker.h): I2, I7, I8, I11 to I13 and I15 to
+ * I22. */
 #include "base/check.h"
 #include "raft/raft_private.h"
 
-/* I4, I5: what waits for the term to be durable is of this term. */
+/* I4, I5: messages that are held until the term is durable belong to the current term. */
 static void check_held(const struct raft *raft)
 {
     const struct raft_private *p = raft->private;
@@ -13,7 +15,8 @@ static void check_held(const struct raft *raft)
     }
 }
 
-/* I10. All but the last runs were looked at when they were the last. */
+/* I10. Only the last run needs checking, because each earlier run was checked when it was the
+ *      last. */
 static void check_runs(const struct raft *raft)
 {
     const struct raft_private *p = raft->private;
@@ -27,7 +30,8 @@ static void check_runs(const struct raft *raft)
     CHECK(p->run_count == 1 || (last[-1].first < last->first && last[-1].term < last->term));
 }
 
-/* The diagram of raft.c: who campaigns or leads has its own vote in this term, and I14, I17. */
+/* Checks the state diagram of raft.c, I14 and I17. A candidate or leader has voted for itself in
+ * this term. */
 static void check_role(const struct raft *raft)
 {
     bool is_campaigning = raft->role == RAFT_PRE_CANDIDATE || raft->role == RAFT_CANDIDATE;

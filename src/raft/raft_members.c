@@ -1,8 +1,11 @@
-/* Who belongs to the group (I23 to I26 of raft.c): its voters, as its log says, and the learners of its leader.
+/* Tracks the peers of a Raft group (I23 to I26 of raft.c): the voters, which the log names, and the
+ * leader's learners.
  *
- * What the core keeps of others stands in arrays by position: voters first, in the order of the newest entry, then learners, last this
- * replica itself where it is neither. So whatever takes a majority looks at the first replica_count, and whatever speaks to others at all
- * peer_count. When the members change, what belongs to a peer moves with it (fit). */
+ * The core keeps per-peer state in arrays, indexed by the peer's *place*. The voters come first, in
+ * the order of the newest membership entry. The learners follow, and this replica comes last if it
+ * is neither. Code that counts a majority therefore uses the first replica_count places, and code
+ * that sends messages uses all peer_count places. When the members change, fit() moves each peer's
+ * state to its new place. */
 #include "raft/raft_private.h"
 
 #include <string.h>
@@ -11,7 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 
-/* All that is kept by position. */
+/* All state that is kept for one peer. */
 struct place {
     struct raft_progress progress;
     struct raft_memory memory;
@@ -36,17 +39,18 @@ static int find_place(const struct raft *raft, uint64_t id)
     return -1;
 }
 
-/* It was removed by an entry that isn't known to be committed. If it had that one, it would neither campaign nor vote for a member that hasn't, while
- * that one may need its vote yet (I27). */
+/* Whether the peer was removed by an entry that is not known to be committed. Such a peer must not
+ * receive that entry yet. With it, the peer would neither campaign nor vote for a member that lacks
+ * the entry, and that member may still need its vote (I27). */
 static bool is_on_its_way_out(const struct raft *raft, uint64_t id)
 {
     const struct raft_private *p = raft->private;
     const struct raft_members *newest = raft_members_newest(raft);
     return p->member_count > 1 && newest->index > raft->commit && !raft_members_find(newest, id) &&
-           raft_members_find(newest - 1, id); /* those before that are committed (I25) */
+           raft_members_find(newest - 1, id); /* older sets are committed (I25) */
 }
 
-/* Who is to have a place, in this order. */
+/* Writes the ids of all peers in the order of their places. Returns their number. */
 static int list_peers(const struct raft *raft, uint64_t *ids)
 {
     const struct raft_private *p = raft->private;
@@ -92,7 +96,7 @@ static void put_place(struct raft *raft, int at, const struct place *from)
     p->heard |= (uint32_t)from->has_told << at;
 }
 
-/* The places as the newest members and the learners want them. */
+/* Rearranges the per-peer arrays for the newest members and the learners. */
 static void fit(struct raft *raft)
 {
     struct raft_private *p = raft->private;
@@ -100,10 +104,10 @@ static void fit(struct raft *raft)
     uint64_t ids[LIMIT_RAFT_PEERS];
     struct place places[LIMIT_RAFT_PEERS];
     int count = list_peers(raft, ids);
-    CHECK(raft->out.beats == 0); /* they are taken as soon as they are wanted */
+    CHECK(raft->out.beats == 0); /* the driver sends beats as soon as they are due */
     raft->out.members_changed = true;
     if (raft->config.changes) {
-        ++*raft->config.changes; /* who was a majority may be none now */
+        ++*raft->config.changes; /* an earlier majority may no longer be one */
     }
     for (int i = 0; i < count; i++) {
         int at = find_place(raft, ids[i]);
@@ -138,7 +142,7 @@ static void fit(struct raft *raft)
     }
 }
 
-/* The first is the newest that is known to be committed: nothing takes it back (I24). */
+/* Drops the member sets before the newest committed one, which can never be undone (I24). */
 static void forget_older(struct raft_private *p, uint64_t commit)
 {
     size_t gone = 0;
@@ -181,7 +185,9 @@ void raft_members_push(struct raft *raft, uint64_t index, const struct raft_memb
     struct raft_private *p = raft->private;
     forget_older(p, raft->commit);
     if (index <= raft_members_newest(raft)->index) {
-        return; /* lost here, and known from elsewhere: an image, the log's beginning */
+        /* The entry was lost here, but is already known from a replica snapshot or the start of the
+         * log. */
+        return;
     }
     push(p, members);
     p->members[p->member_count - 1].index = index;
@@ -204,13 +210,13 @@ void raft_members_install(struct raft *raft, uint64_t index, const struct raft_m
 {
     struct raft_private *p = raft->private;
     struct raft_members first = *members;
-    uint64_t until = members->index > index ? members->index : index; /* they may be of later */
+    uint64_t until = members->index > index ? members->index : index; /* they may be newer */
     size_t kept = 0;
     for (size_t i = 0; i < p->member_count; i++) {
         if (p->members[i].index > until) {
             p->members[kept++] = p->members[i];
         } else if (p->members[i].index == members->index && p->members[i].count > 0) {
-            first = p->members[i]; /* the log knows their epoch, too */
+            first = p->members[i]; /* the log also has their epoch */
         }
     }
     p->member_count = kept;
@@ -258,7 +264,7 @@ void raft_learn(struct raft *raft, const uint64_t *ids, int count)
     }
 }
 
-/* One voter more, or one less, and not this replica (I25). */
+/* Whether `next` adds or removes exactly one voter, and keeps this replica (I25). */
 static bool is_one_step(const struct raft *raft, const struct raft_members *next)
 {
     const struct raft_members *now = raft_members_newest(raft);
@@ -298,6 +304,6 @@ int raft_change_members(struct raft *raft, const struct raft_members *next, uint
     *index = raft->last_index;
     raft_effect_append(raft, *index, 1, 0);
     raft_members_push(raft, *index, next);
-    raft_leader_advance_commit(raft); /* a majority may be less than before */
+    raft_leader_advance_commit(raft); /* the majority may be smaller now */
     return 0;
 }

@@ -1,4 +1,4 @@
-/* Promises to holders: see cache_leases.h. */
+/* The node's side of cache leases. cache_leases.h defines the terms and the invariants H1 to H4. */
 #include "replica/cache_leases.h"
 
 #include "base/check.h"
@@ -7,17 +7,17 @@
 #include "store/command_txn.h"
 #include "store/expiry_table.h"
 
-/* What one holder is asked to drop because of one entry. */
+/* A recall: the names that one holder must drop because of one log entry. */
 struct ask {
-    struct list in_holder, in_gate; /* the latter until it is settled */
-    struct lease_gate *gate;        /* while it is in one */
+    struct list in_holder, in_gate; /* in the gate until it is settled */
+    struct lease_gate *gate;        /* valid while in_gate is linked */
     uint64_t number, index, asked_us;
     bool is_dropped;
     uint32_t name_count;
     uint64_t names[];
 };
 
-/* The names that an entry concerns one holder in. */
+/* The names that an entry changes in the directories of one holder. */
 struct names {
     uint64_t items[CACHE_LEASE_NAMES_MAX];
     size_t count;
@@ -29,7 +29,7 @@ static struct mem_gate *gate_of(const struct cache_leases *cache_leases)
     return env_gate(cache_leases->env, MEM_LOG);
 }
 
-/* --- Asks */
+/* --- Recalls */
 
 static void free_ask(struct cache_leases *cache_leases, struct ask *ask)
 {
@@ -39,7 +39,7 @@ static void free_ask(struct cache_leases *cache_leases, struct ask *ask)
     mem_free(ask);
 }
 
-/* Of one that is in a gate. */
+/* The recall must be in a gate. */
 static bool is_settled(const struct ask *ask)
 {
     return ask->index <= ask->gate->raft->commit;
@@ -88,7 +88,8 @@ uint64_t lease_gate_first(struct lease_gate *gate)
     return first;
 }
 
-/* H4 */
+/* Handles a recall that cannot be sent (H4). Stops renewing the holder's lease, and blocks the
+ * entries from `index` on until the lease has expired. */
 static void bar(struct cache_leases *cache_leases, struct lease_gate *gate, struct holder *holder,
                 uint64_t index)
 {
@@ -134,7 +135,7 @@ static void ask_holder(struct cache_leases *cache_leases, struct lease_gate *gat
 
 typedef void (*visit_key)(void *ctx, struct span key);
 
-/* Every key whose record changes. False: it isn't known. */
+/* Visits every key that the items write. Returns false if they cannot be parsed. */
 static bool visit_items(struct span items, visit_key visit, void *ctx)
 {
     struct batch_item item;
@@ -156,13 +157,16 @@ static bool visit_expired(struct span value, visit_key visit, void *ctx)
     return value.size == 0;
 }
 
-/* A transaction shows nothing before it is settled; but from the prepare on nobody reads its keys (store/store_txn.c), so that is when they are dropped. */
+/* Visits every key that an entry writes. Returns false if the keys are unknown.
+ *
+ * A transaction's writes become visible only when it is settled. But its keys cannot be read from
+ * the prepare on (store/store_txn.c), so they are recalled at the prepare. */
 static bool visit_written(struct span payload, visit_key visit, void *ctx)
 {
     struct command command;
     struct txn_part part;
     if (payload.size == 0) {
-        return true; /* an election's */
+        return true; /* the no-op of a new leader */
     }
     if (command_unpack(payload, &command, NULL) != 0) {
         return false;
@@ -191,13 +195,13 @@ static bool visit_written(struct span payload, visit_key visit, void *ctx)
     case COMMAND_FREED:
         return true;
     default:
-        return false; /* of a build to come */
+        return false; /* a command of a newer version */
     }
 }
 
 struct looking {
     struct cache_leases *cache_leases;
-    struct holder *holder; /* NULL: whether anybody holds one of the folders */
+    struct holder *holder; /* NULL: only check whether any holder leases the directory */
     struct names *names;
     bool is_held;
 };
@@ -277,12 +281,12 @@ static bool is_over(const struct cache_leases *cache_leases, const struct holder
 static void count_folder(struct cache_leases *cache_leases, uint64_t folder, intptr_t by)
 {
     uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->folders, folder) + (uintptr_t)by;
-    if (count > 0) { /* what was just taken left room, or holder_hold has made some */
+    if (count > 0) { /* hashtab_take or holder_hold has made room */
         hashtab_put(&cache_leases->folders, folder, (void *)count);
     }
 }
 
-/* Nobody waits for him any more because of what he was asked up to this number. */
+/* Marks the holder's recalls up to this number as dropped, so that no entry waits for them. */
 static void release(struct cache_leases *cache_leases, struct holder *holder, uint64_t number)
 {
     LIST_FOR(at, &holder->asks)
@@ -326,7 +330,7 @@ void holder_end(struct cache_leases *cache_leases, struct holder *holder)
         list_remove(&holder->link);
         cache_leases->holder_count--;
         mem_free(holder);
-    } /* else it is remembered that he is refused */
+    } /* else the record stays, to remember the refusal */
 }
 
 void cache_leases_fini(struct cache_leases *cache_leases)
@@ -390,7 +394,7 @@ struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
     return holder && !is_over(cache_leases, holder) ? holder : NULL;
 }
 
-/* He was asked for something long ago that he hasn't dropped. */
+/* Whether the holder has left a recall unanswered for longer than CACHE_LEASE_SLOW_US. */
 static bool is_slow(const struct cache_leases *cache_leases, const struct holder *holder)
 {
     LIST_FOR(at, &holder->asks)
@@ -432,7 +436,7 @@ int cache_leases_hear(struct cache_leases *cache_leases, uint64_t id, uint64_t r
         holder->refused_until_us = now_us + CACHE_LEASE_PAUSE_US;
     }
     if (holder && now_us < holder->refused_until_us) {
-        return ERR_BUSY; /* what he has he keeps until its time is over */
+        return ERR_BUSY; /* its current lease lasts until it expires */
     }
     if (holder &&
         (now_us >= holder->until_us || holder->reign != reign || holder->rights != rights)) {
@@ -461,7 +465,7 @@ void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint6
     if (holder->muted.count < CACHE_LEASES_DIRECTORIES_MAX &&
         hashtab_try_reserve(&holder->muted, env_gate(cache_leases->env, MEM_REQUEST))) {
         hashtab_put(&holder->muted, name & ~CACHE_LEASE_BELOW, holder);
-    } /* else he is asked for nothing */
+    } /* else the holder only gets needless recalls */
 }
 
 int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span folder)

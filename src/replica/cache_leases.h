@@ -1,13 +1,20 @@
-/* What this node has promised to clients that keep what they read (*holders*): its replicas here give no vote for an entry that changes a name in a
- * folder which the holder holds before he has dropped what he kept of that name, or was not heard of for CACHE_LEASE_US. docs/concepts/caching.md says why that is enough.
+/* The node's side of cache leases. docs/concepts/caching.md explains why these rules are enough.
  *
- *   H1  An entry is asked about when it comes into the log here, before its replica can count it as durable (replica_durable). A vote that was given stays.
- *   H2  Who begins to hold a folder hears when every entry that was in the logs before is committed, or replaced (request/verb_promise.c): only
- *       those were not asked about.
- *   H3  An ask is *settled* when its entry is committed, as known here, or replaced. Until then the holder keeps nothing of its names: he might read what was.
- *   H4  What there is no memory or room to ask is waited for: the holder isn't heard any more, and the entry counts when his time is over.
+ * A *holder* is a client that caches what it reads and holds leases on directories. When a log
+ * entry changes a name in such a directory, the node sends the holder a *recall*. The replicas on
+ * this node do not acknowledge the entry until the holder has dropped the name from its cache, or
+ * has been silent for CACHE_LEASE_US. Each replica has a *gate* that holds back such entries.
  *
- * Whether the process before this one had promised something says a file; see node/lease_grace.c. */
+ * H1 Recalls are issued when an entry enters the local log, before the replica can count it as
+ *    durable (replica_durable). An acknowledgement is never withdrawn.
+ * H2 A client that acquires a lease is notified when all entries that were already in the logs are
+ *    committed or replaced (request/verb_promise.c). Only those entries caused no recall.
+ * H3 A recall is *settled* when this node knows that its entry is committed or replaced. Until then
+ *    the holder must not cache its names, because it might read the old values.
+ * H4 If there is no memory or room for a recall, the node stops renewing the holder's lease, and
+ *    the entry waits until that lease has expired.
+ *
+ * node/lease_grace.h handles the leases that the node's previous process granted. */
 #ifndef REPLICA_CACHE_LEASES_H
 #define REPLICA_CACHE_LEASES_H
 
@@ -19,47 +26,51 @@
 
 struct holder;
 
-/* Of one replica: embedded in it. */
+/* Holds back the entries of one replica. It is embedded in struct replica. */
 struct lease_gate {
-    struct list asks;       /* by index, those that aren't settled */
+    struct list asks;       /* unsettled recalls, by log index */
     const struct raft *raft;
-    uint64_t barred_from;   /* H4: entries from there on, 0: none */
+    uint64_t barred_from;   /* H4: the first blocked entry; 0: none */
     uint64_t barred_until_us;
-    struct list link;       /* in promises->barred */
+    struct list link;       /* in cache_leases->barred */
 };
 
 struct cache_leases {
     struct env *env;
-    /* Entries may count that had to wait. */
+    /* Called when entries that the gate held back may now be acknowledged. */
     void (*opened)(void *ctx, struct lease_gate *gate);
     void *ctx;
 
     struct list holders;
     size_t holder_count;
     size_t ask_count;
-    struct hashtab folders; /* by promise_folder: how many hold it */
+    struct hashtab folders; /* number of holders, by hash of the directory */
     struct list barred;
-    uint64_t asked, lapsed; /* for people: asks; those that were not answered in time */
+    /* metrics: recalls issued; leases that expired with a recall unanswered */
+    uint64_t asked, lapsed;
 };
 
 enum {
     CACHE_LEASES_HOLDERS_MAX = 1024,
-    CACHE_LEASES_DIRECTORIES_MAX = 16384, /* of one holder; muted names likewise */
-    CACHE_LEASES_ASKS_MAX = 65536,    /* of all, not settled */
+    CACHE_LEASES_DIRECTORIES_MAX = 16384, /* per holder; also limits muted names */
+    CACHE_LEASES_ASKS_MAX = 65536,    /* unsettled recalls of all holders */
 };
 
-/* What waits for news of a holder; the request layer's. holder: NULL when he isn't there any more. */
+/* A request that waits for a holder's recalls. The request layer owns it. `holder` becomes NULL
+ * when the holder ends. */
 struct holder_question {
     struct holder *holder;
 };
 
 struct holder {
     struct list link;
-    uint64_t id, reign;   /* his; of the time for which he was here without a break */
-    uint64_t rights;      /* what he may read, as a number */
+    /* The client's id, and a random id for its current period of uninterrupted lease. */
+    uint64_t id, reign;
+    uint64_t rights;      /* identifies its read permissions */
     uint64_t until_us;
-    uint64_t refused_until_us; /* 0: he is not refused */
-    struct list asks;     /* by number; with those that are not settled, or whose end he wasn't told */
+    uint64_t refused_until_us; /* no renewal before this time; 0: not refused */
+    /* Recalls by number. One stays until it is settled and that is reported to the holder. */
+    struct list asks;
     uint64_t last, told, settled;
     struct hashtab folders, muted;
     struct holder_question *question; /* NULL: none */
@@ -71,44 +82,47 @@ static inline bool cache_leases_has_holders(const struct cache_leases *cache_lea
 {
     return cache_leases->holder_count > 0;
 }
-/* Ends what is over. To be called with every tick. */
+/* Ends expired leases and unblocks the entries that waited for them. Call it on every tick. */
 void cache_leases_tick(struct cache_leases *cache_leases);
 
 /* --- Replicas */
 
 void lease_gate_init(struct lease_gate *gate, const struct raft *raft);
 void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases);
-/* Entries from `first` on are replaced, or gone. */
+/* Notes that the entries from `first` on were replaced or removed. */
 void lease_gate_cut(struct lease_gate *gate, uint64_t first);
-/* An entry comes into the log. */
+/* Issues the recalls for an entry that enters the log. */
 void lease_gate_ask(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index, struct span payload);
-/* The first entry that must not count yet; UINT64_MAX: none. */
+/* Returns the first entry that must not be acknowledged yet, or UINT64_MAX if there is none. */
 uint64_t lease_gate_first(struct lease_gate *gate);
 
 /* --- Holders */
 
-/* NULL: he isn't here, or his time is over. */
+/* Returns NULL if the holder is unknown or its lease has expired. */
 struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id);
-/* He was heard. Begins a new reign where the last one is over, or is another than `reign`. ERR_BUSY: he is refused for a while, or there are too many;
- * ERR_NO_MEMORY. */
+/* Starts or renews a holder's lease. A new period (`reign`) begins if the lease has expired, or if
+ * `reign` or `rights` differs. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a
+ * while or there are too many holders. */
 int cache_leases_hear(struct cache_leases *cache_leases, uint64_t id, uint64_t reign, uint64_t rights, struct holder **out);
-/* He has dropped what he was asked for up to this number. */
+/* Notes that the holder has dropped the names of all recalls up to this number. */
 void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, uint64_t number);
-/* He isn't to be asked when this name is touched below. */
+/* Stops recalls of this name for writes to keys below it. */
 void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint64_t name);
-/* ERR_LIMIT, ERR_NO_MEMORY. */
+/* Adds a directory to the holder's lease. Returns 0, ERR_LIMIT or ERR_NO_MEMORY. */
 int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span folder);
 void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span folder);
-/* His time is over: he has dropped everything, or will not be waited for. */
+/* Ends the lease, because the holder has dropped everything or is no longer waited for. May free
+ * the holder. */
 void holder_end(struct cache_leases *cache_leases, struct holder *holder);
-/* There is something that he wasn't told. */
+/* Whether there are recalls that have not been sent yet. */
 static inline bool holder_has_news(const struct holder *holder)
 {
     return holder->told < holder->last;
 }
-/* Names of what he is to drop, as they travel, and counts them as told; as many as fit. */
+/* Writes the name hashes of unsent recalls, u64 each and as many as fit, and marks those recalls as
+ * sent. Returns the number of names. */
 size_t holder_tell(struct holder *holder, uint8_t *names, size_t max);
-/* All up to this number is settled (H3). */
+/* Returns the number up to which all recalls are settled (H3), and frees those recalls. */
 uint64_t holder_settled(struct cache_leases *cache_leases, struct holder *holder);
 
 #endif

@@ -1,4 +1,4 @@
-/* The groups as this node knows them: see groups.h. */
+/* Finds the primary or the local replica of a group; see groups.h. */
 #include "replica/groups.h"
 
 uint64_t groups_leader(const struct groups *groups, uint32_t group)

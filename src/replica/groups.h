@@ -1,5 +1,5 @@
-/* The groups as this node knows them: the cluster's topology, the replicas here, and who leads what. Owned by the node; requests and read
- * rounds look into it. */
+/* This node's view of the Raft groups: the topology, the local replicas and each group's primary.
+ * The node owns it. Request handling and read rounds consult it. */
 #ifndef REPLICA_GROUPS_H
 #define REPLICA_GROUPS_H
 
@@ -7,13 +7,13 @@
 
 struct groups {
     struct topology *topology; /* NULL until the cluster is formed */
-    struct buf packed;         /* the same, as it travels */
+    struct buf packed;         /* the same topology, serialized */
     /* By group number; empty until the cluster is formed. */
     size_t count;
     struct replica **replicas; /* NULL: no replica here */
-    uint64_t *leaders;         /* node id last heard to lead, 0 = unknown */
-    /* Replicas that have left their group, and hold parts of snapshots that are being read. For such reads only: they apply nothing any more, and hear
-     * of no new primary. */
+    uint64_t *leaders;         /* node id of the last known primary; 0: unknown */
+    /* Replicas that have left their group but hold parts of read snapshots that are still in use.
+     * They serve only those reads. They apply no entries and do not learn of new primaries. */
     struct replica **former;
     size_t former_count;
 };
@@ -23,12 +23,13 @@ static inline struct replica *groups_find(const struct groups *groups, uint32_t 
     return group < groups->count ? groups->replicas[group] : NULL;
 }
 
-/* Where a snapshot's part of the group is, if it is here: a node has one replica of a group at a time. */
+/* Returns the current or former replica that can serve a read snapshot of the group, or NULL. A
+ * node has at most one replica of a group at a time. */
 struct replica *groups_find_moment(const struct groups *groups, uint32_t group);
 
-/* Node id that leads a group as far as is known here, 0 = unknown. */
+/* Returns the node id of the group's primary as far as this node knows, or 0 if it is unknown. */
 uint64_t groups_leader(const struct groups *groups, uint32_t group);
-/* Another node has said so. */
+/* Records the primary that another node has reported. */
 void groups_note_leader(struct groups *groups, uint32_t group, uint64_t node_id);
 
 #endif

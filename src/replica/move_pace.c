@@ -1,16 +1,20 @@
-/* See move_pace.h. */
+/* Throttles replica moves; see move_pace.h. */
 #include "replica/move_pace.h"
 
 enum {
     SECOND_US = 1000 * 1000,
-    /* So many operations within a second make a node busy, for two seconds: somebody at a shell doesn't. */
+    /* This many operations within a second make a node count as busy for two seconds. Interactive
+     * use stays below that. */
     BUSY_OPERATIONS = 100,
     BUSY_US = 2 * SECOND_US,
-    /* The bucket holds what may be sent in such a time. Entries are asked for again with each heartbeat only. */
+    /* The bucket holds the tokens of this period, because entries are requested again only with
+     * each heartbeat. */
     BURST_US = 100 * 1000,
-    /* Entries may owe so much: more than a piece of an image, so that they never wait behind those. */
+    /* Entries may overdraw the bucket by this much. It exceeds one piece of a replica snapshot, so
+     * entries never wait behind those. */
     ENTRIES_CREDIT_BYTES = 1 << 20,
-    /* Half way to where the log is no longer kept for living replicas (cut_level_of in node/node_flush.c). */
+    /* Halfway to the size at which the log is no longer kept for live replicas (cut_level_of in
+     * node/node_flush.c). */
     HURRY_LOG_PERCENT = 125,
 };
 

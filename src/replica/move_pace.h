@@ -1,33 +1,35 @@
-/* The pace of moves: how much a node sends to replicas that are only to take the place of living ones.
+/* Throttles *moves*: the data that a node sends to new replicas that replace healthy ones.
  *
- * Nothing is at risk while such a copy is made, so where clients keep the node busy it goes gently: as quick as it can be, it would take the
- * processors and the disks that they wait for. Its images and what is read of the log for it share one token bucket. On a node with little to do
- * that fills at the rate of all images. For groups that lack a member there is no pace.
+ * No data is at risk during a move, and at full speed it would compete with clients for CPU and
+ * disk. A busy node therefore sends at a lower, *gentle* rate. Replica snapshots and log reads for
+ * moves share one token bucket. On an idle node the bucket fills at the general rate for replica
+ * snapshots. Groups that lack a member are not throttled.
  *
- * A slow move must still end. The log is kept for it, so it hurries when that becomes long: soon it would be cut, and all begin anew. A move to
- * which that has happened has no pace any more.
+ * A slow move must still finish. The log is kept for it, so the move returns to the full rate when
+ * the log grows long. Otherwise the log would be cut and the move would restart. A move that has
+ * had to restart is no longer throttled.
  *
- * Looked at with every tick. Arithmetic only: no clock, no disk. */
+ * The node updates the bucket on every tick. This module uses no clock and does no I/O. */
 #ifndef REPLICA_MOVE_PACE_H
 #define REPLICA_MOVE_PACE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Zeroed: no image is admitted before the first look. */
+/* Starts zeroed. No replica snapshot is admitted before the first update. */
 struct move_pace {
-    uint64_t held_below;    /* as in the topology */
-    int64_t tokens;         /* bytes that may be sent; below zero: owed */
-    uint64_t looked_us;     /* when the bucket was filled last */
-    uint64_t counted_us;    /* since when operations are counted, */
-    uint64_t counted;       /* and how many there had been by then */
-    uint64_t busy_until_us; /* clients count as waiting until then */
+    uint64_t held_below;    /* moves to replica ids below this are paused; from the topology */
+    int64_t tokens;         /* bytes that may be sent; negative: overdrawn */
+    uint64_t looked_us;     /* when the bucket was last filled */
+    uint64_t counted_us;    /* start of the current counting period */
+    uint64_t counted;       /* the number of operations at that time */
+    uint64_t busy_until_us; /* the node counts as busy until then */
 };
 
-/* What the node sees. */
+/* The node's measurements and settings, as input for an update. */
 struct move_pace_view {
     uint64_t now_us;
-    uint64_t operations; /* of clients, since the node began */
+    uint64_t operations; /* client operations since the node started */
     uint64_t gentle_bytes_per_second, bytes_per_second;
     uint64_t log_bytes, log_budget;
     uint64_t held_below;
@@ -36,12 +38,14 @@ struct move_pace_view {
 enum move_part { MOVE_IMAGE, MOVE_ENTRIES };
 
 void move_pace_look(struct move_pace *pace, const struct move_pace_view *view);
-/* Whether the move to this replica waits for the end of `topology pause`: no image is opened, no entry read for it. */
+/* Whether `topology pause` holds the move to this replica. If so, no replica snapshot is opened and
+ * no entry is read for it. */
 bool move_pace_holds(const struct move_pace *pace, uint64_t replica);
-/* May a piece be read now? Entries go first: they end a move whose image has arrived, and the log is kept until then. */
+/* Whether a piece may be read now. Entries have priority: they finish a move whose replica snapshot
+ * has arrived, and the log is kept until then. */
 bool move_pace_admits(const struct move_pace *pace, enum move_part part);
-/* Counts a piece that was admitted: the most that it may have when its read begins, so that many groups don't begin at once; what it had less, below
- * zero, when it has ended. */
+/* Charges an admitted piece. Charge its maximum size when the read starts, so that many groups do
+ * not start at once. Refund the unused part, as a negative amount, when the read ends. */
 void move_pace_spend(struct move_pace *pace, int64_t bytes);
 
 #endif

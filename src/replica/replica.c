@@ -1,55 +1,67 @@
-/* One replica of one group: see replica.h.
+/* One replica of one Raft group. It connects the Raft core (raft/), the log and the store;
+ * replica.h is the interface.
  *
- * Files (replica_private.h is what they share)
- *   replica.c        events, their effects on core and log, the turn; leadership by choice; questions
- *   replica_open.c   what is made of log and store at the start
- *   replica_write.c  writes, until they are proposed and told
- *   replica_read.c   reads and their confirmation
- *   replica_apply.c  what changes the store: entries, images
- *   replica_send.c   messages and the payloads that they take along
- *   replica_members.c who the members are, and who they should be
- *   replica_close.c  its end
+ * Events, such as messages, durable batches and ticks, update the core and wake the replica. Its
+ * *turn* (replica_turn) runs at the end of that iteration of the event loop and does the remaining
+ * work. In identifiers, `image` means a replica snapshot.
  *
- * Invariants of them all
+ * Files, which share replica_private.h
  *
- * I1 Effects that touch the log (state, entries) are carried out right after the event that caused
- *    them; messages, applying and answers wait for the end of the turn, so that a turn costs one
- *    message per follower, whatever it proposed. Where there is nothing to do but to say something
- *    (heartbeats, and what answers them), it is said at once, while all that it needs is in the
- *    processor's cache: with a thousand groups at rest that is most of what a node does.
+ *   replica.c          events and their effects on core and log, the turn, handovers, accessors
+ *   replica_open.c     reconciles log and store at the start
+ *   replica_write.c    writes, from admission to the answer
+ *   replica_read.c     reads and their confirmation
+ *   replica_apply.c    changes to the store: entries and replica snapshots
+ *   replica_send.c     outgoing messages and their payloads
+ *   replica_members.c  membership changes
+ *   replica_close.c    closing and removal
  *
- * I2 `inflight` is ordered by index, and every write in it stands in this log at (index, term).
- *    When a suffix is replaced, those who waited for it leave with ERR_UNKNOWN_OUTCOME: another
- *    replica may still hold the entry and be elected before the replacing one is committed. A former
- *    leader's writes that were not replaced wait on, and get the truth when the index is applied.
+ * Invariants of all these files
  *
- * I3 A leader proposes only after its no-op is applied: then the store's time and sessions cover
- *    all that the log held, and times grow along the log across primaries.
+ * I1 Effects on the log (state, entries) are carried out right after the event that caused them.
+ *    Messages, applying and answers wait for the turn, so a turn costs one message per follower,
+ *    however much it proposed. If the only work is a heartbeat or its answer, that is sent at once,
+ *    while the data is still in the CPU cache. With a thousand idle groups this is most of a node's
+ *    work.
  *
- * I4 Applied state is visible in the store before any answer leaves (Ongaro's thesis, section 6.4).
+ * I2 `inflight` is ordered by index, and every write in it is in this log at (index, term). When a
+ *    suffix of the log is replaced, its writes fail with ERR_UNKNOWN_OUTCOME: another replica may
+ *    still hold the entry, and be elected before the replacement is committed. A former leader's
+ *    writes that were not replaced keep waiting, and get their real outcome when the index is
+ *    applied.
  *
- * I5 While an image takes the store's place nothing is applied and no log is cut. The store's swap
- *    is the durable step; core and log follow at once or, if the process dies between, at the next
- *    start (restore_reset).
+ * I3 A leader proposes only after its no-op is applied. The store's time and sessions then cover
+ *    all earlier entries, so timestamps increase along the log across primaries.
  *
- * I6 An entry whose payload is damaged in the log (a hole) is neither applied nor sent until a peer
- *    has given it back: any message that brings the same (index, term, size, checksum) does.
+ * I4 Applied state is visible in the store before any answer is sent (Ongaro's thesis, section
+ *    6.4).
  *
- * I7 Read rounds make no turn of their own. A reading group's messages wait for nothing: what
- *    promises a term or a vote is held by the core until that is durable.
+ * I5 While a replica snapshot is being installed, nothing is applied and the log is not cut. The
+ *    swap in the store is the durable step. The core and the log follow at once, or at the next
+ *    start if the process dies in between (restore_reset).
  *
- * I8 Writes that the log's budget lets wait (replica/log_budget.h) stay in `queued`, in order, and are
- *    looked at again with the ticks: an event does not make room.
+ * I6 An entry whose payload is damaged in the log (a *hole*) is neither applied nor sent until a
+ *    peer has supplied it again. Any message with the same (index, term, size, checksum) does that.
  *
- * I9 Who the members are the core says, and it knows by the log alone; the topology says who they are to be. Where the log begins it names
- *    those that hold there (replica_keep_members), so that it needs no store for it.
+ * I7 Read rounds need no turn. Their messages are sent without delay, because the core itself holds
+ *    back any message that depends on a term or vote until that is durable.
  *
- * I10 A primary changes its group only towards the newest topology that it knows, and never where the last change was made for a newer one.
+ * I8 Writes that the log budget delays (replica/log_budget.h) stay in `queued`, in order. They are
+ *    retried on ticks, because other events do not free any room.
  *
- * I11 A replica ends only when the topology doesn't name it, and a primary that knows that topology has removed it, durably. Its id is
- *    never given again, and it never speaks again, whatever a majority that still counted it may ask.
+ * I9 The core determines the members, from the log alone. The topology only names the target. The
+ *    start of the log records the members at that point (replica_keep_members), so the store is not
+ *    needed for that.
  *
- * I12 An entry counts as durable here when the log has it, and those who keep what it changes have dropped that, or are given up (cache_leases.h). */
+ * I10 A primary changes its group only towards the newest topology that it knows, and never if the
+ *     last change was made for a newer topology.
+ *
+ * I11 A replica ends only when the topology does not name it and a primary that knows that topology
+ *     has durably removed it. Its id is never reused. It never sends another message, even to a
+ *     majority that still counts it as a member.
+ *
+ * I12 An entry counts as durable here when the log has it, and the cache leases on what it changes
+ *     have been recalled or have expired (cache_leases.h). */
 #include "replica/replica.h"
 
 #include <stddef.h>
@@ -59,10 +71,11 @@
 #include "replica/replica_private.h"
 
 enum {
-    PREFER_CAUGHT_UP = 64, /* entries behind which the preferred primary may be */
-    /* election timeouts between two tries to hand over to it: nothing is proposed during one */
+    PREFER_CAUGHT_UP = 64, /* entries by which a successor may lag */
+    /* Election timeouts between two attempts to hand over. Nothing is proposed during an
+     * attempt. */
     PREFER_PAUSE_TIMEOUTS = 10,
-    UNFIT_PAUSE_TIMEOUTS = 2, /* the same, where the node is unfit: it costs more to stay */
+    UNFIT_PAUSE_TIMEOUTS = 2, /* the same for an unfit node, where staying costs more */
 };
 
 void replica_fail(struct replica *replica, const struct err *err)
@@ -122,7 +135,8 @@ static bool names_members(const struct raft_message *message, const struct raft_
     return names;
 }
 
-/* The core is to see who the members are. Where a message names more sets of them than there is room for, it ends before. False: malformed. */
+/* Decodes the membership entries of a message for the core. If there are more than
+ * REPLICA_MEMBERS_AT_ONCE, the message is shortened. Returns false if one is malformed. */
 static bool read_members(struct replica *replica, struct raft_message *message,
                          const struct raft_entry **entries, const struct span *payloads)
 {
@@ -152,8 +166,9 @@ static bool read_members(struct replica *replica, struct raft_message *message,
     return true;
 }
 
-/* Before an append is stepped, since the core takes nothing back: its entries in scratch, and room
- * in the log. False: there is no memory; the message counts as lost then. */
+/* Copies the entries of an append to the scratch area and reserves room in the log. This must
+ * precede raft_step, which cannot be undone. Returns false if memory is short; the message then
+ * counts as lost. */
 static bool take_entries(struct replica *replica, const struct raft_message *message,
                          const struct raft_entry *entries, const struct span *payloads)
 {
@@ -161,7 +176,7 @@ static bool take_entries(struct replica *replica, const struct raft_message *mes
     struct mem_gate *gate = env_gate(replica->host->env, MEM_LOG);
     uint32_t count = message->count, runs = 1;
     if (count > LIMIT_RAFT_APPEND_ENTRIES) {
-        return false; /* nobody sends so many */
+        return false; /* no correct peer sends this many */
     }
     for (uint32_t i = 0; i < count; i++) {
         runs += i > 0 && entries[i].term != entries[i - 1].term;
@@ -187,7 +202,8 @@ static bool take_entries(struct replica *replica, const struct raft_message *mes
     return true;
 }
 
-/* The entries of the append that was just stepped, from append_skip on; take_entries has them. */
+/* Logs the entries of the append that was just stepped, from append_skip on. take_entries has
+ * copied them. */
 static void append_received(struct replica *replica)
 {
     const struct raft_effects *out = &replica->raft.out;
@@ -205,7 +221,8 @@ static void append_received(struct replica *replica)
     log_budget_took(replica->host->budget, bytes, out->append_count);
 }
 
-/* The core hears of the log's holes: those that it must count with, and what to ask for. */
+/* Reports the log's holes to the core: the first one that it must allow for, and the first one to
+ * request from a peer. */
 static void tell_holes(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
@@ -221,7 +238,7 @@ static void tell_holes(struct replica *replica)
     replica->has_holes = log_first_hole(replica->host->log, group, 0) != 0;
 }
 
-/* Whether a turn would do anything but to say what the core has to say. */
+/* Whether a turn has work other than sending the core's messages. */
 static bool has_duties(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
@@ -232,8 +249,9 @@ static bool has_duties(const struct replica *replica)
            raft_cut_at(raft, *replica->host->cut_level) >= raft->log_start;
 }
 
-/* Who waits for all replicas may outwait one that is out of reach, or for memory, or for what the
- * leader has and this replica hasn't: then every tick counts. */
+/* Records until when the replica needs no tick. It needs every tick while a write waits for all
+ * replicas (one may become unreachable), while a follower read waits for the leader, and while it
+ * waits for memory or for the log budget. */
 static void note_quiet(struct replica *replica)
 {
     bool waits = !list_is_empty(&replica->acking) || replica_is_following(replica) ||
@@ -242,7 +260,7 @@ static void note_quiet(struct replica *replica)
         waits ? 0 : raft_quiet_until(&replica->raft);
 }
 
-/* I1: what else a turn does, there is no need for. */
+/* Sends the core's messages at once, when the rest of a turn is not needed (I1). */
 static void speak(struct replica *replica)
 {
     replica_tell_time(replica);
@@ -285,15 +303,15 @@ void replica_settle_after(struct replica *replica, bool is_append)
     bool may_speak = !has_work && !replica->is_awake && !replica->failed;
     bool has_spoken = may_speak && raft_only_speaks(&replica->raft);
     if (has_spoken) {
-        speak(replica); /* all that there was */
+        speak(replica); /* no other work is left */
     }
-    /* Of a write's events only some need a turn: not the second answer, say, nor what makes entries
-     * durable that wait for others'. */
+    /* Only some events of a write need a turn. The second follower's answer does not, nor does a
+     * local sync of entries that still wait for other replicas. */
     if (has_work || (!has_spoken && raft_has_news(&replica->raft))) {
         replica->host->quiet_until_ms[replica->group.group] = 0;
         replica_wake(replica);
     } else {
-        raft_applied(&replica->raft, replica->applied); /* what it learned of time */
+        raft_applied(&replica->raft, replica->applied); /* updates the freshness for stale reads */
         note_quiet(replica);
     }
 }
@@ -341,7 +359,7 @@ void replica_tick(struct replica *replica, uint64_t now_ms)
     }
 }
 
-/* Whatever the core made of the message: what it brings may be what is missing (I6). */
+/* Fills holes from the entries of a message, even if the core rejected the message (I6). */
 static void fill_holes(struct replica *replica, const struct raft_message *message,
                        const struct raft_entry *entries, const struct span *payloads)
 {
@@ -369,7 +387,7 @@ void replica_message(struct replica *replica, uint64_t node_id, const struct raf
                      const struct raft_entry *entries, const struct span *payloads)
 {
     struct raft_message taken;
-    bool is_for_any = message->type == RAFT_LEAVE; /* who asks may not know who the others are */
+    bool is_for_any = message->type == RAFT_LEAVE; /* the sender may not know the members' ids */
     if ((message->to != replica->self && !is_for_any) || message->group != replica->group.group) {
         return;
     }
@@ -415,7 +433,7 @@ bool replica_beat(struct replica *replica, uint64_t node_id, const struct raft_b
     raft_take(raft, log_budget_room(replica->host->budget, replica->is_damaged));
     bool is_followed = leader && raft_beat_hear(raft, leader->id, beat);
     if (is_followed) {
-        raft_applied(raft, replica->applied); /* what it learned of time */
+        raft_applied(raft, replica->applied); /* updates the freshness for stale reads */
     }
     return is_followed;
 }
@@ -442,14 +460,14 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
     struct cache_leases *cache_leases = replica->host->cache_leases;
     lease_gate_cut(&replica->gate, first);
     if (replica->group.group == 0) {
-        return; /* nobody keeps what it holds */
+        return; /* clients do not cache the control group's keys */
     }
     for (uint32_t i = 0; i < count && cache_leases->folders.count > 0; i++) {
         lease_gate_ask(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
     }
 }
 
-/* I12 */
+/* Reports durable entries to the core, up to the first one that a cache lease holds back (I12). */
 static void tell_durable(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
@@ -509,7 +527,8 @@ void replica_flushed(struct replica *replica)
     struct raft *raft = &replica->raft;
     uint64_t digest, flushed = store_replica_flushed(replica->store);
     uint64_t mark = store_replica_mark(replica->store, &digest);
-    /* What a store held that is to be replaced counts for nothing: it may be ahead of all that is known to be committed. */
+    /* Ignore a store that is about to be replaced. It may be ahead of everything known to be
+     * committed. */
     if (flushed > raft->flushed && !replica->is_installing && !raft->needs_image) {
         raft_flushed(raft, flushed);
         if (mark > raft->marks[0].index) {
@@ -572,7 +591,7 @@ void replica_suspect(struct replica *replica)
     replica_settle(replica);
 }
 
-/* Cuts the log behind an index that the own store covers. */
+/* Removes the log entries up to `cut`, if the local store has flushed them. */
 static void cut_to(struct replica *replica, uint64_t cut)
 {
     struct raft *raft = &replica->raft;
@@ -590,11 +609,12 @@ void replica_cut_log(struct replica *replica)
     cut_to(replica, raft_cut_at(&replica->raft, *replica->host->cut_level));
 }
 
-/* What is applied lives on in the overlay, and what all hold is sent to nobody again. */
+/* Frees the payloads of entries that are applied and that all replicas have. The store's overlay
+ * keeps their data, and they are never sent again. */
 static void drop_payloads(struct replica *replica)
 {
     if (replica->dropped >= replica->applied) {
-        replica->dropped = replica->applied; /* an image may have put it back */
+        replica->dropped = replica->applied; /* a replica snapshot may have lowered it */
         return;
     }
     uint64_t held = raft_held_index(&replica->raft);
@@ -618,7 +638,7 @@ static void note_role(struct replica *replica)
     replica->host->role_changed(replica->host->ctx, replica);
 }
 
-/* What comparing replicas with each other found. */
+/* Acts on the result of comparing the replicas' digests. */
 static void tell_digests(struct replica *replica)
 {
     const struct raft_effects *out = &replica->raft.out;
@@ -693,7 +713,7 @@ void replica_turn(struct replica *replica)
     CHECK_TURN(replica_check(replica));
 }
 
-/* It is heard, takes what it is sent, and its node is fit to lead. */
+/* Whether the member was heard recently, accepts entries, and is on a node that is fit to lead. */
 static bool is_well(const struct replica *replica, const struct topology_replica *member,
                     uint64_t now_ms)
 {
@@ -703,7 +723,7 @@ static bool is_well(const struct replica *replica, const struct topology_replica
            !replica->host->is_unfit(replica->host->ctx, member->node_id);
 }
 
-/* Its store is whole, besides, and it has all that there is to have, nearly. */
+/* Whether the member can take over as primary: it is healthy, undamaged and nearly caught up. */
 static bool may_succeed(const struct replica *replica, const struct topology_replica *member,
                         uint64_t now_ms)
 {
@@ -712,7 +732,8 @@ static bool may_succeed(const struct replica *replica, const struct topology_rep
            !progress->is_damaged && progress->match + PREFER_CAUGHT_UP >= replica->raft.last_index;
 }
 
-/* Whether the others can do without this replica: where a majority needs its log all the same, handing over helps nobody. */
+/* Whether the healthy other members are a majority. If a majority needs this replica's log anyway,
+ * a handover gains nothing. */
 static bool is_dispensable(const struct replica *replica, uint64_t now_ms)
 {
     int count = replica->group.replica_count, well = 0;
@@ -723,7 +744,7 @@ static bool is_dispensable(const struct replica *replica, uint64_t now_ms)
     return well > count / 2;
 }
 
-/* The first of the group's list, among its first `count`, that may; 0: none. */
+/* Returns the first of the group's first `count` members that can take over, or 0. */
 static uint64_t first_successor(const struct replica *replica, int count, uint64_t now_ms)
 {
     for (int i = 0; i < count; i++) {
@@ -734,11 +755,12 @@ static uint64_t first_successor(const struct replica *replica, int count, uint64
     return 0;
 }
 
-/* Who should lead instead; 0: nobody. A node that is fit gives way to the preferred one only. */
+/* Returns the member that should be primary instead, or 0. A fit node that stays in the group hands
+ * over only to the preferred primary. */
 static uint64_t find_successor(const struct replica *replica, bool is_unfit, bool is_kept,
                                uint64_t now_ms)
 {
-    if (!is_kept) { /* to one that is: then this one can be removed */
+    if (!is_kept) { /* hand over to a member that stays, so this one can be removed */
         int wanted = 0;
         while (wanted < replica->group.replica_count &&
                replica_is_kept(replica, replica->group.replicas[wanted].node_id)) {
@@ -751,7 +773,7 @@ static uint64_t find_successor(const struct replica *replica, bool is_unfit, boo
     }
     bool is_preferred_there = replica->group.replica_count > 0 &&
                               replica->group.replicas[0].node_id ==
-                                  replica->target.replicas[0].node_id; /* else on its way */
+                                  replica->target.replicas[0].node_id; /* else not a member yet */
     return first_successor(replica, is_unfit ? replica->group.replica_count : is_preferred_there,
                            now_ms);
 }
@@ -771,7 +793,7 @@ bool replica_prefer(struct replica *replica, uint64_t now_ms)
     }
     bool is_unfit = replica->host->is_unfit(replica->host->ctx, replica->self_node_id);
     if (!is_unfit && replica->target.replicas[0].node_id == replica->self_node_id) {
-        return false; /* it is the preferred one */
+        return false; /* this is the preferred primary */
     }
     bool is_kept = replica_is_kept(replica, replica->self_node_id);
     uint64_t pause = is_unfit || !is_kept ? UNFIT_PAUSE_TIMEOUTS : PREFER_PAUSE_TIMEOUTS;

@@ -1,5 +1,5 @@
-/* What changes a partition's store: entries that are applied, images that take its place; and what is done when it is damaged (I4 to
- * I6 of replica.c). */
+/* Changes a replica's store: applies committed entries, installs replica snapshots (`image` in
+ * identifiers), and handles a damaged store. See I4 to I6 in replica.c. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
@@ -12,15 +12,17 @@ enum {
     APPLY_READ_ENTRIES = 4096,
 };
 
-/* Goes on with the next tick, which is to come also where the group is at rest. */
+/* Retries on the next tick after memory ran short, and requests that tick even if the group is
+ * idle. */
 static void starve(struct replica *replica)
 {
     replica->is_starved = true;
     replica->host->quiet_until_ms[replica->group.group] = 0;
 }
 
-/* Whether entries may have been committed long ago, so that what is measured from now on would begin too late: after a start, an image or an
- * absence, until this replica keeps up with its leader again. An election is no absence. */
+/* Whether the entries may have been committed long ago, so that a duration measured from now would
+ * start too late. That holds after a start, a replica snapshot or an absence, until the replica has
+ * caught up with its leader. An election does not count as an absence. */
 static bool is_late(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
@@ -28,7 +30,8 @@ static bool is_late(const struct replica *replica)
     return !is_own && raft->lease.fresh_ms + LATE_MS < *replica->host->now_ms;
 }
 
-/* Applies one entry and answers who waits for it. False: not now, or the node must stop. */
+/* Applies one entry and completes the write that waits for it. Returns false if the entry cannot be
+ * applied now, or if the node must stop. */
 static bool apply_entry(struct replica *replica, uint64_t index, struct blob *payload)
 {
     struct store_result result = { 0 };
@@ -47,7 +50,8 @@ static bool apply_entry(struct replica *replica, uint64_t index, struct blob *pa
     }
     replica->applied = index;
     replica->stats.applied++;
-    /* From its no-op on a primary applies what it proposed (I3); else there is nothing to count. */
+    /* After its no-op a primary applies only what it proposed (I3). On other replicas the count is
+     * already 0. */
     replica_count_unapplied(replica, 0, payload->size + BUDGET_ENTRY_BYTES);
     if (replica->host->observe) {
         replica->host->observe(replica->host->ctx, replica->group.group, index,
@@ -80,7 +84,7 @@ static bool may_apply(const struct replica *replica)
            !store_replica_is_stopped(replica->store);
 }
 
-/* The next entry is a hole (I6). */
+/* Whether the next entry to apply is a hole (I6). */
 static bool waits_for_payload(const struct replica *replica)
 {
     uint64_t next = replica->applied + 1;
@@ -88,9 +92,9 @@ static bool waits_for_payload(const struct replica *replica)
            log_first_hole(replica->host->log, replica->group.group, next) == next;
 }
 
-/* The last entry that may be applied now. What is committed elsewhere may be applied before the own
- * log has it, but a flush waits for the log then; on a full disk the log may wait for the flush, which
- * lets it be cut. */
+/* Returns the last entry that may be applied now. A committed entry may normally be applied before
+ * it is durable in the local log, and a flush then waits for the log. That is not allowed on a full
+ * disk, where the log may itself be waiting for the flush to free space. */
 static uint64_t find_apply_end(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
@@ -104,7 +108,7 @@ static void apply_read_done(void *ctx, int status, uint64_t first, struct blob *
     struct replica *replica = ctx;
     replica->apply_is_reading = false;
     uint64_t before = replica->applied;
-    bool is_needed = first == before + 1; /* else an image made it needless */
+    bool is_needed = first == before + 1; /* else a replica snapshot has overtaken it */
     if (status == ERR_NO_MEMORY) {
         starve(replica);
         return;
@@ -198,7 +202,7 @@ void replica_damaged(struct replica *replica)
         return;
     }
     replica->is_damaged = true;
-    ++*replica->host->changes; /* reads don't stand any more */
+    ++*replica->host->changes; /* voids earlier read confirmations */
     replica->stats.damages++;
     if (!replica_is_alone(replica)) {
         LOG_WARN(replica->host->logger,
@@ -263,8 +267,8 @@ bool replica_image_begin(struct replica *replica, uint64_t index, uint64_t term)
     return replica->is_installing;
 }
 
-/* Writes up to the image's index are in it, or will never be: who waited for them must ask again
- * (I2). */
+/* Fails the writes up to the replica snapshot's index with ERR_UNKNOWN_OUTCOME (I2). Each is either
+ * in the snapshot or will never be applied, and its client must retry. */
 static void drop_covered(struct replica *replica, uint64_t index)
 {
     LIST_FOR_SAFE(node, &replica->inflight)
@@ -288,7 +292,7 @@ void replica_image_installed(struct replica *replica, uint64_t index, uint64_t t
         replica->stats.repairs++;
     }
     replica->applied = index;
-    raft_applied(&replica->raft, index); /* less than before, perhaps: so not as fresh */
+    raft_applied(&replica->raft, index); /* may be lower, and so less fresh, than before */
     drop_covered(replica, index);
     struct raft_members members;
     replica_stored_members(replica, &members);

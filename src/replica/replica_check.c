@@ -1,9 +1,11 @@
-/* The invariants of a replica (replica.c) and of the log's budget (log_budget.c), looked at where its turn ends; those of its core, and of its part
- * of log and store, with them. What it takes several replicas or turns to see is the simulator's to check (t/sim/checker.h). */
+/* Run-time checks of the invariants of a replica (replica.c) and of the log budget (log_budget.c).
+ * They run at the end of the replica's turn, with the checks of its Raft core and of its part of
+ * the log and the store. The simulator checks the invariants that span several replicas or turns
+ * (t/sim/checker.h). */
 #include "base/check.h"
 #include "replica/replica_private.h"
 
-/* I2. Those between the ends of the list were at its end once. */
+/* I2. Only the ends of the list need checking, because every write was at the end once. */
 static void check_inflight(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
@@ -23,7 +25,7 @@ static void check_inflight(const struct replica *replica)
     }
 }
 
-/* Nobody waits for a turn that will not come. */
+/* Checks that no request waits for a turn that is not scheduled. */
 static void check_waiting(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;

@@ -1,9 +1,11 @@
-/* The end of a replica: with its node, or before it, when its group is gone from the cluster. */
+/* Closes a replica when its node stops, and removes a replica that has left its group or whose
+ * group was deleted. */
 #include "replica/replica_private.h"
 
 #include "base/check.h"
 
-/* Who waits is told; `status`: of what was not begun. */
+/* Fails all waiting reads and writes with `status`. Writes that were already proposed get
+ * ERR_UNKNOWN_OUTCOME. */
 static void finish_all(struct replica *replica, int status)
 {
     replica_finish_all_writes(replica, &replica->queued, status);
@@ -30,7 +32,7 @@ void replica_close(struct replica *replica)
 void replica_retire(struct replica *replica)
 {
     replica->is_closing = true;
-    ++*replica->host->changes; /* reads don't stand any more */
+    ++*replica->host->changes; /* voids earlier read confirmations */
     replica_note_behind(replica, true);
     replica_count_unapplied(replica, 0, replica->unapplied);
     finish_all(replica, ERR_NOT_PRIMARY);
@@ -43,7 +45,8 @@ bool replica_may_stay_readable(const struct replica *replica)
            !replica->is_installing;
 }
 
-/* What stays of the log fits the store at any moment, so a start finds a replica like any other, and asks its group again whether it may end. */
+/* The rest of the log always matches the store. After a crash the node therefore finds an ordinary
+ * replica, which asks its group again whether it may end. */
 void replica_free_log(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
@@ -77,7 +80,7 @@ bool replica_forget(struct replica *replica)
         log_group_end(replica->host->log, replica->group.group);
     } else if (
         raft->last_index >=
-        raft->log_start) { /* it stays as one without entries, so that it ties no segment to life */
+        raft->log_start) { /* Keep the group with an empty log, so that it pins no segment. */
         log_reset(replica->host->log, replica->group.group, raft->last_index + 1, raft->term);
     }
     replica_close(replica);

@@ -1,10 +1,13 @@
-/* Who the members of the group are, and who they should be (I9 to I11 of replica.c): the primary changes its group towards what the newest
- * topology names, one step after the other, and a replica that it doesn't name any more asks whether it may end. No step is written down: each look
- * begins with what the log says and what the topology wants, so whoever leads goes on.
+/* Membership changes (I9 to I11 in replica.c). The primary changes the group's members, one step at
+ * a time, towards the *target* that the newest topology names. A replica that the topology no
+ * longer names asks the primary whether it may end.
+ *
+ * No plan is stored. Each step is derived from the log and the topology, so any later primary can
+ * continue.
  *
  * A successor is added before the member that it replaces is removed, even if that member is
- * absent. The absent member then still votes when it returns, so the permanent loss of any one
- * node at any step leaves a majority. README.md has the steps for each group size. */
+ * absent. The absent member then still votes when it returns, so the permanent loss of any one node
+ * at any step leaves a majority. README.md has the steps for each group size. */
 #include <stddef.h>
 
 #include "base/check.h"
@@ -12,12 +15,12 @@
 #include "replica/replica_private.h"
 
 enum {
-    CAUGHT_UP = 64,    /* entries behind which one may be that is to become a member */
-    DEAD_TIMEOUTS = 5, /* election timeouts in which nothing was heard of a member: it is absent */
+    CAUGHT_UP = 64,    /* entries by which a learner may lag and still become a member */
+    DEAD_TIMEOUTS = 5, /* election timeouts of silence after which a member is absent */
     LEAVE_PAUSE_MS = 500,
 };
 
-/* --- Who they are */
+/* --- The current members */
 
 bool replica_is_target(const struct replica *replica, uint64_t id)
 {
@@ -105,7 +108,7 @@ void replica_keep_members(struct replica *replica)
     replica->kept_members = members->index;
 }
 
-/* --- Who they should be */
+/* --- Moving towards the target */
 
 void replica_follow_target(struct replica *replica, const struct topology_partition *group,
                            uint64_t epoch)
@@ -122,19 +125,22 @@ bool replica_is_wanted(const struct replica *replica)
     return replica_is_target(replica, replica->self);
 }
 
-/* What the primary makes of its group. The topology wants the group on certain nodes: a member that is on one stays, though it may be there under an
- * id of its own (it was to leave, and then it was wanted again), as long as it is heard. */
+/* The primary's assessment of its group. The target is a set of nodes. A member on one of those
+ * nodes stays as long as it is heard, even if its replica id differs from the topology's. That
+ * happens when a replica was to leave and its node was then chosen again. */
 struct view {
-    uint64_t learners[LIMIT_REPLICAS]; /* wanted, and no members yet */
+    uint64_t learners[LIMIT_REPLICAS]; /* in the target, but not members yet */
     int learner_count;
-    int ready;        /* the first of them that may become one, -1: none */
-    uint64_t blocker; /* a member on that one's node, whose replica no longer exists. 0: none */
-    /* Members that are not wanted, never this replica. 0: none. */
+    int ready;        /* index of the first learner that may become a member; -1: none */
+    uint64_t blocker; /* a member on that learner's node whose replica no longer exists; 0: none */
+    /* Members that should leave, other than this replica; 0: none. */
     uint64_t dead;    /* one that is absent */
-    uint64_t surplus; /* any; preferably one that is not working */
+    uint64_t surplus; /* any of them, preferably one that is not working */
     bool is_self_surplus;
     bool
-        is_strange; /* a member other than this one has an id that the topology doesn't name: it may die */
+        /* Another member has an id that the topology does not name, so it becomes surplus if it
+         * falls silent. */
+        is_strange;
     int working;    /* members that acknowledge entries, this one included */
 };
 
@@ -185,14 +191,15 @@ bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id)
             !log_peek(replica->host->log, replica->group.group, peer->match + 1));
 }
 
-/* A member that stays is on the node. */
+/* Whether the node already has a member that stays. */
 static bool is_taken(const struct replica *replica, uint64_t node_id)
 {
     const struct topology_replica *member = replica_member_of(&replica->group, node_id);
     return member && !is_surplus(replica, member);
 }
 
-/* It holds nearly all, and its store could be a member's. */
+/* Whether a learner may become a member: it is nearly caught up, and neither suspect nor
+ * damaged. */
 static bool is_ready(const struct replica *replica, const struct raft_progress *peer)
 {
     const struct raft *raft = &replica->raft;
@@ -201,8 +208,8 @@ static bool is_ready(const struct replica *replica, const struct raft_progress *
            !peer->episode && !peer->is_damaged;
 }
 
-/* Whether a member helps to commit. A new primary counts every member as heard at first, and the
- * acknowledgements of a suspect one count for nothing. */
+/* Whether a member helps to commit. Being heard is not enough: a new primary counts every member as
+ * heard at first, and the acknowledgements of a suspect member do not count. */
 static bool is_working(const struct replica *replica, uint64_t id)
 {
     const struct raft_progress *peer = replica_find_progress(&replica->raft, id);
@@ -245,15 +252,15 @@ static void look(const struct replica *replica, struct view *view)
     }
 }
 
-/* Whether an absent member should leave a group of `count` although learners are still to come.
- * An even group tolerates no more failures than the odd one below it, so it loses nothing by that.
- * A group of the wanted size keeps the member's copy until a successor has one. */
+/* Whether an absent member should leave a group of `count` members while learners are still
+ * pending. An even-sized group tolerates no more failures than the next smaller one, so it loses
+ * nothing by that. A group of the target size keeps the member until a successor has the data. */
 static bool may_shed(const struct replica *replica, const struct view *view, int count)
 {
     return view->dead && count % 2 == 0 && count != replica->target.replica_count;
 }
 
-/* The next member to be removed, 0: none. */
+/* Returns the next member to remove, or 0. */
 static uint64_t choose_leaver(const struct replica *replica, const struct view *view)
 {
     int count = replica->group.replica_count;
@@ -265,8 +272,9 @@ static uint64_t choose_leaver(const struct replica *replica, const struct view *
     return leaver && view->working - is_working(replica, leaver) > (count - 1) / 2 ? leaver : 0;
 }
 
-/* From an odd number of members to an even one nothing is won until the next follows, and one more must be alive: so where that one is on its way
- * it is waited for. */
+/* Whether another learner is reachable and still catching up. Growing from an odd to an even size
+ * tolerates no more failures and needs one more live member, so the primary waits until both
+ * learners can be added. */
 static bool is_next_on_its_way(const struct replica *replica, const struct view *view)
 {
     bool is_one = false;
@@ -278,7 +286,7 @@ static bool is_next_on_its_way(const struct replica *replica, const struct view 
     return is_one;
 }
 
-/* Whether the one that is ready becomes a member now. */
+/* Whether the ready learner should become a member now. */
 static bool may_join(const struct replica *replica, const struct view *view)
 {
     int count = replica->group.replica_count + 1;
@@ -367,7 +375,7 @@ bool replica_steer(struct replica *replica)
     return true;
 }
 
-/* --- The end of a replica that is not wanted any more */
+/* --- Ending a replica that the topology no longer names */
 
 static void ask_to_leave(struct replica *replica, const struct topology_replica *member)
 {
@@ -401,7 +409,8 @@ void replica_ask_to_leave(struct replica *replica, uint64_t now_ms)
     }
 }
 
-/* I11. A leader that was replaced, and hasn't heard of it, may not know that the replica was made a member: but that one has seen a later term then. */
+/* Whether the sender may end (I11). A deposed leader may not know that the sender has become a
+ * member. But the sender has then seen a later term, which the term check detects. */
 static bool may_leave(const struct replica *replica, const struct raft_message *ask)
 {
     const struct raft *raft = &replica->raft;

@@ -1,4 +1,5 @@
-/* Opening a partition: what log and store hold must fit together, or be made to (I5 of replica.c). */
+/* Opens a replica. It checks that the log and the store are consistent with each other, and repairs
+ * what a crash or a damaged disk left behind (I5 in replica.c). */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
@@ -44,19 +45,20 @@ static void make_raft_config(const struct replica *replica, struct raft_config *
     };
 }
 
-/* Where a replica dies between the store's swap and the log's reset, the log is not that store's:
- * it ends below the image, or holds another entry at its index. Then the reset is made up for.
+/* Completes the installation of a replica snapshot after a crash between the store's swap and the
+ * log's reset. The log then ends before the snapshot's index, or has a different entry at that
+ * index, and is reset now.
  *
- * Nothing committed is lost by it. All up to the image's index is in the image. What the log holds
- * behind an index where it contradicts a committed entry can't be committed, nor was it ever
- * acknowledged to a leader that could have counted it. And a log that ends below holds nothing
- * behind. A log that holds the image's last entry is left alone: then what stands behind counts. */
+ * No committed entry is lost. The snapshot contains everything up to its index. Entries that follow
+ * a conflict with a committed entry cannot be committed, and were never acknowledged to a leader
+ * that could count them. A log that ends before the index has no later entries. A log that has the
+ * snapshot's last entry is left alone, because its later entries are valid. */
 static void restore_reset(struct replica *replica, struct raft_start *start)
 {
     uint64_t index = store_replica_image_index(replica->store);
     uint64_t term = store_replica_image_term(replica->store);
     if (index < start->log_start) {
-        return; /* none ever was, or the log was reset or cut since */
+        return; /* no snapshot was installed, or the log was reset or cut since */
     }
     uint64_t own_term = 0;
     for (size_t i = 0; index <= start->last_index && i < start->run_count; i++) {
@@ -78,8 +80,8 @@ static void restore_reset(struct replica *replica, struct raft_start *start)
                                   .is_suspect = start->is_suspect };
 }
 
-/* The flusher never runs ahead of the log, so a log that ends below what the store has applied has
- * lost durable entries: the replica is suspect. Its log begins anew behind the store. */
+/* A flush never runs ahead of the log. So a log that ends before the store's applied index has lost
+ * durable entries. The replica becomes suspect, and its log restarts after that index. */
 static void restore_lost(struct replica *replica, struct raft_start *start)
 {
     uint64_t applied = store_replica_applied(replica->store);
@@ -98,7 +100,9 @@ static void restore_lost(struct replica *replica, struct raft_start *start)
                                   .is_suspect = true };
 }
 
-/* With whom the group began, where the topology still says it, by id: their order there may change. (The folder's may be older than the replica.) */
+/* Gives the store the group's initial members, if the topology still names them. They are sorted by
+ * id, because their order in the topology may change. The topology from the data directory may be
+ * older than the replica, and then names none. */
 static void tell_members(struct replica *replica)
 {
     struct store_member members[LIMIT_REPLICAS];
@@ -115,7 +119,7 @@ static void tell_members(struct replica *replica)
     store_replica_begin(replica->store, 0, members, (size_t)count);
 }
 
-/* The log knows with whom the group began, and the store hasn't flushed since it was told. */
+/* Gives the store the initial members from the log, in case the store has not flushed them yet. */
 static void tell_logged(struct replica *replica, const struct raft_members *first)
 {
     struct store_member members[LIMIT_REPLICAS];
@@ -127,9 +131,12 @@ static void tell_logged(struct replica *replica, const struct raft_members *firs
     }
 }
 
-/* The members as log and store know them, for struct raft_start; to be freed. Those that are committed: the newest that either names.
- * Returns 0 or ERR_NO_MEMORY: an entry that merely could not be read must not pass for a lost one,
- * because nothing would fetch it again. *out is set in both cases. */
+/* Collects the member sets for struct raft_start. The first is the newest committed set that the
+ * log or the store names, and the log's later membership entries follow. *out is always set, and
+ * the caller frees it.
+ *
+ * Returns 0 or ERR_NO_MEMORY. An entry that could not be read for lack of memory must not be
+ * treated as lost, because nothing would fetch it again. */
 static int find_members(const struct replica *replica, const struct log_group_start *start,
                         struct raft_members **out, size_t *count, struct err *err)
 {
@@ -148,7 +155,7 @@ static int find_members(const struct replica *replica, const struct log_group_st
         uint32_t read;
         members = mem_realloc(members, (*count + 1) * sizeof *members);
         struct raft_members *next = &members[(*count)++];
-        *next = (struct raft_members){ .index = index }; /* as long as the payload is lost */
+        *next = (struct raft_members){ .index = index }; /* stays empty if the payload is lost */
         int status =
             log_read_now(log, group, index, 1, LIMIT_RAFT_APPEND_BYTES, &payload, &read, NULL);
         if (status == ERR_NO_MEMORY) {
@@ -166,15 +173,15 @@ static int find_members(const struct replica *replica, const struct log_group_st
     return 0;
 }
 
-/* The store may be ahead of nothing: an applied index beyond the durable log is damage of the log.
- * A store that is behind the log's start (it was damaged and set aside, say) needs an image;
- * nothing can give the only replica of a group what it lacks. */
+/* Checks the store's applied index against the log. An index beyond the log's end means that the
+ * log is damaged. A store that is behind the log's start, for example after a damaged store was set
+ * aside, needs a replica snapshot. That is an error if the group has no other replica. */
 static int check_start(const struct replica *replica, const struct raft_start *start,
                        struct err *err)
 {
     uint64_t applied = store_replica_applied(replica->store);
     if (store_replica_is_damaged(replica->store) && !replica_is_alone(replica)) {
-        return 0; /* what it says doesn't count */
+        return 0; /* its applied index is meaningless */
     }
     if (applied > start->last_index) {
         return err_set(err, ERR_CORRUPT,
@@ -192,7 +199,8 @@ static int check_start(const struct replica *replica, const struct raft_start *s
     return 0;
 }
 
-/* What said who the members are was lost with other records of the log, before the store had it: no entry may ever say it again, but an image does. */
+/* Requests a replica snapshot if the members were lost with other log records before the store had
+ * them. No later entry may ever name them again, but a snapshot does. */
 static void check_members(const struct replica *replica, const struct raft_start *start,
                           const struct raft_members *newest)
 {
@@ -201,8 +209,9 @@ static void check_members(const struct replica *replica, const struct raft_start
     }
 }
 
-/* Which replica of the group this node has: the log knows, until that one has ended. 0: none, and the topology names none here, or the log can't
- * begin another one yet. */
+/* Returns the id of this node's replica of the group. The log's id is used until that replica has
+ * ended, and then the topology's. Returns 0 if neither names a replica, or if the log cannot start
+ * a new one yet. */
 static uint64_t find_self(const struct replica_host *host, const struct topology_partition *group,
                           uint64_t self_node_id, bool *is_new)
 {
@@ -217,8 +226,9 @@ static uint64_t find_self(const struct replica_host *host, const struct topology
         log_group_add(host->log, group->group, own->id, 1, 0);
         return own->id;
     }
-    /* Ids only grow: where this one has ended, or one that came later, the topology is older than that end (the folder's may be), and a newer one will
-     * come. Opened anew, it would have forgotten what it promised (I11). */
+    /* Replica ids only grow. If this id or a later one has already ended, the topology is outdated
+     * (the one from the data directory may be) and a newer one will arrive. A replica that was
+     * reopened under that id would have forgotten its votes and acknowledgements (I11). */
     return own->id > known && log_group_renew(host->log, group->group, own->id) ? own->id : 0;
 }
 
@@ -234,7 +244,7 @@ static void init_lists(struct replica *replica)
     }
 }
 
-/* Log and store are known, and fit together. */
+/* Starts the Raft core, once the log and the store are known to be consistent. */
 static void begin(struct replica *replica, struct raft_start *start,
                   const struct raft_members *members, size_t member_count)
 {
@@ -252,7 +262,8 @@ static void begin(struct replica *replica, struct raft_start *start,
     bool is_damaged = store_replica_is_damaged(replica->store) && !replica_is_alone(replica);
     start->commit = is_damaged ? 0 : replica->applied;
     start->is_to_hear = true;
-    /* The folder's topology may be older than the replica, and then doesn't name it. */
+    /* The topology from the data directory may be older than the replica, and then does not name
+     * it. */
     start->may_have_promised = replica->target.since != 0 || !replica_is_wanted(replica);
     start->members = members;
     start->member_count = member_count;
@@ -263,7 +274,7 @@ static void begin(struct replica *replica, struct raft_start *start,
     replica_follow_members(replica);
     replica_keep_members(replica);
     if (is_damaged) {
-        replica_damaged(replica); /* the store will say so too */
+        replica_damaged(replica); /* the store reports it too */
     } else {
         raft_flushed(&replica->raft, replica->applied);
         raft_digest(&replica->raft, replica_told(store_replica_digest(replica->store)));
@@ -277,8 +288,9 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
 {
     const struct topology_replica *own = replica_member_of(group, self_node_id);
     bool is_new;
-    /* Replicas didn't change before that level. One that came later has a greater id: then it's the folder's topology that is older than the log, as
-     * after a crash soon behind an upgrade. */
+    /* Replica ids did not change before LEVEL_MEMBERS, so a smaller id in the log is an error. A
+     * greater id is valid: the saved topology is then older than the log, as after a crash soon
+     * after an upgrade. */
     if (start && own && start->replica < own->id && host->feature_level < LEVEL_MEMBERS) {
         return err_set(
             err, ERR_CORRUPT,
@@ -316,7 +328,7 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
             raft_start = start->raft;
             restore_reset(replica, &raft_start);
             restore_lost(replica, &raft_start);
-            mem_free(members); /* the log may hold less than before */
+            mem_free(members); /* the log may have been shortened */
             status = find_members(replica, start, &members, &member_count, err);
         }
     }

@@ -1,12 +1,17 @@
-/* Reads of a replica: those of a primary and their confirmation by a majority (read index), those at a follower by its leader's word, by
- * lease, and stale ones (I2, I7 of replica.c). */
+/* Reads at a replica (I2 and I7 in replica.c). There are four kinds:
+ * - A read at the primary, which a majority confirms (read index; peer/read_index.h).
+ * - A read at a follower (`follow` in identifiers), which gets the commit index from the primary
+ *   and waits until it has applied that index.
+ * - A read under the primary's read lease.
+ * - A stale read. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
 
 enum {
-    /* Ticks after which a follower's read waits no longer: for its leader's word, whose question
-     * or answer may be lost; and then for what the leader has. */
+    /* Timeouts of a follower read, in ticks. The first is for the primary's answer, since the
+     * request or the answer may be lost. The second is for applying the entries up to its commit
+     * index. */
     FOLLOW_ASK_TICKS = 5,
     FOLLOW_TICKS = 2,
 };
@@ -27,7 +32,8 @@ void replica_finish_all_reads(struct replica *replica, struct list *list, int st
     }
 }
 
-/* Registers the read with the core: joins `reads`, waits in `early`, or is refused. */
+/* Registers the read with the core. The read joins `reads`, waits in `early` until the leader's
+ * no-op is committed, or is refused. */
 static void register_read(struct replica *replica, struct replica_read *read)
 {
     int status = replica_cannot_serve(replica) ? ERR_CORRUPT
@@ -49,7 +55,7 @@ void replica_read(struct replica *replica, struct replica_read *read)
     replica->stats.reads++;
     register_read(replica, read);
     if (read->status == 0 && raft->role == RAFT_LEADER && read->sequence > raft->read_confirmed) {
-        replica->host->read_wanted(replica->host->ctx, replica); /* a turn would do nothing more */
+        replica->host->read_wanted(replica->host->ctx, replica); /* no turn is needed */
     } else {
         replica_wake(replica);
     }
@@ -115,9 +121,9 @@ void replica_want_round(struct replica *replica)
     }
 }
 
-/* Whether a majority, this replica included, knows of the newest waiting read already: asking more
- * of them would only cost. What stays unanswered for a heartbeat's time counts as not asked, so
- * another one is asked then. */
+/* Whether a majority, including this replica, has already been asked to confirm the newest waiting
+ * read. Asking more members would be wasted work. A request that stays unanswered for one heartbeat
+ * interval counts as not sent, so another member is asked then. */
 static bool is_asked_enough(const struct raft *raft)
 {
     int asked = 1;
@@ -194,7 +200,7 @@ void replica_follow(struct replica *replica, struct replica_read *read)
     replica->stats.reads++;
     replica->stats.follows++;
     list_append(&replica->follows.waiting, &read->link);
-    replica->host->quiet_until_ms[replica->group.group] = 0; /* its ticks are counted */
+    replica->host->quiet_until_ms[replica->group.group] = 0; /* the timeouts count ticks */
     replica->host->read_wanted(replica->host->ctx, replica);
 }
 
@@ -250,7 +256,7 @@ void replica_settle_follows(struct replica *replica)
     while (replica_is_readable(replica) && !list_is_empty(&follows->granted)) {
         struct replica_read *read = container_of(follows->granted.next, struct replica_read, link);
         if (read->index > replica->applied) {
-            break; /* what was granted later is no less */
+            break; /* later reads have no lower index */
         }
         list_remove(&read->link);
         read->done(read, 0);
@@ -299,8 +305,8 @@ uint64_t replica_grant(struct replica *replica, uint64_t member, uint64_t term)
 
 bool replica_is_readable(const struct replica *replica)
 {
-    /* Between the swap of an image and the word of it, what is known of the store's state is of the
-     * one before. */
+    /* The indexes differ after the store has swapped in a replica snapshot and before the replica
+     * is notified. The replica's state then describes the old content. */
     return !replica->failed && !replica->is_damaged && !replica->raft.needs_image &&
            replica->applied == store_replica_applied(replica->store);
 }

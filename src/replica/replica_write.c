@@ -1,11 +1,12 @@
-/* Writes of a replica: from when they are admitted until they are proposed, applied and told (I2, I3, I7, I8 of replica.c). */
+/* Writes at a replica: admission, proposing them to Raft, and answering the caller. See I2, I3, I7
+ * and I8 in replica.c. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
 
 #include "base/hlc.h"
 
-enum { PROPOSE_ENTRIES_MAX = 1024 }; /* of one turn; the rest goes in the next */
+enum { PROPOSE_ENTRIES_MAX = 1024 }; /* per turn; the rest waits for the next */
 enum { DATE_SLACK_US = 50 * 1000 };  /* see moment_us; well below EXPIRY_MARGIN_US */
 
 bool replica_cannot_serve(const struct replica *replica)
@@ -43,14 +44,15 @@ void replica_tell_done(struct replica *replica)
     }
 }
 
-/* What it has brought is to be freed. */
+/* Whether the command abandons the upload of a large value, which frees its chunks. */
 static bool gives_up_upload(const struct blob *payload)
 {
     return payload->data[0] == COMMAND_UPLOAD && get_u32(payload->data + payload->size - 4) == 0;
 }
 
-/* Deletes make room, what settles a transaction ends its locks, and the control group's entries and those that lift versions are few and needed: they
- * pass where an ordinary write is refused because store, disk or log are full. */
+/* Whether a write is admitted even when the store, the disk or the log is too full for ordinary
+ * writes. Deletes free space, and settling a transaction releases its locks. The control group's
+ * entries and version raises are rare and necessary. */
 static bool is_essential(const struct replica *replica, const struct replica_write *write)
 {
     uint8_t type = write->payload->data[0];
@@ -114,8 +116,9 @@ void replica_count_unapplied(struct replica *replica, uint64_t added, uint64_t a
     replica->host->budget->unapplied += added - applied;
 }
 
-/* The log's time is far ahead of the wall clock: the write is to say what that shows (base/hlc.h). The control group's records are
- * shown to nobody. False: there is no memory for it. */
+/* Adds the wall clock time to a write, for use when the hybrid logical clock is far ahead of it
+ * (base/hlc.h). The control group needs none, because users never see its records. Returns false if
+ * memory is short. */
 static bool date(const struct replica *replica, struct replica_write *write)
 {
     if (replica->group.group == 0) {
@@ -129,9 +132,9 @@ static bool date(const struct replica *replica, struct replica_write *write)
     return dated != NULL;
 }
 
-/* The date of a write, at which its TTL starts. Replicas that restart know only this date, so it
- * must not be early. It is the date of the entry, `entry_us`, unless a wrong clock has moved that
- * away from `latest_us`, the latest that the date can be. */
+/* Returns the time at which a write's TTL starts. A replica that restarts knows only this time, so
+ * it must not be too early. It is the entry's time, `entry_us`, unless a wrong clock has moved that
+ * away from `latest_us`, the latest that the current time can be. */
 static uint64_t moment_us(uint64_t entry_us, uint64_t latest_us)
 {
     bool is_right = entry_us + DATE_SLACK_US >= latest_us && entry_us <= latest_us + HLC_DATED_US;
@@ -148,7 +151,7 @@ void replica_propose_queued(struct replica *replica)
     }
     if (raft->transfer_to != 0 || replica->applied < raft->noop_index ||
         list_is_empty(&replica->queued)) {
-        return; /* I3; they wait */
+        return; /* I3: the writes stay queued */
     }
     uint64_t latest_us = replica->host->latest_date_us(replica->host->ctx);
     uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
@@ -238,7 +241,7 @@ void replica_settle_acks(struct replica *replica)
 
 static void mark_done(struct replica_write *write, int status, const struct store_result *result)
 {
-    write->index = status == 0 ? write->index : 0; /* lost: nothing to wait for */
+    write->index = status == 0 ? write->index : 0; /* failed: nothing to wait for */
 }
 
 void replica_mark(struct replica *replica)
@@ -247,7 +250,8 @@ void replica_mark(struct replica *replica)
     struct replica_write *mark = &replica->mark;
     uint64_t since = replica->mark_since;
     replica->mark_since = raft->commit;
-    /* One at a time until it is flushed here: else this replica would not know its digest. */
+    /* Propose the next mark only after the last one is flushed here. Otherwise this replica would
+     * not know the last one's digest. */
     if (!raft_wants_mark(raft, since) || list_is_linked(&mark->link) ||
         mark->index > raft->flushed) {
         return;

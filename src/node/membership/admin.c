@@ -1,7 +1,11 @@
-/* What people want of the cluster: nodes that are drained, filled or removed, weights, a copy that is moved by hand, a pause. Each order is made into the
- * next topology, by who leads the control group; request/verb_admin.c answers when that is committed.
+/* Admin requests: draining, refilling or removing a node, setting weights, moving a replica by
+ * hand, and pausing moves.
  *
- * No order takes copies or a majority from partitions, unless it is forced; then its answer says what is lost. */
+ * The primary of the control group turns each request into the next topology. request/verb_admin.c
+ * answers the client when that topology is committed.
+ *
+ * A request that would leave partitions with fewer replicas or without a majority is refused,
+ * unless it is forced. The answer to a forced request says what is lost. */
 #include <stdio.h>
 
 #include "base/units.h"
@@ -11,7 +15,7 @@
 struct order {
     struct node *node;
     const Cairn__V1__NodeRequest *asked;
-    struct topology changed; /* the next one, with arrays of its own */
+    struct topology changed; /* the next topology; has its own arrays */
     struct buf *text;
     struct err *err;
 };
@@ -26,9 +30,10 @@ static struct topology_node *find_named(struct order *order, const char *name)
     return (struct topology_node *)(uintptr_t)found;
 }
 
-/* --- What partitions would suffer */
+/* --- Safety checks */
 
-/* A group can let a member go only where most of the others answer: else nothing of it could be read or written, nor its members changed again. */
+/* A group can remove a member only if a majority of the other members is reachable. Otherwise the
+ * group could no longer be read or written, and its members could not be changed again. */
 int admin_check_leave(const struct node *node, uint64_t id, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
@@ -56,7 +61,8 @@ int admin_check_leave(const struct node *node, uint64_t id, struct err *err)
     return 0;
 }
 
-/* Refuses the order for what stands in its error; a forced one goes on, and says it. */
+/* Refuses the request with the error that is already set. If the request is forced, adds the error
+ * to the answer as a warning and returns 0. */
 static int warn(struct order *order)
 {
     struct err why = *order->err;
@@ -78,7 +84,9 @@ static size_t count_holders(const struct topology *topology)
     return count;
 }
 
-/* Of the nodes that are to hold nothing from now on. Copies on one that doesn't answer are lost as it is, and a plan only tells. */
+/* Checks the nodes whose weight drops to 0. The warning about fewer replicas is skipped for an
+ * unreachable node, whose replicas are lost anyway, and for `topology plan`, which changes
+ * nothing. */
 static int judge_emptied(struct order *order)
 {
     const struct topology *now = order->node->groups.topology, *changed = &order->changed;
@@ -158,7 +166,7 @@ static int empty(struct order *order, bool leaves)
 
 /* --- Plans */
 
-/* "NODE=WEIGHT" */
+/* Parses and applies one "NODE=WEIGHT". */
 static int take_weight(struct order *order, char *item)
 {
     char *equals = strchr(item, '=');
@@ -181,7 +189,7 @@ static int take_weight(struct order *order, char *item)
     return 0;
 }
 
-/* "NODE=WEIGHT,…" */
+/* Parses and applies "NODE=WEIGHT,…", then plans the moves. */
 static int take_weights(struct order *order, const uint64_t *sizes)
 {
     char *text = mem_strdup(order->asked->node), *rest = text, *item;
@@ -198,7 +206,7 @@ static int take_weights(struct order *order, const uint64_t *sizes)
     return status;
 }
 
-/* "PARTITION FROM TO" */
+/* Parses and applies "PARTITION FROM TO". */
 static int take_move(struct order *order)
 {
     struct topology *changed = &order->changed;
@@ -252,7 +260,7 @@ static int plan(struct order *order, bool is_by_hand)
     return status;
 }
 
-/* --- */
+/* --- Dispatch */
 
 static int change(struct order *order)
 {

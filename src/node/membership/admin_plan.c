@@ -1,15 +1,16 @@
-/* What a plan moves, told to people or to programs. Names of nodes need no quoting in JSON: they are letters, digits and - _ . */
+/* Reports the replica moves between two topologies, as text or as JSON. Node names need no escaping
+ * in JSON, because they consist of letters, digits and - _ . */
 #include "base/units.h"
 #include "node/node_private.h"
 
-enum { MOVES_MAX = 100 }; /* that people are told one by one */
+enum { MOVES_MAX = 100 }; /* the text report lists at most this many */
 
 struct telling {
     const struct topology *before, *after;
     const uint64_t *sizes;
     bool as_json;
     struct buf *text;
-    size_t moves, copies; /* all; those that make a copy */
+    size_t moves, copies; /* all moves; moves that create a replica */
     uint64_t bytes;
 };
 
@@ -29,7 +30,8 @@ static bool is_on(const struct topology_partition *partition, uint64_t node_id)
     return false;
 }
 
-/* The next of the first's nodes that the second lacks, from *at on; 0: none. */
+/* Returns the next node, from position *at on, that has a replica in `of` but not in `in`. Returns
+ * 0 if there is none. */
 static uint64_t next_missing(const struct topology_partition *of,
                              const struct topology_partition *in, int *at)
 {

@@ -1,14 +1,16 @@
-/* What the plan is made from: how large the partitions are, where nodes are, which ones don't answer, and which ones others stand in for, since they
- * are away for long.
+/* Collects the inputs of the placement plan (cluster/plan.h): partition sizes, the zone, host and
+ * weight of each node, which nodes are unreachable, and which have been away so long that others
+ * replace them.
  *
- * Who leads a partition knows what it takes. Each node tells that in its greetings, and greets again when it has changed much; so whoever leads the
- * control group has it at hand. A size that nobody has told yet counts as nothing. */
+ * The primary of a partition knows its size. Each node reports these sizes in its greetings, and
+ * greets again when they have changed much. The primary of the control group therefore always has
+ * them. A size that has not been reported yet counts as 0. */
 #include "node/node_private.h"
 
 enum {
-    SIZE_BYTES = 12,       /* group, bytes */
-    TOLD_PART = 8,         /* of all: so much more or less is news */
-    TOLD_LEAST = 64 << 10, /* what is less is none */
+    SIZE_BYTES = 12,       /* one record: group u32, bytes u64 */
+    TOLD_PART = 8,         /* report a change of more than 1/8 of the total, */
+    TOLD_LEAST = 64 << 10, /* but only if it exceeds this many bytes */
     NODE_TICKS = 300,      /* three seconds */
 };
 
@@ -34,9 +36,9 @@ uint32_t balance_weight_option(const struct node *node)
     return node->config.has_weight ? WEIGHT_OPTION_BASE + weight : WEIGHT_OPTION_ABSENT;
 }
 
-/* The --weight with which the node last started. The founders of a cluster get weight 1 regardless
- * of their options, so they count as started without one. Release 0.1.0 recorded nothing: there it
- * is unknown whether the option or an admin request set the weight. */
+/* Returns the --weight with which the node last started. The founders of a cluster get weight 1
+ * regardless of their options, so they count as started without one. Release 0.1.0 recorded
+ * nothing: there it is unknown whether the option or an admin request set the weight. */
 static uint32_t previous_weight_option(const struct node *node, const struct topology_node *of)
 {
     const Cairn__Control__Genesis *genesis = node->genesis;
@@ -52,7 +54,7 @@ static uint32_t previous_weight_option(const struct node *node, const struct top
     return WEIGHT_OPTION_UNKNOWN;
 }
 
-/* An option never ends a drain, and never leaves partitions with fewer copies. */
+/* The option never ends a drain, and never leaves partitions with fewer replicas. */
 static void apply_weight(const struct node *node, const struct topology *changed,
                          struct topology_node *of, uint32_t weight)
 {
@@ -71,7 +73,8 @@ static void apply_weight(const struct node *node, const struct topology *changed
 }
 
 /* The option applies only when it differs from the previous start, so that a restart does not undo
- * `cairn topology apply`. A control primary of 0.1.0 would drop the record, hence the level. */
+ * `cairn topology apply`. It needs LEVEL_0_2, because a control group primary of release 0.1.0
+ * would drop the recorded option. */
 static bool take_weight(const struct node *node, const struct topology *changed,
                         struct topology_node *of, uint32_t option)
 {
@@ -156,14 +159,18 @@ void balance_hear(struct peer_link *link, const Cairn__V1__Hello *hello)
     buf_clear(&link->sizes);
     buf_append(&link->sizes, hello->sizes.data, hello->sizes.len);
     link->weight_option = hello->weight_option;
-    if (hello->weight != 0) { /* else its build doesn't know */
+    if (hello->weight != 0) { /* 0: its release does not report zone and host */
         replace(&link->zone, hello->zone);
         replace(&link->host, hello->host);
     }
 }
 
-/* How much of `now` is new against `before`, both in the order of groups; *sum: of all that is there now. What others lead now they tell,
- * and no longer what has come here: *has_new, that is not empty. */
+/* Returns by how many bytes the sizes in `now` differ from those in `before`. Both are sorted by
+ * group. Sets *sum to the total of `now`.
+ *
+ * Partitions that moved to another primary are ignored, because that node reports them. *has_new is
+ * set if this node has become primary of a non-empty partition, which no other node reports any
+ * more. */
 static uint64_t compare_sizes(struct span now, struct span before, uint64_t *sum, bool *has_new)
 {
     uint64_t changed = 0;
@@ -190,7 +197,7 @@ static void take_sizes(const struct topology *topology, struct span sizes, uint6
     for (size_t at = 0; at + SIZE_BYTES <= sizes.size; at += SIZE_BYTES) {
         const struct topology_partition *of =
             topology_find_group(topology, get_u32(sizes.data + at));
-        if (of) { /* a former primary may still tell of it */
+        if (of) { /* a former primary may report it too: take the larger size */
             uint64_t bytes = get_u64(sizes.data + at + 4), *to = &out[of - topology->partitions];
             *to = bytes > *to ? bytes : *to;
         }
@@ -242,7 +249,8 @@ uint64_t balance_away(const struct node *node, const struct topology *topology)
     return away;
 }
 
-/* As many nodes are left as there are to be copies, and the groups can do without this one. */
+/* Whether enough other nodes remain for all replicas, and the groups keep a majority without this
+ * node. */
 static bool may_replace(const struct node *node, const struct topology *changed, uint64_t id)
 {
     size_t others = 0;

@@ -1,14 +1,19 @@
-/* The genesis: how a cluster began, or begins now.
+/* Forms a new cluster, or enters the existing one at a restart.
  *
- * Every first node is started with the same list of nodes (--bootstrap). A node without a genesis may not vote: it could have been a
- * member that lost its disk, and what it once acknowledged would be forgotten. So the node whose name comes first, the founder, waits
- * until it has heard every listed node, each without a genesis; then it makes the genesis (cluster id, hash seed, each node's random
- * id), makes it durable and gives it to all in its greeting. A node takes a genesis only if its own id stands in it, and passes it on to
- * others that lack it. A node whose id is not in the genesis has lost its data: it says so and stops.
+ * The *genesis* is the cluster's founding record: the cluster id, the hash seed and each node's
+ * random id. The *founder* is the node whose name sorts first.
  *
- * The topology of epoch 1 follows from the genesis by arithmetic alone, the same on every node; later ones are carried by the control
- * group (key "topology") and kept in a file by every node. From then on that says who is in the cluster, and where; of the list a node only
- * tries the addresses, too. */
+ * All initial nodes start with the same list of nodes (--bootstrap). A node without a genesis must
+ * not vote, because it could be a member that lost its disk and forgot what it acknowledged. So the
+ * founder waits until every listed node has greeted it without a genesis. It then creates the
+ * genesis, makes it durable and sends it to all nodes in its greeting. A node accepts a genesis
+ * only if it contains the node's own id, and passes it on to nodes that lack it. A node whose id is
+ * missing from the genesis has lost its data; it logs that and stops.
+ *
+ * Every node computes the same topology of epoch 1 from the genesis. Later topologies are
+ * replicated by the control group (key "topology"), and every node keeps one in a file. From then
+ * on the topology determines the members and their addresses. The --bootstrap list only supplies
+ * further addresses to try. */
 #include <ctype.h>
 
 #include "base/check.h"
@@ -61,7 +66,8 @@ static int insert_listed(struct listed *list, size_t *count, char *item, struct 
     return 0;
 }
 
-/* Parses the configured list into links (to all but this node) and the canonical text, by name. */
+/* Parses --bootstrap. Adds a link to each other node, and sets node->bootstrap to the list sorted
+ * by name. */
 static int parse_bootstrap(struct node *node, struct err *err)
 {
     struct listed list[LIMIT_NODES];
@@ -97,7 +103,7 @@ static int parse_bootstrap(struct node *node, struct err *err)
 
 /* --- The genesis */
 
-/* The topology of epoch 1: arithmetic on the genesis, equal on every node. */
+/* Computes the topology of epoch 1 from the genesis. The result is the same on every node. */
 static int derive_topology(struct node *node, struct err *err)
 {
     const Cairn__Control__Genesis *genesis = node->genesis;
@@ -143,7 +149,8 @@ static bool is_known(const struct node *node, const char *name)
     return topology_find_name(node->groups.topology, name) != NULL;
 }
 
-/* A list that is out of date does no harm. One of whose other nodes none is or was of this cluster is another cluster's. */
+/* An outdated --bootstrap list is harmless. It is refused as another cluster's list only if none of
+ * its other nodes is or was a member of this cluster. */
 static int check_list(const struct node *node, struct err *err)
 {
     for (size_t i = 0; i < node->links.count; i++) {
@@ -159,7 +166,7 @@ static int check_list(const struct node *node, struct err *err)
                          node->links.items[0]->name, node->groups.topology->cluster_name);
 }
 
-/* The genesis is here: everything else opens. */
+/* Loads the topology and opens the log, store and replicas. Requires the genesis. */
 static int enter_cluster(struct node *node, struct err *err)
 {
     int status = identity_load_topology(node, err);
@@ -213,7 +220,7 @@ static int make_genesis(struct node *node, struct err *err)
     genesis.nodes = arena_alloc(&arena, (node->links.count + 1) * sizeof *genesis.nodes);
     bool own_done = false;
     for (size_t i = 0; i <= node->links.count;
-         i++) { /* links are by name: the own one goes where it belongs */
+         i++) { /* links are sorted by name: insert this node in order */
         bool own_is_next = !own_done && (i == node->links.count ||
                                          strcmp(node->config.name, node->links.items[i]->name) < 0);
         if (own_is_next) {
@@ -237,8 +244,8 @@ static int make_genesis(struct node *node, struct err *err)
     return status;
 }
 
-/* Saved first: a genesis that others have seen must survive our crash. Forming happens once in a
- * cluster's life, so the loop may wait for the disk here. */
+/* Saves the genesis first, because it must survive a crash once other nodes have seen it. A cluster
+ * is formed only once, so the event loop may wait for the disk here. */
 void genesis_adopt(struct node *node)
 {
     struct err err;
@@ -262,7 +269,7 @@ void genesis_adopt(struct node *node)
     }
 }
 
-/* The founder has heard everybody. */
+/* Forms the cluster if this node is the founder and all listed nodes have greeted it. */
 void genesis_try_to_found(struct node *node)
 {
     for (size_t i = 0; i < node->links.count; i++) {
@@ -279,7 +286,7 @@ void genesis_try_to_found(struct node *node)
     genesis_adopt(node);
 }
 
-/* --- Start and end */
+/* --- Startup and shutdown */
 
 int genesis_start(struct node *node, struct err *err)
 {

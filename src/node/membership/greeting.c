@@ -1,10 +1,15 @@
-/* What nodes say of themselves when they meet, and what this one makes of it: who is welcome, who brings the genesis, and what the other
- * remembers of this node (rollback.h). */
+/* The greeting (Hello message) that nodes exchange when they connect, and again when something in
+ * it has changed.
+ *
+ * This file builds the node's own greeting and processes those of its peers. It decides whether a
+ * peer is accepted, takes the genesis and newer topologies from it, and passes on what the peer
+ * remembers of this node (repair/rollback.h). */
 #include "node/node_private.h"
 
 enum {
-    /* Others are heard of within that time. A node that finds later that its cluster was recovered without it has served meanwhile: people decide
-     * which of the two goes on. */
+    /* A starting node hears from the others within this time, and stops if the cluster was
+     * recovered without it. A node that finds out later has already served clients, so it keeps
+     * running and the operator decides which cluster continues. */
     STARTING_US = 15 * 1000 * 1000,
 };
 
@@ -50,7 +55,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     balance_tell_sizes(node, &sizes);
     hello.sizes = (ProtobufCBinaryData){ sizes.size, sizes.data };
     if (node->log &&
-        is_behind) { /* who is refused may find that it isn't in the cluster any more */
+        is_behind) { /* a refused node may learn from it that it was removed */
         if (link) {
             link->sent_epoch = hello.epoch;
         }
@@ -98,8 +103,9 @@ void node_greet_again(struct node *node)
     }
 }
 
-/* One of this cluster that this node doesn't know may know a newer topology, by which both are in it: after all have fallen at once, this one's folder may
- * be behind, and the groups that could say so may need that node. */
+/* Takes a newer topology from a node of this cluster that this node does not know. After all nodes
+ * have crashed at once, the topology in this data directory may be outdated. The groups that could
+ * supply the newer one may need that node for their majority. */
 static void on_stranger(void *ctx, const Cairn__V1__Hello *hello)
 {
     struct node *node = ctx;
@@ -110,8 +116,9 @@ static void on_stranger(void *ctx, const Cairn__V1__Hello *hello)
     }
 }
 
-/* Whether a node of this cluster, at the place where it was, says that it belongs to one that was made of what was left (salvage.h). A copy of its folder
- * that somebody tries out elsewhere says nothing here. */
+/* Whether the sender is a member, at its known address, that now belongs to a cluster recovered
+ * from this one (repair/salvage.h). The address check ignores a trial recovery on a copy of the
+ * data directory elsewhere. */
 static bool is_replaced(const struct node *node, const Cairn__V1__Hello *hello)
 {
     const struct topology *topology = node->groups.topology;
@@ -150,7 +157,7 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
         return err->code;
     }
     if (hello->receiver_id != 0 &&
-        hello->receiver_id != node->id) { /* what it remembers is of that one */
+        hello->receiver_id != node->id) { /* what it remembers is about that node */
         return err_set(err, ERR_BUSY,
                        "%s mistakes this node for an earlier node with the same name", hello->name);
     }
@@ -164,7 +171,9 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
     return 0;
 }
 
-/* A build that doesn't know what the cluster has in use ends itself, before it takes anything from the others; and they don't let it in. */
+/* Checks feature levels in both directions. If this build does not support the cluster's level, the
+ * node stops before it accepts anything from its peers. A peer that does not support the level is
+ * refused. */
 static int judge_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     uint32_t known = hello->level ? hello->level : LEVEL_FIRST;
@@ -217,7 +226,7 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
         status = err_set(err, refusal, "%s", hello->refusal);
         node_fail(node, err);
     } else if (status == 0 && refusal != 0 && node->genesis) {
-        link->epoch = hello->epoch; /* if it is behind, the next greeting tells it */
+        link->epoch = hello->epoch; /* if the peer is behind, the next greeting updates it */
         if (node->log && hello->topology.len > 0) {
             node_hear_topology(node, span_of(hello->topology.data, hello->topology.len));
         }
@@ -228,8 +237,9 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     return status;
 }
 
-/* Before the first Raft message of this connection is heard. A node that is not in the cluster yet
- * remembers nothing. False: malformed, and closed. */
+/* Processes what the peer remembers of this node. This must precede the first Raft message on the
+ * connection. A peer that is not in the cluster yet remembers nothing. Returns false, and closes
+ * the connection, if the greeting is malformed. */
 static bool hear_recall(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello)
 {
     if (!node->log || hello->genesis.len == 0) {
@@ -252,7 +262,7 @@ static bool hear_recall(struct node *node, struct peer_link *link, const Cairn__
     return true;
 }
 
-/* Goes on to form the cluster, or opens the way to the peer. */
+/* Handles an accepted greeting: continues forming the cluster, or opens the link. */
 static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello)
 {
     struct node *node = ctx;
@@ -277,7 +287,8 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
         genesis_adopt(node);
         hear_recall(node, link, hello);
     } else if (hear_recall(node, link, hello)) {
-        /* The peer lacks the genesis; or the hello here left before this node had it, and told nothing. */
+        /* Greet again if the peer lacks the genesis, or if this node's greeting was sent before it
+         * had the genesis and so carried no rollback information. */
         if ((hello->genesis.len == 0 && link->dials) || !rollback_has_told(node->recall, link)) {
             peer_link_greet(link);
         }

@@ -1,5 +1,6 @@
-/* Who this node is, as its folder knows: the file identity holds its id and the genesis of its cluster, the file topology the newest
- * topology that it has heard of. */
+/* Loads and saves the two files that identify a node in its data directory. `identity` holds the
+ * node's id and the genesis, the cluster's founding record (genesis.c). `topology` holds the newest
+ * topology that the node has saved. */
 #include "base/check.h"
 #include "node/node_private.h"
 
@@ -20,7 +21,8 @@ int identity_save(struct node *node, struct err *err)
     return status;
 }
 
-/* Whether a later topology, in the folder, has this node by that name: it came after the cluster was formed, or was named anew. */
+/* Whether the saved topology lists this node under its current name. That covers a node that
+ * joined, or was renamed, after the cluster was formed. */
 static bool is_in_topology(struct node *node)
 {
     struct buf content = { 0 };
@@ -37,7 +39,7 @@ static bool is_in_topology(struct node *node)
     return is_in;
 }
 
-/* This node is not in the genesis: what people can make of that. */
+/* Sets the error for a node that is not in the genesis, with advice for the operator. */
 static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis *genesis,
                           struct err *err)
 {
@@ -96,7 +98,8 @@ int identity_take_genesis(struct node *node, struct span packed, struct err *err
     return status;
 }
 
-/* Whether a node was in a cluster here: the topology is first written when it has its identity. */
+/* Whether this directory has belonged to a cluster member. The topology is first written when the
+ * node has an identity. */
 static bool has_topology(struct node *node)
 {
     struct buf content = { 0 };
@@ -156,7 +159,8 @@ int identity_keep_topology(struct node *node, struct span packed, struct err *er
     return files_save(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, packed, err);
 }
 
-/* Outlives its node: an abandoned node leaves it alone. */
+/* A background write of the topology file. It may outlive its node: identity_fini only clears
+ * `node`. */
 struct save {
     struct env_job job;
     struct node *node;
@@ -180,7 +184,7 @@ static void save_topology_done(struct env_job *job)
     struct node *node = save->node;
     if (node) {
         node->saving = NULL;
-        if (save->status == ERR_DISK_FULL) { /* the control group has it; a start takes it there */
+        if (save->status == ERR_DISK_FULL) { /* the next start gets it from the control group */
             LOG_WARN(node->logger, "topology not saved: %s", save->err.text);
         } else if (save->status != 0) {
             node_fail(node, &save->err);

@@ -1,17 +1,22 @@
-/* Nodes that come and go: see join.h.
+/* Adds nodes to the cluster and removes them; see join.h.
  *
- * Coming. The new node has an id of its own and knows an address or more. It greets there, and says that it wants to join; whoever answers refuses it
- * for now, but says in the refusal how the cluster began and who is in it: so the new node finds all others, and the one among them that leads the
- * control group, which adds it to the topology once it has reached it at its address (join_probe.h). As soon as an answer has a topology with its own id it keeps that, and is a node like any other: replicas
- * come to it by the plan (cluster/plan.h). Nothing of this is written down but the topology; after any crash it is begun anew, with the same id.
+ * Joining. The new node has its own id and at least one address from --join. It greets that address
+ * with a join request. The member refuses it for now, but includes the genesis and the topology in
+ * the refusal. The new node thus finds all members, including the primary of the control group. The
+ * primary checks the node's advertised address (join_probe.h) and then adds it to the topology.
+ * When the new node receives a topology with its own id, it saves it and becomes an ordinary node.
+ * The placement plan then moves replicas to it (cluster/plan.h). Only the topology is stored. After
+ * a crash the procedure restarts with the same id.
  *
- * A name belongs to one node, whether that runs or not, and so does an address: whoever asks for them is refused for good. Only somebody who knows
- * can tell a node that is down from one that has lost its disk: who says that it is to leave. While that goes on it gets another name, and the new
- * one takes its place.
+ * A name or an address belongs to one node, even while that node is down. A join request for either
+ * is refused permanently. The cluster cannot distinguish a node that is down from one that has lost
+ * its disk, so the operator must run `cairn node remove` first. While the removal is in progress,
+ * the old node is renamed and the new node takes its name.
  *
- * Going. A node that is to leave gets weight 0, so that the plan moves all that it holds. Each node tells in its greeting which nodes the groups
- * here have as members. When nobody names the leaving one any more, and it says itself that nobody reads snapshots there, it is taken out of the
- * topology; when it hears of that, or greets, it ends. */
+ * Leaving. A leaving node gets weight 0, so the plan moves all its replicas away. Each node reports
+ * in its greeting which nodes its groups have as members. The leaving node is removed from the
+ * topology when no node reports it any more, and it reports itself that no read snapshots are in
+ * use there. It exits when it learns of the removal, at the latest when it next greets a member. */
 #include "node/membership/join.h"
 
 #include <stdio.h>
@@ -23,9 +28,10 @@
 
 enum {
     WISHES_MAX = 8,
-    WISH_US = 5 * 1000 * 1000, /* who doesn't ask again has gone */
+    WISH_US = 5 * 1000 * 1000, /* a request that is not repeated expires */
     TELL_US = 2 * 1000 * 1000,
-    /* A node that leaves repeats so often that snapshots are read there; who is silent for so long isn't waited for: it stands still. */
+    /* A leaving node repeats every READING_US that read snapshots are in use there. After SILENT_US
+     * without a greeting it is considered hung, and is no longer waited for. */
     READING_US = 2 * 1000 * 1000,
     SILENT_US = 10 * 1000 * 1000,
 };
@@ -39,15 +45,15 @@ struct wish {
 
 struct join {
     struct node *node;
-    bool is_under_way;            /* this node joins */
-    struct buf genesis, topology; /* that it will take */
-    struct buf needs;             /* that the others were told last, and for which epoch */
-    uint64_t met_epoch;           /* of the newest topology by which others were looked for */
+    bool is_under_way;            /* this node is joining */
+    struct buf genesis, topology; /* received, to be adopted at the next tick */
+    struct buf needs;             /* the needed nodes and the epoch, as last reported */
+    uint64_t met_epoch;           /* newest topology whose members were dialed */
     uint64_t told_us;
     size_t told_missing;
-    uint64_t filled_epoch; /* of the newest topology for which nothing was missing */
+    uint64_t filled_epoch; /* newest topology for which no replica was missing */
     uint64_t asked_epoch,
-        asked_us; /* of the newest by which a node is to leave: since when its word is waited for */
+        asked_us; /* newest topology with a leaving node, and when the wait for its report began */
     struct wish wishes[WISHES_MAX];
     char renamed[LIMIT_NODES][LIMIT_NAME_BYTES + 1];
 };
@@ -78,7 +84,7 @@ void join_free(struct join *join)
     }
 }
 
-/* --- The node with the empty folder */
+/* --- The joining node */
 
 int join_begin(struct join *join, struct err *err)
 {
@@ -101,7 +107,7 @@ int join_begin(struct join *join, struct err *err)
                          node_address(node));
     }
     join->is_under_way = status == 0;
-    node->links.has_moved = true; /* it calls, whatever its name */
+    node->links.has_moved = true; /* dial all nodes, regardless of name order */
     LOG_INFO(node->logger, "event=joining asked=%s", node->config.join);
     return status;
 }
@@ -123,7 +129,7 @@ static struct peer_link *find_link(const struct node *node, const struct topolog
     return link;
 }
 
-/* Who else is there, and where: one of them leads the control group. */
+/* Dials all members of the topology, because one of them is the primary of the control group. */
 static void meet_others(struct join *join, const struct topology *topology)
 {
     struct node *node = join->node;
@@ -138,7 +144,7 @@ static void meet_others(struct join *join, const struct topology *topology)
         }
         struct peer_link *link = find_link(node, other);
         if (link && !link->conn) {
-            peer_link_move(link, other->address); /* it may have moved since it was met */
+            peer_link_move(link, other->address); /* its address may have changed */
         } else if (!link && node->links.count < LIMIT_NODES) {
             link = node_add_link(node, other->name, other->address);
             link->node_id = other->id;
@@ -192,7 +198,7 @@ static void enter(struct join *join)
     }
     node->has_joined = true;
     genesis_adopt(node);
-    /* Some were not met while it asked, and may look for this node at an earlier address. */
+    /* Some members were not reached while joining, and may dial this node at an earlier address. */
     for (size_t i = 0; !node->has_failed && i < node->links.count; i++) {
         peer_link_dial(node->links.items[i]);
     }
@@ -203,7 +209,8 @@ static void enter(struct join *join)
     }
 }
 
-/* Replicas that are to be here and don't count yet. */
+/* Counts the replicas that the topology places on this node and that are not yet members of their
+ * groups. Sets *wanted to the number of all replicas placed here. */
 static size_t count_missing(const struct node *node, size_t *wanted)
 {
     size_t missing = 0;
@@ -242,7 +249,8 @@ static void tell_progress(struct join *join)
     }
 }
 
-/* The others wait for this word where a node is to leave. */
+/* While a node is leaving, greets the peers again whenever the set of needed nodes changes. The
+ * removal waits for these reports. */
 static void tell_needs(struct join *join)
 {
     struct node *node = join->node;
@@ -267,7 +275,8 @@ static void tell_needs(struct join *join)
     join->needs = needs;
 }
 
-/* A wish that outlived its node's stay would bring back one that has been removed, and ended. */
+/* Drops requests that were granted or have expired. A leftover request could add a node again after
+ * it has been removed and has exited. */
 static void forget_old_wishes(struct join *join)
 {
     const struct node *node = join->node;
@@ -291,7 +300,7 @@ void join_tick(struct join *join)
     }
 }
 
-/* --- The cluster */
+/* --- The members */
 
 static bool is_good_name(const char *name)
 {
@@ -301,13 +310,15 @@ static bool is_good_name(const char *name)
                size;
 }
 
-/* Whether name and address are free: 0, ERR_BUSY (it asks again) or why they never are. */
+/* Checks that the requested name and address are free. Returns 0, ERR_BUSY if the node should ask
+ * again, or a permanent error. */
 static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
     const struct topology_node *same = topology_find_name(topology, hello->name);
     if (topology_find_node(topology, hello->node_id)) {
-        return err_set(err, ERR_BUSY, "%s has just joined", hello->name); /* its link comes soon */
+        /* its link follows soon */
+        return err_set(err, ERR_BUSY, "%s has just joined", hello->name);
     }
     for (size_t i = 0; i < topology->node_count; i++) {
         const struct topology_node *other = &topology->nodes[i];
@@ -327,7 +338,9 @@ static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, s
                              topology->cluster_name, same->name);
     }
     const struct replica *control = groups_find(&node->groups, 0);
-    if (same && !same->is_leaving) { /* one that is behind may not know that it has left */
+    if (same && !same->is_leaving) {
+        /* Only the primary refuses permanently. Another node may not know yet that the old node has
+         * left. */
         return err_set(err,
                        control && replica_is_primary(control) ? ERR_CLUSTER_MISMATCH : ERR_BUSY,
                        "the cluster '%s' has a node %s, which is down: start it with its own data "
@@ -354,7 +367,7 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
     } else if (judge_claim(node, hello, err) != 0) {
         return;
     } else if (topology->feature_level < LEVEL_MEMBERS) {
-        err_set(err, ERR_BUSY, /* it asks again */
+        err_set(err, ERR_BUSY, /* the node asks again */
                 "the cluster '%s' accepts no new nodes until all its nodes run Cairn 0.1.0 or "
                 "later: finish the upgrade",
                 topology->cluster_name);
@@ -401,7 +414,8 @@ void join_tell_needs(const struct node *node, struct buf *out)
     }
 }
 
-/* While partitions are led here snapshots come and go, and not each of them is worth a greeting. */
+/* While this node has replicas, read snapshots come and go, and a greeting for each one would be
+ * wasteful. */
 bool join_is_read(const struct node *node)
 {
     return node->log && snapshots_are_read(node->requests.snapshots, node_has_replicas(node),
@@ -418,7 +432,9 @@ static bool names(struct span needs, uint64_t id)
     return false;
 }
 
-/* By its own word, if it runs and knows that question: it must have been said since it is to leave. */
+/* Whether read snapshots may still be in use on the leaving node. Only the node's own report, made
+ * for the current topology, rules that out. A node that is disconnected, hung, or too old to report
+ * is not waited for. */
 static bool may_be_read(const struct node *node, const struct topology *topology, uint64_t id)
 {
     const struct peer_link *link = peer_links_find(&node->links, id);
@@ -433,7 +449,8 @@ static bool may_be_read(const struct node *node, const struct topology *topology
            (now_us < join->asked_us + SILENT_US || now_us < link->told_us + SILENT_US);
 }
 
-/* No group has it as a member, as all others say that stay, and nobody reads there. */
+/* Whether the leaving node can be removed: all remaining nodes report that no group has it as a
+ * member, and no read snapshots are in use there. */
 static bool is_needless(const struct node *node, const struct topology *topology, uint64_t id)
 {
     struct buf own = { 0 };
@@ -471,7 +488,7 @@ bool join_has_requests(const struct join *join)
     return has;
 }
 
-/* Another one may have come since it asked. */
+/* Checks id and name again, because another node may have joined since the request arrived. */
 static bool is_free(const struct topology *topology, const struct wish *wish)
 {
     const struct topology_node *same = topology_find_name(topology, wish->name);

@@ -1,4 +1,5 @@
-/* Nodes that come into the cluster, and that leave it. Both sides: the node with the empty folder, and the cluster. */
+/* Joining and leaving a cluster. This covers both sides: the new node with an empty data directory,
+ * and the members. join.c describes the protocol. */
 #ifndef NODE_JOIN_H
 #define NODE_JOIN_H
 
@@ -12,29 +13,35 @@ struct join;
 struct join *join_new(struct node *node);
 void join_free(struct join *join); /* NULL allowed */
 
-/* --- The node with the empty folder */
+/* --- The joining node */
 
-/* Begins to call the addresses that it was started with. ERR_USAGE. */
+/* Adds a link for each address in --join. Returns 0, or ERR_USAGE if the list is invalid. */
 int join_begin(struct join *join, struct err *err);
-/* It is not in the cluster yet. */
+/* Whether this node is joining and not yet a member. */
 bool join_is_under_way(const struct join *join);
-/* A node of the cluster has greeted; refusal: what it thinks of this node. Always an error, since it is no peer yet. */
+/* Processes a member's greeting. `refusal` is the status that the member sent. Always returns an
+ * error, because the link cannot open before this node is a member. */
 int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err);
-/* Enters the cluster when that has taken it in; later tells how far its replicas are. */
+/* Enters the cluster once it has accepted this node. Afterwards logs how many replicas have
+ * arrived. */
 void join_tick(struct join *join);
 
-/* --- The cluster */
+/* --- The members */
 
-/* A stranger asks to be taken in: err says what it is told meanwhile. */
+/* Records a join request. Sets `err` to the answer: ERR_BUSY while the request is pending, or a
+ * permanent refusal. */
 void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err);
-/* Whether there is anything for join_change. */
+/* Whether a node is waiting to join or to leave, so that join_change has work. */
 bool join_has_requests(const struct join *join);
-/* Adds who has asked, to `changed`, whose array of nodes has room for LIMIT_NODES, and takes out who is to leave and isn't needed any more. The
- * strings are borrowed until the next event. True: it is another one now. */
+/* Adds the nodes that asked to join to `changed`, and removes leaving nodes that are no longer
+ * needed. changed->nodes must have room for LIMIT_NODES. The added strings are borrowed and stay
+ * valid until the next event. Returns whether `changed` was modified. */
 bool join_change(struct join *join, struct topology *changed);
-/* The nodes that groups here still need (replica_needs_node), u64 each. */
+/* Appends the ids of the nodes that this node's groups still need (replica_needs_node), u64
+ * each. */
 void join_tell_needs(const struct node *node, struct buf *out);
-/* Whether snapshots are read of which only this node has its part: it isn't to leave before that is over. */
+/* Whether clients are using read snapshots of which only this node has a part. The node must not
+ * leave until they finish. */
 bool join_is_read(const struct node *node);
 
 #endif

@@ -1,4 +1,4 @@
-/* See join_probe.h. */
+/* Checks the advertised address of a joining node; see join_probe.h. */
 #include "node/membership/join_probe.h"
 
 #include <stdio.h>
@@ -9,7 +9,7 @@
 
 enum {
     ATTEMPTS = 3,
-    PAUSE_US = 1000 * 1000, /* from the start of one attempt to the next, at least */
+    PAUSE_US = 1000 * 1000, /* minimum time between the starts of two attempts */
     TIMEOUT_S = 3,          /* of one attempt */
     HELLO_BYTES_MAX = 32,
 };

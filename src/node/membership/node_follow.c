@@ -1,23 +1,27 @@
-/* "The topology changed" is one event: node_follow_topology makes true on this node what the newest one says, whatever was true before. A node
- * that starts comes from nothing by the same way.
+/* Applies the newest topology to this node. node_follow_topology handles every kind of change,
+ * whatever the previous state was. A starting node takes the same path from an empty state.
  *
- *   links     a new node is called, one that is gone is forgotten; new names and addresses are followed
- *   arrays    by group and by link, they grow
- *   replicas  of groups that have one here are opened; those of groups that are gone are closed, and what log and store hold of
- *             them is forgotten
+ *   links     new nodes are dialed, removed ones dropped, names and addresses updated
+ *   arrays    the arrays indexed by group and by link grow as needed
+ *   replicas  those placed here are opened; those of deleted groups are closed, and their
+ *             data is removed from the log and the store
  *
- * Members. The topology says who is to hold a group, and the group's own log who does: its primary changes that towards the topology, step by step
- * (replica/replica_members.c). So a replica that the topology names and that isn't here is opened, empty, and hears of its group by its primary; one
- * that it doesn't name any more stays until the group has let it go. The folder keeps a topology only when a start would find the members in the
- * log: before that they follow from the one with which the groups began.
+ * Members. The topology names the nodes that should hold a group. The group's own log names its
+ * actual members, and its primary changes them towards the topology step by step
+ * (replica/replica_members.c). So a replica that the topology newly places here is opened empty,
+ * and its primary fills it. A replica that the topology no longer names stays until its group has
+ * removed it. A topology is saved to the data directory only when a restart would find the members
+ * in the log. Until then a restart derives them from the topology with which the groups began.
  *
- * Who leaves. A replica that its group has let go takes no part in anything any more. But snapshots may have been taken there, and nobody else has those
- * moments: it stays as a former one as long as they are read (request/snapshot.h), unless its room is needed. Where another replica of the group is to
- * come here, as after a node that came and went again, that waits for a while, but not longer: a group may lack a member meanwhile. Log and store forget
- * the former one after that, in one go: a crash before leaves a replica that the topology doesn't name, as if it had not left yet.
+ * Former replicas. A replica that its group has removed no longer takes part in Raft. But it may
+ * hold read snapshots that no other replica has. It stays as a *former* replica while clients use
+ * them (request/snapshot.h), unless its space is needed. If a new replica of the same group is
+ * placed here, it waits at most 10 s for the former one, because the group may lack a member
+ * meanwhile. The replica is then *retired*: the log and the store drop it in one step. A crash
+ * before that leaves a replica that the topology does not name, as if it had not been removed yet.
  *
- * While a node runs this is done by the tick, where nobody else is at work with links or replicas. It waits until no flush is at work, since
- * opening a replica would wait for LMDB's lock. */
+ * On a running node the tick does this work, because no other code is using links or replicas then.
+ * It waits until no flush is running, since opening a replica would block on LMDB's lock. */
 #include "base/check.h"
 #include "node/node_private.h"
 #include "request/snapshot.h"
@@ -66,7 +70,7 @@ static void forget_link(struct node *node, struct peer_link *link)
     peer_links_remove(&node->links, link);
 }
 
-/* From the list that the node was started with, not met yet. */
+/* Finds a link from the --bootstrap list whose node id is not known yet. */
 static struct peer_link *find_listed(const struct node *node, const char *name)
 {
     for (size_t i = 0; i < node->links.count; i++) {
@@ -111,7 +115,7 @@ static void follow_node(struct node *node, const struct topology_node *now)
     }
 }
 
-/* A replica here counts with one on that node. */
+/* Whether a replica on this node has a member on that node. */
 static bool is_needed(const struct node *node, uint64_t node_id)
 {
     for (size_t i = 0; i < node->groups.count; i++) {
@@ -126,7 +130,7 @@ static bool is_needed(const struct node *node, uint64_t node_id)
 static void tell_gone(const struct node *node, const struct peer_link *link)
 {
     if (link->is_seed || node->config.join) {
-        return; /* an address to begin with */
+        return; /* only an initial address */
     }
     CHECK(node->groups.topology);
     if (node->followed) {
@@ -203,7 +207,7 @@ static const struct log_group_start *find_start(const struct node *node, uint32_
     return NULL;
 }
 
-/* ERR_BUSY: not yet. */
+/* Returns ERR_BUSY if the replica cannot be opened yet. */
 static int open_replica(struct node *node, const struct topology_partition *group, struct err *err)
 {
     struct replica **replica = &node->groups.replicas[group->group];
@@ -230,12 +234,12 @@ static void add_replica(struct replica ***list, size_t *count, struct replica *r
     (*list)[(*count)++] = replica;
 }
 
-/* Nobody finds it any more; the caller has it. */
+/* Takes a replica out of service and out of all tables. The caller owns the returned replica. */
 static struct replica *retire_replica(struct node *node, uint32_t group)
 {
     struct replica *replica = node->groups.replicas[group];
     size_t kept = 0;
-    node->groups.replicas[group] = NULL; /* no event finds it any more */
+    node->groups.replicas[group] = NULL; /* events no longer find it */
     for (size_t i = 0; i < node->awake_count; i++) {
         if (node->awake[i] != replica) {
             node->awake[kept++] = node->awake[i];
@@ -261,14 +265,14 @@ static bool is_among(struct replica *const *list, size_t count, uint32_t group)
     return false;
 }
 
-/* It was closed, and something of it is still there. */
+/* Whether a closed replica of the group is still here, as a former or a retired one. */
 static bool is_retired(const struct node *node, uint32_t group)
 {
     return is_among(node->retired, node->retired_count, group) ||
            is_among(node->groups.former, node->groups.former_count, group);
 }
 
-/* One that the topology names, or that the log still has because its group needs it. */
+/* Whether the topology places a replica here, or the log still has one that its group needs. */
 static bool has_one_here(const struct node *node, const struct topology_partition *group)
 {
     bool is_over;
@@ -308,27 +312,28 @@ static int follow_replicas(struct node *node, struct err *err)
     return status;
 }
 
-/* A replica's id is named by the topologies from the first that has given it to the one that takes it from its group. So one that hasn't given it yet,
- * as the folder may keep it, says nothing. */
+/* Whether the topology is new enough to know the replica's id. An older topology, such as one from
+ * the data directory, does not name the replica either, but that does not mean that it was
+ * removed. */
 static bool is_known_to(const struct topology *topology, const struct replica *replica)
 {
     return replica_raft(replica)->config.self < topology->next_replica_id;
 }
 
-/* Users' writes go before snapshots. */
+/* Client writes take priority over read snapshots. */
 static bool is_room_needed(const struct node *node)
 {
     return node->is_tight || node->cut_level >= RAFT_CUT_OWN || store_admit(node->store, 1) != 0;
 }
 
-/* Whether one that its group has let go is to stay for the snapshots that are read there. */
+/* Whether a removed replica should stay, because clients still use its read snapshots. */
 static bool is_read(const struct node *node, struct replica *replica)
 {
     return topology_find_group(node->followed, replica_group(replica)) && !is_room_needed(node) &&
            snapshots_need(node->requests.snapshots, replica, env_now_us(node->env));
 }
 
-/* Lets go of the former ones that nobody reads any more. */
+/* Retires the former replicas that are no longer read, or have blocked a new replica too long. */
 static void release_former(struct node *node)
 {
     struct groups *groups = &node->groups;
@@ -351,7 +356,7 @@ static void release_former(struct node *node)
     node->barred_us = !is_barring ? 0 : node->barred_us ? node->barred_us : now_us;
 }
 
-/* Those that their groups have let go. */
+/* Asks the groups whether unwanted replicas may leave, and closes those that were removed. */
 static void dismiss(struct node *node)
 {
     uint64_t now_ms = env_now_us(node->env) / 1000;
@@ -369,10 +374,10 @@ static void dismiss(struct node *node)
         }
         bool stays = is_read(node, replica) && !replica_is_damaged(replica);
         if (stays && !replica_may_stay_readable(replica)) {
-            continue; /* it may soon */
+            continue; /* try again at a later tick */
         }
         const struct topology_partition *group = topology_find_group(node->followed, i);
-        node->lacks_replicas |= group && is_on(group, node->id); /* another one */
+        node->lacks_replicas |= group && is_on(group, node->id); /* a new one is due */
         replica = retire_replica(node, i);
         if (stays) {
             add_replica(&node->groups.former, &node->groups.former_count, replica);
@@ -387,7 +392,7 @@ static void dismiss(struct node *node)
     }
 }
 
-/* --- */
+/* --- Applying a topology */
 
 int node_follow_topology(struct node *node, struct err *err)
 {
@@ -396,14 +401,16 @@ int node_follow_topology(struct node *node, struct err *err)
     follow_links(node);
     fit_arrays(node);
     int status =
-        node->followed ? rollback_begin(node->recall, err) : 0; /* it may have been alone */
+        /* it may have had no peers so far */
+        node->followed ? rollback_begin(node->recall, err) : 0;
     status = status == 0 ? follow_replicas(node, err) : status;
     topology_unref(node->followed);
     node->followed = topology;
     return status;
 }
 
-/* A start would find who the members are: in the log, or by a topology that names those with whom the group began. */
+/* Whether a restart would find the members of every group: in the log, or in a topology that still
+ * names the group's initial members. */
 static bool are_members_known(const struct node *node)
 {
     const struct topology *topology = node->followed;
@@ -417,7 +424,8 @@ static bool are_members_known(const struct node *node)
     return true;
 }
 
-/* The folder's topology is the newest only when nothing is left to forget: else a start would not know what to. */
+/* Saves the topology only after all retired replicas are deleted. Otherwise a restart would not
+ * know what remains to be deleted. */
 static void save_when_done(struct node *node)
 {
     if (node->saved_epoch < node->followed->epoch && node->retired_count == 0 &&
@@ -427,7 +435,8 @@ static void save_when_done(struct node *node)
     }
 }
 
-/* The cluster has no node of its id any more: a node is removed only when no group has it as a member. Its data stay as they are. */
+/* Stops this node, which is no longer in the topology. A node is removed only when no group has it
+ * as a member. Its data is left in place. */
 static void leave(struct node *node)
 {
     struct err err, ignored;
@@ -436,8 +445,9 @@ static void leave(struct node *node)
     node_fail(node, &err);
 }
 
-/* Who has a replica of the control group tells the nodes that have none. Those that send frames are told at once when one shows an older
- * epoch; a node without any replica sends none. */
+/* A node with a replica of the control group sends the topology to the nodes without one. A node
+ * that sends Raft frames gets it as soon as a frame shows an older epoch, but a node without any
+ * replica sends no frames. */
 static void tell_others(struct node *node)
 {
     const struct topology_partition *control = &node->followed->partitions[0];

@@ -1,5 +1,5 @@
-/* See revocations.h. A revocation never expires, because other certificates may have been issued
- * for the same key. */
+/* The list of revoked certificates; see revocations.h. A revocation never expires, because other
+ * certificates may have been issued for the same key. */
 #include "node/membership/revocations.h"
 
 #include <stdio.h>
@@ -9,7 +9,8 @@
 
 enum { USERS_TEXT_BYTES = 72 }; /* of the list of members in a message */
 
-/* What the member reports is newer than the topology only while it is connected. */
+/* Returns a member's certificate. The member's own report overrides the topology only while the
+ * member is connected, or if the topology has none. */
 static struct fingerprints certificate_of(const struct node *node,
                                           const struct topology_node *member)
 {
@@ -20,7 +21,8 @@ static struct fingerprints certificate_of(const struct node *node,
     return reported && is_newer ? *reported : member->certificate;
 }
 
-/* "n1, n2": the members that use this certificate or key, cut to fit. Returns their number. */
+/* Writes the names of the members that use this certificate or key ("n1, n2"), cut to fit. Returns
+ * their number. */
 static size_t name_users(const struct node *node, const struct topology *topology,
                          const struct fingerprint *key, char out[USERS_TEXT_BYTES])
 {
@@ -55,7 +57,8 @@ static void own_list(struct node *node, struct topology *changed)
     }
 }
 
-/* False if the list is full. The name is for people: other than printable ASCII becomes '?'. */
+/* Adds a revocation, or returns false if the list is full. The name is only for display: characters
+ * other than printable ASCII become '?'. */
 static bool add(struct node *node, struct topology *changed, const struct fingerprint *fingerprint,
                 const char *name, bool is_removal)
 {
@@ -116,7 +119,8 @@ bool revocations_update(struct node *node, struct topology *changed)
 
 /* --- Requests */
 
-/* "KEY CERTIFICATE NAME": see NodeChange in client.proto. Returns NAME; NULL: malformed. */
+/* Parses "KEY CERTIFICATE NAME" (NodeChange in client.proto). Returns NAME, or NULL if the text is
+ * malformed. */
 static const char *parse_subject(const char *text, struct fingerprints *out)
 {
     char key[FINGERPRINT_TEXT_BYTES], certificate[FINGERPRINT_TEXT_BYTES];

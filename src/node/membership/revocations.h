@@ -3,7 +3,8 @@
  * certificate: that is what a removal revokes, and what `cairn cert revoke` protects.
  *
  * Only the primary of the control group calls these functions, and they change nothing below
- * LEVEL_0_2. `changed` is the next topology; it borrows its list from the node until the next call. */
+ * LEVEL_0_2. `changed` is the next topology; it borrows its list from the node until the next
+ * call. */
 #ifndef NODE_REVOCATIONS_H
 #define NODE_REVOCATIONS_H
 

@@ -1,4 +1,4 @@
-/* See trust.h. */
+/* Decides which certificates belong to nodes; see trust.h. */
 #include "node/membership/trust.h"
 
 #include "base/check.h"
@@ -10,7 +10,7 @@
 
 enum {
     REPORTS_MAX = LIMIT_NODES + 16, /* the members, and nodes that ask to join */
-    NOTICE_US = 10 * 1000 * 1000,   /* refused nodes retry every second; this often it is logged */
+    NOTICE_US = 10 * 1000 * 1000,   /* minimum time between logged refusals */
 };
 
 struct report {
@@ -20,8 +20,8 @@ struct report {
 
 struct trust {
     struct node *node;
-    char *join_names;        /* NULL: any */
-    uint64_t epoch;          /* of the topology that the TLS layer has; 0: it needs it again */
+    char *join_names;        /* --tls-join-names; NULL: any name */
+    uint64_t epoch;          /* of the topology last given to the TLS layer; 0: give it again */
     struct fingerprints own; /* as reported to the other nodes */
     struct report reports[REPORTS_MAX];
     uint64_t noticed_us;
@@ -37,7 +37,7 @@ struct trust *trust_new(struct node *node)
         trust->join_names = node->config.join_names ? mem_strdup(node->config.join_names) : NULL;
         tls_env_let_revoked_servers_connect(node->config.tls);
     }
-    node->config.join_names = NULL; /* the caller's */
+    node->config.join_names = NULL; /* the caller owns the string */
     return trust;
 }
 
@@ -57,7 +57,7 @@ void node_set_join_names(struct node *node, const char *patterns)
 
 /* --- What the TLS layer needs */
 
-/* A member that has moved counts at its new address before the topology has that. */
+/* A member that has moved is trusted at its new address even before the topology records it. */
 static void add_member(const struct node *node, const struct topology_node *member,
                        struct tls_trust *out)
 {
@@ -120,7 +120,7 @@ static bool is_member(const struct node *node, uint64_t node_id)
     return node->groups.topology && topology_find_node(node->groups.topology, node_id);
 }
 
-/* The node's own slot, else the oldest that is no member's. */
+/* Returns the slot of this node id, or else the oldest slot that does not belong to a member. */
 static struct report *find_slot(struct trust *trust, uint64_t node_id)
 {
     struct report *oldest = NULL;
@@ -151,7 +151,7 @@ void trust_hear(struct trust *trust, const Cairn__V1__Hello *hello)
         *report = (struct report){ .node_id = hello->node_id, .heard_us = env_now_us(node->env) };
         memcpy(&report->certificate, hello->certificate.data, sizeof report->certificate);
     }
-    trust->epoch = 0; /* it may have moved */
+    trust->epoch = 0; /* the node's address may have changed */
 }
 
 const struct fingerprints *trust_reported(const struct trust *trust, uint64_t node_id)
@@ -170,7 +170,7 @@ const struct fingerprints *trust_reported(const struct trust *trust, uint64_t no
     return NULL;
 }
 
-/* --- Who may greet as a node */
+/* --- Admitting greetings */
 
 /* A node without a cluster knows the members only from --bootstrap or --join. */
 static bool is_for_listed_node(const struct node *node, struct x509_st *certificate)
@@ -234,8 +234,8 @@ int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__H
     return judge_newcomer(trust, identity.certificate, hello, err);
 }
 
-/* Says no more about the cluster than the caller needs. A removed node, which knows the cluster's
- * id, gets the topology, learns from it that it was removed, and exits. */
+/* Sends a refusal that reveals as little as possible about the cluster. A removed node, which knows
+ * the cluster's id, gets the topology, learns from it that it was removed, and exits. */
 static void send_refusal(struct node *node, struct conn *conn, const Cairn__V1__Hello *hello,
                          uint64_t request_id, struct err *refusal)
 {

@@ -1,11 +1,13 @@
-/* Which certificates are nodes'. This module hands the TLS layer the members' addresses and the
- * revocations from the topology (wire/tls_trust.h), and decides who may greet as a node.
+/* Decides which certificates belong to nodes, and which connections may greet as a node. This
+ * module also gives the TLS layer the members' addresses and the revocations from the topology
+ * (wire/tls_trust.h).
  *
- * A greeting is admitted with a node's certificate. A node that joins or has moved has none yet,
- * because no member is at its host. It is admitted if its certificate is valid for the address that
- * it advertises and matches --tls-join-names. That gives it no rights as a client.
+ * A greeting is admitted if it comes with a node certificate, which is a certificate for the host
+ * of a member. A node that joins or has moved has none yet, because no member is at its host. It is
+ * admitted if its certificate is valid for the address that it advertises and matches
+ * --tls-join-names. That gives it no permissions as a client.
  *
- * Without TLS everything here does nothing, and every greeting is admitted. */
+ * Without TLS these functions do nothing, and every greeting is admitted. */
 #ifndef NODE_TRUST_H
 #define NODE_TRUST_H
 
@@ -20,12 +22,13 @@ struct trust;
 struct trust *trust_new(struct node *node);
 void trust_free(struct trust *trust); /* NULL allowed */
 
-/* Tells the TLS layer what the newest topology says. */
+/* Passes the members and revocations of the newest topology to the TLS layer. */
 void trust_follow_topology(struct trust *trust);
-/* Tells the TLS layer of members that have moved, and the other nodes of a reloaded certificate. */
+/* Passes members' new addresses to the TLS layer, and reports a reloaded certificate to the
+ * peers. */
 void trust_tick(struct trust *trust);
 
-/* 0, or ERR_DENIED: the certificate on `conn` may not send this greeting. */
+/* Returns 0, or ERR_DENIED if the certificate on `conn` may not send this greeting. */
 int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__Hello *hello,
                 struct err *err);
 /* Notes the certificate and the address that an admitted node reports. */

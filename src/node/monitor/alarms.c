@@ -1,4 +1,4 @@
-/* What the log says when something goes wrong: see alarms.h. */
+/* Logs when a problem begins and when it ends; see alarms.h. */
 #include "node/monitor/alarms.h"
 
 #include <stdio.h>
@@ -8,10 +8,12 @@
 
 enum {
     LOOK_US = 250 * 1000,
-    /* Primaries change many at a time: one line when no more have followed for so long, or after so long at last. */
+    /* Primaries change in bursts. A burst is logged as one line, BURST_END_US after its last change
+     * or BURST_MAX_US after its first. */
     BURST_END_US = 500 * 1000,
     BURST_MAX_US = 5 * 1000 * 1000,
-    /* A full store or disk has room for a moment with each flush. */
+    /* A full store or disk briefly has room after each flush, so the alarm ends only after
+     * ROOM_US. */
     FULL_US = 250 * 1000,
     ROOM_US = 3 * 1000 * 1000,
     WAITING_FIRST_US = 500 * 1000,
@@ -39,7 +41,8 @@ bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on
 
 /* --- The majority */
 
-/* Names of the nodes that are missing: "n2, n3 (silent)". One that is paused, or behind a broken network, keeps its connection. */
+/* Writes the names of the missing nodes: "n2, n3 (silent)". A silent node is still connected, but
+ * is paused or behind a broken network. */
 static void list_missing(const struct node *node, uint64_t now_us, char *out, size_t size)
 {
     size_t at = 0;
@@ -60,7 +63,7 @@ static void look_at_majority(struct node *node, uint64_t now_us)
     struct alarm *alarm = &alarms->majority;
     size_t count = reach_count_without_majority(node);
     reach_tick(node);
-    /* An election takes up to twice its timeout, and those after a start begin late. */
+    /* An election takes up to twice the election timeout, and begins late after a start. */
     uint64_t patience_us = 3000 * (uint64_t)node->config.election_timeout_ms;
     uint64_t lost_us = alarm->changed_us;
     if (alarm_update(alarm, count > 0, now_us, patience_us, 0)) {
@@ -121,7 +124,7 @@ void alarms_end(struct node *node)
     }
 }
 
-/* --- Room */
+/* --- Free space */
 
 static void look_at_room(struct node *node, uint64_t now_us)
 {
@@ -156,11 +159,12 @@ static void look_at_room(struct node *node, uint64_t now_us)
 
 /* --- No cluster yet */
 
-/* Who has not been heard: "n2 (HOST:PORT), n3 (HOST:PORT)"; else the founder, who has not heard all. */
+/* Writes the nodes that have not greeted yet: "n2 (HOST:PORT), n3 (HOST:PORT)". If all have, it
+ * names the founder, which is still waiting for some of them. */
 static void list_awaited(const struct node *node, char *out, size_t size)
 {
     size_t at = 0;
-    const struct peer_link *founder = node->links.items[0]; /* links are by name */
+    const struct peer_link *founder = node->links.items[0]; /* links are sorted by name */
     for (size_t i = 0; i < node->links.count && at < size; i++) {
         const struct peer_link *link = node->links.items[i];
         if (!link->is_introduced) {

@@ -1,5 +1,8 @@
-/* What the log says, once each, when something goes wrong and when it is well again: a majority out of reach, primaries that come and go,
- * no room. And whom a node waits for that has no cluster yet. Looked at some times a second; nothing depends on it. */
+/* Alarms write one log line when a problem begins and one when it ends. They cover a lost majority,
+ * changes of primaries, and a full store or disk. A node without a cluster logs which nodes it is
+ * waiting for.
+ *
+ * The conditions are checked four times a second. Replication does not depend on them. */
 #ifndef NODE_ALARMS_H
 #define NODE_ALARMS_H
 
@@ -9,32 +12,34 @@
 
 struct node;
 
-/* Something that is wrong, or not: told when it has lasted, so that what comes and goes is one story. */
+/* A debounced condition: it changes state only after the new state has lasted for a while. */
 struct alarm {
     bool is_on;
-    uint64_t since_us;   /* when it last began to look otherwise than is_on says; 0: it doesn't */
+    uint64_t since_us;   /* since when the condition has differed from is_on; 0: it does not */
     uint64_t changed_us; /* when is_on changed; 0: never */
 };
 
-/* Whether is_on has changed: what is_bad says has held for on_us, or off_us. */
+/* Turns the alarm on after `is_bad` has been true for `on_us`, and off after it has been false for
+ * `off_us`. Returns whether is_on changed. */
 bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us);
 
 struct alarms {
     uint64_t looked_us;
     struct alarm majority, store, disk;
-    size_t primaries;           /* as told last */
-    uint64_t first_us, last_us; /* changes since; 0: none */
-    /* While there is no cluster. */
+    size_t primaries;           /* the count that was last logged */
+    uint64_t first_us, last_us; /* first and last change since then; 0: none */
+    /* While there is no cluster: the last "waiting for" message, and when it was logged. */
     char missing[256];
     uint64_t told_us;
 };
 
 void alarms_tick(struct node *node);
-/* Partitions with a replica here and no majority now; 0 unless there have been any for a while. */
+/* Counts the partitions that have a replica here and no majority. Returns 0 until the majority
+ * alarm is on. */
 size_t alarms_without_majority(const struct node *node);
-/* This node leads a partition from now on, or no longer. */
+/* Notes that this node has become, or has stopped being, the primary of a partition. */
 void alarms_primary(struct node *node);
-/* The node stops: what is still to be said. */
+/* Logs pending changes of primaries. Call it when the node stops. */
 void alarms_end(struct node *node);
 
 #endif

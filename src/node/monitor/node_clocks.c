@@ -1,4 +1,5 @@
-/* The wall clocks of the nodes (clock_health.h): what this one hears and says of them. */
+/* Exchanges wall clock readings with the other nodes, feeds them to clock_health.h, and logs its
+ * verdicts. */
 #include "node/node_private.h"
 
 #include <stdio.h>
@@ -12,7 +13,7 @@ void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t w
 {
     clock_health_hear(&node->clocks, link->slot, env_now_us(node->env), env_wall_us(node->env),
                       wall_us);
-    /* At once, because the own clock may just have been put right. */
+    /* Update this at once, because the local clock may just have been corrected. */
     node->hlc.ahead_us = node->clocks.correct_us;
 }
 
@@ -45,7 +46,7 @@ bool node_is_clock_wrong(const struct node *node, uint64_t node_id)
                                : link && node->clocks.others[link->slot].is_wrong;
 }
 
-/* Against whom the own clock was judged. */
+/* Writes the names of the nodes against which the local clock was judged. */
 static void list_names(const struct node *node, char names[NAMES_BYTES])
 {
     size_t used = 0;
@@ -73,7 +74,7 @@ void node_check_clocks(struct node *node)
     if (node->ticks % LOOK_TICKS != 0) {
         return;
     }
-    node_date(node); /* notices a jump of the own clock, also where no other node is heard */
+    node_date(node); /* detects a jump of the local clock even if no other node is heard */
     enum clock_news news =
         clock_health_update(&node->clocks, env_now_us(node->env), node->links.count);
     node->hlc.ahead_us = node->clocks.correct_us;

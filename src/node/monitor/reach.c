@@ -1,11 +1,11 @@
-/* See reach.h. */
+/* Distinguishes a cut link from a lost majority; see reach.h. */
 #include "node/monitor/reach.h"
 
 #include <stdio.h>
 
 #include "node/node_private.h"
 
-/* The link to another member, if it works. */
+/* Returns the link to another member if it works, else NULL. */
 static const struct peer_link *working_link(const struct node *node, uint64_t node_id)
 {
     const struct peer_link *link = peer_links_find(&node->links, node_id);

@@ -1,9 +1,10 @@
-/* Tells a cut link from a lost majority, for the node's log, metrics and readiness probe.
+/* Distinguishes a cut link from a lost majority, for the node's log, metrics and readiness probe.
  *
  * A replica sees no primary in both cases. The link is taken as cut if the replica reaches a
- * majority of its group, and one of those members reaches a member that the replica does not:
- * that member runs, and the others follow it or can elect it. Nodes report whom they cannot reach
- * in each hello, and a node with a leaderless replica asks for one every second. */
+ * majority of its group, and one of those members reaches a member that the replica does not. That
+ * member is running, and the others follow it or can elect it. Each greeting lists the nodes that
+ * its sender cannot reach. A node with a replica that has no primary requests a greeting every
+ * second. */
 #ifndef NODE_REACH_H
 #define NODE_REACH_H
 

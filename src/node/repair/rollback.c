@@ -1,11 +1,21 @@
-/* Recall: see recall.h. Invariants
+/* Detects a disk that was rolled back to an earlier state; rollback.h describes the protocol.
  *
- *   R1  A start of this node is durable before anybody hears of it, and a start of another node before anything of it counts here.
- *   R2  What others know of this node is taken among its own starts only when the suspicion of every replica is durable. Until
- *       then the others keep what they know, so each further start finds out again.
- *   R3  An old disk may lack a replica that it had. What others remember of it is kept until it is opened again; and what the newest topology names
- *       here and isn't there is opened as suspect, before R2.
- *   R4  A replica that was replaced on this node votes for nobody: who was left behind with it might be elected. */
+ * A *start* is one run of a node's process, recorded in its boot history. A *witness* is a peer
+ * that reports what it remembers of this node: its starts, and the votes and acknowledgements of
+ * its replicas. A *suspect* replica may have lost data, and cannot vote until it is repaired.
+ *
+ * Invariants
+ *
+ * R1 A start of this node is durable before any peer learns of it. A start of a peer is durable
+ *    here before any of its messages counts.
+ * R2 Lost starts that peers report are added to the boot history only after every replica is
+ *    durably marked suspect. Until then the peers keep their records, so each further start detects
+ *    the rollback again.
+ * R3 An old disk may lack a replica that the node had. What peers remember of that replica is kept
+ *    until it is opened again. A replica that the newest topology places here and the disk lacks is
+ *    opened as suspect, before the step of R2.
+ * R4 A replica that was replaced by a newer one on this node does not vote. Otherwise another
+ *    outdated replica might be elected. */
 #include "node/repair/rollback.h"
 
 #include "base/check.h"
@@ -16,30 +26,34 @@
  * then the peer calls here only after 1.5 s (UNCALLED_US in peer/peer_link.c). */
 enum { RUNNING_PEER_US = 2 * 1000 * 1000 };
 
-/* What another node has told. */
+/* What one peer has reported. */
 struct witness {
-    bool is_told;       /* it was told what this node remembers, on the connection that stands */
-    uint64_t boot_id;   /* as heard last */
-    bool has_restarted; /* since somebody asked */
-    /* What it remembers of this node was heard since this node's start, and whom it was connected to then. */
+    bool is_told;       /* this node has sent its own report on the current connection */
+    uint64_t boot_id;   /* from its last greeting */
+    bool has_restarted; /* since the last rollback_take_restart */
+    /* Whether its report has arrived since this node started, and the nodes that it was connected
+     * to. */
     bool has_told;
     uint64_t hears[LIMIT_NODES];
     size_t hears_count;
     struct buf
-        unheard; /* records of groups that had no replica here, or no member there, as far as was known here */
+        /* Records that could not be applied yet: the group had no replica here, or no known member
+         * on the peer. */
+        unheard;
 };
 
 struct rollback {
     struct node *node;
-    struct witness witnesses[LIMIT_NODES]; /* by the slot of their links */
-    bool has_begun;                        /* this start is among the starts that the disk knows */
+    struct witness witnesses[LIMIT_NODES]; /* indexed by link slot */
+    bool has_begun;                        /* this start is in the boot history */
     struct boot_history starts;
     bool is_asleep;
-    uint64_t wakes_us; /* at the latest */
-    /* Starts that the own disk has lost, in their order: adopted when no suspicion waits for the disk. */
+    uint64_t wakes_us; /* when the wait for reports times out */
+    /* Starts that the local disk has lost, in order. They are adopted once all suspect marks are
+     * durable. */
     struct boot_history_mark lost[STARTS_KEPT];
     uint32_t lost_count;
-    uint32_t suspicions;    /* not durable yet */
+    uint32_t suspicions;    /* suspect marks that are not durable yet */
     bool may_have_suspects; /* a replica here may be suspect */
 };
 
@@ -55,7 +69,7 @@ int rollback_begin(struct rollback *recall, struct err *err)
 {
     struct node *node = recall->node;
     if (node->links.count == 0 || recall->has_begun) {
-        return 0; /* nobody remembers */
+        return 0; /* no peers, or already recorded */
     }
     int status = boot_history_open(&recall->starts, node->env, node->config.data, err);
     if (status != 0) {
@@ -64,7 +78,8 @@ int rollback_begin(struct rollback *recall, struct err *err)
     recall->has_begun = true;
     boot_history_begin(&recall->starts, node->boot_id);
     status = boot_history_save(&recall->starts, err);
-    if (status == ERR_DISK_FULL) { /* others will take the disk for an old one, which heals */
+    if (status == ERR_DISK_FULL) {
+        /* At worst the peers take the disk for an old one, and repair it. */
         LOG_WARN(node->logger, "cannot save the boot history (file starts): %s", err->text);
         status = 0;
     }
@@ -91,9 +106,10 @@ void rollback_free(struct rollback *recall)
     }
 }
 
-/* --- Telling */
+/* --- Reporting to peers */
 
-/* member: whose promises they are, 0 where the cluster's level is below LEVEL_MEMBERS. */
+/* Packs one record. `member` is the replica that it describes, or 0 if the cluster's feature level
+ * is below LEVEL_MEMBERS. */
 static void pack_memory(uint8_t *at, uint32_t group, uint64_t member,
                         const struct raft_memory *memory)
 {
@@ -122,20 +138,22 @@ static uint32_t unpack_memory(const uint8_t *at, struct raft_memory *memory)
     return get_u32(at);
 }
 
-/* The record is of this replica, or of whatever one was there. */
+/* Whether the record describes this replica. A record without a replica id matches any replica. */
 static bool is_of(const uint8_t *record, const struct replica *replica)
 {
     uint32_t member = get_u32(record + 4) >> 1;
     return member == 0 || member == (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
 }
 
-/* The record is of a replica that came after this one: the group went on without this one, and the disk doesn't know. */
+/* Whether the record describes a later replica on this node. The group has then replaced this one,
+ * and the disk does not know that. */
 static bool is_of_later(const uint8_t *record, const struct replica *replica)
 {
     return get_u32(record + 4) >> 1 > (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
 }
 
-/* What it told of the replica, when nobody here could hear it. False: nothing. */
+/* Finds the witness's record for the replica among those that could not be applied earlier. Returns
+ * false if there is none. */
 static bool find_unheard(const struct witness *witness, const struct replica *replica,
                          struct raft_memory *out)
 {
@@ -241,7 +259,7 @@ void rollback_told_fini(struct rollback_told *told)
     buf_fini(&told->hears);
 }
 
-/* --- An older disk */
+/* --- A disk that was rolled back */
 
 static void adopt(struct rollback *recall)
 {
@@ -264,7 +282,7 @@ static void note_lost(struct rollback *recall, struct boot_history_mark known)
     }
 }
 
-/* R2 */
+/* Notes the lost starts and marks all replicas suspect, except those without peers (R2). */
 static void suspect_all(struct rollback *recall, struct boot_history_mark known,
                         const struct buf *before)
 {
@@ -311,7 +329,7 @@ void rollback_opened(struct rollback *recall, struct replica *replica)
     }
 }
 
-/* R2, R3 */
+/* Adopts the lost starts once all replicas are open and durably marked suspect (R2, R3). */
 static void adopt_when_done(struct rollback *recall)
 {
     const struct node *node = recall->node;
@@ -330,9 +348,9 @@ void rollback_suspect_durable(struct rollback *recall)
     recall->suspicions -= recall->suspicions > 0;
 }
 
-/* --- Hearing */
+/* --- Processing reports */
 
-/* R1 */
+/* Saves a peer's starts in the boot history (R1). */
 static void learn_start(struct rollback *recall, const struct peer_link *link,
                         const struct boot_history_mark *own, size_t count)
 {
@@ -343,14 +361,15 @@ static void learn_start(struct rollback *recall, const struct peer_link *link,
         return;
     }
     int status = boot_history_save(&recall->starts, &err);
-    if (status == ERR_DISK_FULL) { /* it is known as long as this process lives */
+    if (status == ERR_DISK_FULL) { /* it stays known while this process runs */
         LOG_WARN(recall->node->logger, "cannot save the boot history (file starts): %s", err.text);
     } else if (status != 0) {
         node_fail(recall->node, &err);
     }
 }
 
-/* A group has members on that node since it told what it remembers: of this replica nothing that matters, or what it said then. */
+/* Handles a group that gained a member on the peer after the peer reported. The replica gets the
+ * record that was set aside then, or an empty one if the peer remembered nothing relevant. */
 static void hear_late(struct rollback *recall, struct replica *replica,
                       const struct peer_link *link)
 {
@@ -431,7 +450,7 @@ bool rollback_hear(struct rollback *recall, const struct peer_link *link,
     if (boot_history_are_older(recall->starts.own, recall->starts.own_count, known)) {
         suspect_all(recall, known, &told->known_before);
     }
-    if (!witness->has_told) { /* what it remembers is of earlier lives */
+    if (!witness->has_told) { /* only the first report is purely about earlier starts */
         hear_memory(recall->node, link, buf_span(&told->memory));
     }
     learn_start(recall, link, own, count);
@@ -445,7 +464,7 @@ bool rollback_hear(struct rollback *recall, const struct peer_link *link,
     return true;
 }
 
-/* --- Sleep */
+/* --- Waiting for reports after a start */
 
 void rollback_sleep(struct rollback *recall)
 {
@@ -459,7 +478,7 @@ bool rollback_is_asleep(const struct rollback *recall)
     return recall->is_asleep;
 }
 
-/* Whether a node that has told hears that one. */
+/* Whether a peer that has reported is connected to that node. */
 static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
 {
     const struct node *node = recall->node;
@@ -475,8 +494,8 @@ static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
 }
 
 /* The node waits for each peer that another node is connected to, because that peer may be the only
- * one that remembers. For peers that nobody is connected to it waits only without a majority: the
- * nodes that have answered may themselves be cut off, or removed without knowing it. */
+ * one that remembers. It waits for the other peers only while it has no majority: the nodes that
+ * have answered may themselves be cut off, or removed without knowing it. */
 static bool is_waiting(const struct rollback *recall, uint64_t now_us)
 {
     const struct node *node = recall->node;

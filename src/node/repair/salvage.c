@@ -1,22 +1,28 @@
-/* Recovery from the loss of majorities: see salvage.h.
+/* Offline recovery after the permanent loss of majorities (`cairnd recover`); see salvage.h.
  *
- * A group that still has a majority of its members goes on as it is, and lets the lost ones go as it always does. Of one that hasn't, the copy
- * whose log is the newest becomes the only member; the other copies follow it, and new ones are made by the plan. One of which no copy is left
- * begins anew, empty, under another number.
+ * Each group is handled in one of three ways:
+ * - If a majority of its members survives, it continues and removes the lost members as usual.
+ * - If only a minority survives, the replica with the newest log becomes the only member. The other
+ *   replicas follow it, and the placement plan creates new ones.
+ * - If no replica survives, the partition restarts empty under a new group number.
  *
- * Why that is safe
- *   V1  The newest log has all that any other copy that is left knows to be committed: whoever led in its last term had it (Raft, 5.4).
- *   V2  The copies that are left of such a group are no majority of its members. So without the chosen one they elect nobody, though their logs still
- *       name the old members.
- *   V3  Nodes that were lost can't come back into this cluster, nor do those left speak to them: its id is another one. Logs and stores keep the
- *       mark that they had (Genesis.data_id). One that starts and hears of it ends, so that several don't go on as the old cluster
- *       (Genesis.replaced, greeting.c).
- *   V4  A node's part changes with one file, `identity`. What the next start needs besides, the topology and the members, stands in the file
- *       `salvage` before, which counts for nothing until then.
- *   V5  A decision about members is older than what the group decides later: it takes the place only of members of an earlier epoch. When it
- *       is durable in the log the file goes.
- *   V6  No version is given out twice: those of writes that were lost are in clients' hands. The first write of each partition lifts its versions
- *       above them. */
+ * Why this is safe
+ *
+ * V1 The newest log has every entry that any surviving replica knows to be committed, because the
+ *    leader of its last term had them (Raft, 5.4).
+ * V2 The survivors of such a group are not a majority of its old members. So they cannot elect a
+ *    leader without the chosen replica, although their logs still name the old members.
+ * V3 The recovered cluster has a new id, so lost nodes cannot return to it and the survivors do not
+ *    talk to them. Logs and stores keep their old id (Genesis.data_id). A lost node that starts and
+ *    learns of the recovery exits, so that several of them do not continue as the old cluster
+ *    (Genesis.replaced, membership/greeting.c).
+ * V4 A node switches to the new cluster by replacing one file, `identity`. The topology and members
+ *    that its next start needs are written first, to the file `salvage`, which is ignored until the
+ *    switch.
+ * V5 The recovery's choice of members only replaces members of an earlier epoch, never a later
+ *    decision of the group. The file `salvage` is removed once the choice is durable in the log.
+ * V6 No version is issued twice, although clients may hold the versions of lost writes. The first
+ *    write of each partition raises its versions above those. */
 #include "node/repair/salvage.h"
 
 #include <stdio.h>
@@ -26,7 +32,7 @@
 #include "node/node_private.h"
 
 enum {
-    TOLD_MAX = 8, /* partitions that are named one by one */
+    TOLD_MAX = 8, /* the report lists at most this many partitions */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
@@ -35,12 +41,12 @@ struct copy {
     const struct replica *replica;
 };
 
-/* One partition: its place is that in the topology. */
+/* What survives of one partition. The array of these is in the order of the topology. */
 struct outlook {
     struct copy copies[LIMIT_NODES];
     int count, usable;
-    struct copy best;  /* of the usable ones; replica NULL: there is none */
-    bool has_majority; /* of its members */
+    struct copy best;  /* the usable replica with the newest log; .replica NULL: none */
+    bool has_majority; /* a majority of its members survives */
 };
 
 struct salvage {
@@ -48,11 +54,11 @@ struct salvage {
     size_t count;
     const struct topology *newest;
     struct outlook *outlooks;
-    struct topology *topology; /* the new cluster's */
-    struct buf packed;         /* it */
+    struct topology *topology; /* of the new cluster */
+    struct buf packed;         /* the same topology, serialized */
 };
 
-/* What one folder still has to make true. */
+/* The content of the file `salvage`, which the node still has to apply after its start. */
 struct recovered {
     uint64_t epoch;
     Cairn__Control__Salvage *message;
@@ -95,7 +101,7 @@ int salvage_add(struct salvage *salvage, struct node *node, struct err *err)
     return 0;
 }
 
-/* --- What is left */
+/* --- The surviving replicas */
 
 static bool is_usable(const struct replica *replica)
 {
@@ -104,7 +110,7 @@ static bool is_usable(const struct replica *replica)
            raft_members_newest(raft)->count > 0;
 }
 
-/* The first one's log is newer. */
+/* Whether the log of `one` is newer than that of `other`. */
 static bool is_newer(const struct replica *one, const struct replica *other)
 {
     const struct raft *a = replica_raft(one), *b = replica_raft(other);
@@ -155,7 +161,9 @@ static uint64_t find_epoch(const struct salvage *salvage)
     return epoch + 1;
 }
 
-/* V6. The time in µs, as for a restore (tools/backup/ctl_restore.c); and far above what the copies know, should the clock be off. */
+/* Returns the lower bound for new versions (V6). It is the time in µs, as for a restore
+ * (tools/backup/ctl_restore.c). In case the clock is wrong, it is also far above every version that
+ * the survivors know. */
 static uint64_t find_versions_above(const struct salvage *salvage)
 {
     uint64_t above = env_wall_us(salvage->nodes[0]->env);
@@ -182,12 +190,13 @@ static void take_nodes(const struct salvage *salvage, struct topology *out)
                                               .address = (char *)node->config.advertise,
                                               .host = "",
                                               .zone = "" };
-        to->weight = to->weight ? to->weight : 1; /* it is needed now */
+        to->weight = to->weight ? to->weight : 1; /* a drained node is needed again */
         to->is_leaving = to->is_replaced = false;
     }
 }
 
-/* The copies that are left, the best one first; of none: nobody, and another number. */
+/* Lists the usable replicas in `partition`, the best one first. A partition without any gets an
+ * empty list and a new group number. */
 static void take_copies(const struct outlook *outlook, struct topology *out,
                         struct topology_partition *partition, uint32_t *next_group)
 {
@@ -202,7 +211,7 @@ static void take_copies(const struct outlook *outlook, struct topology *out,
         uint64_t id = replica_raft(copy->replica)->config.self;
         out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
         if (!is_usable(copy->replica)) {
-            continue; /* its log may be the newer one: another takes its place */
+            continue; /* its log may be newer than the best one's, so it is replaced */
         }
         int at = copy->replica == outlook->best.replica ? 0 : partition->replica_count;
         partition->replicas[partition->replica_count++] = partition->replicas[at];
@@ -235,7 +244,7 @@ static int make_topology(struct salvage *salvage, struct err *err)
     plan_make(&changed, NULL, 0);
     for (size_t i = 0; i < old->partition_count; i++) {
         if (!salvage->outlooks[i].best.replica) {
-            changed.partitions[i].since = 0; /* it begins with these */
+            changed.partitions[i].since = 0; /* these are the group's initial members */
         }
     }
     topology_pack(&changed, &salvage->packed);
@@ -260,7 +269,7 @@ int salvage_plan(struct salvage *salvage, struct err *err)
     return make_topology(salvage, err);
 }
 
-/* --- What people are told */
+/* --- The report for the operator */
 
 static void tell_nodes(const struct salvage *salvage, struct buf *out)
 {
@@ -280,7 +289,7 @@ static void tell_nodes(const struct salvage *salvage, struct buf *out)
     buf_printf(out, "\n");
 }
 
-/* "N of M partitions WHAT (partitions 3, 5, …)". */
+/* Appends "N of M partitions WHAT (3, 5, …)". */
 static void tell_some(const struct salvage *salvage, bool is_gone, const char *what,
                       struct buf *out)
 {
@@ -316,7 +325,7 @@ void salvage_tell(const struct salvage *salvage, struct buf *out)
     }
 }
 
-/* --- Writing it */
+/* --- Writing the data directories */
 
 static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *outlook,
                          const struct copy *copy, struct arena *arena)
@@ -358,7 +367,7 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     return status;
 }
 
-/* Those that were lost stay: --bootstrap may go on to name them. */
+/* Adds a node to the genesis. Lost nodes stay in it, because --bootstrap may still name them. */
 static void add_to_genesis(Cairn__Control__Genesis *genesis, const struct topology_node *node,
                            struct arena *arena)
 {
@@ -479,7 +488,7 @@ void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t
                                        .count = 1,
                                        .items = { { found->replica, node->id } } };
         start->members = span_of(members, raft_members_pack(&known, members));
-        if (start->raft.is_suspect) { /* nobody is left who could know more */
+        if (start->raft.is_suspect) { /* no remaining replica could repair it */
             log_append_healed(node->log, start->group, start->raft.term, start->raft.vote);
             start->raft.is_suspect = false;
         }
@@ -536,7 +545,7 @@ void salvage_lift(struct node *node, struct replica *replica)
     replica_write(replica, &lift->write);
 }
 
-/* What was refused, or had to wait for the feature level, is made up for. */
+/* Retries the version raises (V6) that were refused or had to wait for the feature level. */
 static void lift_all(struct node *node)
 {
     bool is_due = node->groups.topology->versions_above != 0 && node->lifting == 0;

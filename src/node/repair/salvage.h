@@ -1,9 +1,12 @@
-/* A cluster that has lost majorities for good goes on with the copies that are left, as another cluster: offline, with the folders of all nodes that
- * are left, while none of them runs.
+/* Recovers a cluster that has permanently lost majorities. The surviving replicas continue as a new
+ * cluster. The recovery runs offline, on the data directories of all surviving nodes, while none of
+ * them is running.
  *
- *   salvage_new → salvage_add for each folder's node, started with is_offline → salvage_plan → salvage_tell → salvage_apply → …_free
+ * Call order: salvage_new, salvage_add for each data directory (with its node started with
+ * is_offline), salvage_plan, salvage_tell, salvage_apply, salvage_free.
  *
- * Nothing is changed before salvage_apply. What is lost: all that only lost nodes had, which may be writes that were acknowledged. */
+ * Nothing is changed before salvage_apply. Data that only the lost nodes had is lost, which may
+ * include acknowledged writes. */
 #ifndef NODE_SALVAGE_H
 #define NODE_SALVAGE_H
 
@@ -14,16 +17,19 @@
 struct salvage;
 
 struct salvage *salvage_new(void);
-/* Not the nodes. NULL allowed. */
+/* Does not free the nodes. NULL is allowed. */
 void salvage_free(struct salvage *salvage);
-/* Learns what the node's folder holds. The node is used until salvage_free. ERR_CLUSTER_MISMATCH: it is of another cluster than those before;
- * ERR_USAGE: it was added before. */
+/* Adds a surviving node, which must stay valid until salvage_free. Returns 0, ERR_CLUSTER_MISMATCH
+ * if it belongs to a different cluster than the earlier ones, or ERR_USAGE if it was already
+ * added. */
 int salvage_add(struct salvage *salvage, struct node *node, struct err *err);
-/* Decides who goes on with what. ERR_CORRUPT: it can't be done with these folders. */
+/* Chooses the replicas that continue and builds the new topology. Returns ERR_CORRUPT if these data
+ * directories are not enough. */
 int salvage_plan(struct salvage *salvage, struct err *err);
-/* For people: what is there, what is lost, what may be. */
+/* Appends a report for the operator: what survives, what is lost and what may be lost. */
 void salvage_tell(const struct salvage *salvage, struct buf *out);
-/* Writes it into all folders; after a failure it is to be begun anew, with all of them. The nodes are to be started anew. */
+/* Writes the plan to all data directories. After a failure, repeat the recovery with all of them.
+ * After success, the nodes must be restarted. */
 int salvage_apply(struct salvage *salvage, struct err *err);
 
 #endif
