@@ -96,10 +96,10 @@ int data_directory_read(struct env *env, const char *data, struct data_directory
     return status;
 }
 
-void data_directory_fini(struct data_directory *folder)
+void data_directory_fini(struct data_directory *directory)
 {
-    mem_free(folder->name);
-    mem_free(folder->cluster);
-    mem_free(folder->nodes);
-    *folder = (struct data_directory){ 0 };
+    mem_free(directory->name);
+    mem_free(directory->cluster);
+    mem_free(directory->nodes);
+    *directory = (struct data_directory){ 0 };
 }

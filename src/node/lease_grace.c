@@ -4,11 +4,11 @@
 #include "node/node_private.h"
 
 /* How long the file outlives the last lease. Creating it again costs a sync. */
-enum { KEPT_US = 30 * 1000 * 1000 };
+enum { KEEP_FILE_US = 30 * 1000 * 1000 };
 
 static const char name[] = "vows";
 
-static bool is_there(struct node *node)
+static bool file_exists(struct node *node)
 {
     struct buf content = { 0 };
     struct err err;
@@ -21,10 +21,10 @@ void lease_grace_begin(struct node *node, bool has_joined)
 {
     struct lease_grace *lease_grace = &node->lease_grace;
     uint64_t now_us = env_now_us(node->env);
-    lease_grace->is_written = is_there(node);
+    lease_grace->is_written = file_exists(node);
     lease_grace->held_us = now_us;
     if (lease_grace->is_written || has_joined) {
-        lease_grace->rests_until_us = now_us + CACHE_LEASE_US;
+        lease_grace->ends_us = now_us + CACHE_LEASE_US;
         requests_admit(&node->requests, ERR_UNAVAILABLE, "the node has just started");
     }
 }
@@ -58,15 +58,15 @@ void lease_grace_tick(struct node *node)
     struct lease_grace *lease_grace = &node->lease_grace;
     uint64_t now_us = env_now_us(node->env);
     cache_leases_tick(&node->cache_leases);
-    if (lease_grace_rest(lease_grace) && now_us >= lease_grace->rests_until_us) {
-        lease_grace->rests_until_us = 0;
+    if (lease_grace_is_active(lease_grace) && now_us >= lease_grace->ends_us) {
+        lease_grace->ends_us = 0;
         if (!node->is_stopping && !node->is_stopped) {
             requests_admit(&node->requests, 0, NULL);
         }
     }
     if (cache_leases_has_holders(&node->cache_leases)) {
         lease_grace->held_us = now_us;
-    } else if (lease_grace->is_written && now_us - lease_grace->held_us >= KEPT_US) {
+    } else if (lease_grace->is_written && now_us - lease_grace->held_us >= KEEP_FILE_US) {
         lease_grace->held_us = now_us;
         remove_file(node);
     }

@@ -19,15 +19,15 @@ struct node;
 
 struct lease_grace {
     bool is_written;
-    uint64_t rests_until_us; /* end of the grace period; 0: not in one */
+    uint64_t ends_us; /* end of the grace period; 0: not in one */
     uint64_t held_us;        /* when a lease holder was last seen */
 };
 
 /* Starts the grace period if one is needed. Call it once the log and the store are open. */
 void lease_grace_begin(struct node *node, bool has_joined);
-static inline bool lease_grace_rest(const struct lease_grace *lease_grace)
+static inline bool lease_grace_is_active(const struct lease_grace *lease_grace)
 {
-    return lease_grace->rests_until_us != 0;
+    return lease_grace->ends_us != 0;
 }
 /* Writes the file, unless it exists. Call it before granting a lease; `ctx` is the node. Returns 0,
  * or an error, in which case no lease may be granted. */

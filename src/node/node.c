@@ -203,7 +203,7 @@ static void on_raft_asked(void *ctx, uint32_t group, uint64_t member, uint64_t t
 
 static void on_raft_told(void *ctx, uint32_t group, uint64_t commit)
 {
-    read_index_told(&node_of(ctx)->reads, ctx, group, commit);
+    read_index_note_commit(&node_of(ctx)->reads, ctx, group, commit);
 }
 
 static const struct peer_events raft_events = { .beat = on_raft_beat,
@@ -518,7 +518,7 @@ static void look_at_moves(struct node *node)
         .log_bytes = node_log_bytes(node),
         .log_budget = node_log_budget(node),
     };
-    move_pace_look(&node->move_pace, &view);
+    move_pace_update(&node->move_pace, &view);
 }
 
 static void node_tick(struct env_timer *timer)

@@ -202,8 +202,8 @@ static bool is_news(struct peer_notice *notice, const struct err *err, uint64_t 
 static void refuse(struct peer_link *link, const struct err *err)
 {
     struct peer_links *links = link->links;
-    bool is_to_tell = err->code != ERR_BUSY && !links->is_stopped;
-    if (is_to_tell && is_news(&link->notice, err, env_now_us(links->env))) {
+    bool should_log = err->code != ERR_BUSY && !links->is_stopped;
+    if (should_log && is_news(&link->notice, err, env_now_us(links->env))) {
         LOG_WARN(links->logger, "peer=%s refused: %s (%s)", link->name, err->text,
                  err_info(err->code)->name);
     }
@@ -359,7 +359,7 @@ static void refuse_caller(struct peer_links *links, struct peer_link *link, stru
 /* Judges a process that greets while another one is connected under the same node id. It is either
  * a restart, and the old connection's end was not noticed yet, or it runs on a copy of the data
  * directory. Returns 0, ERR_BUSY while that is undecided, or ERR_ALREADY_RUNS for a copy. */
-static int judge_rival(struct peer_link *link, const Cairn__V1__Hello *hello, struct err *err)
+static int check_rival(struct peer_link *link, const Cairn__V1__Hello *hello, struct err *err)
 {
     struct peer_links *links = link->links;
     uint64_t now_us = env_now_us(links->env);
@@ -404,7 +404,7 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
                 hello ? hello->name : "?");
         refuse_caller(links, link, conn, frame, &err);
     } else if (links->events->judge(links->ctx, link, hello, 0, &err) != 0 ||
-               judge_rival(link, hello, &err) != 0) {
+               check_rival(link, hello, &err) != 0) {
         refuse_caller(links, link, conn, frame, &err);
     } else {
         if (link->conn) { /* the peer restarted, or noticed the loss first */

@@ -22,11 +22,11 @@ struct read_round {
     uint64_t ride_changes;
     /* The groups whose followers here ask for the commit index, and the answers. */
     uint32_t *asks;
-    struct read_tell {
+    struct read_commit {
         uint32_t group;
         uint64_t commit;
-    } * tells;
-    size_t ask_count, tell_count;
+    } * commits;
+    size_t ask_count, commit_count;
     uint64_t *
         /* A bitmap of the groups whose reads this peer's answer confirms for read_index_all, as of
          * cover.peers. */
@@ -96,12 +96,12 @@ static void settle_rides(struct read_index *reads, struct read_round *round,
 static void settle_asks(struct read_index *reads, struct read_round *round,
                         const struct peer_link *link)
 {
-    size_t tell_count = round->tell_count, ask_count = round->ask_count;
-    round->tell_count = round->ask_count = 0;
-    for (size_t i = 0; i < tell_count; i++) {
-        struct replica *replica = groups_find(reads->groups, round->tells[i].group);
+    size_t commit_count = round->commit_count, ask_count = round->ask_count;
+    round->commit_count = round->ask_count = 0;
+    for (size_t i = 0; i < commit_count; i++) {
+        struct replica *replica = groups_find(reads->groups, round->commits[i].group);
         if (replica) {
-            replica_follow_answered(replica, link->node_id, round->tells[i].commit);
+            replica_follow_answered(replica, link->node_id, round->commits[i].commit);
             observe(reads, replica);
         }
     }
@@ -174,12 +174,12 @@ static void settle_answered(struct read_index *reads)
     }
 }
 
-void read_index_told(struct read_index *reads, const struct peer_link *link, uint32_t group,
-                     uint64_t commit)
+void read_index_note_commit(struct read_index *reads, const struct peer_link *link, uint32_t group,
+                            uint64_t commit)
 {
     struct read_round *round = &reads->rounds[link->slot];
-    if (round->tell_count < reads->groups->count) { /* a correct peer never sends more */
-        round->tells[round->tell_count++] = (struct read_tell){ group, commit };
+    if (round->commit_count < reads->groups->count) { /* a correct peer never sends more */
+        round->commits[round->commit_count++] = (struct read_commit){ group, commit };
     }
 }
 
@@ -218,7 +218,7 @@ void read_index_lost(struct read_index *reads, const struct peer_link *link)
     if (reads->rounds) {
         struct read_round *round = &reads->rounds[link->slot];
         round->is_answered = round->is_late = false;
-        round->ride_count = round->tell_count = 0;
+        round->ride_count = round->commit_count = 0;
         settle_asks(reads, round, link);
         reads->cover.is_whole = false;
         end_for_all(reads, round, false);
@@ -260,7 +260,7 @@ static void gather_ask(struct read_round *round, struct peer_link *link, struct 
 static bool gather_round(struct read_index *reads, struct read_round *round, struct peer_link *link)
 {
     size_t before = link->peer.message_count;
-    round->ride_count = round->ask_count = round->tell_count = 0;
+    round->ride_count = round->ask_count = round->commit_count = 0;
     round->ride_changes = link->peer.changes;
     for (size_t i = 0; i < reads->wanted_count; i++) {
         struct replica *replica = reads->groups->replicas[reads->wanted[i]];
@@ -428,7 +428,7 @@ static void fit_round(struct read_round *round, size_t room)
 {
     round->rides = mem_realloc(round->rides, room * sizeof *round->rides);
     round->asks = mem_realloc(round->asks, room * sizeof *round->asks);
-    round->tells = mem_realloc(round->tells, room * sizeof *round->tells);
+    round->commits = mem_realloc(round->commits, room * sizeof *round->commits);
     round->covers = mem_realloc(round->covers, (room + 63) / 64 * sizeof *round->covers);
     memset(round->covers, 0, (room + 63) / 64 * sizeof *round->covers);
 }
@@ -466,7 +466,7 @@ static void free_round(struct read_round *round)
 {
     mem_free(round->rides);
     mem_free(round->asks);
-    mem_free(round->tells);
+    mem_free(round->commits);
     mem_free(round->covers);
     *round = (struct read_round){ 0 };
 }

@@ -81,7 +81,7 @@ void read_index_ask(struct read_index *reads);
  * from inside this call. The caller must enforce its own timeout. */
 void read_index_all(struct read_index *reads, struct read_all *read);
 /* Records the commit index that the primary on the peer sent in its answer. */
-void read_index_told(struct read_index *reads, const struct peer_link *link, uint32_t group, uint64_t commit);
+void read_index_note_commit(struct read_index *reads, const struct peer_link *link, uint32_t group, uint64_t commit);
 /* Notes that the peer has answered the round. */
 void read_index_answered(struct read_index *reads, const struct peer_link *link);
 /* Abandons the peer's round, because the connection was closed or replaced. */

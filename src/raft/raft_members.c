@@ -42,7 +42,7 @@ static int find_place(const struct raft *raft, uint64_t id)
 /* Whether the peer was removed by an entry that is not known to be committed. Such a peer must not
  * receive that entry yet. With it, the peer would neither campaign nor vote for a member that lacks
  * the entry, and that member may still need its vote (I27). */
-static bool is_on_its_way_out(const struct raft *raft, uint64_t id)
+static bool is_removal_pending(const struct raft *raft, uint64_t id)
 {
     const struct raft_private *p = raft->private;
     const struct raft_members *newest = raft_members_newest(raft);
@@ -63,7 +63,7 @@ static int list_peers(const struct raft *raft, uint64_t *ids)
     for (int i = 0; i < p->learner_count && count + !has_self < LIMIT_RAFT_PEERS; i++) {
         uint64_t id = p->learners[i];
         if (id != raft->config.self && !raft_members_find(members, id) &&
-            !is_on_its_way_out(raft, id)) {
+            !is_removal_pending(raft, id)) {
             ids[count++] = id;
         }
     }

@@ -8,10 +8,10 @@
 #include "store/expiry_table.h"
 
 /* A recall: the names that one holder must drop because of one log entry. */
-struct ask {
+struct recall {
     struct list in_holder, in_gate; /* in the gate until it is settled */
     struct lease_gate *gate;        /* valid while in_gate is linked */
-    uint64_t number, index, asked_us;
+    uint64_t number, index, issued_us;
     bool is_dropped;
     uint32_t name_count;
     uint64_t names[];
@@ -31,24 +31,24 @@ static struct mem_gate *gate_of(const struct cache_leases *cache_leases)
 
 /* --- Recalls */
 
-static void free_ask(struct cache_leases *cache_leases, struct ask *ask)
+static void free_recall(struct cache_leases *cache_leases, struct recall *recall)
 {
-    list_remove(&ask->in_gate);
-    list_remove(&ask->in_holder);
-    cache_leases->ask_count--;
-    mem_free(ask);
+    list_remove(&recall->in_gate);
+    list_remove(&recall->in_holder);
+    cache_leases->recall_count--;
+    mem_free(recall);
 }
 
 /* The recall must be in a gate. */
-static bool is_settled(const struct ask *ask)
+static bool is_settled(const struct recall *recall)
 {
-    return ask->index <= ask->gate->raft->commit;
+    return recall->index <= recall->gate->raft->commit;
 }
 
 void lease_gate_init(struct lease_gate *gate, const struct raft *raft)
 {
     *gate = (struct lease_gate){ .raft = raft };
-    list_init(&gate->asks);
+    list_init(&gate->recalls);
 }
 
 void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
@@ -59,8 +59,8 @@ void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
 
 void lease_gate_cut(struct lease_gate *gate, uint64_t first)
 {
-    while (!list_is_empty(&gate->asks)) {
-        struct ask *last = container_of(gate->asks.prev, struct ask, in_gate);
+    while (!list_is_empty(&gate->recalls)) {
+        struct recall *last = container_of(gate->recalls.prev, struct recall, in_gate);
         if (last->index < first) {
             break;
         }
@@ -75,14 +75,14 @@ void lease_gate_cut(struct lease_gate *gate, uint64_t first)
 uint64_t lease_gate_first(struct lease_gate *gate)
 {
     uint64_t first = gate->barred_from ? gate->barred_from : UINT64_MAX;
-    LIST_FOR_SAFE(at, &gate->asks)
+    LIST_FOR_SAFE(at, &gate->recalls)
     {
-        struct ask *ask = container_of(at, struct ask, in_gate);
-        if (!ask->is_dropped && !is_settled(ask)) {
-            return ask->index < first ? ask->index : first;
+        struct recall *recall = container_of(at, struct recall, in_gate);
+        if (!recall->is_dropped && !is_settled(recall)) {
+            return recall->index < first ? recall->index : first;
         }
-        if (is_settled(ask)) {
-            list_remove(&ask->in_gate);
+        if (is_settled(recall)) {
+            list_remove(&recall->in_gate);
         }
     }
     return first;
@@ -104,30 +104,30 @@ static void bar(struct cache_leases *cache_leases, struct lease_gate *gate, stru
     }
 }
 
-static void ask_holder(struct cache_leases *cache_leases, struct lease_gate *gate,
+static void add_recall(struct cache_leases *cache_leases, struct lease_gate *gate,
                        struct holder *holder, uint64_t index, const struct names *names)
 {
     size_t count = names->are_all ? 1 : names->count;
-    struct ask *ask =
-        cache_leases->ask_count < CACHE_LEASES_ASKS_MAX
-            ? mem_try_alloc(gate_of(cache_leases), sizeof *ask + count * sizeof *ask->names)
+    struct recall *recall =
+        cache_leases->recall_count < CACHE_LEASES_RECALLS_MAX
+            ? mem_try_alloc(gate_of(cache_leases), sizeof *recall + count * sizeof *recall->names)
             : NULL;
-    if (!ask) {
+    if (!recall) {
         bar(cache_leases, gate, holder, index);
         return;
     }
-    *ask = (struct ask){ .gate = gate,
-                         .number = ++holder->last,
-                         .index = index,
-                         .asked_us = env_now_us(cache_leases->env),
-                         .name_count = (uint32_t)count };
-    memcpy(ask->names, names->items, count * sizeof *ask->names);
+    *recall = (struct recall){ .gate = gate,
+                               .number = ++holder->last,
+                               .index = index,
+                               .issued_us = env_now_us(cache_leases->env),
+                               .name_count = (uint32_t)count };
+    memcpy(recall->names, names->items, count * sizeof *recall->names);
     if (names->are_all) {
-        ask->names[0] = CACHE_LEASE_ALL;
+        recall->names[0] = CACHE_LEASE_ALL;
     }
-    list_append(&holder->asks, &ask->in_holder);
-    list_append(&gate->asks, &ask->in_gate);
-    cache_leases->ask_count++;
+    list_append(&holder->recalls, &recall->in_holder);
+    list_append(&gate->recalls, &recall->in_gate);
+    cache_leases->recall_count++;
     cache_leases->asked++;
 }
 
@@ -199,27 +199,27 @@ static bool visit_written(struct span payload, visit_key visit, void *ctx)
     }
 }
 
-struct looking {
+struct key_scan {
     struct cache_leases *cache_leases;
     struct holder *holder; /* NULL: only check whether any holder leases the directory */
     struct names *names;
     bool is_held;
 };
 
-static void look_at_key(void *ctx, struct span key)
+static void scan_key(void *ctx, struct span key)
 {
-    struct looking *looking = ctx;
-    const struct holder *holder = looking->holder;
-    struct names *names = looking->names;
-    const struct hashtab *folders = holder ? &holder->folders : &looking->cache_leases->folders;
-    struct span folder, name;
+    struct key_scan *key_scan = ctx;
+    const struct holder *holder = key_scan->holder;
+    struct names *names = key_scan->names;
+    const struct hashtab *folders = holder ? &holder->folders : &key_scan->cache_leases->folders;
+    struct span directory, name;
     bool is_below;
-    for (size_t at = 0; promise_next(key, &at, &folder, &name, &is_below);) {
-        if (!hashtab_find(folders, promise_folder(folder))) {
+    for (size_t at = 0; promise_next(key, &at, &directory, &name, &is_below);) {
+        if (!hashtab_find(folders, promise_folder(directory))) {
             continue;
         }
         uint64_t hash = promise_name(name);
-        looking->is_held = true;
+        key_scan->is_held = true;
         if (holder && !(is_below && hashtab_find(&holder->muted, hash))) {
             names->are_all = names->are_all || names->count == CACHE_LEASE_NAMES_MAX;
             if (!names->are_all) {
@@ -229,15 +229,15 @@ static void look_at_key(void *ctx, struct span key)
     }
 }
 
-void lease_gate_ask(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
-                    struct span payload)
+void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
+                       struct span payload)
 {
-    struct looking looking = { .cache_leases = cache_leases };
+    struct key_scan key_scan = { .cache_leases = cache_leases };
     if (cache_leases->folders.count == 0) {
         return;
     }
-    bool is_known = visit_written(payload, look_at_key, &looking);
-    if (is_known && !looking.is_held) {
+    bool is_known = visit_written(payload, scan_key, &key_scan);
+    if (is_known && !key_scan.is_held) {
         return;
     }
     struct names *names = mem_try_alloc(gate_of(cache_leases), sizeof *names);
@@ -251,13 +251,13 @@ void lease_gate_ask(struct lease_gate *gate, struct cache_leases *cache_leases, 
             bar(cache_leases, gate, holder, index);
             continue;
         }
-        looking.holder = holder;
-        looking.names = names;
+        key_scan.holder = holder;
+        key_scan.names = names;
         names->count = 0;
         names->are_all = !is_known;
-        visit_written(payload, look_at_key, &looking);
+        visit_written(payload, scan_key, &key_scan);
         if (names->count > 0 || names->are_all) {
-            ask_holder(cache_leases, gate, holder, index, names);
+            add_recall(cache_leases, gate, holder, index, names);
         }
     }
     mem_free(names);
@@ -278,54 +278,54 @@ static bool is_over(const struct cache_leases *cache_leases, const struct holder
     return env_now_us(cache_leases->env) >= holder->until_us;
 }
 
-static void count_folder(struct cache_leases *cache_leases, uint64_t folder, intptr_t by)
+static void count_directory(struct cache_leases *cache_leases, uint64_t directory, intptr_t by)
 {
-    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->folders, folder) + (uintptr_t)by;
+    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->folders, directory) + (uintptr_t)by;
     if (count > 0) { /* hashtab_take or holder_hold has made room */
-        hashtab_put(&cache_leases->folders, folder, (void *)count);
+        hashtab_put(&cache_leases->folders, directory, (void *)count);
     }
 }
 
 /* Marks the holder's recalls up to this number as dropped, so that no entry waits for them. */
 static void release(struct cache_leases *cache_leases, struct holder *holder, uint64_t number)
 {
-    LIST_FOR(at, &holder->asks)
+    LIST_FOR(at, &holder->recalls)
     {
-        struct ask *ask = container_of(at, struct ask, in_holder);
-        if (ask->number > number) {
+        struct recall *recall = container_of(at, struct recall, in_holder);
+        if (recall->number > number) {
             break;
         }
-        bool is_news = !ask->is_dropped && list_is_linked(&ask->in_gate);
-        ask->is_dropped = true;
+        bool is_news = !recall->is_dropped && list_is_linked(&recall->in_gate);
+        recall->is_dropped = true;
         if (is_news) {
-            cache_leases->opened(cache_leases->ctx, ask->gate);
+            cache_leases->opened(cache_leases->ctx, recall->gate);
         }
     }
 }
 
-static void forget_asks(struct cache_leases *cache_leases, struct holder *holder)
+static void forget_recalls(struct cache_leases *cache_leases, struct holder *holder)
 {
     release(cache_leases, holder, UINT64_MAX);
-    while (!list_is_empty(&holder->asks)) {
-        free_ask(cache_leases, container_of(holder->asks.next, struct ask, in_holder));
+    while (!list_is_empty(&holder->recalls)) {
+        free_recall(cache_leases, container_of(holder->recalls.next, struct recall, in_holder));
     }
 }
 
 void holder_end(struct cache_leases *cache_leases, struct holder *holder)
 {
-    uint64_t folder;
+    uint64_t directory;
     if (holder->question) {
         holder->question->holder = NULL;
         holder->question = NULL;
     }
-    for (size_t at = 0; hashtab_next(&holder->folders, &at, &folder);) {
-        count_folder(cache_leases, folder, -1);
+    for (size_t at = 0; hashtab_next(&holder->folders, &at, &directory);) {
+        count_directory(cache_leases, directory, -1);
     }
     hashtab_fini(&holder->folders);
     hashtab_fini(&holder->muted);
     holder->folders = holder->muted = (struct hashtab){ 0 };
     holder->until_us = 0;
-    forget_asks(cache_leases, holder);
+    forget_recalls(cache_leases, holder);
     if (env_now_us(cache_leases->env) >= holder->refused_until_us) {
         list_remove(&holder->link);
         cache_leases->holder_count--;
@@ -345,8 +345,8 @@ void cache_leases_fini(struct cache_leases *cache_leases)
 
 static bool has_undropped(const struct holder *holder)
 {
-    return !list_is_empty(&holder->asks) &&
-           !container_of(holder->asks.prev, struct ask, in_holder)->is_dropped;
+    return !list_is_empty(&holder->recalls) &&
+           !container_of(holder->recalls.prev, struct recall, in_holder)->is_dropped;
 }
 
 void cache_leases_tick(struct cache_leases *cache_leases)
@@ -397,11 +397,11 @@ struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
 /* Whether the holder has left a recall unanswered for longer than CACHE_LEASE_SLOW_US. */
 static bool is_slow(const struct cache_leases *cache_leases, const struct holder *holder)
 {
-    LIST_FOR(at, &holder->asks)
+    LIST_FOR(at, &holder->recalls)
     {
-        const struct ask *ask = container_of(at, struct ask, in_holder);
-        if (!ask->is_dropped) {
-            return env_now_us(cache_leases->env) - ask->asked_us > CACHE_LEASE_SLOW_US;
+        const struct recall *recall = container_of(at, struct recall, in_holder);
+        if (!recall->is_dropped) {
+            return env_now_us(cache_leases->env) - recall->issued_us > CACHE_LEASE_SLOW_US;
         }
     }
     return false;
@@ -420,7 +420,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
     holder->id = id;
     holder->reign = env_random_u64(cache_leases->env) | 1;
     holder->rights = rights;
-    list_init(&holder->asks);
+    list_init(&holder->recalls);
     list_append(&cache_leases->holders, &holder->link);
     cache_leases->holder_count++;
     *out = holder;
@@ -468,10 +468,10 @@ void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint6
     } /* else the holder only gets needless recalls */
 }
 
-int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span folder)
+int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span directory)
 {
     struct mem_gate *gate = env_gate(cache_leases->env, MEM_REQUEST);
-    uint64_t hash = promise_folder(folder);
+    uint64_t hash = promise_folder(directory);
     if (hashtab_find(&holder->folders, hash)) {
         return 0;
     }
@@ -483,47 +483,47 @@ int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct
         return ERR_NO_MEMORY;
     }
     hashtab_put(&holder->folders, hash, holder);
-    count_folder(cache_leases, hash, 1);
+    count_directory(cache_leases, hash, 1);
     return 0;
 }
 
-void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span folder)
+void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span directory)
 {
-    uint64_t hash = promise_folder(folder);
+    uint64_t hash = promise_folder(directory);
     if (hashtab_take(&holder->folders, hash)) {
-        count_folder(cache_leases, hash, -1);
+        count_directory(cache_leases, hash, -1);
     }
 }
 
 size_t holder_tell(struct holder *holder, uint8_t *names, size_t max)
 {
     size_t count = 0;
-    LIST_FOR(at, &holder->asks)
+    LIST_FOR(at, &holder->recalls)
     {
-        const struct ask *ask = container_of(at, struct ask, in_holder);
-        if (ask->number <= holder->told) {
+        const struct recall *recall = container_of(at, struct recall, in_holder);
+        if (recall->number <= holder->told) {
             continue;
         }
-        if (count > 0 && count + ask->name_count > max) {
+        if (count > 0 && count + recall->name_count > max) {
             break;
         }
-        for (uint32_t i = 0; i < ask->name_count; i++) {
-            put_u64(names + 8 * count++, ask->names[i]);
+        for (uint32_t i = 0; i < recall->name_count; i++) {
+            put_u64(names + 8 * count++, recall->names[i]);
         }
-        holder->told = ask->number;
+        holder->told = recall->number;
     }
     return count;
 }
 
 uint64_t holder_settled(struct cache_leases *cache_leases, struct holder *holder)
 {
-    while (!list_is_empty(&holder->asks)) {
-        struct ask *ask = container_of(holder->asks.next, struct ask, in_holder);
-        if (!ask->is_dropped || (list_is_linked(&ask->in_gate) && !is_settled(ask))) {
+    while (!list_is_empty(&holder->recalls)) {
+        struct recall *recall = container_of(holder->recalls.next, struct recall, in_holder);
+        if (!recall->is_dropped || (list_is_linked(&recall->in_gate) && !is_settled(recall))) {
             break;
         }
-        holder->settled = ask->number;
-        free_ask(cache_leases, ask);
+        holder->settled = recall->number;
+        free_recall(cache_leases, recall);
     }
     return holder->settled;
 }

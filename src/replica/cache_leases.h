@@ -28,7 +28,7 @@ struct holder;
 
 /* Holds back the entries of one replica. It is embedded in struct replica. */
 struct lease_gate {
-    struct list asks;       /* unsettled recalls, by log index */
+    struct list recalls;       /* unsettled recalls, by log index */
     const struct raft *raft;
     uint64_t barred_from;   /* H4: the first blocked entry; 0: none */
     uint64_t barred_until_us;
@@ -43,7 +43,7 @@ struct cache_leases {
 
     struct list holders;
     size_t holder_count;
-    size_t ask_count;
+    size_t recall_count;
     struct hashtab folders; /* number of holders, by hash of the directory */
     struct list barred;
     /* metrics: recalls issued; leases that expired with a recall unanswered */
@@ -53,7 +53,7 @@ struct cache_leases {
 enum {
     CACHE_LEASES_HOLDERS_MAX = 1024,
     CACHE_LEASES_DIRECTORIES_MAX = 16384, /* per holder; also limits muted names */
-    CACHE_LEASES_ASKS_MAX = 65536,    /* unsettled recalls of all holders */
+    CACHE_LEASES_RECALLS_MAX = 65536,    /* unsettled recalls of all holders */
 };
 
 /* A request that waits for a holder's recalls. The request layer owns it. `holder` becomes NULL
@@ -70,7 +70,7 @@ struct holder {
     uint64_t until_us;
     uint64_t refused_until_us; /* no renewal before this time; 0: not refused */
     /* Recalls by number. One stays until it is settled and that is reported to the holder. */
-    struct list asks;
+    struct list recalls;
     uint64_t last, told, settled;
     struct hashtab folders, muted;
     struct holder_question *question; /* NULL: none */
@@ -92,7 +92,7 @@ void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
 /* Notes that the entries from `first` on were replaced or removed. */
 void lease_gate_cut(struct lease_gate *gate, uint64_t first);
 /* Issues the recalls for an entry that enters the log. */
-void lease_gate_ask(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index, struct span payload);
+void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index, struct span payload);
 /* Returns the first entry that must not be acknowledged yet, or UINT64_MAX if there is none. */
 uint64_t lease_gate_first(struct lease_gate *gate);
 
@@ -109,8 +109,8 @@ void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, ui
 /* Stops recalls of this name for writes to keys below it. */
 void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint64_t name);
 /* Adds a directory to the holder's lease. Returns 0, ERR_LIMIT or ERR_NO_MEMORY. */
-int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span folder);
-void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span folder);
+int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span directory);
+void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span directory);
 /* Ends the lease, because the holder has dropped everything or is no longer waited for. May free
  * the holder. */
 void holder_end(struct cache_leases *cache_leases, struct holder *holder);

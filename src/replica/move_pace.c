@@ -30,19 +30,19 @@ static void note_operations(struct move_pace *pace, const struct move_pace_view 
     }
 }
 
-void move_pace_look(struct move_pace *pace, const struct move_pace_view *view)
+void move_pace_update(struct move_pace *pace, const struct move_pace_view *view)
 {
     note_operations(pace, view);
     bool is_gentle = view->now_us < pace->busy_until_us &&
                      view->log_bytes <= view->log_budget / 100 * HURRY_LOG_PERCENT &&
                      view->gentle_bytes_per_second < view->bytes_per_second;
     uint64_t rate = is_gentle ? view->gentle_bytes_per_second : view->bytes_per_second;
-    uint64_t passed_us = view->now_us - pace->looked_us;
+    uint64_t passed_us = view->now_us - pace->updated_us;
     passed_us = passed_us < SECOND_US ? passed_us : SECOND_US;
     int64_t full = (int64_t)(rate * BURST_US / SECOND_US) + 1;
     pace->tokens += (int64_t)(rate * passed_us / SECOND_US);
     pace->tokens = pace->tokens < full ? pace->tokens : full;
-    pace->looked_us = view->now_us;
+    pace->updated_us = view->now_us;
     pace->held_below = view->held_below;
 }
 

@@ -20,7 +20,7 @@
 struct move_pace {
     uint64_t held_below;    /* moves to replica ids below this are paused; from the topology */
     int64_t tokens;         /* bytes that may be sent; negative: overdrawn */
-    uint64_t looked_us;     /* when the bucket was last filled */
+    uint64_t updated_us;     /* when the bucket was last filled */
     uint64_t counted_us;    /* start of the current counting period */
     uint64_t counted;       /* the number of operations at that time */
     uint64_t busy_until_us; /* the node counts as busy until then */
@@ -37,7 +37,7 @@ struct move_pace_view {
 
 enum move_part { MOVE_IMAGE, MOVE_ENTRIES };
 
-void move_pace_look(struct move_pace *pace, const struct move_pace_view *view);
+void move_pace_update(struct move_pace *pace, const struct move_pace_view *view);
 /* Whether `topology pause` holds the move to this replica. If so, no replica snapshot is opened and
  * no entry is read for it. */
 bool move_pace_holds(const struct move_pace *pace, uint64_t replica);

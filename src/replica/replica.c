@@ -223,7 +223,7 @@ static void append_received(struct replica *replica)
 
 /* Reports the log's holes to the core: the first one that it must allow for, and the first one to
  * request from a peer. */
-static void tell_holes(struct replica *replica)
+static void report_holes(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
     uint32_t group = replica->group.group;
@@ -298,7 +298,7 @@ void replica_settle_after(struct replica *replica, bool is_append)
         log_append_healed(replica->host->log, replica->group.group, replica->raft.term,
                           replica->raft.vote);
     }
-    tell_holes(replica);
+    report_holes(replica);
     bool has_work = has_duties(replica);
     bool may_speak = !has_work && !replica->is_awake && !replica->failed;
     bool has_spoken = may_speak && raft_only_speaks(&replica->raft);
@@ -463,12 +463,12 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
         return; /* clients do not cache the control group's keys */
     }
     for (uint32_t i = 0; i < count && cache_leases->folders.count > 0; i++) {
-        lease_gate_ask(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
+        lease_gate_recall(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
     }
 }
 
 /* Reports durable entries to the core, up to the first one that a cache lease holds back (I12). */
-static void tell_durable(struct replica *replica)
+static void report_durable(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
     uint64_t index = replica->written_index, first = lease_gate_first(&replica->gate);
@@ -488,12 +488,12 @@ void replica_durable(struct replica *replica, uint64_t index, uint64_t term)
 {
     replica->written_index = index;
     replica->written_term = term;
-    tell_durable(replica);
+    report_durable(replica);
 }
 
 void replica_opened(struct lease_gate *gate)
 {
-    tell_durable(container_of(gate, struct replica, gate));
+    report_durable(container_of(gate, struct replica, gate));
 }
 
 void replica_state_durable(struct replica *replica, uint64_t term, uint64_t vote)
@@ -639,7 +639,7 @@ static void note_role(struct replica *replica)
 }
 
 /* Acts on the result of comparing the replicas' digests. */
-static void tell_digests(struct replica *replica)
+static void report_digests(struct replica *replica)
 {
     const struct raft_effects *out = &replica->raft.out;
     if (out->digest_refuted && !replica->is_damaged) {
@@ -655,7 +655,7 @@ static void tell_digests(struct replica *replica)
     }
 }
 
-static void tell_images(struct replica *replica)
+static void report_images(struct replica *replica)
 {
     const struct raft_effects *out = &replica->raft.out;
     for (int i = 0; i < out->image_count; i++) {
@@ -689,8 +689,8 @@ void replica_turn(struct replica *replica)
                   "this node; its message was dropped",
                   replica->group.group, raft->term);
     }
-    tell_images(replica);
-    tell_digests(replica);
+    report_images(replica);
+    report_digests(replica);
     uint64_t cut_wanted = raft->out.cut_wanted;
     raft_effects_clear(raft);
     replica_apply_committed(replica);
@@ -714,8 +714,8 @@ void replica_turn(struct replica *replica)
 }
 
 /* Whether the member was heard recently, accepts entries, and is on a node that is fit to lead. */
-static bool is_well(const struct replica *replica, const struct topology_replica *member,
-                    uint64_t now_ms)
+static bool is_healthy(const struct replica *replica, const struct topology_replica *member,
+                       uint64_t now_ms)
 {
     const struct raft_progress *progress = replica_find_progress(&replica->raft, member->id);
     return progress && progress->heard_ms + replica->host->election_timeout_ms >= now_ms &&
@@ -728,7 +728,7 @@ static bool may_succeed(const struct replica *replica, const struct topology_rep
                         uint64_t now_ms)
 {
     const struct raft_progress *progress = replica_find_progress(&replica->raft, member->id);
-    return member->id != replica->self && is_well(replica, member, now_ms) &&
+    return member->id != replica->self && is_healthy(replica, member, now_ms) &&
            !progress->is_damaged && progress->match + PREFER_CAUGHT_UP >= replica->raft.last_index;
 }
 
@@ -739,7 +739,7 @@ static bool is_dispensable(const struct replica *replica, uint64_t now_ms)
     int count = replica->group.replica_count, well = 0;
     for (int i = 0; i < count; i++) {
         const struct topology_replica *member = &replica->group.replicas[i];
-        well += member->id != replica->self && is_well(replica, member, now_ms);
+        well += member->id != replica->self && is_healthy(replica, member, now_ms);
     }
     return well > count / 2;
 }

@@ -217,7 +217,7 @@ static bool is_working(const struct replica *replica, uint64_t id)
                                    peer->match > 0 && !peer->episode);
 }
 
-static void look(const struct replica *replica, struct view *view)
+static void assess(const struct replica *replica, struct view *view)
 {
     const struct raft *raft = &replica->raft;
     uint32_t timeout_ms = replica->host->election_timeout_ms;
@@ -349,7 +349,7 @@ bool replica_steer(struct replica *replica)
         replica->host->feature_level < LEVEL_MEMBERS || replica->target_epoch < now->epoch) {
         return false;
     }
-    look(replica, &view);
+    assess(replica, &view);
     replica_tell_time(replica);
     raft_learn(raft, view.learners, view.learner_count);
     replica->is_steered =

@@ -103,7 +103,7 @@ static void restore_lost(struct replica *replica, struct raft_start *start)
 /* Gives the store the group's initial members, if the topology still names them. They are sorted by
  * id, because their order in the topology may change. The topology from the data directory may be
  * older than the replica, and then names none. */
-static void tell_members(struct replica *replica)
+static void begin_store_from_topology(struct replica *replica)
 {
     struct store_member members[LIMIT_REPLICAS];
     bool is_first = replica->target.since == 0 && replica_is_wanted(replica);
@@ -120,7 +120,7 @@ static void tell_members(struct replica *replica)
 }
 
 /* Gives the store the initial members from the log, in case the store has not flushed them yet. */
-static void tell_logged(struct replica *replica, const struct raft_members *first)
+static void begin_store_from_log(struct replica *replica, const struct raft_members *first)
 {
     struct store_member members[LIMIT_REPLICAS];
     for (int i = 0; i < first->count; i++) {
@@ -318,11 +318,11 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
     struct raft_members *members = NULL;
     size_t member_count = 0;
     if (status == 0) {
-        tell_members(replica);
+        begin_store_from_topology(replica);
         status = find_members(replica, start, &members, &member_count, err);
     }
     if (status == 0) {
-        tell_logged(replica, &members[0]);
+        begin_store_from_log(replica, &members[0]);
         replica_set_members(replica, &members[member_count - 1]);
         if (start) {
             raft_start = start->raft;

@@ -7,7 +7,7 @@
 #include "base/hlc.h"
 
 enum { PROPOSE_ENTRIES_MAX = 1024 }; /* per turn; the rest waits for the next */
-enum { DATE_SLACK_US = 50 * 1000 };  /* see moment_us; well below EXPIRY_MARGIN_US */
+enum { DATE_SLACK_US = 50 * 1000 };  /* see ttl_start_us; well below EXPIRY_MARGIN_US */
 
 bool replica_cannot_serve(const struct replica *replica)
 {
@@ -135,7 +135,7 @@ static bool date(const struct replica *replica, struct replica_write *write)
 /* Returns the time at which a write's TTL starts. A replica that restarts knows only this time, so
  * it must not be too early. It is the entry's time, `entry_us`, unless a wrong clock has moved that
  * away from `latest_us`, the latest that the current time can be. */
-static uint64_t moment_us(uint64_t entry_us, uint64_t latest_us)
+static uint64_t ttl_start_us(uint64_t entry_us, uint64_t latest_us)
 {
     bool is_right = entry_us + DATE_SLACK_US >= latest_us && entry_us <= latest_us + HLC_DATED_US;
     return is_right ? entry_us : latest_us;
@@ -197,7 +197,7 @@ void replica_propose_queued(struct replica *replica)
             container_of(list_take_first(&replica->queued), struct replica_write, link);
         uint64_t time = hlc_next(replica->host->hlc, wall_us, now_us, is_dated);
         command_set_time(write->payload, time,
-                         moment_us(is_dated ? wall_us : hlc_to_us(time), latest_us));
+                         ttl_start_us(is_dated ? wall_us : hlc_to_us(time), latest_us));
         write->index = first + i;
         write->term = raft->term;
         replica_count_unapplied(replica, sizes[i] + BUDGET_ENTRY_BYTES, 0);

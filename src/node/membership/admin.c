@@ -12,19 +12,19 @@
 #include "cluster/plan.h"
 #include "node/node_private.h"
 
-struct order {
+struct admin {
     struct node *node;
-    const Cairn__V1__NodeRequest *asked;
+    const Cairn__V1__NodeRequest *request;
     struct topology changed; /* the next topology; has its own arrays */
     struct buf *text;
     struct err *err;
 };
 
-static struct topology_node *find_named(struct order *order, const char *name)
+static struct topology_node *find_named(struct admin *admin, const char *name)
 {
-    const struct topology_node *found = topology_find_name(&order->changed, name);
+    const struct topology_node *found = topology_find_name(&admin->changed, name);
     if (!found) {
-        err_set(order->err, ERR_USAGE,
+        err_set(admin->err, ERR_USAGE,
                 "the cluster has no node named '%.80s' (`cairn status` lists the nodes)", name);
     }
     return (struct topology_node *)(uintptr_t)found;
@@ -63,19 +63,19 @@ int admin_check_leave(const struct node *node, uint64_t id, struct err *err)
 
 /* Refuses the request with the error that is already set. If the request is forced, adds the error
  * to the answer as a warning and returns 0. */
-static int warn(struct order *order)
+static int refuse_unless_forced(struct admin *admin)
 {
-    struct err why = *order->err;
-    if (!order->asked->is_forced) {
-        return err_set(order->err, why.code, "%s (--force overrides this check)", why.text);
+    struct err why = *admin->err;
+    if (!admin->request->is_forced) {
+        return err_set(admin->err, why.code, "%s (--force overrides this check)", why.text);
     }
-    if (!order->asked->wants_json) {
-        buf_printf(order->text, "forced, although %s\n", why.text);
+    if (!admin->request->wants_json) {
+        buf_printf(admin->text, "forced, although %s\n", why.text);
     }
     return 0;
 }
 
-static size_t count_holders(const struct topology *topology)
+static size_t count_weighted(const struct topology *topology)
 {
     size_t count = 0;
     for (size_t i = 0; i < topology->node_count; i++) {
@@ -87,45 +87,46 @@ static size_t count_holders(const struct topology *topology)
 /* Checks the nodes whose weight drops to 0. The warning about fewer replicas is skipped for an
  * unreachable node, whose replicas are lost anyway, and for `topology plan`, which changes
  * nothing. */
-static int judge_emptied(struct order *order)
+static int check_drained(struct admin *admin)
 {
-    const struct topology *now = order->node->groups.topology, *changed = &order->changed;
-    size_t holders = count_holders(changed);
-    bool takes_copies = false;
-    if (holders == 0) {
-        return err_set(order->err, ERR_USAGE,
+    const struct topology *now = admin->node->groups.topology, *changed = &admin->changed;
+    size_t weighted = count_weighted(changed);
+    bool loses_replicas = false;
+    if (weighted == 0) {
+        return err_set(admin->err, ERR_USAGE,
                        "at least one node must keep a weight above 0 to hold the partitions");
     }
     for (size_t i = 0; i < now->node_count; i++) {
         if (now->nodes[i].weight == 0 || changed->nodes[i].weight > 0) {
             continue;
         }
-        takes_copies |= node_is_connected(order->node, now->nodes[i].id);
-        if (admin_check_leave(order->node, now->nodes[i].id, order->err) != 0 && warn(order) != 0) {
-            return order->err->code;
+        loses_replicas |= node_is_connected(admin->node, now->nodes[i].id);
+        if (admin_check_leave(admin->node, now->nodes[i].id, admin->err) != 0 &&
+            refuse_unless_forced(admin) != 0) {
+            return admin->err->code;
         }
     }
-    if (!takes_copies || holders >= now->replicas || holders >= count_holders(now) ||
-        order->asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
+    if (!loses_replicas || weighted >= now->replicas || weighted >= count_weighted(now) ||
+        admin->request->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN) {
         return 0;
     }
-    err_set(order->err, ERR_FAILED,
+    err_set(admin->err, ERR_FAILED,
             "no other node can take the replicas: each partition would have %zu of %u, and %s. Add "
             "a node first",
-            holders, now->replicas,
-            holders == 1   ? "one lost disk loses everything"
-            : holders == 2 ? "the next failure stops all writes"
-                           : "it survives fewer failures");
-    return warn(order);
+            weighted, now->replicas,
+            weighted == 1   ? "one lost disk loses everything"
+            : weighted == 2 ? "the next failure stops all writes"
+                            : "it survives fewer failures");
+    return refuse_unless_forced(admin);
 }
 
 /* --- Nodes */
 
-static int pause_moves(struct order *order, bool is_paused)
+static int pause_moves(struct admin *admin, bool is_paused)
 {
-    order->changed.is_paused = is_paused;
-    order->changed.held_below = is_paused ? order->changed.next_replica_id : 0;
-    buf_printf(order->text, "%s",
+    admin->changed.is_paused = is_paused;
+    admin->changed.held_below = is_paused ? admin->changed.next_replica_id : 0;
+    buf_printf(admin->text, "%s",
                is_paused ? "partition moves are paused" : "partition moves are resumed");
     return 0;
 }
@@ -136,30 +137,30 @@ static void set_weight(struct topology_node *of, uint32_t weight)
     of->weight = weight;
 }
 
-static int fill(struct order *order)
+static int fill(struct admin *admin)
 {
-    struct topology_node *of = find_named(order, order->asked->node);
+    struct topology_node *of = find_named(admin, admin->request->node);
     if (!of) {
         return ERR_USAGE;
     }
     set_weight(of, of->weight ? of->weight : of->former_weight ? of->former_weight : 1);
     of->is_leaving = false;
-    plan_note_nodes(order->node->groups.topology, &order->changed);
-    buf_printf(order->text, "%s will hold its share of the partitions", of->name);
+    plan_note_nodes(admin->node->groups.topology, &admin->changed);
+    buf_printf(admin->text, "%s will hold its share of the partitions", of->name);
     return 0;
 }
 
-static int empty(struct order *order, bool leaves)
+static int drain(struct admin *admin, bool leaves)
 {
-    struct topology_node *of = find_named(order, order->asked->node);
+    struct topology_node *of = find_named(admin, admin->request->node);
     if (!of) {
         return ERR_USAGE;
     }
     set_weight(of, 0);
     of->is_leaving = of->is_leaving || leaves;
-    plan_note_nodes(order->node->groups.topology, &order->changed);
-    int status = judge_emptied(order);
-    buf_printf(order->text, "%s will be drained%s", of->name,
+    plan_note_nodes(admin->node->groups.topology, &admin->changed);
+    int status = check_drained(admin);
+    buf_printf(admin->text, "%s will be drained%s", of->name,
                of->is_leaving ? " and then removed from the cluster" : "");
     return status;
 }
@@ -167,21 +168,21 @@ static int empty(struct order *order, bool leaves)
 /* --- Plans */
 
 /* Parses and applies one "NODE=WEIGHT". */
-static int take_weight(struct order *order, char *item)
+static int take_weight(struct admin *admin, char *item)
 {
     char *equals = strchr(item, '=');
     uint64_t weight;
     if (!equals || !units_parse_number(equals + 1, &weight) || weight > 100) {
-        return err_set(order->err, ERR_USAGE,
+        return err_set(admin->err, ERR_USAGE,
                        "'%.80s' is not NODE=WEIGHT with a weight from 0 to 100", item);
     }
     *equals = '\0';
-    struct topology_node *of = find_named(order, item);
+    struct topology_node *of = find_named(admin, item);
     if (!of) {
         return ERR_USAGE;
     }
     if (weight > 0 && of->is_leaving) {
-        return err_set(order->err, ERR_USAGE,
+        return err_set(admin->err, ERR_USAGE,
                        "cannot set the weight of %s: it is being removed from the cluster",
                        of->name);
     }
@@ -190,43 +191,43 @@ static int take_weight(struct order *order, char *item)
 }
 
 /* Parses and applies "NODE=WEIGHT,…", then plans the moves. */
-static int take_weights(struct order *order, const uint64_t *sizes)
+static int take_weights(struct admin *admin, const uint64_t *sizes)
 {
-    char *text = mem_strdup(order->asked->node), *rest = text, *item;
+    char *text = mem_strdup(admin->request->node), *rest = text, *item;
     int status = 0;
     while (status == 0 && (item = strsep(&rest, ","))) {
-        status = *item ? take_weight(order, item) : 0;
+        status = *item ? take_weight(admin, item) : 0;
     }
     mem_free(text);
-    status = status == 0 ? judge_emptied(order) : status;
+    status = status == 0 ? check_drained(admin) : status;
     if (status == 0) {
-        order->changed.held_below = 0;
-        plan_make(&order->changed, sizes, balance_away(order->node, &order->changed));
+        admin->changed.held_below = 0;
+        plan_make(&admin->changed, sizes, balance_away(admin->node, &admin->changed));
     }
     return status;
 }
 
 /* Parses and applies "PARTITION FROM TO". */
-static int take_move(struct order *order)
+static int take_move(struct admin *admin)
 {
-    struct topology *changed = &order->changed;
+    struct topology *changed = &admin->changed;
     char from[LIMIT_NAME_BYTES + 1], to[LIMIT_NAME_BYTES + 1];
     unsigned group;
-    if (sscanf(order->asked->node, "%u %64s %64s", &group, from, to) != 3) {
-        return err_set(order->err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO",
-                       order->asked->node);
+    if (sscanf(admin->request->node, "%u %64s %64s", &group, from, to) != 3) {
+        return err_set(admin->err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO",
+                       admin->request->node);
     }
     const struct topology_partition *of = topology_find_group(changed, group);
-    const struct topology_node *one = find_named(order, from);
-    const struct topology_node *other = one ? find_named(order, to) : NULL;
+    const struct topology_node *one = find_named(admin, from);
+    const struct topology_node *other = one ? find_named(admin, to) : NULL;
     if (!other) {
         return ERR_USAGE;
     }
     if (!of) {
-        return err_set(order->err, ERR_USAGE, "there is no partition %u", group);
+        return err_set(admin->err, ERR_USAGE, "there is no partition %u", group);
     }
-    if (other->weight == 0 || !node_is_connected(order->node, other->id)) {
-        return err_set(order->err, ERR_USAGE, "%s %s", to,
+    if (other->weight == 0 || !node_is_connected(admin->node, other->id)) {
+        return err_set(admin->err, ERR_USAGE, "%s %s", to,
                        other->weight == 0 ? "has weight 0 and takes no replicas (set a weight "
                                             "with: cairn topology apply NODE=WEIGHT)"
                                           : "is unreachable, so no replica can move to it");
@@ -234,12 +235,12 @@ static int take_move(struct order *order)
     switch (plan_move(changed, (size_t)(of - changed->partitions), (size_t)(one - changed->nodes),
                       (size_t)(other - changed->nodes))) {
     case PLAN_HAS_NONE:
-        return err_set(order->err, ERR_USAGE, "partition %u has no replica on %s", group, from);
+        return err_set(admin->err, ERR_USAGE, "partition %u has no replica on %s", group, from);
     case PLAN_HAS_ONE:
-        return err_set(order->err, ERR_USAGE, "partition %u already has a replica on %s", group,
+        return err_set(admin->err, ERR_USAGE, "partition %u already has a replica on %s", group,
                        to);
     case PLAN_IS_CROWDED:
-        return err_set(order->err, ERR_USAGE,
+        return err_set(admin->err, ERR_USAGE,
                        "partition %u already has a replica in the zone or on the host of %s", group,
                        to);
     case PLAN_MOVED:
@@ -248,13 +249,13 @@ static int take_move(struct order *order)
     return 0;
 }
 
-static int plan(struct order *order, bool is_by_hand)
+static int plan(struct admin *admin, bool is_by_hand)
 {
-    uint64_t *sizes = balance_sizes(order->node);
-    int status = is_by_hand ? take_move(order) : take_weights(order, sizes);
+    uint64_t *sizes = balance_sizes(admin->node);
+    int status = is_by_hand ? take_move(admin) : take_weights(admin, sizes);
     if (status == 0) {
-        admin_report_plan(order->node, &order->changed, sizes, order->asked->wants_json,
-                          order->text);
+        admin_report_plan(admin->node, &admin->changed, sizes, admin->request->wants_json,
+                          admin->text);
     }
     mem_free(sizes);
     return status;
@@ -262,37 +263,38 @@ static int plan(struct order *order, bool is_by_hand)
 
 /* --- Dispatch */
 
-static int change(struct order *order)
+static int change(struct admin *admin)
 {
-    switch (order->asked->change) {
+    switch (admin->request->change) {
     case CAIRN__V1__NODE_CHANGE__NODE_DRAIN:
-        return empty(order, false);
+        return drain(admin, false);
     case CAIRN__V1__NODE_CHANGE__NODE_REMOVE:
-        return empty(order, true);
+        return drain(admin, true);
     case CAIRN__V1__NODE_CHANGE__NODE_FILL:
-        return fill(order);
+        return fill(admin);
     case CAIRN__V1__NODE_CHANGE__BALANCE_PAUSE:
-        return pause_moves(order, true);
+        return pause_moves(admin, true);
     case CAIRN__V1__NODE_CHANGE__BALANCE_RESUME:
-        return pause_moves(order, false);
+        return pause_moves(admin, false);
     case CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN:
     case CAIRN__V1__NODE_CHANGE__TOPOLOGY_APPLY:
-        return plan(order, false);
+        return plan(admin, false);
     case CAIRN__V1__NODE_CHANGE__PARTITION_MOVE:
-        return plan(order, true);
+        return plan(admin, true);
     case CAIRN__V1__NODE_CHANGE__CERT_REVOKE:
     case CAIRN__V1__NODE_CHANGE__CERT_UNREVOKE:
     case CAIRN__V1__NODE_CHANGE__CERT_LIST:
-        return revocations_serve(order->node, order->asked, &order->changed, order->text,
-                                 order->err);
+        return revocations_serve(admin->node, admin->request, &admin->changed, admin->text,
+                                 admin->err);
     default:
         return err_set(
-            order->err, ERR_UNSUPPORTED,
+            admin->err, ERR_UNSUPPORTED,
             "this node's version of Cairn does not support this admin request: upgrade the node");
     }
 }
 
-int admin_handle(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *text, struct err *err)
+int admin_handle(void *ctx, const Cairn__V1__NodeRequest *request, struct buf *text,
+                 struct err *err)
 {
     struct node *node = ctx;
     const struct topology *topology = node->groups.topology;
@@ -309,18 +311,18 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *asked, struct buf *tex
             err, ERR_FORMAT,
             "admin requests need Cairn 0.1.0 or later on every node: finish the upgrade");
     }
-    struct order order = { node, asked, *topology, text, err };
-    order.changed.epoch++;
-    order.changed.nodes = mem_dup(topology->nodes, topology->node_count * sizeof *topology->nodes);
-    order.changed.partitions =
+    struct admin admin = { node, request, *topology, text, err };
+    admin.changed.epoch++;
+    admin.changed.nodes = mem_dup(topology->nodes, topology->node_count * sizeof *topology->nodes);
+    admin.changed.partitions =
         mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
-    int status = change(&order);
-    if (status == 0 && asked->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
-        asked->change != CAIRN__V1__NODE_CHANGE__CERT_LIST &&
-        !node_propose_topology(node, &order.changed)) {
+    int status = change(&admin);
+    if (status == 0 && request->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
+        request->change != CAIRN__V1__NODE_CHANGE__CERT_LIST &&
+        !node_propose_topology(node, &admin.changed)) {
         status = err_set(err, ERR_BUSY, "another topology change is in progress: try again");
     }
-    mem_free(order.changed.nodes);
-    mem_free(order.changed.partitions);
+    mem_free(admin.changed.nodes);
+    mem_free(admin.changed.partitions);
     return status;
 }

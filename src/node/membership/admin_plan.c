@@ -5,7 +5,7 @@
 
 enum { MOVES_MAX = 100 }; /* the text report lists at most this many */
 
-struct telling {
+struct report {
     const struct topology *before, *after;
     const uint64_t *sizes;
     bool as_json;
@@ -44,51 +44,51 @@ static uint64_t next_missing(const struct topology_partition *of,
     return 0;
 }
 
-static void tell_move(struct telling *telling, size_t partition, uint64_t from, uint64_t to)
+static void report_move(struct report *report, size_t partition, uint64_t from, uint64_t to)
 {
-    const struct topology *after = telling->after;
+    const struct topology *after = report->after;
     uint32_t group = after->partitions[partition].group;
-    uint64_t bytes = to ? telling->sizes[partition] : 0;
+    uint64_t bytes = to ? report->sizes[partition] : 0;
     char size[UNITS_TEXT_BYTES];
-    if (telling->as_json) {
-        buf_printf(telling->text, "%s{\"partition\":%u,\"bytes\":%lu", telling->moves ? "," : "",
+    if (report->as_json) {
+        buf_printf(report->text, "%s{\"partition\":%u,\"bytes\":%lu", report->moves ? "," : "",
                    group, bytes);
         if (from) {
-            buf_printf(telling->text, ",\"from\":\"%s\"", name_of(after, from));
+            buf_printf(report->text, ",\"from\":\"%s\"", name_of(after, from));
         }
         if (to) {
-            buf_printf(telling->text, ",\"to\":\"%s\"", name_of(after, to));
+            buf_printf(report->text, ",\"to\":\"%s\"", name_of(after, to));
         }
-        buf_printf(telling->text, "}");
-    } else if (telling->moves < MOVES_MAX) {
-        buf_printf(telling->text, "partition %u: %s -> %s, %s\n", group,
+        buf_printf(report->text, "}");
+    } else if (report->moves < MOVES_MAX) {
+        buf_printf(report->text, "partition %u: %s -> %s, %s\n", group,
                    from ? name_of(after, from) : "new replica", to ? name_of(after, to) : "gone",
                    units_format_bytes(bytes, size));
     }
-    telling->moves++;
-    telling->copies += to != 0;
-    telling->bytes += bytes;
+    report->moves++;
+    report->copies += to != 0;
+    report->bytes += bytes;
 }
 
-static void tell_moves(struct telling *telling)
+static void report_moves(struct report *report)
 {
-    for (size_t i = 0; i < telling->after->partition_count; i++) {
-        const struct topology_partition *before = &telling->before->partitions[i];
-        const struct topology_partition *after = &telling->after->partitions[i];
+    for (size_t i = 0; i < report->after->partition_count; i++) {
+        const struct topology_partition *before = &report->before->partitions[i];
+        const struct topology_partition *after = &report->after->partitions[i];
         for (int gone_at = 0, come_at = 0;;) {
             uint64_t from = next_missing(before, after, &gone_at);
             uint64_t to = next_missing(after, before, &come_at);
             if (!from && !to) {
                 break;
             }
-            tell_move(telling, i, from, to);
+            report_move(report, i, from, to);
         }
     }
 }
 
-static void tell_nodes(const struct telling *telling)
+static void report_nodes(const struct report *report)
 {
-    const struct topology *before = telling->before, *after = telling->after;
+    const struct topology *before = report->before, *after = report->after;
     char size[2][UNITS_TEXT_BYTES];
     for (size_t i = 0; i < after->node_count; i++) {
         uint64_t id = after->nodes[i].id, bytes[2] = { 0 };
@@ -97,18 +97,18 @@ static void tell_nodes(const struct telling *telling)
             bool had = is_on(&before->partitions[j], id), has = is_on(&after->partitions[j], id);
             count[0] += had;
             count[1] += has;
-            bytes[0] += had ? telling->sizes[j] : 0;
-            bytes[1] += has ? telling->sizes[j] : 0;
+            bytes[0] += had ? report->sizes[j] : 0;
+            bytes[1] += has ? report->sizes[j] : 0;
         }
-        if (telling->as_json) {
-            buf_printf(telling->text,
+        if (report->as_json) {
+            buf_printf(report->text,
                        "%s{\"name\":\"%s\",\"partitions\":%zu,\"bytes\":%lu,"
                        "\"partitions_then\":%zu,\"bytes_then\":%lu}",
                        i ? "," : "", after->nodes[i].name, count[0], bytes[0], count[1], bytes[1]);
         } else {
-            buf_printf(telling->text, "%s: %zu partitions, %s; then %zu, %s\n",
-                       after->nodes[i].name, count[0], units_format_bytes(bytes[0], size[0]),
-                       count[1], units_format_bytes(bytes[1], size[1]));
+            buf_printf(report->text, "%s: %zu partitions, %s; then %zu, %s\n", after->nodes[i].name,
+                       count[0], units_format_bytes(bytes[0], size[0]), count[1],
+                       units_format_bytes(bytes[1], size[1]));
         }
     }
 }
@@ -116,25 +116,25 @@ static void tell_nodes(const struct telling *telling)
 void admin_report_plan(const struct node *node, const struct topology *changed,
                        const uint64_t *sizes, bool as_json, struct buf *text)
 {
-    struct telling telling = { node->groups.topology, changed, sizes, as_json, .text = text };
+    struct report report = { node->groups.topology, changed, sizes, as_json, .text = text };
     char size[UNITS_TEXT_BYTES];
     if (as_json) {
         buf_printf(text, "{\"moves\":[");
-        tell_moves(&telling);
+        report_moves(&report);
         buf_printf(text, "],\"nodes\":[");
-        tell_nodes(&telling);
-        buf_printf(text, "],\"copies\":%zu,\"bytes\":%lu}", telling.copies, telling.bytes);
+        report_nodes(&report);
+        buf_printf(text, "],\"copies\":%zu,\"bytes\":%lu}", report.copies, report.bytes);
         return;
     }
-    tell_moves(&telling);
-    if (telling.moves > MOVES_MAX) {
-        buf_printf(text, "… and %zu more\n", telling.moves - MOVES_MAX);
+    report_moves(&report);
+    if (report.moves > MOVES_MAX) {
+        buf_printf(text, "… and %zu more\n", report.moves - MOVES_MAX);
     }
-    if (telling.moves == 0) {
+    if (report.moves == 0) {
         buf_printf(text, "nothing has to move");
         return;
     }
-    tell_nodes(&telling);
-    buf_printf(text, "%zu replicas to create, %s in total", telling.copies,
-               units_format_bytes(telling.bytes, size));
+    report_nodes(&report);
+    buf_printf(text, "%zu replicas to create, %s in total", report.copies,
+               units_format_bytes(report.bytes, size));
 }

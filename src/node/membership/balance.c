@@ -8,10 +8,10 @@
 #include "node/node_private.h"
 
 enum {
-    SIZE_BYTES = 12,       /* one record: group u32, bytes u64 */
-    TOLD_PART = 8,         /* report a change of more than 1/8 of the total, */
-    TOLD_LEAST = 64 << 10, /* but only if it exceeds this many bytes */
-    NODE_TICKS = 300,      /* three seconds */
+    SIZE_BYTES = 12,             /* one record: group u32, bytes u64 */
+    REPORT_DIVISOR = 8,          /* report a change of more than 1/8 of the total, */
+    REPORT_BYTES_MIN = 64 << 10, /* but only if it exceeds this many bytes */
+    NODE_TICKS = 300,            /* three seconds */
 };
 
 /* --- Options: --zone, --host and --weight */
@@ -178,16 +178,16 @@ static uint64_t compare_sizes(struct span now, struct span before, uint64_t *sum
     *sum = 0;
     for (size_t at = 0; at + SIZE_BYTES <= now.size; at += SIZE_BYTES) {
         uint32_t group = get_u32(now.data + at);
-        uint64_t bytes = get_u64(now.data + at + 4), told = 0;
+        uint64_t bytes = get_u64(now.data + at + 4), reported = 0;
         while (old + SIZE_BYTES <= before.size && get_u32(before.data + old) < group) {
             old += SIZE_BYTES;
         }
         if (old + SIZE_BYTES <= before.size && get_u32(before.data + old) == group) {
-            told = get_u64(before.data + old + 4);
+            reported = get_u64(before.data + old + 4);
         }
-        changed += bytes > told ? bytes - told : told - bytes;
+        changed += bytes > reported ? bytes - reported : reported - bytes;
         *sum += bytes;
-        *has_new |= bytes > 0 && told == 0;
+        *has_new |= bytes > 0 && reported == 0;
     }
     return changed;
 }
@@ -229,7 +229,7 @@ void balance_tick(struct node *node)
     bool has_new = false;
     uint64_t sum,
         changed = compare_sizes(buf_span(&sizes), buf_span(&node->told_sizes), &sum, &has_new);
-    if (has_new || (changed > TOLD_LEAST && changed > sum / TOLD_PART)) {
+    if (has_new || (changed > REPORT_BYTES_MIN && changed > sum / REPORT_DIVISOR)) {
         buf_fini(&node->told_sizes);
         node->told_sizes = sizes;
         node_greet_again(node);

@@ -39,7 +39,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     bool is_behind = link ? (link->epoch != 0 && link->epoch < hello.epoch) || link->is_joining
                           : refusal != NULL;
     struct buf needs = { 0 };
-    join_tell_needs(node, &needs);
+    join_pack_needs(node, &needs);
     hello.needs = (ProtobufCBinaryData){ needs.size, needs.data };
     hello.reading = 1 + join_is_read(node);
     hello.joins = join_is_under_way(node->join);
@@ -139,7 +139,7 @@ static bool is_replaced(const struct node *node, const Cairn__V1__Hello *hello)
     return is_found;
 }
 
-static int judge_cluster(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello,
+static int check_cluster(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello,
                          struct err *err)
 {
     if (hello->cluster_id.len == 16 &&
@@ -174,7 +174,7 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
 /* Checks feature levels in both directions. If this build does not support the cluster's level, the
  * node stops before it accepts anything from its peers. A peer that does not support the level is
  * refused. */
-static int judge_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+static int check_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     uint32_t known = hello->level ? hello->level : LEVEL_FIRST;
     uint32_t used = node->groups.topology ? node->groups.topology->feature_level : LEVEL_FIRST;
@@ -202,13 +202,13 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
                        hello->name, hello->protocol_min, hello->protocol_max);
     }
     if (join_is_under_way(node->join)) {
-        return join_hear(node->join, hello, refusal, err);
+        return join_handle_greeting(node->join, hello, refusal, err);
     }
     if (!node->genesis && refusal == ERR_DENIED) { /* it does not accept this node's certificate */
         return err_set(err, refusal, "%s", hello->refusal);
     }
     if (node->genesis) {
-        status = judge_cluster(node, link, hello, err);
+        status = check_cluster(node, link, hello, err);
     } else if (hello->genesis.len > 0) {
         status = identity_take_genesis(node, span_of(hello->genesis.data, hello->genesis.len), err);
         if (status == ERR_CLUSTER_MISMATCH) {
@@ -221,7 +221,7 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     } else {
         link->node_id = hello->node_id;
     }
-    status = status == 0 ? judge_level(node, hello, err) : status;
+    status = status == 0 ? check_level(node, hello, err) : status;
     if (status == 0 && refusal == ERR_ALREADY_RUNS) {
         status = err_set(err, refusal, "%s", hello->refusal);
         node_fail(node, err);
@@ -240,7 +240,8 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
 /* Processes what the peer remembers of this node. This must precede the first Raft message on the
  * connection. A peer that is not in the cluster yet remembers nothing. Returns false, and closes
  * the connection, if the greeting is malformed. */
-static bool hear_recall(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello)
+static bool receive_rollback_report(struct node *node, struct peer_link *link,
+                                    const Cairn__V1__Hello *hello)
 {
     if (!node->log || hello->genesis.len == 0) {
         return true;
@@ -273,7 +274,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     link->reading = hello->reading;
     link->told_us = env_now_us(node->env);
     balance_hear(link, hello);
-    trust_hear(node->trust, hello);
+    trust_note_greeting(node->trust, hello);
     link->users_version = hello->users_version;
     if (hello->tells_users) {
         node_hear_users(node, span_of(hello->users.data, hello->users.len), hello->users_version);
@@ -285,8 +286,8 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
         genesis_try_to_found(node);
     } else if (!node->is_member) {
         genesis_adopt(node);
-        hear_recall(node, link, hello);
-    } else if (hear_recall(node, link, hello)) {
+        receive_rollback_report(node, link, hello);
+    } else if (receive_rollback_report(node, link, hello)) {
         /* Greet again if the peer lacks the genesis, or if this node's greeting was sent before it
          * had the genesis and so carried no rollback information. */
         if ((hello->genesis.len == 0 && link->dials) || !rollback_has_told(node->recall, link)) {
@@ -301,7 +302,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
 static void on_join(void *ctx, const Cairn__V1__Hello *hello, struct err *err)
 {
     struct node *node = ctx;
-    trust_hear(node->trust, hello);
+    trust_note_greeting(node->trust, hello);
     join_ask(node->join, hello, err);
 }
 

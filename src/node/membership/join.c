@@ -27,16 +27,16 @@
 #include "request/snapshot.h"
 
 enum {
-    WISHES_MAX = 8,
-    WISH_US = 5 * 1000 * 1000, /* a request that is not repeated expires */
-    TELL_US = 2 * 1000 * 1000,
+    REQUESTS_MAX = 8,
+    REQUEST_TTL_US = 5 * 1000 * 1000, /* a request that is not repeated expires */
+    PROGRESS_US = 2 * 1000 * 1000,
     /* A leaving node repeats every READING_US that read snapshots are in use there. After SILENT_US
      * without a greeting it is considered hung, and is no longer waited for. */
     READING_US = 2 * 1000 * 1000,
     SILENT_US = 10 * 1000 * 1000,
 };
 
-struct wish {
+struct request {
     uint64_t id, boot_id, asked_us;
     uint32_t weight, weight_option;
     struct join_probe probe;
@@ -50,11 +50,11 @@ struct join {
     struct buf needs;             /* the needed nodes and the epoch, as last reported */
     uint64_t met_epoch;           /* newest topology whose members were dialed */
     uint64_t told_us;
-    size_t told_missing;
+    size_t logged_missing;
     uint64_t filled_epoch; /* newest topology for which no replica was missing */
     uint64_t asked_epoch,
         asked_us; /* newest topology with a leaving node, and when the wait for its report began */
-    struct wish wishes[WISHES_MAX];
+    struct request join_requests[REQUESTS_MAX];
     char renamed[LIMIT_NODES][LIMIT_NAME_BYTES + 1];
 };
 
@@ -65,17 +65,17 @@ struct join *join_new(struct node *node)
     return join;
 }
 
-static void forget_wish(struct wish *wish)
+static void forget_request(struct request *request)
 {
-    join_probe_reset(&wish->probe);
-    *wish = (struct wish){ 0 };
+    join_probe_reset(&request->probe);
+    *request = (struct request){ 0 };
 }
 
 void join_free(struct join *join)
 {
     if (join) {
-        for (size_t i = 0; i < WISHES_MAX; i++) {
-            forget_wish(&join->wishes[i]);
+        for (size_t i = 0; i < REQUESTS_MAX; i++) {
+            forget_request(&join->join_requests[i]);
         }
         buf_fini(&join->genesis);
         buf_fini(&join->topology);
@@ -130,7 +130,7 @@ static struct peer_link *find_link(const struct node *node, const struct topolog
 }
 
 /* Dials all members of the topology, because one of them is the primary of the control group. */
-static void meet_others(struct join *join, const struct topology *topology)
+static void dial_members(struct join *join, const struct topology *topology)
 {
     struct node *node = join->node;
     if (topology->epoch < join->met_epoch) {
@@ -153,7 +153,8 @@ static void meet_others(struct join *join, const struct topology *topology)
     }
 }
 
-int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err)
+int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int refusal,
+                         struct err *err)
 {
     struct node *node = join->node;
     struct topology *topology;
@@ -177,7 +178,7 @@ int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, str
         buf_append(&join->topology, hello->topology.data, hello->topology.len);
         buf_append(&join->genesis, hello->genesis.data, hello->genesis.len);
     } else {
-        meet_others(join, topology);
+        dial_members(join, topology);
     }
     topology_unref(topology);
     return err_set(err, ERR_BUSY, "this node is joining");
@@ -231,27 +232,27 @@ static size_t count_missing(const struct node *node, size_t *wanted)
     return missing;
 }
 
-static void tell_progress(struct join *join)
+static void log_progress(struct join *join)
 {
     struct node *node = join->node;
     uint64_t now_us = env_now_us(node->env);
     uint64_t epoch = node_epoch(node);
-    if (!node->log || join->filled_epoch == epoch || now_us - join->told_us < TELL_US) {
+    if (!node->log || join->filled_epoch == epoch || now_us - join->told_us < PROGRESS_US) {
         return;
     }
     size_t wanted, missing = count_missing(node, &wanted);
     join->told_us = now_us;
     join->filled_epoch = missing ? 0 : epoch;
-    if (missing != join->told_missing) {
+    if (missing != join->logged_missing) {
         LOG_INFO(node->logger, "event=%s partitions=%zu of=%zu", missing ? "filling" : "filled",
                  wanted - missing, wanted);
-        join->told_missing = missing;
+        join->logged_missing = missing;
     }
 }
 
 /* While a node is leaving, greets the peers again whenever the set of needed nodes changes. The
  * removal waits for these reports. */
-static void tell_needs(struct join *join)
+static void report_needs(struct join *join)
 {
     struct node *node = join->node;
     const struct topology *topology = node->groups.topology;
@@ -263,7 +264,7 @@ static void tell_needs(struct join *join)
     }
     struct buf needs = { 0 };
     if (is_one_leaving) {
-        join_tell_needs(node, &needs);
+        join_pack_needs(node, &needs);
         put_u64(buf_extend(&needs, 8), topology->epoch);
         put_u64(buf_extend(&needs, 8), is_read ? env_now_us(node->env) / READING_US : 0);
     }
@@ -277,26 +278,26 @@ static void tell_needs(struct join *join)
 
 /* Drops requests that were granted or have expired. A leftover request could add a node again after
  * it has been removed and has exited. */
-static void forget_old_wishes(struct join *join)
+static void forget_old_requests(struct join *join)
 {
     const struct node *node = join->node;
-    for (size_t i = 0; node->log && i < WISHES_MAX; i++) {
-        struct wish *wish = &join->wishes[i];
-        if (wish->id != 0 && (topology_find_node(node->groups.topology, wish->id) ||
-                              env_now_us(node->env) - wish->asked_us >= WISH_US)) {
-            forget_wish(wish);
+    for (size_t i = 0; node->log && i < REQUESTS_MAX; i++) {
+        struct request *request = &join->join_requests[i];
+        if (request->id != 0 && (topology_find_node(node->groups.topology, request->id) ||
+                                 env_now_us(node->env) - request->asked_us >= REQUEST_TTL_US)) {
+            forget_request(request);
         }
     }
 }
 
 void join_tick(struct join *join)
 {
-    forget_old_wishes(join);
-    tell_needs(join);
+    forget_old_requests(join);
+    report_needs(join);
     if (join->is_under_way && join->topology.size > 0) {
         enter(join);
     } else if (!join->is_under_way) {
-        tell_progress(join);
+        log_progress(join);
     }
 }
 
@@ -312,7 +313,7 @@ static bool is_good_name(const char *name)
 
 /* Checks that the requested name and address are free. Returns 0, ERR_BUSY if the node should ask
  * again, or a permanent error. */
-static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+static int check_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
     const struct topology_node *same = topology_find_name(topology, hello->name);
@@ -360,11 +361,11 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
         return;
     }
     if (!is_good_name(hello->name) || hello->node_id == 0 || !hello->address[0] ||
-        strlen(hello->address) >= sizeof join->wishes[0].address) {
+        strlen(hello->address) >= sizeof join->join_requests[0].address) {
         err_set(err, ERR_USAGE,
                 "cannot join: a node needs a valid --name and an --advertise address that the "
                 "other nodes can reach");
-    } else if (judge_claim(node, hello, err) != 0) {
+    } else if (check_claim(node, hello, err) != 0) {
         return;
     } else if (topology->feature_level < LEVEL_MEMBERS) {
         err_set(err, ERR_BUSY, /* the node asks again */
@@ -372,34 +373,34 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
                 "later: finish the upgrade",
                 topology->cluster_name);
     } else {
-        struct wish *wish = &join->wishes[0];
-        for (size_t i = 0; i < WISHES_MAX; i++) {
-            struct wish *other = &join->wishes[i];
+        struct request *request = &join->join_requests[0];
+        for (size_t i = 0; i < REQUESTS_MAX; i++) {
+            struct request *other = &join->join_requests[i];
             if (other->id == hello->node_id) {
-                wish = other;
+                request = other;
                 break;
             }
-            wish = other->asked_us < wish->asked_us ? other : wish;
+            request = other->asked_us < request->asked_us ? other : request;
         }
-        if (wish->id != hello->node_id || wish->boot_id != hello->boot_id) {
-            forget_wish(wish);
-            *wish = (struct wish){ .id = hello->node_id,
-                                   .boot_id = hello->boot_id,
-                                   .weight = hello->weight ? hello->weight - 1 : 1,
-                                   .weight_option = hello->weight_option };
-            snprintf(wish->name, sizeof wish->name, "%s", hello->name);
-            snprintf(wish->address, sizeof wish->address, "%s", hello->address);
+        if (request->id != hello->node_id || request->boot_id != hello->boot_id) {
+            forget_request(request);
+            *request = (struct request){ .id = hello->node_id,
+                                         .boot_id = hello->boot_id,
+                                         .weight = hello->weight ? hello->weight - 1 : 1,
+                                         .weight_option = hello->weight_option };
+            snprintf(request->name, sizeof request->name, "%s", hello->name);
+            snprintf(request->address, sizeof request->address, "%s", hello->address);
         }
-        wish->asked_us = now_us;
+        request->asked_us = now_us;
         const struct replica *control = groups_find(&node->groups, 0);
         if (!control || !replica_is_primary(control) ||
-            join_probe_poll(&wish->probe, node->env, wish->id, wish->address, err) == 0) {
+            join_probe_poll(&request->probe, node->env, request->id, request->address, err) == 0) {
             err_set(err, ERR_BUSY, "%s is about to join", hello->name);
         }
     }
 }
 
-void join_tell_needs(const struct node *node, struct buf *out)
+void join_pack_needs(const struct node *node, struct buf *out)
 {
     const struct topology *topology = node->groups.topology;
     for (size_t i = 0; topology && i < topology->node_count; i++) {
@@ -454,7 +455,7 @@ static bool may_be_read(const struct node *node, const struct topology *topology
 static bool is_needless(const struct node *node, const struct topology *topology, uint64_t id)
 {
     struct buf own = { 0 };
-    join_tell_needs(node, &own);
+    join_pack_needs(node, &own);
     bool is_needed = names(buf_span(&own), id) || may_be_read(node, topology, id);
     buf_fini(&own);
     for (size_t i = 0; i < topology->partition_count; i++) {
@@ -477,10 +478,10 @@ bool join_has_requests(const struct join *join)
     const struct topology *topology = join->node->groups.topology;
     uint64_t now_us = env_now_us(join->node->env);
     bool has = false;
-    for (size_t i = 0; i < WISHES_MAX; i++) {
-        const struct wish *wish = &join->wishes[i];
-        has |= wish->probe.is_reached && now_us - wish->asked_us < WISH_US &&
-               !topology_find_node(topology, wish->id);
+    for (size_t i = 0; i < REQUESTS_MAX; i++) {
+        const struct request *request = &join->join_requests[i];
+        has |= request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
+               !topology_find_node(topology, request->id);
     }
     for (size_t i = 0; i < topology->node_count; i++) {
         has |= topology->nodes[i].is_leaving;
@@ -489,30 +490,30 @@ bool join_has_requests(const struct join *join)
 }
 
 /* Checks id and name again, because another node may have joined since the request arrived. */
-static bool is_free(const struct topology *topology, const struct wish *wish)
+static bool is_free(const struct topology *topology, const struct request *request)
 {
-    const struct topology_node *same = topology_find_name(topology, wish->name);
-    return !topology_find_node(topology, wish->id) && (!same || same->is_leaving);
+    const struct topology_node *same = topology_find_name(topology, request->name);
+    return !topology_find_node(topology, request->id) && (!same || same->is_leaving);
 }
 
-static void add_node(struct join *join, struct topology *changed, struct wish *wish)
+static void add_node(struct join *join, struct topology *changed, struct request *request)
 {
     for (size_t i = 0; i < changed->node_count; i++) {
         struct topology_node *same = &changed->nodes[i];
-        if (strcmp(same->name, wish->name) == 0) {
-            snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", wish->name,
+        if (strcmp(same->name, request->name) == 0) {
+            snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", request->name,
                      same->id & 0xffffff);
             same->name = join->renamed[i];
         }
     }
     changed->nodes[changed->node_count++] =
-        (struct topology_node){ .id = wish->id,
-                                .weight_option = wish->weight_option,
-                                .name = wish->name,
-                                .address = wish->address,
+        (struct topology_node){ .id = request->id,
+                                .weight_option = request->weight_option,
+                                .name = request->name,
+                                .address = request->address,
                                 .host = "",
                                 .zone = "",
-                                .weight = wish->weight };
+                                .weight = request->weight };
 }
 
 bool join_change(struct join *join, struct topology *changed)
@@ -532,10 +533,11 @@ bool join_change(struct join *join, struct topology *changed)
         }
     }
     changed->node_count = kept;
-    for (size_t i = 0; i < WISHES_MAX && changed->node_count < LIMIT_NODES; i++) {
-        struct wish *wish = &join->wishes[i];
-        if (wish->probe.is_reached && now_us - wish->asked_us < WISH_US && is_free(changed, wish)) {
-            add_node(join, changed, wish);
+    for (size_t i = 0; i < REQUESTS_MAX && changed->node_count < LIMIT_NODES; i++) {
+        struct request *request = &join->join_requests[i];
+        if (request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
+            is_free(changed, request)) {
+            add_node(join, changed, request);
             is_changed = true;
         }
     }

@@ -21,7 +21,7 @@ int join_begin(struct join *join, struct err *err);
 bool join_is_under_way(const struct join *join);
 /* Processes a member's greeting. `refusal` is the status that the member sent. Always returns an
  * error, because the link cannot open before this node is a member. */
-int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err);
+int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err);
 /* Enters the cluster once it has accepted this node. Afterwards logs how many replicas have
  * arrived. */
 void join_tick(struct join *join);
@@ -39,7 +39,7 @@ bool join_has_requests(const struct join *join);
 bool join_change(struct join *join, struct topology *changed);
 /* Appends the ids of the nodes that this node's groups still need (replica_needs_node), u64
  * each. */
-void join_tell_needs(const struct node *node, struct buf *out);
+void join_pack_needs(const struct node *node, struct buf *out);
 /* Whether clients are using read snapshots of which only this node has a part. The node must not
  * leave until they finish. */
 bool join_is_read(const struct node *node);

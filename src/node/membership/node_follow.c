@@ -26,7 +26,7 @@
 #include "node/node_private.h"
 #include "request/snapshot.h"
 
-enum { BARRED_US = 10 * 1000 * 1000 };
+enum { BLOCKED_US_MAX = 10 * 1000 * 1000 };
 
 static bool is_on(const struct topology_partition *group, uint64_t node_id)
 {
@@ -127,7 +127,7 @@ static bool is_needed(const struct node *node, uint64_t node_id)
     return false;
 }
 
-static void tell_gone(const struct node *node, const struct peer_link *link)
+static void log_gone(const struct node *node, const struct peer_link *link)
 {
     if (link->is_seed || node->config.join) {
         return; /* only an initial address */
@@ -151,7 +151,7 @@ static void forget_removed(struct node *node)
         bool is_listed = link->node_id == 0 && topology_find_name(topology, link->name);
         if (!is_listed && !topology_find_node(topology, link->node_id) &&
             !is_needed(node, link->node_id)) {
-            tell_gone(node, link);
+            log_gone(node, link);
             forget_link(node, link);
         }
     }
@@ -338,7 +338,7 @@ static void release_former(struct node *node)
 {
     struct groups *groups = &node->groups;
     uint64_t now_us = env_now_us(node->env);
-    bool is_over = node->barred_us != 0 && now_us - node->barred_us >= BARRED_US,
+    bool is_over = node->barred_us != 0 && now_us - node->barred_us >= BLOCKED_US_MAX,
          is_barring = false;
     for (size_t i = groups->former_count; i-- > 0;) {
         struct replica *replica = groups->former[i];
@@ -448,7 +448,7 @@ static void leave(struct node *node)
 /* A node with a replica of the control group sends the topology to the nodes without one. A node
  * that sends Raft frames gets it as soon as a frame shows an older epoch, but a node without any
  * replica sends no frames. */
-static void tell_others(struct node *node)
+static void send_topology(struct node *node)
 {
     const struct topology_partition *control = &node->followed->partitions[0];
     for (size_t i = 0; node->groups.replicas[0] && i < node->links.count; i++) {
@@ -486,7 +486,7 @@ void node_follow_tick(struct node *node)
         }
     }
     save_when_done(node);
-    tell_others(node);
+    send_topology(node);
     peer_links_nudge(&node->links);
     if (!topology_find_node(node->followed, node->id)) {
         leave(node);

@@ -139,7 +139,7 @@ static struct report *find_slot(struct trust *trust, uint64_t node_id)
     return oldest;
 }
 
-void trust_hear(struct trust *trust, const Cairn__V1__Hello *hello)
+void trust_note_greeting(struct trust *trust, const Cairn__V1__Hello *hello)
 {
     struct node *node = trust->node;
 
@@ -185,7 +185,7 @@ static bool is_for_listed_node(const struct node *node, struct x509_st *certific
     return false;
 }
 
-static int judge_newcomer(const struct trust *trust, struct x509_st *certificate,
+static int check_newcomer(const struct trust *trust, struct x509_st *certificate,
                           const Cairn__V1__Hello *hello, struct err *err)
 {
     char hosts[TLS_NAMES_BYTES];
@@ -231,7 +231,7 @@ int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__H
     if (!asks_to_join && (identity.is_node || is_for_listed_node(node, identity.certificate))) {
         return 0;
     }
-    return judge_newcomer(trust, identity.certificate, hello, err);
+    return check_newcomer(trust, identity.certificate, hello, err);
 }
 
 /* Sends a refusal that reveals as little as possible about the cluster. A removed node, which knows

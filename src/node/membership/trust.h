@@ -32,7 +32,7 @@ void trust_tick(struct trust *trust);
 int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__Hello *hello,
                 struct err *err);
 /* Notes the certificate and the address that an admitted node reports. */
-void trust_hear(struct trust *trust, const Cairn__V1__Hello *hello);
+void trust_note_greeting(struct trust *trust, const Cairn__V1__Hello *hello);
 /* The certificate that this node or another one reported last; NULL: none. */
 const struct fingerprints *trust_reported(const struct trust *trust, uint64_t node_id);
 

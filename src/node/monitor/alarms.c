@@ -7,7 +7,7 @@
 #include "node/monitor/reach.h"
 
 enum {
-    LOOK_US = 250 * 1000,
+    CHECK_US = 250 * 1000,
     /* Primaries change in bursts. A burst is logged as one line, BURST_END_US after its last change
      * or BURST_MAX_US after its first. */
     BURST_END_US = 500 * 1000,
@@ -57,7 +57,7 @@ static void list_missing(const struct node *node, uint64_t now_us, char *out, si
     }
 }
 
-static void look_at_majority(struct node *node, uint64_t now_us)
+static void check_majority(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     struct alarm *alarm = &alarms->majority;
@@ -94,7 +94,7 @@ void alarms_primary(struct node *node)
     alarms->first_us = alarms->first_us ? alarms->first_us : alarms->last_us;
 }
 
-static void tell_primaries(struct node *node)
+static void log_primaries(struct node *node)
 {
     struct alarms *alarms = &node->alarms;
     size_t count = 0;
@@ -108,25 +108,25 @@ static void tell_primaries(struct node *node)
     alarms->first_us = 0;
 }
 
-static void look_at_primaries(struct node *node, uint64_t now_us)
+static void check_primaries(struct node *node, uint64_t now_us)
 {
     const struct alarms *alarms = &node->alarms;
     if (alarms->first_us != 0 &&
         (now_us - alarms->last_us >= BURST_END_US || now_us - alarms->first_us >= BURST_MAX_US)) {
-        tell_primaries(node);
+        log_primaries(node);
     }
 }
 
 void alarms_end(struct node *node)
 {
     if (node->alarms.first_us != 0) {
-        tell_primaries(node);
+        log_primaries(node);
     }
 }
 
 /* --- Free space */
 
-static void look_at_room(struct node *node, uint64_t now_us)
+static void check_space(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     struct counters counters;
@@ -179,7 +179,7 @@ static void list_awaited(const struct node *node, char *out, size_t size)
     }
 }
 
-static void look_for_cluster(struct node *node, uint64_t now_us)
+static void log_waiting(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     char awaited[sizeof alarms->missing - 72], text[sizeof alarms->missing];
@@ -192,9 +192,9 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
                  ? "not joined yet (joining needs a majority of the cluster): waiting for"
                  : "the cluster is not formed yet: waiting for",
              awaited);
-    if (strcmp(text, alarms->missing) != 0 || now_us - alarms->told_us >= WAITING_AGAIN_US) {
+    if (strcmp(text, alarms->missing) != 0 || now_us - alarms->logged_us >= WAITING_AGAIN_US) {
         memcpy(alarms->missing, text, sizeof text);
-        alarms->told_us = now_us;
+        alarms->logged_us = now_us;
         LOG_INFO(node->logger, "%s", text);
         requests_admit(&node->requests, ERR_UNAVAILABLE, alarms->missing);
     }
@@ -203,16 +203,16 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
 void alarms_tick(struct node *node)
 {
     uint64_t now_us = env_now_us(node->env);
-    if (node->is_stopped || node->is_stopping || now_us - node->alarms.looked_us < LOOK_US) {
+    if (node->is_stopped || node->is_stopping || now_us - node->alarms.checked_us < CHECK_US) {
         return;
     }
-    node->alarms.looked_us = now_us;
+    node->alarms.checked_us = now_us;
     if (node->log) {
-        look_at_majority(node, now_us);
-        look_at_primaries(node, now_us);
-        look_at_room(node, now_us);
+        check_majority(node, now_us);
+        check_primaries(node, now_us);
+        check_space(node, now_us);
         node_update_topology(node);
     } else if (!node->genesis) {
-        look_for_cluster(node, now_us);
+        log_waiting(node, now_us);
     }
 }

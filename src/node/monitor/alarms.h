@@ -24,13 +24,13 @@ struct alarm {
 bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us);
 
 struct alarms {
-    uint64_t looked_us;
+    uint64_t checked_us;
     struct alarm majority, store, disk;
     size_t primaries;           /* the count that was last logged */
     uint64_t first_us, last_us; /* first and last change since then; 0: none */
     /* While there is no cluster: the last "waiting for" message, and when it was logged. */
     char missing[256];
-    uint64_t told_us;
+    uint64_t logged_us;
 };
 
 void alarms_tick(struct node *node);

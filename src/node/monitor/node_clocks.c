@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 enum {
-    LOOK_TICKS = 10,
+    CHECK_TICKS = 10,
     NAMES_BYTES = 200,
 };
 
@@ -71,7 +71,7 @@ void node_check_clocks(struct node *node)
                                            "machines' clocks" },
         [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes agrees on the time again" },
     };
-    if (node->ticks % LOOK_TICKS != 0) {
+    if (node->ticks % CHECK_TICKS != 0) {
         return;
     }
     node_date(node); /* detects a jump of the local clock even if no other node is heard */

@@ -28,18 +28,18 @@ enum { RUNNING_PEER_US = 2 * 1000 * 1000 };
 
 /* What one peer has reported. */
 struct witness {
-    bool is_told;       /* this node has sent its own report on the current connection */
+    bool was_sent_report; /* this node has sent its own report on the current connection */
     uint64_t boot_id;   /* from its last greeting */
     bool has_restarted; /* since the last rollback_take_restart */
     /* Whether its report has arrived since this node started, and the nodes that it was connected
      * to. */
-    bool has_told;
+    bool has_reported;
     uint64_t hears[LIMIT_NODES];
     size_t hears_count;
     struct buf
         /* Records that could not be applied yet: the group had no replica here, or no known member
          * on the peer. */
-        unheard;
+        deferred;
 };
 
 struct rollback {
@@ -59,25 +59,25 @@ struct rollback {
 
 struct rollback *rollback_new(struct node *node)
 {
-    struct rollback *recall = MEM_NEW(struct rollback);
-    recall->node = node;
-    recall->may_have_suspects = true;
-    return recall;
+    struct rollback *rollback = MEM_NEW(struct rollback);
+    rollback->node = node;
+    rollback->may_have_suspects = true;
+    return rollback;
 }
 
-int rollback_begin(struct rollback *recall, struct err *err)
+int rollback_begin(struct rollback *rollback, struct err *err)
 {
-    struct node *node = recall->node;
-    if (node->links.count == 0 || recall->has_begun) {
+    struct node *node = rollback->node;
+    if (node->links.count == 0 || rollback->has_begun) {
         return 0; /* no peers, or already recorded */
     }
-    int status = boot_history_open(&recall->starts, node->env, node->config.data, err);
+    int status = boot_history_open(&rollback->starts, node->env, node->config.data, err);
     if (status != 0) {
         return status;
     }
-    recall->has_begun = true;
-    boot_history_begin(&recall->starts, node->boot_id);
-    status = boot_history_save(&recall->starts, err);
+    rollback->has_begun = true;
+    boot_history_begin(&rollback->starts, node->boot_id);
+    status = boot_history_save(&rollback->starts, err);
     if (status == ERR_DISK_FULL) {
         /* At worst the peers take the disk for an old one, and repair it. */
         LOG_WARN(node->logger, "cannot save the boot history (file starts): %s", err->text);
@@ -86,23 +86,23 @@ int rollback_begin(struct rollback *recall, struct err *err)
     return status;
 }
 
-void rollback_forget(struct rollback *recall, const struct peer_link *link)
+void rollback_forget(struct rollback *rollback, const struct peer_link *link)
 {
-    struct witness *last = &recall->witnesses[recall->node->links.count - 1];
-    boot_history_forget(&recall->starts, link->node_id);
-    buf_fini(&recall->witnesses[link->slot].unheard);
-    recall->witnesses[link->slot] = *last;
+    struct witness *last = &rollback->witnesses[rollback->node->links.count - 1];
+    boot_history_forget(&rollback->starts, link->node_id);
+    buf_fini(&rollback->witnesses[link->slot].deferred);
+    rollback->witnesses[link->slot] = *last;
     *last = (struct witness){ 0 };
 }
 
-void rollback_free(struct rollback *recall)
+void rollback_free(struct rollback *rollback)
 {
-    if (recall) {
+    if (rollback) {
         for (size_t i = 0; i < LIMIT_NODES; i++) {
-            buf_fini(&recall->witnesses[i].unheard);
+            buf_fini(&rollback->witnesses[i].deferred);
         }
-        boot_history_fini(&recall->starts);
-        mem_free(recall);
+        boot_history_fini(&rollback->starts);
+        mem_free(rollback);
     }
 }
 
@@ -154,13 +154,13 @@ static bool is_of_later(const uint8_t *record, const struct replica *replica)
 
 /* Finds the witness's record for the replica among those that could not be applied earlier. Returns
  * false if there is none. */
-static bool find_unheard(const struct witness *witness, const struct replica *replica,
-                         struct raft_memory *out)
+static bool find_deferred(const struct witness *witness, const struct replica *replica,
+                          struct raft_memory *out)
 {
     bool is_found = false;
-    for (size_t at = 0; at < witness->unheard.size && !is_found; at += RECALL_BYTES) {
+    for (size_t at = 0; at < witness->deferred.size && !is_found; at += RECALL_BYTES) {
         struct raft_memory of;
-        const uint8_t *record = witness->unheard.data + at;
+        const uint8_t *record = witness->deferred.data + at;
         is_found = unpack_memory(record, &of) == replica_group(replica) && is_of(record, replica);
         *out = is_found ? of : *out;
     }
@@ -196,7 +196,7 @@ static uint64_t replica_on(const struct replica *replica, uint64_t node_id)
     return 0;
 }
 
-static void tell_memory(const struct node *node, uint64_t node_id, struct buf *out)
+static void pack_memories(const struct node *node, uint64_t node_id, struct buf *out)
 {
     for (size_t i = 0; i < node->groups.count; i++) {
         const struct replica *replica = node->groups.replicas[i];
@@ -210,22 +210,23 @@ static void tell_memory(const struct node *node, uint64_t node_id, struct buf *o
     }
 }
 
-void rollback_tell(struct rollback *recall, const struct peer_link *link, struct rollback_told *out)
+void rollback_tell(struct rollback *rollback, const struct peer_link *link,
+                   struct rollback_told *out)
 {
-    struct node *node = recall->node;
-    recall->witnesses[link->slot].is_told = true;
+    struct node *node = rollback->node;
+    rollback->witnesses[link->slot].was_sent_report = true;
     *out = (struct rollback_told){ 0 };
-    for (uint32_t i = 0; i < recall->starts.own_count; i++) {
-        pack_start(&out->starts, recall->starts.own[i]);
+    for (uint32_t i = 0; i < rollback->starts.own_count; i++) {
+        pack_start(&out->starts, rollback->starts.own[i]);
     }
     struct boot_history_mark known[STARTS_KEPT] = { 0 };
-    size_t known_count = boot_history_all_of(&recall->starts, link->node_id, known);
+    size_t known_count = boot_history_all_of(&rollback->starts, link->node_id, known);
     out->known_start = known[0].number;
     out->known_boot_id = known[0].boot_id;
     for (size_t i = 1; i < known_count; i++) {
         pack_start(&out->known_before, known[i]);
     }
-    tell_memory(node, link->node_id, &out->memory);
+    pack_memories(node, link->node_id, &out->memory);
     for (size_t i = 0; i < node->links.count; i++) {
         if (node->links.items[i]->peer.conn) {
             put_u64(buf_extend(&out->hears, 8), node->links.items[i]->node_id);
@@ -233,19 +234,19 @@ void rollback_tell(struct rollback *recall, const struct peer_link *link, struct
     }
 }
 
-bool rollback_has_told(const struct rollback *recall, const struct peer_link *link)
+bool rollback_has_told(const struct rollback *rollback, const struct peer_link *link)
 {
-    return recall->witnesses[link->slot].is_told;
+    return rollback->witnesses[link->slot].was_sent_report;
 }
 
-void rollback_link_lost(struct rollback *recall, const struct peer_link *link)
+void rollback_link_lost(struct rollback *rollback, const struct peer_link *link)
 {
-    recall->witnesses[link->slot].is_told = false;
+    rollback->witnesses[link->slot].was_sent_report = false;
 }
 
-bool rollback_take_restart(struct rollback *recall, const struct peer_link *link)
+bool rollback_take_restart(struct rollback *rollback, const struct peer_link *link)
 {
-    struct witness *witness = &recall->witnesses[link->slot];
+    struct witness *witness = &rollback->witnesses[link->slot];
     bool has_restarted = witness->has_restarted;
     witness->has_restarted = false;
     return has_restarted;
@@ -261,37 +262,37 @@ void rollback_told_fini(struct rollback_told *told)
 
 /* --- A disk that was rolled back */
 
-static void adopt(struct rollback *recall)
+static void adopt(struct rollback *rollback)
 {
-    struct node *node = recall->node;
+    struct node *node = rollback->node;
     struct err err;
-    boot_history_adopt(&recall->starts, recall->lost, recall->lost_count, node->boot_id);
-    recall->lost_count = 0;
-    if (boot_history_save(&recall->starts, &err) != 0) {
+    boot_history_adopt(&rollback->starts, rollback->lost, rollback->lost_count, node->boot_id);
+    rollback->lost_count = 0;
+    if (boot_history_save(&rollback->starts, &err) != 0) {
         node_fail(node, &err);
         return;
     }
     node_greet_again(node);
 }
 
-static void note_lost(struct rollback *recall, struct boot_history_mark known)
+static void note_lost(struct rollback *rollback, struct boot_history_mark known)
 {
-    if (!boot_history_has(recall->starts.own, recall->starts.own_count, known) &&
-        !boot_history_has(recall->lost, recall->lost_count, known)) {
-        boot_history_insert(recall->lost, &recall->lost_count, known);
+    if (!boot_history_has(rollback->starts.own, rollback->starts.own_count, known) &&
+        !boot_history_has(rollback->lost, rollback->lost_count, known)) {
+        boot_history_insert(rollback->lost, &rollback->lost_count, known);
     }
 }
 
 /* Notes the lost starts and marks all replicas suspect, except those without peers (R2). */
-static void suspect_all(struct rollback *recall, struct boot_history_mark known,
+static void suspect_all(struct rollback *rollback, struct boot_history_mark known,
                         const struct buf *before)
 {
-    struct node *node = recall->node;
+    struct node *node = rollback->node;
     /* Every hello names the lost start again until it is adopted. Once is enough. */
-    bool is_repeated = boot_history_has(recall->lost, recall->lost_count, known);
-    note_lost(recall, known);
+    bool is_repeated = boot_history_has(rollback->lost, rollback->lost_count, known);
+    note_lost(rollback, known);
     for (size_t i = 0; i < before->size / 16; i++) {
-        note_lost(recall, unpack_start(before, i));
+        note_lost(rollback, unpack_start(before, i));
     }
     if (is_repeated) {
         return;
@@ -300,111 +301,112 @@ static void suspect_all(struct rollback *recall, struct boot_history_mark known,
               "this disk is older than the node's last start (other nodes know start %lu, the disk "
               "only %lu): its replicas cannot vote until the other nodes have repaired them; keep "
               "those nodes running",
-              known.number, boot_history_newest(&recall->starts).number);
+              known.number, boot_history_newest(&rollback->starts).number);
     node->counters.disks_older++;
-    recall->may_have_suspects = true;
+    rollback->may_have_suspects = true;
     for (size_t i = 0; i < node->groups.count; i++) {
         struct replica *replica = node->groups.replicas[i];
         if (replica && replica_topology(replica)->replica_count != 1) {
-            recall->suspicions++;
+            rollback->suspicions++;
             replica_suspect(replica);
         }
     }
 }
 
-void rollback_opened(struct rollback *recall, struct replica *replica)
+void rollback_opened(struct rollback *rollback, struct replica *replica)
 {
-    const struct node *node = recall->node;
-    recall->may_have_suspects = true;
+    const struct node *node = rollback->node;
+    rollback->may_have_suspects = true;
     for (size_t i = 0; i < node->links.count; i++) {
         struct raft_memory told;
         const struct peer_link *link = node->links.items[i];
-        if (find_unheard(&recall->witnesses[link->slot], replica, &told)) {
+        if (find_deferred(&rollback->witnesses[link->slot], replica, &told)) {
             replica_remind(replica, replica_on(replica, link->node_id), &told);
         }
     }
-    if (recall->lost_count > 0 && replica_topology(replica)->replica_count != 1) {
-        recall->suspicions++;
+    if (rollback->lost_count > 0 && replica_topology(replica)->replica_count != 1) {
+        rollback->suspicions++;
         replica_suspect(replica);
     }
 }
 
 /* Adopts the lost starts once all replicas are open and durably marked suspect (R2, R3). */
-static void adopt_when_done(struct rollback *recall)
+static void adopt_when_done(struct rollback *rollback)
 {
-    const struct node *node = recall->node;
+    const struct node *node = rollback->node;
     bool is_current = node->log && node->followed == node->groups.topology &&
                       !node->lacks_replicas && node->retired_count == 0;
     for (size_t i = 0; i < node->links.count; i++) {
         is_current = is_current && node->links.items[i]->epoch <= node_epoch(node);
     }
-    if (recall->lost_count > 0 && recall->suspicions == 0 && is_current) {
-        adopt(recall);
+    if (rollback->lost_count > 0 && rollback->suspicions == 0 && is_current) {
+        adopt(rollback);
     }
 }
 
-void rollback_suspect_durable(struct rollback *recall)
+void rollback_suspect_durable(struct rollback *rollback)
 {
-    recall->suspicions -= recall->suspicions > 0;
+    rollback->suspicions -= rollback->suspicions > 0;
 }
 
 /* --- Processing reports */
 
 /* Saves a peer's starts in the boot history (R1). */
-static void learn_start(struct rollback *recall, const struct peer_link *link,
+static void learn_start(struct rollback *rollback, const struct peer_link *link,
                         const struct boot_history_mark *own, size_t count)
 {
     struct err err;
     if (count == 0 ||
-        boot_history_are_older(own, count, boot_history_of(&recall->starts, link->node_id)) ||
-        !boot_history_learn(&recall->starts, link->node_id, own, count)) {
+        boot_history_are_older(own, count, boot_history_of(&rollback->starts, link->node_id)) ||
+        !boot_history_learn(&rollback->starts, link->node_id, own, count)) {
         return;
     }
-    int status = boot_history_save(&recall->starts, &err);
+    int status = boot_history_save(&rollback->starts, &err);
     if (status == ERR_DISK_FULL) { /* it stays known while this process runs */
-        LOG_WARN(recall->node->logger, "cannot save the boot history (file starts): %s", err.text);
+        LOG_WARN(rollback->node->logger, "cannot save the boot history (file starts): %s",
+                 err.text);
     } else if (status != 0) {
-        node_fail(recall->node, &err);
+        node_fail(rollback->node, &err);
     }
 }
 
 /* Handles a group that gained a member on the peer after the peer reported. The replica gets the
  * record that was set aside then, or an empty one if the peer remembered nothing relevant. */
-static void hear_late(struct rollback *recall, struct replica *replica,
-                      const struct peer_link *link)
+static void apply_deferred(struct rollback *rollback, struct replica *replica,
+                           const struct peer_link *link)
 {
-    const struct witness *witness = &recall->witnesses[link->slot];
+    const struct witness *witness = &rollback->witnesses[link->slot];
     uint64_t member = replica_on(replica, link->node_id);
-    if (!witness->has_told || member == 0 || raft_has_heard(replica_raft(replica), member)) {
+    if (!witness->has_reported || member == 0 || raft_has_heard(replica_raft(replica), member)) {
         return;
     }
     struct raft_memory told = { 0 };
-    find_unheard(witness, replica, &told);
+    find_deferred(witness, replica, &told);
     replica_remind(replica, member, &told);
 }
 
-static void look_at_suspects(struct rollback *recall)
+static void check_suspects(struct rollback *rollback)
 {
-    struct node *node = recall->node;
+    struct node *node = rollback->node;
     bool has_one = false;
-    for (size_t i = 0; recall->may_have_suspects && i < node->groups.count; i++) {
+    for (size_t i = 0; rollback->may_have_suspects && i < node->groups.count; i++) {
         struct replica *replica = node->groups.replicas[i];
         if (!replica || !replica_raft(replica)->is_suspect) {
             continue;
         }
         has_one = true;
         for (size_t j = 0; j < node->links.count; j++) {
-            hear_late(recall, replica, node->links.items[j]);
+            apply_deferred(rollback, replica, node->links.items[j]);
         }
     }
-    recall->may_have_suspects = has_one;
+    rollback->may_have_suspects = has_one;
 }
 
-static void hear_memory(struct node *node, const struct peer_link *link, struct span memory)
+static void apply_memories(struct node *node, const struct peer_link *link, struct span memory)
 {
     struct witness *witness = &node->recall->witnesses[link->slot];
     uint64_t forgotten = 0;
-    buf_clear(&witness->unheard);
+    buf_clear(&witness->deferred);
     for (size_t at = 0; at < memory.size; at += RECALL_BYTES) {
         struct raft_memory told;
         struct replica *replica = node_find_replica(node, unpack_memory(memory.data + at, &told));
@@ -419,7 +421,7 @@ static void hear_memory(struct node *node, const struct peer_link *link, struct 
         }
         forgotten += is_heard && replica_remind(replica, member, &told);
         if (!is_heard || member == 0) {
-            buf_append(&witness->unheard, memory.data + at, RECALL_BYTES);
+            buf_append(&witness->deferred, memory.data + at, RECALL_BYTES);
         }
     }
     if (forgotten > 0) {
@@ -432,10 +434,10 @@ static void hear_memory(struct node *node, const struct peer_link *link, struct 
     }
 }
 
-bool rollback_hear(struct rollback *recall, const struct peer_link *link,
+bool rollback_hear(struct rollback *rollback, const struct peer_link *link,
                    const struct rollback_told *told, uint64_t boot_id)
 {
-    struct witness *witness = &recall->witnesses[link->slot];
+    struct witness *witness = &rollback->witnesses[link->slot];
     struct boot_history_mark own[STARTS_KEPT];
     size_t count = told->starts.size / 16;
     if (!are_starts(&told->starts) || !are_starts(&told->known_before) ||
@@ -447,16 +449,16 @@ bool rollback_hear(struct rollback *recall, const struct peer_link *link,
         own[i] = unpack_start(&told->starts, i);
     }
     struct boot_history_mark known = { told->known_start, told->known_boot_id };
-    if (boot_history_are_older(recall->starts.own, recall->starts.own_count, known)) {
-        suspect_all(recall, known, &told->known_before);
+    if (boot_history_are_older(rollback->starts.own, rollback->starts.own_count, known)) {
+        suspect_all(rollback, known, &told->known_before);
     }
-    if (!witness->has_told) { /* only the first report is purely about earlier starts */
-        hear_memory(recall->node, link, buf_span(&told->memory));
+    if (!witness->has_reported) { /* only the first report is purely about earlier starts */
+        apply_memories(rollback->node, link, buf_span(&told->memory));
     }
-    learn_start(recall, link, own, count);
+    learn_start(rollback, link, own, count);
     witness->has_restarted |= witness->boot_id != boot_id;
     witness->boot_id = boot_id;
-    witness->has_told = true;
+    witness->has_reported = true;
     witness->hears_count = told->hears.size / 8;
     for (size_t i = 0; i < witness->hears_count; i++) {
         witness->hears[i] = get_u64(told->hears.data + 8 * i);
@@ -466,25 +468,25 @@ bool rollback_hear(struct rollback *recall, const struct peer_link *link,
 
 /* --- Waiting for reports after a start */
 
-void rollback_sleep(struct rollback *recall)
+void rollback_sleep(struct rollback *rollback)
 {
-    struct node *node = recall->node;
-    recall->is_asleep = node->links.count > 0;
-    recall->wakes_us = env_now_us(node->env) + (uint64_t)node->config.election_timeout_ms * 1000;
+    struct node *node = rollback->node;
+    rollback->is_asleep = node->links.count > 0;
+    rollback->wakes_us = env_now_us(node->env) + (uint64_t)node->config.election_timeout_ms * 1000;
 }
 
-bool rollback_is_asleep(const struct rollback *recall)
+bool rollback_is_asleep(const struct rollback *rollback)
 {
-    return recall->is_asleep;
+    return rollback->is_asleep;
 }
 
 /* Whether a peer that has reported is connected to that node. */
-static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
+static bool is_heard_by_others(const struct rollback *rollback, uint64_t node_id)
 {
-    const struct node *node = recall->node;
+    const struct node *node = rollback->node;
     for (size_t i = 0; i < node->links.count; i++) {
-        const struct witness *witness = &recall->witnesses[i];
-        for (size_t j = 0; witness->has_told && j < witness->hears_count; j++) {
+        const struct witness *witness = &rollback->witnesses[i];
+        for (size_t j = 0; witness->has_reported && j < witness->hears_count; j++) {
             if (witness->hears[j] == node_id) {
                 return true;
             }
@@ -496,32 +498,32 @@ static bool is_heard_by_others(const struct rollback *recall, uint64_t node_id)
 /* The node waits for each peer that another node is connected to, because that peer may be the only
  * one that remembers. It waits for the other peers only while it has no majority: the nodes that
  * have answered may themselves be cut off, or removed without knowing it. */
-static bool is_waiting(const struct rollback *recall, uint64_t now_us)
+static bool is_waiting(const struct rollback *rollback, uint64_t now_us)
 {
-    const struct node *node = recall->node;
-    size_t told_count = 0;
+    const struct node *node = rollback->node;
+    size_t reported_count = 0;
     bool is_one_missing = false;
     for (size_t i = 0; i < node->links.count; i++) {
-        const struct witness *witness = &recall->witnesses[i];
-        told_count += witness->has_told;
+        const struct witness *witness = &rollback->witnesses[i];
+        reported_count += witness->has_reported;
         is_one_missing |=
-            !witness->has_told && is_heard_by_others(recall, node->links.items[i]->node_id);
+            !witness->has_reported && is_heard_by_others(rollback, node->links.items[i]->node_id);
     }
-    bool has_majority = (told_count + 1) * 2 > node->links.count + 1;
-    return is_one_missing ? now_us < recall->wakes_us + RUNNING_PEER_US
-                          : !has_majority && now_us < recall->wakes_us;
+    bool has_majority = (reported_count + 1) * 2 > node->links.count + 1;
+    return is_one_missing ? now_us < rollback->wakes_us + RUNNING_PEER_US
+                          : !has_majority && now_us < rollback->wakes_us;
 }
 
-void rollback_tick(struct rollback *recall)
+void rollback_tick(struct rollback *rollback)
 {
-    struct node *node = recall->node;
-    if (recall->is_asleep && !lease_grace_rest(&node->lease_grace) &&
-        !is_waiting(recall, env_now_us(node->env))) {
-        recall->is_asleep = false;
+    struct node *node = rollback->node;
+    if (rollback->is_asleep && !lease_grace_is_active(&node->lease_grace) &&
+        !is_waiting(rollback, env_now_us(node->env))) {
+        rollback->is_asleep = false;
         LOG_DEBUG(node->logger, "rollback check finished: this node now takes part in Raft");
     }
     if (node->ticks % NODE_TELL_TICKS == 0) {
-        look_at_suspects(recall);
-        adopt_when_done(recall);
+        check_suspects(rollback);
+        adopt_when_done(rollback);
     }
 }

@@ -32,7 +32,7 @@
 #include "node/node_private.h"
 
 enum {
-    TOLD_MAX = 8, /* the report lists at most this many partitions */
+    LISTED_MAX = 8, /* the report lists at most this many partitions */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
@@ -42,7 +42,7 @@ struct copy {
 };
 
 /* What survives of one partition. The array of these is in the order of the topology. */
-struct outlook {
+struct survey {
     struct copy copies[LIMIT_NODES];
     int count, usable;
     struct copy best;  /* the usable replica with the newest log; .replica NULL: none */
@@ -53,7 +53,7 @@ struct salvage {
     struct node *nodes[LIMIT_NODES];
     size_t count;
     const struct topology *newest;
-    struct outlook *outlooks;
+    struct survey *surveys;
     struct topology *topology; /* of the new cluster */
     struct buf packed;         /* the same topology, serialized */
 };
@@ -74,7 +74,7 @@ void salvage_free(struct salvage *salvage)
     if (salvage) {
         topology_unref(salvage->topology);
         buf_fini(&salvage->packed);
-        mem_free(salvage->outlooks);
+        mem_free(salvage->surveys);
         mem_free(salvage);
     }
 }
@@ -118,9 +118,9 @@ static bool is_newer(const struct replica *one, const struct replica *other)
     return term != other_term ? term > other_term : a->last_index > b->last_index;
 }
 
-static void look(const struct salvage *salvage, uint32_t group, struct outlook *out)
+static void survey_group(const struct salvage *salvage, uint32_t group, struct survey *out)
 {
-    *out = (struct outlook){ 0 };
+    *out = (struct survey){ 0 };
     for (size_t i = 0; i < salvage->count; i++) {
         struct node *node = salvage->nodes[i];
         const struct replica *replica = groups_find(&node->groups, group);
@@ -168,7 +168,7 @@ static uint64_t find_versions_above(const struct salvage *salvage)
 {
     uint64_t above = env_wall_us(salvage->nodes[0]->env);
     for (size_t i = 0; i < salvage->newest->partition_count; i++) {
-        struct replica *best = (struct replica *)(uintptr_t)salvage->outlooks[i].best.replica;
+        struct replica *best = (struct replica *)(uintptr_t)salvage->surveys[i].best.replica;
         uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
                                     replica_raft(best)->last_index
                               : 0;
@@ -197,23 +197,23 @@ static void take_nodes(const struct salvage *salvage, struct topology *out)
 
 /* Lists the usable replicas in `partition`, the best one first. A partition without any gets an
  * empty list and a new group number. */
-static void take_copies(const struct outlook *outlook, struct topology *out,
+static void take_copies(const struct survey *survey, struct topology *out,
                         struct topology_partition *partition, uint32_t *next_group)
 {
     partition->replica_count = 0;
     partition->since = out->epoch;
-    if (!outlook->best.replica) {
+    if (!survey->best.replica) {
         partition->group = partition->group == 0 ? 0 : (*next_group)++;
         return;
     }
-    for (int i = 0; i < outlook->count && partition->replica_count < LIMIT_REPLICAS; i++) {
-        const struct copy *copy = &outlook->copies[i];
+    for (int i = 0; i < survey->count && partition->replica_count < LIMIT_REPLICAS; i++) {
+        const struct copy *copy = &survey->copies[i];
         uint64_t id = replica_raft(copy->replica)->config.self;
         out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
         if (!is_usable(copy->replica)) {
             continue; /* its log may be newer than the best one's, so it is replaced */
         }
-        int at = copy->replica == outlook->best.replica ? 0 : partition->replica_count;
+        int at = copy->replica == survey->best.replica ? 0 : partition->replica_count;
         partition->replicas[partition->replica_count++] = partition->replicas[at];
         partition->replicas[at] = (struct topology_replica){ id, copy->node->id };
     }
@@ -239,11 +239,11 @@ static int make_topology(struct salvage *salvage, struct err *err)
         next_group = count > next_group ? count : next_group;
     }
     for (size_t i = 0; i < old->partition_count; i++) {
-        take_copies(&salvage->outlooks[i], &changed, &changed.partitions[i], &next_group);
+        take_copies(&salvage->surveys[i], &changed, &changed.partitions[i], &next_group);
     }
     plan_make(&changed, NULL, 0);
     for (size_t i = 0; i < old->partition_count; i++) {
-        if (!salvage->outlooks[i].best.replica) {
+        if (!salvage->surveys[i].best.replica) {
             changed.partitions[i].since = 0; /* these are the group's initial members */
         }
     }
@@ -256,12 +256,12 @@ static int make_topology(struct salvage *salvage, struct err *err)
 int salvage_plan(struct salvage *salvage, struct err *err)
 {
     const struct topology *old = salvage->newest;
-    CHECK(salvage->count > 0 && !salvage->outlooks);
-    salvage->outlooks = mem_zalloc(old->partition_count * sizeof *salvage->outlooks);
+    CHECK(salvage->count > 0 && !salvage->surveys);
+    salvage->surveys = mem_zalloc(old->partition_count * sizeof *salvage->surveys);
     for (size_t i = 0; i < old->partition_count; i++) {
-        look(salvage, old->partitions[i].group, &salvage->outlooks[i]);
+        survey_group(salvage, old->partitions[i].group, &salvage->surveys[i]);
     }
-    if (salvage->outlooks[0].count > 0 && !salvage->outlooks[0].best.replica) {
+    if (salvage->surveys[0].count > 0 && !salvage->surveys[0].best.replica) {
         return err_set(err, ERR_CORRUPT,
                        "the control group's only remaining replicas are damaged: add another "
                        "node's data directory, or restore a backup");
@@ -271,7 +271,7 @@ int salvage_plan(struct salvage *salvage, struct err *err)
 
 /* --- The report for the operator */
 
-static void tell_nodes(const struct salvage *salvage, struct buf *out)
+static void report_nodes(const struct salvage *salvage, struct buf *out)
 {
     const struct topology *old = salvage->newest;
     const char *before = "left:";
@@ -290,32 +290,32 @@ static void tell_nodes(const struct salvage *salvage, struct buf *out)
 }
 
 /* Appends "N of M partitions WHAT (3, 5, …)". */
-static void tell_some(const struct salvage *salvage, bool is_gone, const char *what,
-                      struct buf *out)
+static void report_partitions(const struct salvage *salvage, bool is_gone, const char *what,
+                              struct buf *out)
 {
     struct buf names = { 0 };
     size_t count = 0, all = salvage->newest->partition_count;
     for (size_t i = 1; i < all; i++) {
-        const struct outlook *outlook = &salvage->outlooks[i];
+        const struct survey *survey = &salvage->surveys[i];
         bool is_one =
-            is_gone ? !outlook->best.replica : outlook->best.replica && !outlook->has_majority;
-        if (is_one && count++ < TOLD_MAX) {
+            is_gone ? !survey->best.replica : survey->best.replica && !survey->has_majority;
+        if (is_one && count++ < LISTED_MAX) {
             buf_printf(&names, "%s%u", count > 1 ? ", " : "", salvage->newest->partitions[i].group);
         }
     }
     if (count > 0) {
         buf_printf(out, "%zu of %zu partitions %s (%.*s%s)\n", count, all - 1, what,
-                   (int)names.size, (const char *)names.data, count > TOLD_MAX ? ", …" : "");
+                   (int)names.size, (const char *)names.data, count > LISTED_MAX ? ", …" : "");
     }
     buf_fini(&names);
 }
 
 void salvage_tell(const struct salvage *salvage, struct buf *out)
 {
-    bool has_control = salvage->outlooks[0].best.replica != NULL;
-    tell_nodes(salvage, out);
-    tell_some(salvage, true, "have no usable replica here: all their keys are LOST", out);
-    tell_some(
+    bool has_control = salvage->surveys[0].best.replica != NULL;
+    report_nodes(salvage, out);
+    report_partitions(salvage, true, "have no usable replica here: all their keys are LOST", out);
+    report_partitions(
         salvage, false,
         "have lost their majority: their last writes may be lost, including acknowledged ones",
         out);
@@ -327,7 +327,7 @@ void salvage_tell(const struct salvage *salvage, struct buf *out)
 
 /* --- Writing the data directories */
 
-static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *outlook,
+static void pack_replica(Cairn__Control__Salvaged *out, const struct survey *survey,
                          const struct copy *copy, struct arena *arena)
 {
     const struct raft *raft = replica_raft(copy->replica);
@@ -335,7 +335,7 @@ static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *ou
     cairn__control__salvaged__init(out);
     out->group = raft->config.group;
     out->replica = raft->config.self;
-    out->is_sole = !outlook->has_majority && copy->replica == outlook->best.replica;
+    out->is_sole = !survey->has_majority && copy->replica == survey->best.replica;
     out->members.data = members;
     out->members.len = raft_members_pack(raft_members_newest(raft), members);
 }
@@ -348,11 +348,11 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     message.topology = (ProtobufCBinaryData){ salvage->packed.size, salvage->packed.data };
     message.replicas = arena_alloc(&arena, count * sizeof *message.replicas);
     for (size_t i = 0; i < count; i++) {
-        const struct outlook *outlook = &salvage->outlooks[i];
-        for (int j = 0; j < outlook->count && outlook->best.replica; j++) {
-            if (outlook->copies[j].node == node && is_usable(outlook->copies[j].replica)) {
+        const struct survey *survey = &salvage->surveys[i];
+        for (int j = 0; j < survey->count && survey->best.replica; j++) {
+            if (survey->copies[j].node == node && is_usable(survey->copies[j].replica)) {
                 Cairn__Control__Salvaged *replica = arena_alloc(&arena, sizeof *replica);
-                pack_replica(replica, outlook, &outlook->copies[j], &arena);
+                pack_replica(replica, survey, &survey->copies[j], &arena);
                 message.replicas[message.n_replicas++] = replica;
             }
         }

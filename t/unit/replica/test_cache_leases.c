@@ -65,7 +65,7 @@ static struct holder *hold(struct fixture *fixture, uint64_t id, const char *fol
 static void append(struct fixture *fixture, uint64_t index, const struct command *command)
 {
     struct blob *payload = command_pack(command);
-    lease_gate_ask(&fixture->gate, &fixture->cache_leases, index, blob_span(payload));
+    lease_gate_recall(&fixture->gate, &fixture->cache_leases, index, blob_span(payload));
     blob_unref(payload);
 }
 
@@ -153,7 +153,7 @@ static void what_was_dropped_is_settled_when_it_is_committed_or_replaced(void **
     assert_int_equal(holder_settled(&fixture.cache_leases, holder), 1);
     lease_gate_cut(&fixture.gate, 8);
     assert_int_equal(holder_settled(&fixture.cache_leases, holder), 3);
-    assert_int_equal(fixture.cache_leases.ask_count, 0);
+    assert_int_equal(fixture.cache_leases.recall_count, 0);
     end(&fixture);
 }
 

@@ -30,7 +30,7 @@ static int64_t pass_second(struct scene *scene, uint64_t operations, enum move_p
     for (uint64_t tick = 0; tick < TICKS; tick++) {
         scene->view.now_us += 1000 * 1000 / TICKS;
         scene->view.operations += operations * (tick + 1) / TICKS - operations * tick / TICKS;
-        move_pace_look(&scene->pace, &scene->view);
+        move_pace_update(&scene->pace, &scene->view);
         for (int i = 0; i < PIECES_A_TICK && move_pace_admits(&scene->pace, part); i++) {
             move_pace_spend(&scene->pace, PIECE);
             sent += PIECE;
