@@ -49,6 +49,8 @@ struct peer_link {
     uint64_t away_us;  /* set by the owner: since when it is away; 0: it is not */
     struct peer peer;   /* peer.conn is set only while the link is open */
     struct conn *conn;  /* set from dialing or accepting on, before the greeting */
+    /* When conn was dialed or accepted. No Raft frame on it was sent before that. */
+    uint64_t connected_us;
     bool dials;         /* this node is the one that dials */
     bool is_seed;       /* only the address is known; the first hello names the link */
     bool is_joining;    /* the peer is joining and needs the topology */

@@ -12,7 +12,7 @@ enum {
 void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t wall_us)
 {
     clock_health_hear(&node->clocks, link->slot, env_now_us(node->env), env_wall_us(node->env),
-                      wall_us);
+                      wall_us, link->connected_us);
     /* Update this at once, because the local clock may just have been corrected. */
     node->hlc.ahead_us = node->clocks.correct_us;
 }
@@ -23,7 +23,8 @@ void node_tell_clock(struct node *node)
     uint64_t wall_us = is_time ? env_wall_us(node->env) : 0;
     node->clock_told_ms = node->now_ms;
     for (size_t i = 0; i < node->links.count; i++) {
-        node->links.items[i]->peer.own_wall_us = wall_us;
+        struct peer *peer = &node->links.items[i]->peer;
+        peer->own_wall_us = peer->owes_clock ? env_wall_us(node->env) : wall_us;
     }
 }
 
