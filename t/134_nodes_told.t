@@ -48,7 +48,7 @@ is(($cluster->cairn('put', 'a', '1'))[0], 0, 'with n3 it forms');
 my ($spare, $moved) = map { "127.0.0.1:$_" } free_ports(2);
 ($exit, $err) = run_node('n4', $cluster->folder . '/n4', $spare, $cluster->bootstrap . ",n4=$spare");
 is($exit, 1, 'a fourth node beside three ends');
-like($err, qr/n4: cluster 'cairn' has been formed without it/, 'and says why');
+like($err, qr/n4: cluster 'cairn' was formed without this node/, 'and says why');
 
 # --- Copies: of a node that calls the others, and of one that is called. The listings of data are taken while the original runs.
 for my $n (1, 3) {
