@@ -1,5 +1,5 @@
-/* What must hold between options, judged once all of them are known: what the start would refuse is refused here, so that --check-config
- * says it, too. */
+/* Checks the rules that involve several options, after all options have been read. Whatever would
+ * stop the node from starting should be refused here, so that --check-config reports it too. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,7 @@ static bool address_is_loopback(const char *address)
            strncmp(address, "[::1]:", 6) == 0;
 }
 
-/* "HOST:PORT" or "[V6]:PORT"; env judges the host, this finds what is plainly no address. */
+/* Checks for the form "HOST:PORT" or "[V6]:PORT". The host itself is validated later, by env. */
 static bool address_is_plausible(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -36,19 +36,20 @@ static bool address_is_plausible(const char *address)
     return strcspn(address, ":") == (size_t)(colon - address);
 }
 
-/* One node of --bootstrap; the strings are the list's. */
+/* One node in --bootstrap. The strings point into the list's text. */
 struct listed {
     const char *name, *address;
 };
 
-/* Letters, digits and three marks: names stand in lists, paths and log lines. */
+/* A name may contain only letters, digits, '-', '_' and '.', because it appears in lists, paths and
+ * log lines. */
 static int check_name(const char *option, const char *name, struct err *err)
 {
     size_t size = strlen(name);
 
     if (size > LIMIT_NAME_BYTES) {
-        return err_set(err, ERR_USAGE, "%s: '%.80s': a name has %d bytes at most", option, name,
-                       LIMIT_NAME_BYTES);
+        return err_set(err, ERR_USAGE, "%s: '%.80s' is too long: a name has %d bytes at most",
+                       option, name, LIMIT_NAME_BYTES);
     }
     for (size_t i = 0; i < size; i++) {
         if (!isalnum((unsigned char)name[i]) && !strchr("-_.", name[i])) {
@@ -59,7 +60,7 @@ static int check_name(const char *option, const char *name, struct err *err)
     return 0;
 }
 
-/* Whether two addresses are the same place, as far as text can tell. */
+/* Compares two addresses as text, without DNS. "localhost" equals 127.0.0.1. */
 static bool is_same_address(const char *a, const char *b)
 {
     static const char name[] = "localhost:", number[] = "127.0.0.1:";
@@ -70,7 +71,8 @@ static bool is_same_address(const char *a, const char *b)
     return strcasecmp(a, b) == 0;
 }
 
-/* Cuts "NAME=HOST:PORT", which others of the list may not share. */
+/* Splits "NAME=HOST:PORT" into list[count], and checks that no earlier item has the same name or
+ * address. */
 static int bootstrap_item(char *item, struct listed *list, size_t count, struct err *err)
 {
     char *equals = strchr(item, '=');
@@ -89,7 +91,7 @@ static int bootstrap_item(char *item, struct listed *list, size_t count, struct 
     }
     for (size_t i = 0; i < count; i++) {
         if (strcmp(list[i].name, item) == 0) {
-            return err_set(err, ERR_USAGE, "--bootstrap: %s stands there twice", item);
+            return err_set(err, ERR_USAGE, "--bootstrap: %s is listed twice", item);
         }
         if (is_same_address(list[i].address, equals + 1)) {
             return err_set(err, ERR_USAGE, "--bootstrap: %s and %s have the same address, %.80s",
@@ -99,7 +101,8 @@ static int bootstrap_item(char *item, struct listed *list, size_t count, struct 
     return 0;
 }
 
-/* Takes out what people write into lists and the node doesn't expect: blanks, a comma at the end. */
+/* Removes white space and empty items (such as after a trailing comma), which the node's parser
+ * does not accept. */
 static void bootstrap_tidy(char *text)
 {
     char *to = text;
@@ -114,8 +117,9 @@ static void bootstrap_tidy(char *text)
     *to = '\0';
 }
 
-/* list: of LIMIT_NODES. The text is cut in pieces. */
-static int bootstrap_judge(struct config *config, char *text, struct listed *list, struct err *err)
+/* `list` has room for LIMIT_NODES items. `text` is split in place. */
+static int bootstrap_check_items(struct config *config, char *text, struct listed *list,
+                                 struct err *err)
 {
     const char *own = NULL;
     size_t count = 0;
@@ -135,7 +139,8 @@ static int bootstrap_judge(struct config *config, char *text, struct listed *lis
     if (!own) {
         return err_set(err, ERR_USAGE, "--bootstrap does not list this node, %s", config->name);
     }
-    /* The others were told where this node is. */
+    /* The other nodes know this node by its address in the list, so that is the default to
+     * advertise. */
     return config->advertise ? 0
                              : config_set(config, CONFIG_advertise, own, CONFIG_DEFAULT, "", err);
 }
@@ -149,7 +154,7 @@ static int bootstrap_check(struct config *config, struct err *err)
     int status =
         config_set(config, CONFIG_bootstrap, text, config->sources[CONFIG_bootstrap], "--", err);
     if (!status) {
-        status = bootstrap_judge(config, text, list, err);
+        status = bootstrap_check_items(config, text, list, err);
     }
     mem_free(text);
     mem_free(list);
@@ -163,14 +168,14 @@ static int check_loopback(const struct config *config, const char *option, const
         return 0;
     }
     return err_set(err, ERR_USAGE,
-                   "%s %.80s is not a loopback address: without %s --insecure must allow it, and "
-                   "everybody who reaches it may do everything",
+                   "%s %.80s is not a loopback address: use TLS (%s), or pass --insecure to accept "
+                   "unencrypted connections from anyone who can reach it",
                    option, address,
                    strcmp(option, "--http") == 0 ? "--http-tls"
                                                  : "--tls-ca, --tls-cert, --tls-key");
 }
 
-/* All three or none. */
+/* The three TLS files must be given together or not at all. */
 static int check_tls(const struct config *config, struct err *err)
 {
     const char *const files[] = { config->tls_ca, config->tls_cert, config->tls_key };
@@ -206,12 +211,12 @@ static int check_addresses(struct config *config, struct err *err)
     if (config->advertise && !address_is_plausible(config->advertise)) {
         return err_set(err, ERR_USAGE, "--advertise: '%.80s' is not HOST:PORT", config->advertise);
     }
-    const char *told = config->advertise ? config->advertise : config->listen;
-    if (strncmp(told, "0.0.0.0:", 8) == 0 || strncmp(told, "[::]:", 5) == 0) {
+    const char *advertised = config->advertise ? config->advertise : config->listen;
+    if (strncmp(advertised, "0.0.0.0:", 8) == 0 || strncmp(advertised, "[::]:", 5) == 0) {
         config_warn(config,
-                    "others are told to connect to %s, which is no address; name one: --advertise "
-                    "HOST:PORT",
-                    told);
+                    "this node advertises %s, which clients and other nodes cannot connect to; set "
+                    "--advertise HOST:PORT",
+                    advertised);
     }
     int status = check_tls(config, err);
     if (!status && !config->tls_cert) {
@@ -220,7 +225,7 @@ static int check_addresses(struct config *config, struct err *err)
     return status || !config->http ? status : check_http(config, err);
 }
 
-/* The addresses of --join. */
+/* Checks the addresses in --join. */
 static int join_check(struct config *config, struct err *err)
 {
     char *text = mem_strdup(config->join), *rest = text, *item;
@@ -236,15 +241,15 @@ static int join_check(struct config *config, struct err *err)
     return status;
 }
 
-/* How the node comes to its cluster: exactly one of four ways. */
+/* Exactly one of --bootstrap, --join, --standalone and --in-process must be given. */
 static int check_cluster(struct config *config, struct err *err)
 {
     if (config->in_process) {
         if (config->bootstrap || config->standalone || config->join || config->name ||
             config->advertise || config->sources[CONFIG_listen] != CONFIG_DEFAULT) {
-            return err_set(
-                err, ERR_USAGE,
-                "--in-process chooses --name, --listen, --advertise and --bootstrap itself");
+            return err_set(err, ERR_USAGE,
+                           "--in-process sets --name, --listen, --advertise and --bootstrap "
+                           "itself; do not combine it with them, --join or --standalone");
         }
         return 0;
     }
@@ -295,7 +300,7 @@ int config_check(struct config *config, struct err *err)
         return status;
     }
     if (!config->data) {
-        return err_set(err, ERR_USAGE, "--data is needed: the folder of this node's data");
+        return err_set(err, ERR_USAGE, "--data is needed: it names this node's data directory");
     }
     if (config->partitions & (config->partitions - 1)) {
         return err_set(err, ERR_USAGE, "--partitions: %llu is not a power of two",

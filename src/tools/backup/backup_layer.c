@@ -20,20 +20,20 @@ enum {
     RECORD_MAY_SKIP = 1,
     VALUE_BYTES = 32 + ATTRIBUTES_PACKED_BYTES,
     END_BYTES = 64,
-    END_SIZE_MAX = 4096, /* of ends to come */
+    END_SIZE_MAX = 4096, /* leaves room for larger end records in future versions */
     BODY_BYTES_MAX = 64 << 20,
 };
 
 static const char magic[16] = "cairn backup";
 
-char *layer_keys_path(const char *folder, uint32_t number)
+char *layer_keys_path(const char *directory, uint32_t number)
 {
-    return mem_printf("%s/%06u.keys", folder, number);
+    return mem_printf("%s/%06u.keys", directory, number);
 }
 
-char *layer_values_path(const char *folder, uint32_t number, uint64_t stream)
+char *layer_values_path(const char *directory, uint32_t number, uint64_t stream)
 {
-    return mem_printf("%s/%06u-%016llx.values", folder, number, (unsigned long long)stream);
+    return mem_printf("%s/%06u-%016llx.values", directory, number, (unsigned long long)stream);
 }
 
 /* --- Writing */
@@ -42,17 +42,17 @@ int layer_new_id(uint64_t *out, struct err *err)
 {
     do {
         if (getrandom(out, sizeof *out, 0) != sizeof *out) {
-            return err_set(err, ERR_FAILED, "no random numbers: %s", strerror(errno));
+            return err_set(err, ERR_FAILED, "cannot get random numbers: %s", strerror(errno));
         }
     } while (*out == 0);
     return 0;
 }
 
-int layer_create(struct layer_writer *writer, const char *folder, uint32_t number,
+int layer_create(struct layer_writer *writer, const char *directory, uint32_t number,
                  const struct layer_head *head, struct err *err)
 {
     uint8_t packed[HEAD_BYTES] = { 0 };
-    *writer = (struct layer_writer){ .folder = mem_strdup(folder), .number = number };
+    *writer = (struct layer_writer){ .directory = mem_strdup(directory), .number = number };
     memcpy(packed, magic, sizeof magic);
     put_u32(packed + 16, FORMAT);
     put_u32(packed + 20, head->is_full);
@@ -66,9 +66,10 @@ int layer_create(struct layer_writer *writer, const char *folder, uint32_t numbe
     if (code != 0) {
         return code;
     }
-    char *values = layer_values_path(folder, number, stream),
-         *keys = mem_printf("%s/keys.part", folder);
-    /* Keys come first and go last, so that values without either file of keys tell of a loss. */
+    char *values = layer_values_path(directory, number, stream),
+         *keys = mem_printf("%s/keys.part", directory);
+    /* The keys file is created first and removed last, so a values file without keys.part or a
+     * .keys file shows that the keys were lost. */
     code = stream_create(&writer->keys, keys, stream, err);
     code = code ? code : stream_create(&writer->values, values, stream, err);
     mem_free(values);
@@ -120,22 +121,22 @@ int layer_add_value(struct layer_writer *writer, struct span key, const struct c
 static int add_end(struct layer_writer *writer, const struct layer_end *end, struct err *err)
 {
     uint8_t body[END_BYTES];
-    put_u64(body, end->moment_us);
+    put_u64(body, end->snapshot_us);
     put_u64(body + 8, end->keys);
     put_u64(body + 16, end->bytes);
     put_u64(body + 24, end->version_max);
     put_u64(body + 32, end->added);
     put_u64(body + 40, end->gone);
     put_u64(body + 48, end->values_size);
-    put_u32(body + 56, end->is_moment);
+    put_u32(body + 56, end->is_complete);
     put_u32(body + 60, RECORD_HEAD_BYTES + END_BYTES);
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
 
-static int sync_folder(const char *folder, struct err *err)
+static int sync_directory(const char *directory, struct err *err)
 {
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, folder, "syncing");
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, directory, "syncing");
     if (fd >= 0) {
         close(fd);
     }
@@ -148,17 +149,17 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     int code = add_end(writer, end, err);
     code = code ? code : stream_end(&writer->values, err);
     code = code ? code : stream_end(&writer->keys, err);
-    code = code ? code : sync_folder(writer->folder, err);
+    code = code ? code : sync_directory(writer->directory, err);
     if (code != 0) {
         return code;
     }
-    char *path = layer_keys_path(writer->folder, writer->number);
+    char *path = layer_keys_path(writer->directory, writer->number);
     if (rename(writer->keys.path, path) != 0) {
         code = local_file_fail(err, writer->keys.path, "renaming");
     }
     mem_free(path);
     writer->is_there = code == 0;
-    return code ? code : sync_folder(writer->folder, err);
+    return code ? code : sync_directory(writer->directory, err);
 }
 
 uint64_t layer_file_bytes(const struct layer_writer *writer)
@@ -178,7 +179,7 @@ void layer_writer_fini(struct layer_writer *writer)
     stream_writer_fini(&writer->keys);
     stream_writer_fini(&writer->values);
     buf_fini(&writer->record);
-    mem_free(writer->folder);
+    mem_free(writer->directory);
     *writer = (struct layer_writer){ 0 };
 }
 
@@ -197,7 +198,7 @@ static int read_head(struct layer_reader *reader, struct err *err)
         return code;
     }
     if (memcmp(packed, magic, sizeof magic) != 0) {
-        return damaged(reader, "it is no part of a backup", err);
+        return damaged(reader, "it is not a backup file", err);
     }
     if (get_u32(packed + 16) != FORMAT) {
         return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
@@ -222,7 +223,7 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     uint32_t size = code == 0 ? get_u32(packed) : 0;
     if (code == 0 &&
         (size < RECORD_HEAD_BYTES + END_BYTES || size > sizeof packed || size > all - HEAD_BYTES)) {
-        return damaged(reader, "it has no end", err);
+        return damaged(reader, "its end record is missing", err);
     }
     reader->end_at = all - size;
     stream_seek(&reader->keys, reader->end_at);
@@ -232,24 +233,24 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     }
     const uint8_t *body = packed + RECORD_HEAD_BYTES;
     if (packed[0] != LAYER_END) {
-        return damaged(reader, "it has no end", err);
+        return damaged(reader, "its end record is missing", err);
     }
-    *end = (struct layer_end){ .moment_us = get_u64(body),
+    *end = (struct layer_end){ .snapshot_us = get_u64(body),
                                .keys = get_u64(body + 8),
                                .bytes = get_u64(body + 16),
                                .version_max = get_u64(body + 24),
                                .added = get_u64(body + 32),
                                .gone = get_u64(body + 40),
                                .values_size = get_u64(body + 48),
-                               .is_moment = get_u32(body + 56) & 1 };
+                               .is_complete = get_u32(body + 56) & 1 };
     return 0;
 }
 
-int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
+int layer_open(struct layer_reader *reader, const char *directory, uint32_t number,
                struct layer_end *end, struct err *err)
 {
     *reader = (struct layer_reader){ .values = { .fd = -1 } };
-    char *path = layer_keys_path(folder, number);
+    char *path = layer_keys_path(directory, number);
     int code = stream_open(&reader->keys, path, 0, err);
     mem_free(path);
     code = code ? code : read_head(reader, err);
@@ -258,14 +259,15 @@ int layer_open(struct layer_reader *reader, const char *folder, uint32_t number,
     if (code != 0) {
         return code;
     }
-    path = layer_values_path(folder, number, reader->keys.id);
+    path = layer_values_path(directory, number, reader->keys.id);
     code = stream_open(&reader->values, path, reader->keys.id, err);
     mem_free(path);
     if (code == ERR_NOT_FOUND) {
-        err->code = code = ERR_CORRUPT; /* its keys are there */
+        err->code = code = ERR_CORRUPT; /* the keys file exists, so missing values are damage */
     }
     if (code == 0 && reader->values.size != end->values_size) {
-        code = err_set(err, ERR_CORRUPT, "%s is damaged: it has another size", reader->values.path);
+        code =
+            err_set(err, ERR_CORRUPT, "%s is damaged: it has the wrong size", reader->values.path);
     }
     return code;
 }
@@ -308,13 +310,13 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
     return true;
 }
 
-/* 1, or an error. */
+/* Returns 1 or an error. */
 static int take_record(struct layer_reader *reader, const uint8_t *head,
                        struct layer_record *record, struct err *err)
 {
     size_t key_size = get_u16(head + 2), body_size = get_u32(head + 4);
     if (key_size > CAIRN_KEY_BYTES_MAX || body_size > BODY_BYTES_MAX) {
-        return damaged(reader, "it holds an impossible record", err);
+        return damaged(reader, "it contains an invalid record", err);
     }
     struct buf before = reader->before;
     reader->before = reader->key;
@@ -331,7 +333,7 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
         return damaged(reader, "its keys are out of order", err);
     }
     if (layer_is_key(record) && !take_value(reader, record)) {
-        return damaged(reader, "it holds an impossible record", err);
+        return damaged(reader, "it contains an invalid record", err);
     }
     return 1;
 }
@@ -364,7 +366,7 @@ int layer_next(struct layer_reader *reader, struct layer_record *record, struct 
 void layer_seek(struct layer_reader *reader, uint64_t at)
 {
     stream_seek(&reader->keys, at);
-    buf_clear(&reader->key); /* whose order is no matter then */
+    buf_clear(&reader->key); /* disables the key order check for the next record */
 }
 
 void layer_reader_fini(struct layer_reader *reader)

@@ -1,4 +1,5 @@
-/* See table.h. A row of either format becomes a JSON object first, so both mean the same by the same names. */
+/* See table.h. A row of either format is first converted to a JSON object, so field names mean the
+ * same in both. */
 #include "tools/transfer/table.h"
 
 #include <stdlib.h>
@@ -17,7 +18,7 @@ static const char *const columns[] = { "key",  "value",  "version", "modified_at
 enum {
     COLUMN_COUNT = sizeof columns / sizeof *columns,
     WRITTEN_COUNT =
-        COLUMN_COUNT - 2, /* as CSV: older versions refuse a column that they don't know */
+        COLUMN_COUNT - 2, /* CSV omits the last two: older versions refuse unknown columns */
 };
 
 static bool has_end(const char *text, const char *end)
@@ -53,7 +54,7 @@ void table_write_head(const struct table_writer *writer, struct buf *out)
     buf_printf(out, "%s\r\n", writer->escapes_formulas ? ",escaped" : "");
 }
 
-/* True: the cell was escaped. */
+/* Returns true if the cell was escaped. */
 static bool write_text(struct table_writer *writer, struct buf *out, struct span text)
 {
     if (!writer->escapes_formulas || !csv_needs_escape(text)) {
@@ -69,7 +70,7 @@ static bool write_text(struct table_writer *writer, struct buf *out, struct span
     return true;
 }
 
-/* True: the cell was escaped. */
+/* Returns true if the cell was escaped. */
 static bool write_cell(struct table_writer *writer, struct buf *out, const json_t *value)
 {
     if (json_is_string(value)) {
@@ -137,10 +138,9 @@ static int refuse(const struct table_reader *reader, struct err *err, const char
 static int refuse_head(struct table_reader *reader, uint64_t line, struct err *err)
 {
     reader->line = line;
-    return refuse(
-        reader, err,
-        "the first row must name the columns, among them \"key\" and \"value\"; --key and "
-        "--value say what they are called");
+    return refuse(reader, err,
+                  "the first row must name the columns, among them \"key\" and \"value\"; use "
+                  "--key and --value if they have other names");
 }
 
 static bool is_named(struct span cell, const char *name)
@@ -171,26 +171,26 @@ static const char *find_column(const struct table_reader *reader, struct span ce
     return NULL;
 }
 
-/* Whether this row names the columns; others, such as a title, may stand above it. */
-static bool is_head(struct table_reader *reader, struct span *strange)
+/* Returns whether the current row is the header. Other rows, such as a title, may precede it. */
+static bool is_head(struct table_reader *reader, struct span *unknown)
 {
     const struct csv *csv = &reader->csv;
     bool has_key = false, has_value = false;
-    *strange = span_of(NULL, 0);
+    *unknown = span_of(NULL, 0);
     mem_free(reader->names);
     reader->name_count = csv->count;
     reader->names = mem_zalloc(csv->count * sizeof *reader->names);
     for (size_t i = 0; i < csv->count; i++) {
         struct span cell = csv_cell(csv, i);
         const char *name = reader->names[i] = find_column(reader, cell);
-        *strange = !name && cell.size > 0 ? cell : *strange;
+        *unknown = !name && cell.size > 0 ? cell : *unknown;
         has_key = has_key || (name && strncmp(name, "key", 3) == 0);
         has_value = has_value || (name && strncmp(name, "value", 5) == 0);
     }
     return has_key && has_value;
 }
 
-/* A column that the first row names twice; NULL: there is none. */
+/* Returns a column that the header names twice, or NULL. */
 static const char *find_repeated(const struct table_reader *reader)
 {
     for (size_t i = 0; i < reader->name_count; i++) {
@@ -203,11 +203,11 @@ static const char *find_repeated(const struct table_reader *reader)
     return NULL;
 }
 
-/* Columns that mean nothing here are passed over only where somebody has said which ones count. */
+/* Finds and reads the header. Unknown columns are ignored only if --key or --value was given. */
 static int take_names(struct table_reader *reader, struct err *err)
 {
     enum { ROWS_MAX = 10 };
-    struct span strange;
+    struct span unknown;
     uint64_t first = 1;
     for (int i = 0; i < ROWS_MAX; i++) {
         int code = csv_next(&reader->csv, err);
@@ -216,7 +216,7 @@ static int take_names(struct table_reader *reader, struct err *err)
         }
         reader->line = reader->csv.line;
         first = i == 0 ? reader->line : first;
-        if (is_head(reader, &strange)) {
+        if (is_head(reader, &unknown)) {
             const char *repeated = find_repeated(reader);
             if (repeated) {
                 return err_set(err, ERR_USAGE,
@@ -226,14 +226,14 @@ static int take_names(struct table_reader *reader, struct err *err)
             struct span second = csv_cell(&reader->csv, 1);
             reader->csv.skips_spaces = second.size > 0 && *second.data == ' ';
             bool is_chosen = reader->key_name || reader->value_name;
-            return strange.size == 0 || is_chosen
+            return unknown.size == 0 || is_chosen
                        ? 1
                        : err_set(err, ERR_USAGE,
-                                 "line %llu: there is no place for a column \"%.*s\"; --key and "
-                                 "--value choose columns, and leave out the others",
+                                 "line %llu: unknown column \"%.*s\"; use --key and --value to "
+                                 "choose columns and ignore the others",
                                  (unsigned long long)reader->line,
-                                 (int)(strange.size < 60 ? strange.size : 60),
-                                 (const char *)strange.data);
+                                 (int)(unknown.size < 60 ? unknown.size : 60),
+                                 (const char *)unknown.data);
         }
     }
     return refuse_head(reader, first, err);
@@ -241,7 +241,7 @@ static int take_names(struct table_reader *reader, struct err *err)
 
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err)
 {
-    /* A value of 1 GiB as JSON, each of its bytes escaped ("\u0000"), and some more. */
+    /* The longest line is a 1 GiB value with every byte escaped ("\u0000"), plus a margin. */
     reader->input = (struct input){ .file = file,
                                     .encoding = reader->encoding,
                                     .line_bytes_max = (size_t)7 << 30 };
@@ -256,10 +256,9 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
     }
     reader->format = format;
     if (format == TABLE_JSONL && input_begins_with(&reader->input, '[')) {
-        return err_set(
-            err, ERR_USAGE,
-            "the file is one JSON array; `cairn mput --format json` takes it, or `jq -c .[]` "
-            "makes lines of it");
+        return err_set(err, ERR_USAGE,
+                       "the file is one JSON array; load it with `cairn mput --format json`, or "
+                       "convert it to lines with `jq -c .[]`");
     }
     if (format == TABLE_JSONL) {
         return 0;
@@ -269,7 +268,7 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
     return code < 0 ? code : 0;
 }
 
-/* 1: an object; 0: no more. */
+/* Returns 1 with an object, 0 at the end, or an error. */
 static int next_object(struct table_reader *reader, json_t **out, struct err *err)
 {
     char *line;
@@ -286,7 +285,7 @@ static int next_object(struct table_reader *reader, json_t **out, struct err *er
     return *out ? 1 : ERR_USAGE;
 }
 
-/* Whether the row's cells are in escaped form. False: its cell "escaped" says neither. */
+/* Reads the row's "escaped" cell. Returns false if it is not a valid boolean. */
 static bool read_escaped(const struct table_reader *reader, bool *is_escaped)
 {
     *is_escaped = false;
@@ -322,10 +321,9 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
         const char *name = i < reader->name_count ? reader->names[i] : NULL;
         if (i >= reader->name_count && cell.size > 0) {
             json_decref(row);
-            return refuse(
-                reader, err,
-                "it has more cells than the first row; a cell with a separator in it must "
-                "stand in quotes");
+            return refuse(reader, err,
+                          "the row has more cells than the header; put quotes around a cell that "
+                          "contains the separator");
         }
         if (name && (cell.size > 0 || strcmp(name, "value") == 0)) {
             json_t *text = json_stringn((const char *)cell.data, cell.size);
@@ -337,13 +335,13 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
         }
     }
     if (json_object_get(row, "value_b64")) {
-        json_object_del(row, "value"); /* an empty cell */
+        json_object_del(row, "value"); /* its cell is empty */
     }
     *out = row;
     return 1;
 }
 
-/* Text or number. */
+/* Accepts a JSON string or number. */
 static bool take_number(const json_t *value, int base, uint32_t *out)
 {
     char text[32], *end;
@@ -355,21 +353,21 @@ static bool take_number(const json_t *value, int base, uint32_t *out)
         snprintf(text, sizeof text, "%s", json_is_string(value) ? json_string_value(value) : "");
     }
     unsigned long long number = strtoull(text, &end, base);
-    if (*end == '.') { /* data frames write 5.0 in a column that has gaps */
+    if (*end == '.') { /* data frame libraries write 5.0 in a column with missing values */
         end += 1 + strspn(end + 1, "0");
     }
     *out = (uint32_t)number;
     return text[0] >= '0' && text[0] <= '9' && *end == '\0' && number <= UINT32_MAX;
 }
 
-/* NULL: it isn't there; programs that write all fields write null then. */
+/* Returns NULL if the field is absent or null. Some programs write null for an absent field. */
 static const json_t *find_field(const json_t *row, const char *name)
 {
     const json_t *value = json_object_get(row, name);
     return json_is_null(value) ? NULL : value;
 }
 
-/* The time that this field tells, if it is there. */
+/* Parses a time field, if it is present. Returns false if it is invalid. */
 static bool take_time(const json_t *row, const char *name, uint64_t *out, struct err *err)
 {
     enum { SHOWN_BYTES = 40 };
@@ -383,13 +381,13 @@ static bool take_time(const json_t *row, const char *name, uint64_t *out, struct
         return true;
     }
     char *text = json_dumps(value, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
-    err_set(err, ERR_USAGE, "%s is no time such as 2026-01-31T12:34:56Z: %.*s", name, SHOWN_BYTES,
-            text ? text : "");
+    err_set(err, ERR_USAGE, "%s is not a time such as 2026-01-31T12:34:56Z: %.*s", name,
+            SHOWN_BYTES, text ? text : "");
     free(text);
     return false;
 }
 
-/* The bits of a mode that a name of cairn_type stands for. */
+/* Adds the mode bits for a type name as returned by cairn_type. */
 static bool take_type(const json_t *value, uint32_t *mode)
 {
     static const uint32_t types[] = { S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK };
@@ -415,14 +413,14 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
                 (gid ? CAIRN_ATTR_GID : 0) | (find_field(row, mtime) ? CAIRN_ATTR_MTIME : 0) |
                 (find_field(row, "expires_at") ? CAIRN_ATTR_EXPIRES : 0);
     if (mode && (!take_number(mode, 8, &out->mode) || out->mode > 07777)) {
-        return err_set(err, ERR_USAGE, "mode is no octal number such as 0644");
+        return err_set(err, ERR_USAGE, "mode is not an octal number such as 0644");
     }
     if (type && !take_type(type, &out->mode)) {
-        return err_set(err, ERR_USAGE, "its type is not known; a file needs none");
+        return err_set(err, ERR_USAGE, "unknown type; omit it for a regular file");
     }
     out->mask |= type ? CAIRN_ATTR_MODE : 0;
     if ((uid && !take_number(uid, 10, &out->uid)) || (gid && !take_number(gid, 10, &out->gid))) {
-        return err_set(err, ERR_USAGE, "uid or gid is no number");
+        return err_set(err, ERR_USAGE, "uid or gid is not a number");
     }
     if (!take_time(row, mtime, &out->mtime_us, err) ||
         !take_time(row, "expires_at", &out->expires_at_us, err)) {
@@ -435,13 +433,14 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
     out->mask |= is_directory ? CAIRN_ATTR_FLAGS : 0;
     out->flags = is_directory ? CAIRN_FLAG_DIRECTORY : 0;
     *xattrs = (json_t *)(uintptr_t)find_field(row, "xattrs");
-    return *xattrs && !json_is_object(*xattrs) ? err_set(err, ERR_USAGE, "xattrs is no JSON object")
-                                               : 0;
+    return *xattrs && !json_is_object(*xattrs)
+               ? err_set(err, ERR_USAGE, "xattrs is not a JSON object")
+               : 0;
 }
 
-void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
+void table_tell_strange(const json_t *row, uint64_t line, json_t **reported)
 {
-    enum { TOLD_MAX = 10 };
+    enum { REPORTED_MAX = 10 };
     const char *name;
     json_t *value;
     json_object_foreach((json_t *)(uintptr_t)row, name, value)
@@ -450,18 +449,18 @@ void table_tell_strange(const json_t *row, uint64_t line, json_t **told)
         while (i < COLUMN_COUNT && strcmp(columns[i], name) != 0) {
             i++;
         }
-        if (i < COLUMN_COUNT || json_object_get(*told, name) ||
-            (*told && json_object_size(*told) >= TOLD_MAX)) {
+        if (i < COLUMN_COUNT || json_object_get(*reported, name) ||
+            (*reported && json_object_size(*reported) >= REPORTED_MAX)) {
             continue;
         }
-        *told = *told ? *told : json_object();
-        json_object_set_new(*told, name, json_true());
-        fprintf(stderr, "cairn: line %llu: there is no place for \"%.60s\": it is left out\n",
+        *reported = *reported ? *reported : json_object();
+        json_object_set_new(*reported, name, json_true());
+        fprintf(stderr, "cairn: line %llu: unknown field \"%.60s\" is ignored\n",
                 (unsigned long long)line, name);
     }
 }
 
-/* As table_write writes it. */
+/* Parses the field "link" as table_write writes it. */
 static bool take_link(const json_t *row, uint64_t *out)
 {
     const json_t *value = find_field(row, "link");
@@ -470,7 +469,7 @@ static bool take_link(const json_t *row, uint64_t *out)
     return !value || (strlen(text) == 16 && strspn(text, "0123456789abcdef") == 16 && *out != 0);
 }
 
-/* Why a row has no bytes by this name, "key" or "value". */
+/* Reports why the row has no usable "key" or "value" field. */
 static int refuse_field(const struct table_reader *reader, const json_t *object, const char *name,
                         struct err *err)
 {
@@ -479,12 +478,12 @@ static int refuse_field(const struct table_reader *reader, const json_t *object,
     snprintf(encoded, sizeof encoded, "%s_b64", name);
     if (field && !json_is_string(field)) {
         snprintf(text, sizeof text,
-                 "its %s is JSON, not a text in quotes; `jq -c '.%s |= tostring'` makes it one",
-                 name, name);
+                 "the %s is not a JSON string; convert it with `jq -c '.%s |= tostring'`", name,
+                 name);
     } else if (!field && find_field(object, encoded)) {
-        snprintf(text, sizeof text, "%s is empty or no base64", encoded);
+        snprintf(text, sizeof text, "%s is empty or not valid base64", encoded);
     } else {
-        snprintf(text, sizeof text, "it has no %s", name);
+        snprintf(text, sizeof text, "the row has no %s", name);
     }
     return refuse(reader, err, text);
 }
@@ -502,14 +501,14 @@ static int take_row(struct table_reader *reader, const json_t *object, struct ta
     if (!row->value) {
         return refuse_field(reader, object, "value", err);
     }
-    if (put->key_size > CAIRN_KEY_BYTES_MAX) { /* how large values may be the nodes say */
+    if (put->key_size > CAIRN_KEY_BYTES_MAX) { /* the nodes check the size of the value */
         return refuse(reader, err, cairn_error(CAIRN_KEY_TOO_LONG)->text);
     }
     struct err wrong;
     int code = table_take_attributes(object, &put->attributes, &row->xattrs, &wrong);
     json_incref(row->xattrs);
     if (code == 0 && !take_link(object, &row->link)) {
-        return refuse(reader, err, "link is not one that export writes: 16 hexadecimal digits");
+        return refuse(reader, err, "link must be 16 hexadecimal digits, as export writes it");
     }
     return code ? refuse(reader, err, wrong.text) : 1;
 }
@@ -523,7 +522,7 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
     if (code != 1) {
         return code;
     }
-    table_tell_strange(object, reader->line, &reader->strange);
+    table_tell_strange(object, reader->line, &reader->unknown);
     code = take_row(reader, object, row, err);
     json_decref(object);
     return code;
@@ -548,6 +547,6 @@ void table_fini(struct table_reader *reader)
 {
     csv_fini(&reader->csv);
     mem_free(reader->names);
-    json_decref(reader->strange);
+    json_decref(reader->unknown);
     input_fini(&reader->input);
 }

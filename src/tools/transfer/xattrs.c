@@ -10,8 +10,8 @@ enum { ATTEMPTS_MAX = 32 };
 
 bool xattrs_is_record(const void *key, size_t key_size)
 {
-    static const char folder[] = XATTRS_FOLDER "/";
-    return key_size >= sizeof folder - 1 && memcmp(key, folder, sizeof folder - 1) == 0;
+    static const char prefix[] = XATTRS_FOLDER "/";
+    return key_size >= sizeof prefix - 1 && memcmp(key, prefix, sizeof prefix - 1) == 0;
 }
 
 bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id)
@@ -26,7 +26,7 @@ bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id)
     return memcmp(key, expected, key_size) == 0;
 }
 
-/* --- As text */
+/* --- As JSON */
 
 static json_t *to_json(const uint8_t *list, size_t size)
 {
@@ -45,14 +45,14 @@ static json_t *to_json(const uint8_t *list, size_t size)
             ctl_json_bytes(text, "value", value, value_size);
         }
         if (json_object_set_new(out, name, text) != 0) {
-            fprintf(stderr, "cairn: an extended attribute whose name is no text is left out\n");
+            fprintf(stderr, "cairn: skipped an extended attribute whose name is not valid UTF-8\n");
         }
     }
     free(names);
     return out;
 }
 
-/* To be freed; NULL: a value is none. */
+/* Returns the packed list, which the caller frees, or NULL if an attribute is invalid. */
 static uint8_t *to_list(const json_t *xattrs, size_t *size)
 {
     uint8_t *list = calloc(1, 1);
@@ -106,17 +106,19 @@ int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 
-/* What the key names by now; else a new number, whose record is made here. */
+/* Stores the list under the id that the key already has, or under a new random id. Sets *id. */
 static int store_list(struct ctl *ctl, const struct cairn_request *put, struct cairn_request list,
                       uint32_t *id)
 {
     struct cairn *cairn = ctl_open(ctl);
     struct cairn_result result = { 0 };
-    struct cairn_request look = { .verb = CAIRN_GET_META,
-                                  .key = put->key,
-                                  .key_size = put->key_size,
-                                  .attributes.form = CAIRN_NAME }; /* those of other names stay */
-    int status = cairn_call(cairn, &look, &result);
+    struct cairn_request lookup = { .verb = CAIRN_GET_META,
+                                    .key = put->key,
+                                    .key_size = put->key_size,
+                                    /* do not follow a hard link: the other links keep their
+                                   * attributes */
+                                    .attributes.form = CAIRN_NAME };
+    int status = cairn_call(cairn, &lookup, &result);
     *id = status == 0 ? xattr_id(&result.meta) : 0;
     cairn_result_free(&result);
     if (status != 0 && status != CAIRN_NOT_FOUND) {
