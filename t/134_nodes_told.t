@@ -34,9 +34,9 @@ if ($pid == 0) {
     open STDERR, '>', $cluster->folder . '/other.log';
     exec bin('cairnd'), '--name', 'n3', '--data', $cluster->folder . '/other', '--listen', $cluster->address(3), '--bootstrap', $other;
 }
-ok(wait_for_line(1, 'another --bootstrap list'), 'a node with another list is refused');
+ok(wait_for_line(1, 'a different --bootstrap list'), 'a node with another list is refused');
 sleep 1.5;
-is(count_lines(1, 'another --bootstrap list'), 1, 'which is said once');
+is(count_lines(1, 'a different --bootstrap list'), 1, 'which is said once');
 kill 'KILL', $pid;
 waitpid $pid, 0;
 is(count_lines(1, $missing), 1, 'as is who is missing') or diag $cluster->log_text(1);
@@ -48,7 +48,7 @@ is(($cluster->cairn('put', 'a', '1'))[0], 0, 'with n3 it forms');
 my ($spare, $moved) = map { "127.0.0.1:$_" } free_ports(2);
 ($exit, $err) = run_node('n4', $cluster->folder . '/n4', $spare, $cluster->bootstrap . ",n4=$spare");
 is($exit, 1, 'a fourth node beside three ends');
-like($err, qr/n4: cluster 'cairn' has been formed without it/, 'and says why');
+like($err, qr/n4: cluster 'cairn' was formed without this node/, 'and says why');
 
 # --- Copies: of a node that calls the others, and of one that is called. The listings of data are taken while the original runs.
 for my $n (1, 3) {

@@ -1,5 +1,6 @@
-/* Who this node is, as its folder knows: the file identity holds its id and the genesis of its cluster, the file topology the newest
- * topology that it has heard of. */
+/* Loads and saves the two files that identify a node in its data directory. `identity` holds the
+ * node's id and the genesis, the cluster's founding record (genesis.c). `topology` holds the newest
+ * topology that the node has saved. */
 #include "base/check.h"
 #include "node/node_private.h"
 
@@ -20,7 +21,8 @@ int identity_save(struct node *node, struct err *err)
     return status;
 }
 
-/* Whether a later topology, in the folder, has this node by that name: it came after the cluster was formed, or was named anew. */
+/* Whether the saved topology lists this node under its current name. That covers a node that
+ * joined, or was renamed, after the cluster was formed. */
 static bool is_in_topology(struct node *node)
 {
     struct buf content = { 0 };
@@ -37,22 +39,24 @@ static bool is_in_topology(struct node *node)
     return is_in;
 }
 
-/* This node is not in the genesis: what people can make of that. */
+/* Sets the error for a node that is not in the genesis, with advice for the operator. */
 static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis *genesis,
                           struct err *err)
 {
     const char *name = node->config.name;
     for (size_t i = 0; i < genesis->n_nodes; i++) {
         if (genesis->nodes[i]->id == node->id) {
-            return err_set(err, ERR_CLUSTER_MISMATCH, "this data belongs to %s, not to %s",
-                           genesis->nodes[i]->name, name);
+            return err_set(
+                err, ERR_CLUSTER_MISMATCH,
+                "this data directory belongs to node %s, not to %s: correct --name or --data",
+                genesis->nodes[i]->name, name);
         }
         if (strcmp(genesis->nodes[i]->name, name) == 0) {
-            return err_set(err, ERR_CLUSTER_MISMATCH,
-                           "cluster '%s' was formed with another node of the name %s: this node's "
-                           "data is not the one that belongs to it (restore its data folder, or "
-                           "start it with --join)",
-                           genesis->cluster_name, name);
+            return err_set(
+                err, ERR_CLUSTER_MISMATCH,
+                "cluster '%s' was formed with another node named %s, and this is not that node's "
+                "data directory (restore its data directory, or start it with --join)",
+                genesis->cluster_name, name);
         }
     }
     struct buf topology = { 0 };
@@ -60,10 +64,10 @@ static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis
         files_load(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, &topology, NULL) == 0;
     buf_fini(&topology);
     return err_set(err, ERR_CLUSTER_MISMATCH,
-                   was_in ? "%s is not in the cluster '%s' any more: with --join and an empty data "
-                            "folder it can come back"
-                          : "%s: cluster '%s' has been formed without it: with --join and an empty "
-                            "data folder it can be added",
+                   was_in ? "%s is not in the cluster '%s' any more: to add it again, start it "
+                            "with --join and an empty data directory"
+                          : "%s: cluster '%s' was formed without this node: to add it, start it "
+                            "with --join and an empty data directory",
                    name, genesis->cluster_name);
 }
 
@@ -76,7 +80,7 @@ int identity_take_genesis(struct node *node, struct span packed, struct err *err
         if (genesis) {
             cairn__control__genesis__free_unpacked(genesis, NULL);
         }
-        return err_set(err, ERR_CORRUPT, "malformed genesis");
+        return err_set(err, ERR_CORRUPT, "the cluster's founding record (genesis) is malformed");
     }
     bool is_in = false;
     for (size_t i = 0; i < genesis->n_nodes; i++) {
@@ -94,7 +98,8 @@ int identity_take_genesis(struct node *node, struct span packed, struct err *err
     return status;
 }
 
-/* Whether a node was in a cluster here: the topology is first written when it has its identity. */
+/* Whether this directory has belonged to a cluster member. The topology is first written when the
+ * node has an identity. */
 static bool has_topology(struct node *node)
 {
     struct buf content = { 0 };
@@ -119,7 +124,8 @@ int identity_load(struct node *node, struct err *err)
         } while (node->id == 0);
         status = identity_save(node, err);
     } else if (status == 0 && content.size < 8) {
-        status = err_set(err, ERR_CORRUPT, "%s/identity: too short", node->config.data);
+        status = err_set(err, ERR_CORRUPT, "%s/identity is damaged: the file is too short",
+                         node->config.data);
     } else if (status == 0) {
         node->id = get_u64(content.data);
         if (content.size > 8) {
@@ -153,7 +159,8 @@ int identity_keep_topology(struct node *node, struct span packed, struct err *er
     return files_save(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, packed, err);
 }
 
-/* Outlives its node: an abandoned node leaves it alone. */
+/* A background write of the topology file. It may outlive its node: identity_fini only clears
+ * `node`. */
 struct save {
     struct env_job job;
     struct node *node;
@@ -177,7 +184,7 @@ static void save_topology_done(struct env_job *job)
     struct node *node = save->node;
     if (node) {
         node->saving = NULL;
-        if (save->status == ERR_DISK_FULL) { /* the control group has it; a start takes it there */
+        if (save->status == ERR_DISK_FULL) { /* the next start gets it from the control group */
             LOG_WARN(node->logger, "topology not saved: %s", save->err.text);
         } else if (save->status != 0) {
             node_fail(node, &save->err);
