@@ -631,8 +631,7 @@ struct cairn_linking {
     size_t key_size;
     const void *name; /* the new link, which must not exist */
     size_t name_size;
-    /* Up to 4 further conditions. Their keys are copied, but the `value` of a CAIRN_IF_VALUE check
-     * is not: it must stay valid until the callback. */
+    /* Up to 4 further conditions. Their keys and values are copied. */
     const struct cairn_check *checks;
     size_t check_count;
     uint32_t timeout_ms; /* 0: the handle's timeout */

@@ -672,11 +672,11 @@ uint64_t name_read_number(struct span key)
     return span_equal(span_of_string(name_key_of(number, "").text), key) ? number : 0;
 }
 
-/* Copies a key into the bytes that were reserved. */
-static struct span copy_key(struct linking *linking, const void *key, size_t size)
+/* Copies a key or a value into the bytes that were reserved. */
+static struct span copy_bytes(struct linking *linking, const void *bytes, size_t size)
 {
     uint8_t *at = buf_extend(&linking->bytes, size);
-    memcpy(at, key, size);
+    memcpy(at, bytes, size);
     return span_of(at, size);
 }
 
@@ -695,7 +695,8 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
         return ERR_USAGE;
     }
     for (size_t i = 0; i < from->check_count; i++) {
-        size += from->checks[i].key_size;
+        const struct cairn_check *check = &from->checks[i];
+        size += check->key_size + (check->condition == CAIRN_IF_VALUE ? check->value_size : 0);
     }
     struct linking *linking = MEM_TRY_NEW(core->gate, struct linking);
     if (!linking || !buf_try_reserve(&linking->bytes, core->gate, size)) {
@@ -707,14 +708,17 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
     linking->done = done;
     linking->arg = arg;
     linking->deadline_us = core->now_us + (uint64_t)timeout_ms * 1000;
-    linking->key = copy_key(linking, from->key, from->key_size);
-    linking->name = copy_key(linking, from->name, from->name_size);
+    linking->key = copy_bytes(linking, from->key, from->key_size);
+    linking->name = copy_bytes(linking, from->name, from->name_size);
     linking->number = name_read_number(linking->key);
     linking->check_count = from->check_count;
     for (size_t i = 0; i < from->check_count; i++) {
-        linking->checks[i] = from->checks[i];
-        linking->checks[i].key =
-            copy_key(linking, from->checks[i].key, from->checks[i].key_size).data;
+        struct cairn_check *check = &linking->checks[i];
+        *check = from->checks[i];
+        check->key = copy_bytes(linking, check->key, check->key_size).data;
+        if (check->condition == CAIRN_IF_VALUE && check->value_size > 0) {
+            check->value = copy_bytes(linking, check->value, check->value_size).data;
+        }
     }
     link_again(linking);
     return 0;
