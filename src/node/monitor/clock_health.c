@@ -1,14 +1,19 @@
-/* The nodes' wall clocks compared: see clock_health.h.
+/* Compares the nodes' wall clocks; see clock_health.h.
  *
- * What is heard of another clock is too old by the way that it took, so the other one always looks further behind than it is. The
- * least of a few seconds is good to a millisecond or so, and what waited for a paused process, a hung link or a suspended machine is
- * forgotten with the first frame that did not. When the own clock leaps, all that was heard is void at once. No round trip is measured: a way that takes a second each time, for seconds, is
- * none that a cluster could work over.
+ * A reported clock is too old by the frame's transit time, so the other clock always looks further
+ * behind than it is. The smallest difference of the last few seconds is accurate to about a
+ * millisecond. Frames that waited for a paused process, a hung link or a suspended machine stop
+ * counting with the first frame that did not wait. When the local clock jumps, all samples are
+ * discarded. Round trips are not measured: a cluster cannot work over a link that keeps delaying
+ * every frame by a second.
  *
- * A majority agrees if so many clocks, of all the cluster's nodes, lie within AGREE_US of each other. What lies farther than FAR_US from
- * its middle looks wrong; what lies between, as a clock does that is being slewed, stays what it was. With two nodes both must agree, so
- * neither is ever wrong. Two times keep leadership from going to and fro, as with disks (slow_disk.c): a clock that leaps every few
- * seconds stays wrong. */
+ * A majority agrees if the clocks of a majority of all nodes lie within AGREE_US of each other. A
+ * clock further than FAR_US from their middle looks wrong. A clock between the two limits, such as
+ * one that is being slewed, keeps its verdict. With two nodes both must agree, so neither is ever
+ * wrong.
+ *
+ * A verdict changes only after WRONG_US or RIGHT_US, as for disks (slow_disk.c). That keeps
+ * primaries from moving back and forth: a clock that jumps every few seconds stays wrong. */
 #include "node/monitor/clock_health.h"
 
 #include <string.h>
@@ -21,13 +26,13 @@ enum {
     FAR_US = 2 * 1000 * 1000,
     WRONG_US = 1000 * 1000,
     RIGHT_US = 5 * 1000 * 1000,
-    LEAP_US = 200 * 1000, /* of the own clock: slewing does less between two frames */
+    LEAP_US = 200 * 1000, /* a jump; slewing moves a clock less between two frames */
 };
 
-/* One clock as seen from here, relative to the own one. */
+/* One clock's offset from the local clock. */
 struct sight {
     int64_t at_us;
-    size_t other; /* LIMIT_NODES: the own */
+    size_t other; /* the node's slot; LIMIT_NODES for this node */
 };
 
 static void turn_period(struct clock_ear *ear, uint64_t now_us)
@@ -52,7 +57,7 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
     uint64_t began_us = own_wall_us - now_us;
     if (distance((int64_t)began_us, (int64_t)clocks->own_began_us) > LEAP_US) {
         memset(clocks->ears, 0, sizeof clocks->ears);
-        clocks->correct_us = 0; /* perhaps it was put right */
+        clocks->correct_us = 0; /* the jump may have corrected the clock */
         clocks->is_confirmed = false;
     }
     clocks->own_began_us = began_us;
@@ -90,7 +95,7 @@ static int64_t least(const struct clock_ear *ear)
                                                  : ear->least_us[1];
 }
 
-/* All clocks of which something is known, in order; the own one is 0. */
+/* Lists all known clocks by offset, including the local one at 0. Returns their number. */
 static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t count,
                           struct sight sights[LIMIT_NODES + 1])
 {
@@ -115,7 +120,8 @@ static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t c
     return known;
 }
 
-/* Where the closest `majority` neighbours begin; `known`: they don't agree, or are too few. */
+/* Returns the index of the first of the `majority` closest clocks. Returns `known` if they do not
+ * agree or are too few. */
 static size_t find_majority(const struct sight *sights, size_t known, size_t majority)
 {
     int64_t closest_us = AGREE_US;
@@ -130,7 +136,7 @@ static size_t find_majority(const struct sight *sights, size_t known, size_t maj
     return found;
 }
 
-/* True: is_wrong has changed. */
+/* Returns true if is_wrong has changed. */
 static bool judge(struct clock_verdict *verdict, uint64_t now_us, bool looks_wrong)
 {
     if (looks_wrong == verdict->is_wrong) {
@@ -154,7 +160,8 @@ static bool judge_distance(struct clock_verdict *verdict, uint64_t now_us, int64
     return judge(verdict, now_us, is_between ? verdict->is_wrong : off_us > FAR_US);
 }
 
-/* Nobody is wrong for want of a majority; who was stays so until one says otherwise, or all others are as far from each other. */
+/* Handles clocks without an agreeing majority. No clock can be shown to be wrong then, so all
+ * verdicts lapse. The split is reported if the clocks are more than FAR_US apart. */
 static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_us,
                                      const struct sight *sights, size_t known)
 {
@@ -280,9 +287,9 @@ static struct clock_date date_heard(const struct clock_ear *ear, int64_t own_us)
     return (struct clock_date){ own_us - most_us, own_us - least_us };
 }
 
-/* The own clock is in doubt, so it is one vote among the clocks that are heard and the last
- * agreement. More than half of the votes are at or after the earliest date, and more than half are
- * at or before the latest, so a minority cannot move either bound to the unsafe side. */
+/* The local clock is in doubt, so it is one vote among the other clocks and the last agreement.
+ * More than half of the votes are at or after the earliest date, and more than half are at or
+ * before the latest, so a minority cannot move either bound to the unsafe side. */
 static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_us, size_t count,
                                       bool needs_witness)
 {
@@ -301,7 +308,7 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
         }
         struct clock_date date = date_heard(ear, own_us);
         if (!has_agreed) {
-            /* Delayed frames make a clock look slow. It may be as late as the own one, unless its
+            /* Delayed frames make a clock look slow. It may be as late as the local one, unless its
              * ceiling proves otherwise. */
             date.latest_us = later(date.latest_us, earlier(own_us, clocks->ceilings_us[i]));
         }
