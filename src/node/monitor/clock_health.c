@@ -30,21 +30,21 @@ enum {
 };
 
 /* One clock's offset from the local clock. */
-struct sight {
+struct offset {
     int64_t at_us;
     size_t other; /* the node's slot; LIMIT_NODES for this node */
 };
 
-static void turn_period(struct clock_ear *ear, uint64_t now_us)
+static void turn_period(struct clock_samples *samples, uint64_t now_us)
 {
-    if (now_us - ear->begun_us < PERIOD_US) {
+    if (now_us - samples->begun_us < PERIOD_US) {
         return;
     }
-    bool is_next = now_us - ear->begun_us < 2ul * PERIOD_US;
-    ear->least_us[1] = ear->least_us[0];
-    ear->is_known[1] = ear->is_known[0] && is_next;
-    ear->is_known[0] = false;
-    ear->begun_us = now_us;
+    bool is_next = now_us - samples->begun_us < 2ul * PERIOD_US;
+    samples->least_us[1] = samples->least_us[0];
+    samples->is_known[1] = samples->is_known[0] && is_next;
+    samples->is_known[0] = false;
+    samples->begun_us = now_us;
 }
 
 static int64_t distance(int64_t a, int64_t b)
@@ -56,7 +56,7 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
 {
     uint64_t began_us = own_wall_us - now_us;
     if (distance((int64_t)began_us, (int64_t)clocks->own_began_us) > LEAP_US) {
-        memset(clocks->ears, 0, sizeof clocks->ears);
+        memset(clocks->samples, 0, sizeof clocks->samples);
         clocks->correct_us = 0; /* the jump may have corrected the clock */
         clocks->is_confirmed = false;
     }
@@ -72,62 +72,62 @@ void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_u
     if (clocks->ceilings_us[other] == 0 || ceiling_us < clocks->ceilings_us[other]) {
         clocks->ceilings_us[other] = ceiling_us;
     }
-    struct clock_ear *ear = &clocks->ears[other];
+    struct clock_samples *samples = &clocks->samples[other];
     int64_t behind_us = (int64_t)(own_wall_us - wall_us);
-    turn_period(ear, now_us);
-    ear->last_us = behind_us;
-    if (!ear->is_known[0] || behind_us < ear->least_us[0]) {
-        ear->least_us[0] = behind_us;
-        ear->is_known[0] = true;
+    turn_period(samples, now_us);
+    samples->last_us = behind_us;
+    if (!samples->is_known[0] || behind_us < samples->least_us[0]) {
+        samples->least_us[0] = behind_us;
+        samples->is_known[0] = true;
     }
 }
 
-static bool is_heard(const struct clock_ear *ear)
+static bool is_heard(const struct clock_samples *samples)
 {
-    return ear->is_known[0] || ear->is_known[1];
+    return samples->is_known[0] || samples->is_known[1];
 }
 
-static int64_t least(const struct clock_ear *ear)
+static int64_t least(const struct clock_samples *samples)
 {
-    return !ear->is_known[1]                     ? ear->least_us[0]
-           : !ear->is_known[0]                   ? ear->least_us[1]
-           : ear->least_us[0] < ear->least_us[1] ? ear->least_us[0]
-                                                 : ear->least_us[1];
+    return !samples->is_known[1]                         ? samples->least_us[0]
+           : !samples->is_known[0]                       ? samples->least_us[1]
+           : samples->least_us[0] < samples->least_us[1] ? samples->least_us[0]
+                                                         : samples->least_us[1];
 }
 
 /* Lists all known clocks by offset, including the local one at 0. Returns their number. */
-static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t count,
-                          struct sight sights[LIMIT_NODES + 1])
+static size_t sort_offsets(struct clock_health *clocks, uint64_t now_us, size_t count,
+                           struct offset offsets[LIMIT_NODES + 1])
 {
     size_t known = 0;
     CHECK(count <= LIMIT_NODES);
     for (size_t i = 0; i <= count; i++) {
-        struct sight sight = { 0, LIMIT_NODES };
+        struct offset offset = { 0, LIMIT_NODES };
         if (i < count) {
-            struct clock_ear *ear = &clocks->ears[i];
-            turn_period(ear, now_us);
-            if (!is_heard(ear)) {
+            struct clock_samples *samples = &clocks->samples[i];
+            turn_period(samples, now_us);
+            if (!is_heard(samples)) {
                 continue;
             }
-            sight = (struct sight){ -least(ear), i };
+            offset = (struct offset){ -least(samples), i };
         }
         size_t at = known++;
-        for (; at > 0 && sights[at - 1].at_us > sight.at_us; at--) {
-            sights[at] = sights[at - 1];
+        for (; at > 0 && offsets[at - 1].at_us > offset.at_us; at--) {
+            offsets[at] = offsets[at - 1];
         }
-        sights[at] = sight;
+        offsets[at] = offset;
     }
     return known;
 }
 
 /* Returns the index of the first of the `majority` closest clocks. Returns `known` if they do not
  * agree or are too few. */
-static size_t find_majority(const struct sight *sights, size_t known, size_t majority)
+static size_t find_majority(const struct offset *offsets, size_t known, size_t majority)
 {
     int64_t closest_us = AGREE_US;
     size_t found = known;
     for (size_t i = 0; i + majority <= known; i++) {
-        int64_t span_us = sights[i + majority - 1].at_us - sights[i].at_us;
+        int64_t span_us = offsets[i + majority - 1].at_us - offsets[i].at_us;
         if (span_us <= closest_us) {
             closest_us = span_us;
             found = i;
@@ -162,11 +162,11 @@ static bool judge_distance(struct clock_verdict *verdict, uint64_t now_us, int64
 
 /* Handles clocks without an agreeing majority. No clock can be shown to be wrong then, so all
  * verdicts lapse. The split is reported if the clocks are more than FAR_US apart. */
-static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_us,
-                                     const struct sight *sights, size_t known)
+static enum clock_news judge_split(struct clock_health *clocks, uint64_t now_us,
+                                   const struct offset *offsets, size_t known)
 {
-    const struct sight *first = &sights[0], *last = &sights[known - 1];
-    const struct sight *far = distance(first->at_us, 0) > distance(last->at_us, 0) ? first : last;
+    const struct offset *first = &offsets[0], *last = &offsets[known - 1];
+    const struct offset *far = distance(first->at_us, 0) > distance(last->at_us, 0) ? first : last;
     bool was_wrong = clocks->own.is_wrong;
     clocks->off_us = -far->at_us;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
@@ -186,7 +186,7 @@ static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_u
 static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (!is_heard(&clocks->ears[i])) {
+        if (!is_heard(&clocks->samples[i])) {
             judge(&clocks->others[i], now_us, false);
         }
     }
@@ -195,11 +195,11 @@ static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t 
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count)
 {
     size_t last = count - 1;
-    clocks->ears[other] = clocks->ears[last];
+    clocks->samples[other] = clocks->samples[last];
     clocks->others[other] = clocks->others[last];
     clocks->agrees[other] = clocks->agrees[last];
     clocks->ceilings_us[other] = clocks->ceilings_us[last];
-    clocks->ears[last] = (struct clock_ear){ 0 };
+    clocks->samples[last] = (struct clock_samples){ 0 };
     clocks->others[last] = (struct clock_verdict){ 0 };
     clocks->agrees[last] = false;
     clocks->ceilings_us[last] = 0;
@@ -220,20 +220,20 @@ static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_
 
 enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
-    struct sight sights[LIMIT_NODES + 1];
-    size_t known = sort_sights(clocks, now_us, count, sights), majority = (count + 1) / 2 + 1;
-    size_t first = find_majority(sights, known, majority);
+    struct offset offsets[LIMIT_NODES + 1];
+    size_t known = sort_offsets(clocks, now_us, count, offsets), majority = (count + 1) / 2 + 1;
+    size_t first = find_majority(offsets, known, majority);
     forget_unheard(clocks, now_us, count);
     if (first == known) {
-        return known > 1 ? look_at_split(clocks, now_us, sights, known) : CLOCK_NO_NEWS;
+        return known > 1 ? judge_split(clocks, now_us, offsets, known) : CLOCK_NO_NEWS;
     }
-    note_agreement(clocks, sights[first].at_us, sights[first + majority - 1].at_us);
-    int64_t middle_us = sights[first + majority / 2].at_us;
+    note_agreement(clocks, offsets[first].at_us, offsets[first + majority - 1].at_us);
+    int64_t middle_us = offsets[first + majority / 2].at_us;
     for (size_t i = 0; i < known; i++) {
-        if (sights[i].other < LIMIT_NODES) {
-            int64_t off_us = distance(sights[i].at_us, middle_us);
-            clocks->agrees[sights[i].other] = off_us <= AGREE_US;
-            judge_distance(&clocks->others[sights[i].other], now_us, off_us);
+        if (offsets[i].other < LIMIT_NODES) {
+            int64_t off_us = distance(offsets[i].at_us, middle_us);
+            clocks->agrees[offsets[i].other] = off_us <= AGREE_US;
+            judge_distance(&clocks->others[offsets[i].other], now_us, off_us);
         }
     }
     clocks->off_us = -middle_us;
@@ -280,10 +280,10 @@ static int64_t later(int64_t a, int64_t b)
 
 /* A frame that looks much older than the ones before it was delayed, or its sender's clock was set
  * back. The two bounds cover both cases. */
-static struct clock_date date_heard(const struct clock_ear *ear, int64_t own_us)
+static struct clock_date date_heard(const struct clock_samples *samples, int64_t own_us)
 {
-    int64_t least_us = least(ear);
-    int64_t most_us = ear->last_us > least_us + LEAP_US ? ear->last_us : least_us;
+    int64_t least_us = least(samples);
+    int64_t most_us = samples->last_us > least_us + LEAP_US ? samples->last_us : least_us;
     return (struct clock_date){ own_us - most_us, own_us - least_us };
 }
 
@@ -301,12 +301,12 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
         vote(&votes, clocks->agreed);
     }
     for (size_t i = 0; i < count; i++) {
-        struct clock_ear *ear = &clocks->ears[i];
-        turn_period(ear, now_us);
-        if (!is_heard(ear)) {
+        struct clock_samples *samples = &clocks->samples[i];
+        turn_period(samples, now_us);
+        if (!is_heard(samples)) {
             continue;
         }
-        struct clock_date date = date_heard(ear, own_us);
+        struct clock_date date = date_heard(samples, own_us);
         if (!has_agreed) {
             /* Delayed frames make a clock look slow. It may be as late as the local one, unless its
              * ceiling proves otherwise. */
@@ -315,7 +315,7 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
         vote(&votes, date);
     }
     if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
-        return (struct clock_date){ 0, later(own_us, clocks->told_latest_us) };
+        return (struct clock_date){ 0, later(own_us, clocks->last_latest_us) };
     }
     return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
                                 votes.latest_us[votes.count / 2] };
@@ -334,6 +334,6 @@ struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us
     } else {
         date = date_by_vote(clocks, now_us, count, needs_witness);
     }
-    clocks->told_latest_us = date.latest_us;
+    clocks->last_latest_us = date.latest_us;
     return date;
 }

@@ -17,7 +17,7 @@
 #include "base/limits.h"
 
 /* Samples of how far another clock is behind the local one. Zeroed means unknown. */
-struct clock_ear {
+struct clock_samples {
     int64_t least_us[2]; /* minimum of the current and of the previous period */
     uint64_t begun_us;   /* start of the current period; 0 before the first sample */
     int64_t last_us;     /* of the newest frame */
@@ -39,7 +39,7 @@ struct clock_verdict {
 
 /* Zeroed means that nothing is known. */
 struct clock_health {
-    struct clock_ear ears[LIMIT_NODES];
+    struct clock_samples samples[LIMIT_NODES];
     /* For each other clock, an upper bound on its date that holds however long frames were delayed;
      * 0 if unknown. It is the date of a frame, assuming that the frame left when its connection
      * began. */
@@ -55,7 +55,7 @@ struct clock_health {
     int64_t correct_us;
     struct clock_date agreed;   /* the range of the last majority that agreed; zeroed: none yet */
     bool is_confirmed; /* the local clock agreed with a majority and has not jumped since */
-    int64_t told_latest_us;     /* the last result of clock_health_date */
+    int64_t last_latest_us; /* the last result of clock_health_date */
 };
 
 /* Records that another node's clock showed wall_us when it sent the frame that arrives now.
