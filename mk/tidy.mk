@@ -1,7 +1,12 @@
-# The usual linters over what was written since they came into use: clang-tidy (.clang-tidy) for C, shellcheck for shell. Older files, moved ones
-# included, are exempt: git knows which are new, so its history is needed.
+# The linters: clang-tidy (.clang-tidy) for C and shellcheck for shell. Files that LINTED_SINCE already
+# had are exempt, so the git history is needed. A file counts as old if its layer (src/LAYER, fuse, pgext)
+# had a file of that name, in whichever subdirectory, or if git sees it as a renamed old file.
 LINTED_SINCE := 98c23db
-NEW_FILES = $(shell git diff --name-only --diff-filter=A -M30% $(LINTED_SINCE) HEAD)
+layer_and_name = $(if $(filter src/% fuse/% pgext/%,$(1)),$(firstword $(subst /, ,$(1:src/%=%))):$(notdir $(1)),$(1))
+OLD_NAMES   = $(foreach file,$(shell git ls-tree -r --name-only $(LINTED_SINCE)),$(call layer_and_name,$(file)))
+ADDED_FILES = $(shell git diff --name-only --diff-filter=A -M30% -l0 $(LINTED_SINCE) HEAD)
+not_among = $(foreach file,$(1),$(if $(filter $(call layer_and_name,$(file)),$(2)),,$(file)))
+NEW_FILES = $(call not_among,$(ADDED_FILES),$(OLD_NAMES))
 NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
 NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }' $(NEW_FILES) /dev/null)
 
@@ -9,7 +14,7 @@ TIDY_FLAGS = $(CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --include
              -std=gnu11 -msse4.2
 
 .PHONY: tidy
-tidy: $(PROTO_H) ## run clang-tidy and shellcheck over what is new
+tidy: $(PROTO_H) ## run clang-tidy and shellcheck on the files added after release 98c23db
 	@git cat-file -e $(LINTED_SINCE) || { echo "make tidy: needs the history back to $(LINTED_SINCE)" >&2; exit 1; }
 	@mk/deps.sh lint
 	@printf '%s\n' $(NEW_C) | xargs -n 4 -P 2 sh -c 'clang-tidy --quiet "$$@" -- $(TIDY_FLAGS) 2>/dev/null' tidy
