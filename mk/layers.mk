@@ -24,6 +24,20 @@ SEES_tools   := health client log cluster wire env base tbl proto fuse
 SEES_fuse    := client base
 SEES_pgext   := client
 
+# Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
+# top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h
+# allows that header only; those are the includes that go against the general direction.
+SIBLINGS_client/transport := features/ticket_cache.h
+SIBLINGS_client/features  :=
+SIBLINGS_node/membership  :=
+SIBLINGS_node/monitor     :=
+SIBLINGS_node/repair      :=
+SIBLINGS_tools/cli        := dev/dev.h dev/dev_process.h transfer/table.h transfer/xattrs.h
+SIBLINGS_tools/transfer   := cli
+SIBLINGS_tools/backup     := cli transfer
+SIBLINGS_tools/bench      := cli
+SIBLINGS_tools/dev        := cli
+
 LAYERS := base proto env wire cluster raft log store replica peer request node server client health door daemon tools
 
 # All that a program must be linked with that uses layer $(1): what it sees, and what that sees.

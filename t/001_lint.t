@@ -9,10 +9,11 @@ use Test::More;
 my $build = $ENV{BUILD} // 'build';
 
 # What each folder may include besides itself: the table that the build links by.
-my %may;
+my (%may, %siblings);
 open my $table, '<', 'mk/layers.mk' or die "mk/layers.mk: $!";
 while (<$table>) {
     $may{ $1 eq 'fuse' || $1 eq 'pgext' ? $1 : "src/$1" } = [split ' ', $2] if /^SEES_(\w+)\s*:=(.*)/ && $1 ne 'proto';
+    $siblings{"src/$1"} = { map { $_ => 1 } split ' ', $2 } if m{^SIBLINGS_(\w+/\w+)\s*:=(.*)};
 }
 my @missing = grep { !$may{$_} } grep { !m{/tbl$} } glob 'src/*';
 is("@missing", '', 'mk/layers.mk names every folder');
@@ -40,6 +41,23 @@ for my $folder (sort keys %may) {
     }
 }
 is("@wrong", '', 'every folder includes only what stands to its right') or diag join "\n", @wrong;
+
+my %subdirectories = map { m{(.*)/} ? ($1 => 1) : () } glob 'src/*/*/*.[ch]';
+is(join(' ', sort keys %subdirectories), join(' ', sort keys %siblings), 'mk/layers.mk names every subdirectory');
+my @across;
+for my $directory (sort keys %siblings) {
+    my (undef, $layer, $own) = split m{/}, $directory;
+    for my $file (glob "$directory/*.[ch]") {
+        open my $in, '<', $file or die "$file: $!";
+        while (<$in>) {
+            push @across, "$file:$. includes $1 by a relative path" if m{^#include "(\.\./[^"]+)"};
+            my ($header, $sibling) = m{^#include "$layer/((\w+)/[^"]+)"} or next;
+            next if $sibling eq $own || $siblings{$directory}{$sibling} || $siblings{$directory}{$header};
+            push @across, "$file:$. includes $layer/$header";
+        }
+    }
+}
+is(scalar @across, 0, 'every subdirectory includes only the siblings that it may') or diag join "\n", @across;
 
 my %seen;
 my @twice = grep { m{([^/]+)$} && $seen{$1}++ } grep { !m{/(README\.md|Makefile)$} } split /\n/, `git ls-files 'src/*' 'fuse/*' 'pgext/*'`;
