@@ -5,7 +5,7 @@ use strict;
 use warnings;
 use Test::More;
 use Fcntl;
-use Time::HiRes qw(sleep);
+use Time::HiRes qw(sleep time);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(error_of names);
@@ -15,6 +15,10 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d']);
 $cluster->wait_settled;
+
+# The mount caches a directory's attributes for so long (FRESH_LONG_US). In each such period it reads the directories of a path again, however few
+# operations run. So a budget has two parts, [per operation, per period]: load raises only the second, and an extra request in an operation exceeds the first.
+my $CACHE_SECONDS = 0.1;
 
 sub counters {
     my %sum;
@@ -30,11 +34,14 @@ sub counters {
 sub cost {
     my ($count, $code) = @_;
     my ($before, $said) = (counters(), length $mount->log_text);
+    my $start = time;
     $code->($_) for 1 .. $count;
+    my $periods = 1 + (time - $start) / $CACHE_SECONDS;
     my $asked = substr $mount->log_text, $said;
     my $after = counters();
     my %cost = map { $_ => ($after->{$_} - $before->{$_}) / $count } keys %$after;
     $cost{$1} += 1 / $count while $asked =~ /opcode: (\w+)/g;
+    $cost{periods} = $periods / $count;
     return \%cost;
 }
 
@@ -42,7 +49,9 @@ sub at_most {
     my ($cost, $name, %most) = @_;
     for my $kind (sort keys %most) {
         my $taken = $cost->{$kind} // 0;
-        cmp_ok($taken, '<=', $most{$kind}, sprintf "$name: %.2f $kind", $taken);
+        my ($per_operation, $per_period) = ref $most{$kind} ? @{ $most{$kind} } : ($most{$kind}, 0);
+        my $budget = $per_operation + $per_period * $cost->{periods};
+        cmp_ok($taken, '<=', $budget, sprintf "$name: %.2f $kind of at most %.2f", $taken, $budget);
     }
 }
 
@@ -52,7 +61,7 @@ mkdir $folder .= "/$_" or die "mkdir: $!" for 1 .. 5;
 my $deep = $folder;
 mkdir $deep .= "/$_" or die "mkdir: $!" for 6 .. 10;
 ok(!-e "$deep/none", 'a folder within others');
-at_most(cost(500, sub { -e "$deep/none" }), 'looking for an absent name', LOOKUP => 7, GETATTR => 7, looks => 4);
+at_most(cost(500, sub { -e "$deep/none" }), 'looking for an absent name', LOOKUP => [3, 20], GETATTR => [1, 10], looks => 4, gets => [0.1, 11]);
 
 sub make {
     my ($name, $mode) = @_;
@@ -62,15 +71,14 @@ sub make {
     close $file or die "$name: $!";
 }
 
-# One look at the name, one put that has one winner, one of the content; the folder's time is the rest. Gets don't count: what is known of folders is good for a moment only, so the
-# longer all takes the more there are.
-at_most(cost(100, sub { make("f$_[0]") }), 'making a file', puts => 2.9, looks => 4, scans => 0.5);
-at_most(cost(50, sub { make("m$_[0]", 0640) }), 'making a file with another mode', puts => 2.9, looks => 4, scans => 0.5);
+# One look at the name, one put that has one winner, one of the content, and one get to check that the directory still exists. The rest is the directory's time.
+at_most(cost(100, sub { make("f$_[0]") }), 'making a file', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
+at_most(cost(50, sub { make("m$_[0]", 0640) }), 'making a file with another mode', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
 at_most(cost(100, sub { rename "$folder/f$_[0]", "$folder/g$_[0]" or die "rename: $!" }),
-    'renaming it', txns => 1.1, looks => 10, scans => 0.5);
+    'renaming it', txns => 1.1, looks => 10, scans => 0.5, gets => [1.3, 6]);
 # Perl looks whether it is a folder first.
-at_most(cost(100, sub { unlink "$folder/g$_[0]" or die "unlink: $!" }), 'removing it', deletes => 1.5, puts => 0.3, looks => 7, scans => 0.5);
-at_most(cost(50, sub { mkdir "$folder/d$_[0]" or die "mkdir: $!" }), 'making a folder', puts => 1.3, looks => 4.5, scans => 0.5);
+at_most(cost(100, sub { unlink "$folder/g$_[0]" or die "unlink: $!" }), 'removing it', deletes => [1.2, 1], puts => 0.3, looks => 7, scans => 0.5, gets => [0.3, 6]);
+at_most(cost(50, sub { mkdir "$folder/d$_[0]" or die "mkdir: $!" }), 'making a folder', puts => 1.3, looks => 4.5, scans => 0.5, gets => [1.3, 6]);
 
 # What is spared is asked where it matters.
 my $there = Cairn::Mount->new(source => $cluster->endpoints);
