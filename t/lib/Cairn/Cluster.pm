@@ -34,11 +34,24 @@ sub bin {
     return abs_path($ENV{BUILD} // 'build') . "/bin/$name";
 }
 
-# As many free ports of loopback as asked; they were free a moment ago.
+# Returns that many TCP ports of loopback, reserved until this test ends, so that a test running beside
+# it cannot take the port of a node that is down. The reservation is a UDP socket on the same number.
+# The ports lie below the range from which Linux numbers outgoing connections.
+my @reservations;
 sub free_ports {
     my ($count) = @_;
-    my @sockets = map { IO::Socket::INET->new(Listen => 1, LocalAddr => '127.0.0.1', LocalPort => 0) || die "socket: $!" } 1 .. $count;
-    return map { $_->sockport } @sockets;
+    my @ports;
+    # The start does not come from rand, whose sequence belongs to the test's seed.
+    for my $step (0 .. 19999) {
+        last if @ports == $count;
+        my %address = (LocalAddr => '127.0.0.1', LocalPort => 10000 + ($$ * 211 + $step) % 20000);
+        my $reservation = IO::Socket::INET->new(%address, Proto => 'udp') or next;
+        IO::Socket::INET->new(%address, Listen => 1) or next;
+        push @reservations, $reservation;
+        push @ports, $address{LocalPort};
+    }
+    @ports == $count or croak "cannot find $count free ports: $!";
+    return @ports;
 }
 
 # The highest feature level that this build knows (src/base/level.h).
