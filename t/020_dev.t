@@ -5,12 +5,13 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin);
+use Cairn::Timing qw(timing_ok);
 use File::Temp qw(tempdir);
 
 my $temp   = tempdir(CLEANUP => 1);
 our $dir   = "$temp/one";
 my ($base) = free_ports(1);
-$base = 20000 + $base % 30000;
+$base = 30000 + $base % 2000;    # above the ports of other tests, below those of outgoing connections
 my @made = ($dir);
 
 sub dev {
@@ -78,7 +79,7 @@ my $began = time;
 ($exit, $out) = dev('start', 'n2');
 is($exit, 0, 'the first of three nodes starts');
 like($out, qr/without n1, n3.*\d+ partitions have none.*n2 runs/s, 'and it says what is missing');
-cmp_ok(time - $began, '<', 30, 'soon');
+timing_ok(time - $began, '<', 30, 'soon');
 is((dev('start', $_))[0], 0, "n$_ starts") for 1, 3;
 
 # Pid files that name a process which is not ours: this test itself, with another start time.

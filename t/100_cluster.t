@@ -7,6 +7,7 @@ use warnings;
 use Test::More;
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
+use IO::Socket::INET;
 use JSON::PP;
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
 
@@ -52,7 +53,9 @@ sub cairn { return run_command([bin('cairn'), '--endpoints', $endpoints, @_]) }
 END { kill 'KILL', values %pids if %pids; }
 
 $pids{$_} = start_by_environment($_) for 1 .. 2;
-sleep 1;
+for my $port (@ports[0, 1]) {
+    wait_until("port $port to be open", sub { IO::Socket::INET->new("127.0.0.1:$port") });
+}
 ($exit, $out, $err) = run_command([bin('cairn'), '--endpoints', "127.0.0.1:$ports[0]", '--timeout', '1s', 'put', 'a', 'b']);
 is($exit, 5, 'before all first nodes were heard the cluster serves nothing: exit 5') or diag $err;
 $pids{3} = start_by_environment(3);

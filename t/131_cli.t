@@ -179,7 +179,7 @@ is_deeply([$load->{txn_keys}, $load->{errors}, $load->{ops} > 0], [3, {}, 1], 'o
 cairn('put', 'b/mine', 'x');
 cairn('bench', '--duration', '100ms', '--warmup', '100ms', '--clients', 2, '--prefix', 'b/', '--clean');
 is((cairn('ls', '-R', 'b/'))[0], "0 b/mine\n", 'and deletes no others with --clean');
-($exit, $out, $err) = run_command(['timeout', '--foreground', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2]);
+($exit, $out, $err) = run_command(['timeout', '--foreground', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2, '--keys', 10]);
 cmp_ok(decode_json($out)->{ops}, '>', 0, 'Ctrl-C reports what was measured');
 
 # --- Token files. This comes last: the cluster has users from here on.

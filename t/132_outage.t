@@ -8,6 +8,7 @@ use File::Temp qw(tempdir);
 use JSON::PP;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 $cluster->wait_ready;
@@ -41,7 +42,7 @@ for my $timeout ('1s', '2s') {
     my $took = time - $begin;
     is($exit, 5, "--timeout $timeout: the write was not applied, and says so") or diag $err;
     like($err, qr/ERR_UNAVAILABLE/, 'by name');
-    cmp_ok($took, '<', $timeout =~ s/s//r + 1.5, 'in time') or diag $took;
+    timing_ok($took, '<', $timeout =~ s/s//r + 1.5, 'in time') or diag $took;
 }
 ($exit) = $cluster->cairn('--timeout', '1s', 'mput', { input => join '', map { "m$_\tx\n" } 1 .. 50 });
 is($exit, 5, 'many at once, too');
@@ -52,7 +53,7 @@ for my $command ('backup', 'export') {
     my $begin = time;
     ($exit, $out, $err) = $cluster->cairn('--timeout', '500ms', $command, "$folder/$command");
     like("$exit $err", qr/^5 cairn: no majority for 128 partitions: no answer from n2, n3 /, "$command names the cause");
-    cmp_ok(time - $begin, '<', 4, 'in time');
+    timing_ok(time - $begin, '<', 4, 'in time');
 }
 ($exit, $out) = $cluster->cairn('--timeout', '2s', 'status');
 like($out, qr/^n1 .* up .*  no majority$/m, 'status says what n1 lacks');

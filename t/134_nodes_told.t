@@ -6,6 +6,7 @@ use warnings;
 use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, start => 0);
 
@@ -68,7 +69,7 @@ my $begin = time;
 $cluster->kill9(2);
 $cluster->start(2);
 ok(wait_until('n2 to be back', sub { (() = $cluster->log_text(2) =~ /peer=\w+ up/g) >= 4 }, 20), 'a node that was killed is let in again');
-cmp_ok(time - $begin, '<', 5, 'at once') or diag $cluster->log_text(2);
+timing_ok(time - $begin, '<', 5, 'at once') or diag $cluster->log_text(2);
 is(count_lines(2, 'stopped: '), 0, 'and is taken for no copy');
 
 # --- The majority. On a busy machine the first elections may have been slow enough to be logged, too.

@@ -8,6 +8,7 @@ use JSON::PP qw(decode_json);
 use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 $cluster->wait_settled;
@@ -118,7 +119,7 @@ for my $sleeper (1, 2) {
     is($exit, 0, 'a put by a majority does not care for a replica that stands still');
     ($exit, $out, $err) = through(1, '--ack', 'all', '--timeout', '10s', 'put', $key, 'those within reach');
     is($exit, 0, 'a put by all is answered once that replica counts as out of reach') or diag $err;
-    cmp_ok(time - $begin, '<', 8, 'in time');
+    timing_ok(time - $begin, '<', 8, 'in time');
     is(($cluster->cairn('get', $key))[1], 'those within reach', 'and is there');
     $cluster->resume(3);
     $cluster->kill9(3);

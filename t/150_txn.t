@@ -8,6 +8,7 @@ use JSON::PP qw(decode_json encode_json);
 use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 sub cairn { return $cluster->cairn(@_) }
@@ -126,6 +127,6 @@ for (0 .. $accounts - 1) {
     $longest = time - $began if time - $began > $longest;
 }
 is($failed, 0, 'no lock is left');
-cmp_ok($longest, '<', 2, 'and none was waited for');
+timing_ok($longest, '<', 2, 'and none was waited for');
 
 done_testing;

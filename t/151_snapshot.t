@@ -7,6 +7,7 @@ use lib 't/lib';
 use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(wait_until);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 sub cairn { return $cluster->cairn(@_) }
@@ -82,6 +83,6 @@ my ($status) = (cairn('status', 'n1', '-o', 'json'))[1];
 like($status, qr/"snapshots"/, 'they are counted');
 my $begin = time;
 is((cairn('scan', '--snapshot', 'folder/', '--limit', 1))[0], 0, 'one more, all nodes being there');
-cmp_ok(time - $begin, '<', 3, 'is there soon');
+timing_ok(time - $begin, '<', 3, 'is there soon');
 
 done_testing;

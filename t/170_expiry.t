@@ -8,6 +8,7 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(bin wait_until);
+use Cairn::Timing qw(timing_ok);
 
 my $day = 86400;
 my $cluster = Cairn::Cluster->new(nodes => 3, shims => 1, args => ['--partitions', '16']);
@@ -74,11 +75,12 @@ waitpid $watcher, 0;
 
 # --- Clocks a day off, before and while the keys live, and a primary that dies
 
-my (%end, %gone, $count);
+my (%sent, %end, %gone, %late, $count);
 my $ttl = 4;
 sub write_some {
     for (1 .. 4) {
         my $key = sprintf 'b/%03d', $count++;
+        $sent{$key} = time;
         my ($status, undef, $error) = cairn('put', $key, 'x', '--ttl', "${ttl}s");
         is($status, 0, "$key is written") or diag $error;
         $end{$key} = time + $ttl;
@@ -93,13 +95,12 @@ sub look {
     for my $key (keys %end) {
         if (!$there{$key}) {
             $gone{$key} //= time;
-            # `end` was noted when the put had been answered: the life began at most that much earlier.
-            $early++ if $gone{$key} < $end{$key} - 1;
+            # The TTL began after the put was sent. The log's time may be a second ahead.
+            $early++ if $gone{$key} < $sent{$key} + $ttl - 1;
         } elsif ($gone{$key}) {
             fail("$key has come back");
         } elsif ($began > $end{$key} + 1) {
-            fail("$key is there more than a second after its end");
-            $gone{$key} = time;
+            $late{$key} = 1;
         }
     }
 }
@@ -115,6 +116,7 @@ while (@steps || keys %gone < keys %end) {
 look() for 1 .. 10;
 is(keys %gone, keys %end, 'all are gone');
 is($early, 0, 'none too early');
+timing_ok(scalar keys %late, '==', 0, 'none more than a second late');
 
 # --- A lock whose holder is killed, while a clock is a day off
 
@@ -133,7 +135,8 @@ for my $offset ($day, -$day) {
     my $killed = time;
     is((cairn('lock', 'lock', '--', 'true'))[0], 0, 'then others have it');
     my $waited = time - $killed;
-    ok($waited > 1.5 && $waited < 5, sprintf '%.1f s after its holder was killed', $waited);
+    cmp_ok($waited, '>', 1.5, sprintf '%.1f s after its holder was killed', $waited);
+    timing_ok($waited, '<', 5, 'soon after its TTL');
     unlink $held;
 }
 $cluster->clock_offset(1, 0);

@@ -8,6 +8,7 @@ use File::Temp qw(tempdir);
 use POSIX ();
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(bin wait_until);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 $cluster->wait_settled;
@@ -100,7 +101,7 @@ wait_until('it has written', sub { (cairn('get', 'result'))[1] eq 'early' });
 kill 'STOP', $stopped;
 my $began = time;
 is(status_of(lock('job', 'echo $CAIRN_FENCE > fence2; cairn put result second --fence $CAIRN_FENCE && cairn del result')), 0, 'the next one gets the lock');
-cmp_ok(time - $began, '<', 8, '... soon');
+timing_ok(time - $began, '<', 8, '... soon');
 ok(!is_running(slurp('job') =~ s/\n//r), 'the command of the first was killed, though nobody else could');
 cmp_ok(slurp('fence2'), '>', slurp('fence1'), 'its fence is greater');
 open my $go, '>', "$folder/go" or die;

@@ -6,6 +6,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Timing qw(timing_ok);
 
 my $writer = ($ENV{BUILD} // 'build') . '/t/writer';
 my $cluster = Cairn::Cluster->new(nodes => 3);
@@ -75,7 +76,7 @@ for my $round (1 .. $rounds) {
 my @lost = map { lost_keys("round$_", read_answers($cluster->folder . "/round$_.out")) } 1 .. $rounds;
 is(scalar(@lost), 0, 'no acknowledged write is lost after twenty kills');
 my ($longest) = sort { $b <=> $a } @gaps;
-cmp_ok($longest, '<=', 2000, "writes resumed within 2 s each time (longest pause $longest ms)");
+timing_ok($longest, '<=', 2000, "writes resumed within 2 s each time (longest pause $longest ms)");
 diag 'pauses in ms: ' . join ' ', @gaps;
 
 # All at once.

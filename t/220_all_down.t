@@ -10,6 +10,7 @@ use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until bin);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -24,7 +25,7 @@ sub in_time {
     my $start = time;
     my @said = $code->();
     my $took = time - $start;
-    cmp_ok($took, '<', 5, sprintf '%s: answered after %.1f s', $what, $took);
+    timing_ok($took, '<', 5, sprintf '%s: answered after %.1f s', $what, $took);
     return wantarray ? @said : $said[0];
 }
 

@@ -8,6 +8,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until bin);
 use Cairn::History;
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 
@@ -44,7 +45,7 @@ for my $round (1 .. 2) {
         is($exit, 0, "$key is written while its primary sleeps") or diag $err;
     }
     my $took = time - $asleep;
-    cmp_ok($took, '<', 3, sprintf 'writes went on after %.1f s', $took);
+    timing_ok($took, '<', 3, sprintf 'writes went on after %.1f s', $took);
     # A client that has only the sleeper as its endpoint gets an error in time, not an old value.
     my ($exit, $out) = through($sleeper, '--timeout', '500ms', 'get', $keys[0]);
     is("$exit $out", '5 ', 'who asks only the sleeper hears that it is not there');

@@ -8,6 +8,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until bin);
 use Cairn::Mount qw(write_bytes read_bytes names);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -56,9 +57,9 @@ for my $sleeper (2, 4) {
     $cluster->pause($sleeper);
     ($errors, my $took) = go_on(8);
     is_deeply($errors, [], "no error while n$sleeper stands still");
-    cmp_ok($took->[0][0], '<', 3 + $usual->[0][0], 'nor a long wait: ' . longest($took));
+    timing_ok($took->[0][0], '<', 3 + $usual->[0][0], 'nor a long wait: ' . longest($took));
     my $slow = grep { $_->[0] > 1 + $usual->[0][0] } @$took;
-    cmp_ok($slow, '<', 4, "and few waits of more than a second: $slow of " . @$took);
+    timing_ok($slow, '<', 4, "and few waits of more than a second: $slow of " . @$took);
     $cluster->resume($sleeper);
     ($errors) = go_on(2);
     is_deeply($errors, [], 'nor when it wakes');

@@ -3,11 +3,12 @@
 # node under load and takes the time until a put to each of its partitions was acknowledged again, the slowest counts; then the node
 # starts again, and when all primaries are back the next one dies. p99 must be within a second.
 #
-# KILLS=300 (make kills) measures properly; the short run here shows that nothing is far off: its bound is for the median.
+# KILLS=300 (make kills) measures properly; the short run here shows that nothing is far off: its bound is for the median (make check-timing).
 use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Timing qw(timing_ok);
 
 my $kills = $ENV{KILLS} // 12;
 my $keys = 2048;    # 16 a partition: that one has none of them is out of the question
@@ -41,8 +42,8 @@ my $line = sprintf 'without a primary after kill -9: kills=%d p50=%d ms p90=%d m
 if ($ENV{KILLS}) {
     cmp_ok($p99, '<=', 1000, $line);
 } else {
-    cmp_ok($p50, '<=', 1000, $line);
-    cmp_ok($max, '<=', 3000, 'none is far off');
+    timing_ok($p50, '<=', 1000, $line);
+    timing_ok($max, '<=', 3000, 'none is far off');
 }
 diag $line;
 done_testing;

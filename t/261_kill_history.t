@@ -7,6 +7,7 @@ use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
 use Cairn::History;
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $end = time + ($ENV{FAULTS_SECONDS} // 0);
@@ -32,5 +33,5 @@ $history->wait_progress(200);
 my $said = $history->stop;
 cmp_ok($said->{ok}, '>', 500, "$kills kills: $said->{operations} operations, $said->{unknown} with unknown outcome");
 is($history->verdict, '', 'the history is linearizable');
-cmp_ok($said->{gap_ms}, '<', 10000, "the longest time without an acknowledged write was $said->{gap_ms} ms");
+timing_ok($said->{gap_ms}, '<', 10000, "the longest time without an acknowledged write was $said->{gap_ms} ms");
 done_testing;

@@ -9,6 +9,7 @@ use File::Path qw(remove_tree);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::History;
+use Cairn::Timing qw(timing_ok);
 
 my ($section) = do { local (@ARGV, $/) = 'docs/operations/membership.md'; <> } =~ /^## Nodes come and go\n(.*?)^## /ms;
 my @promised = $section =~ /^    (cairn.*)$/mg;
@@ -85,7 +86,7 @@ wait_spread(3, qw(n2 n3 n5));
 $history->wait_progress(200);
 my $said = $history->stop;
 is($said->{failed} + $said->{unknown}, 0, "no write has failed of $said->{ok}");
-cmp_ok($said->{gap_ms}, '<', 3000, "the longest time without an acknowledged write was $said->{gap_ms} ms");
+timing_ok($said->{gap_ms}, '<', 3000, "the longest time without an acknowledged write was $said->{gap_ms} ms");
 is($history->verdict, '', 'the history is linearizable');
 is(count_keys(), 500, 'all keys are there');
 

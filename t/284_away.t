@@ -7,7 +7,7 @@ use Test::More;
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 
-my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '3s' ]);
+my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '2s' ]);
 
 # How many partitions name the node; the fewest copies that one has.
 sub copies {
@@ -28,7 +28,7 @@ sub filled { my ($n) = @_; return (($cluster->log_text($n) =~ /event=(fill\w+)/g
 is(($cluster->cairn('mput', { input => join '', map { "k/$_\t$_\n" } 1 .. 200 }))[0], 0, '200 keys are there');
 is(($cluster->cairn('topology', 'pause'))[0], 0, 'the topology is paused');
 $cluster->kill9(2);
-sleep 5;
+sleep 4;    # twice --replace-after-ms
 is_deeply([ copies('n2') ], [ 12, 3 ], 'nothing happens meanwhile');
 like(($cluster->cairn('health'))[1], qr/n2: unreachable/, 'health says that n2 is missing');
 is(($cluster->cairn('topology', 'pause', '--undo'))[0], 0, 'not any more');
@@ -36,7 +36,7 @@ ok(eval { wait_until('n2 to be replaced', sub { my ($count, $fewest) = copies('n
 like(($cluster->cairn('health'))[1], qr/n2: replaced/, 'health says so');
 
 $cluster->kill9(3);    # now there are two for three copies
-sleep 5;
+sleep 4;    # twice --replace-after-ms
 my ($count, $fewest) = copies('n3');
 is("$count $fewest", '16 3', 'where too few are left nobody is replaced');
 like(($cluster->cairn('health'))[1], qr/n3: unreachable/, 'but named');

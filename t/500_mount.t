@@ -10,6 +10,7 @@ use POSIX ();
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -202,7 +203,7 @@ is($other->unmount, 0, 'umount: the daemon ends with 0');
     is(sh('ls many | wc -l'), "$count\n", 'all are listed');
     my $start = time;
     is(sh('ls -l many | grep -c "^-"'), "$count\n", 'with attributes');
-    cmp_ok(time - $start, '<', 20, sprintf 'ls -l took %.2f s', time - $start);
+    timing_ok(time - $start, '<', 20, sprintf 'ls -l took %.2f s', time - $start);
     is(sh('rm -r many && ls -d many 2>/dev/null || echo gone'), "gone\n", 'rm -r of it');
 }
 
@@ -215,7 +216,7 @@ is($other->unmount, 0, 'umount: the daemon ends with 0');
         my ($exit) = run_command(['timeout', '-k', '20', '-s', 'TERM', '0.3', 'sh', '-c', "exec $command"]);
         is($exit, 124, "'" . ($command =~ s/ .*//r) . "' that waits can be interrupted");
     }
-    cmp_ok(time - $start, '<', 10, sprintf 'at once (%.1f s)', time - $start);
+    timing_ok(time - $start, '<', 10, sprintf 'at once (%.1f s)', time - $start);
     $cluster->resume($_) for $cluster->nodes;
     wait_until('the cluster to go on', sub { read_bytes($patient->path('f')) eq "newer\n" });
     is($patient->unmount, 0, 'umount');
@@ -226,10 +227,10 @@ $cluster->kill9($_) for $cluster->nodes;
 sleep 1 if ($ENV{MOUNT_OPTIONS} // '') =~ /\bac\b/;    # so long what is kept stays right without any node
 my $start = time;
 is(error_of(sub { open my $f, '<', "$root/f" }), 'EIO', 'no cluster: EIO');
-cmp_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
+timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
 $start = time;
 is(error_of(sub { opendir my $d, $root or return 0; my @all = readdir $d; @all > 0 }), 'EIO', 'for listings too');
-cmp_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
+timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
 ($exit, my $out, my $err) = run_command([bin('cairn-fuse'), '-o', 'timeout=1s', $cluster->endpoints, '/tmp']);
 is($exit, 5, 'a mount of an unreachable cluster: exit 5') or diag $err;
 like($err, qr/^cairn-fuse: .*\(ERR_\w+\)$/m, 'with a line that says so');

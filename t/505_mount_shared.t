@@ -11,6 +11,7 @@ use POSIX ();
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -273,7 +274,8 @@ with open(sys.argv[1], "r+b") as f:
 # --- By time
 my $seconds = do { local $/; <$found> };
 cmp_ok($seconds, '>', 4, 'a log is stored while it is open, not at once');
-cmp_ok($seconds, '<', 8, "but after five seconds ($seconds)");
+cmp_ok($seconds, '<', 30, 'before it is closed');
+timing_ok($seconds, '<', 8, "but after five seconds ($seconds)");
 is(read_bytes($n->path('report')), 'first page', 'a new file as well');
 is(stored('whole'), 'old', 'what replaces a value is not');
 my $follower = opened($n->path('service'), O_RDONLY);

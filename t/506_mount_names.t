@@ -9,6 +9,7 @@ use POSIX ();
 use Time::HiRes qw(time sleep setitimer ITIMER_REAL);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -58,16 +59,17 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     my $patient = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
     $cluster->pause($_) for $cluster->nodes;
     for my $signal (qw(KILL TERM QUIT)) {
-        my $pid = in_child(sub { $SIG{USR1} = sub { }; $SIG{QUIT} = $SIG{TERM} = 'DEFAULT'; -e $patient->path('x'); 3 });
+        local $SIG{USR1} = sub { };    # the child has the handler from its start
+        my $pid = in_child(sub { $SIG{QUIT} = $SIG{TERM} = 'DEFAULT'; -e $patient->path('x'); 3 });
         sleep 0.2;
         kill 'USR1', $pid;
         sleep 0.2;
         is(waitpid($pid, POSIX::WNOHANG()), 0, 'a signal that is handled ends no wait');
         kill $signal, $pid;
         my $start = time;
-        waitpid $pid, 0;
-        cmp_ok(time - $start, '<', 2, "SIG$signal does");
+        wait_until("SIG$signal to end the wait before the mount's timeout does", sub { waitpid($pid, POSIX::WNOHANG()) == $pid });
         isnt($? & 127, 0, 'and the caller dies of it');
+        timing_ok(time - $start, '<', 2, "SIG$signal acts at once");
     }
     $cluster->resume($_) for $cluster->nodes;
     wait_until('the cluster to go on', sub { !-e $patient->path('x') && $!{ENOENT} });
@@ -174,7 +176,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is((stat "$there/claimed")[9], 1_600_000_000, 'and shows its time');
     my $start = time;
     ok(rename("$there/claimed", "$there/freed"), 'and be moved');
-    cmp_ok(time - $start, '<', 6, sprintf 'after a moment (%.1f s)', time - $start);
+    timing_ok(time - $start, '<', 6, sprintf 'after a moment (%.1f s)', time - $start);
     is(names("$root") =~ /claimed/ ? 'both' : read_bytes("$root/freed"), 'kept', 'to one place');
 
     write_bytes("$root/claimed", 'old');
@@ -192,7 +194,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     $start = time;
     waitpid $mover, 0;
     is($?, 0, 'but waited for');
-    cmp_ok(time - $start, '<', 1, 'no longer than needed');
+    timing_ok(time - $start, '<', 1, 'no longer than needed');
     is(names("$root") =~ /arriving/ ? 'both' : read_bytes("$root/freed"), 'new', 'then the name is free');
 }
 

@@ -9,6 +9,7 @@ use Fcntl qw(:DEFAULT :flock :seek);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -161,7 +162,7 @@ syswrite $a, ' unsaid';
 my $since = time;
 kill STOP => $mounts[0]->pid;
 ok(flock($b, LOCK_EX), 'a host that has fallen silent loses its lock');
-cmp_ok(time - $since, '<', 25, 'in time');
+timing_ok(time - $since, '<', 25, 'in time');
 syswrite $b, 'other';
 flock $b, LOCK_UN;
 kill CONT => $mounts[0]->pid;

@@ -8,6 +8,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -210,9 +211,9 @@ for my $size (1 .. 12) {
     cairn('put', 'd/f', 'y' x $size);
     push @took, time - $from;
 }
-cmp_ok($took[0], '<', 3, sprintf 'whoever writes waits for it no longer than a promise lasts: %.2f s', $took[0]);
+timing_ok($took[0], '<', 3, sprintf 'whoever writes waits for it no longer than a promise lasts: %.2f s', $took[0]);
 my @longer = grep { $_ > 0.8 } @took[1 .. $#took];
-cmp_ok(scalar @longer, '<=', 1, 'and once');
+timing_ok(scalar @longer, '<=', 1, 'and once');
 kill 'CONT', $n->pid;
 is(-s $n->path('d/f'), 12, 'when it goes on, it shows what there is now');
 

@@ -6,6 +6,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(time);
 
@@ -141,7 +142,7 @@ subtest 'a node dies that holds a part of the snapshot' => sub {
     $cluster->kill9(2);
     my $began = time;
     like($session->ask('SELECT count(*) FROM ac'), qr/ERROR:  40001/, 'the transaction is to be repeated');
-    cmp_ok(time - $began, '<', 4, 'which is said soon');
+    timing_ok(time - $began, '<', 4, 'which is said soon');
     $session->ask('ROLLBACK');
     like($session->ask('SELECT count(*) FROM ac'), qr/^\d+$/, 'and then works');
     $session->close;

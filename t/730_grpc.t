@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows gRPC by a client that was not written here: Google's library for Python, with messages that protoc makes of proto/. What it asks
 # stands in t/lib/grpc_client.py.
+# With CAIRN_TIMING (make check-timing), t/lib/grpc_client.py also bounds elapsed time.
 use strict;
 use warnings;
 use Test::More;

@@ -13,7 +13,7 @@ use strict;
 use warnings;
 use Carp;
 use File::Temp qw(tempdir);
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster qw(run_command wait_until);
 
 my @started;
 my $owner = $$;
@@ -61,6 +61,13 @@ sub bench {
     print $out $script;
     close $out;
     return run_command(['pgbench', '-n', '-f', $file, @options], timeout => 120);
+}
+
+# Waits until the backend with that pid is waiting for the cluster.
+sub wait_blocked {
+    my ($self, $pid) = @_;
+    my $query = "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $pid";
+    wait_until('the backend to wait for the cluster', sub { $self->value($query) eq 'Extension' });
 }
 
 sub session { return Cairn::Postgres::Session->new; }

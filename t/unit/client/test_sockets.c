@@ -21,6 +21,8 @@
 
 #include <cmocka.h>
 
+#include "../timing.h"
+
 /* --- The system, as the tests want it */
 
 static struct {
@@ -168,10 +170,11 @@ static void an_address_that_says_nothing_makes_room_for_the_next(void **state)
     }
     set_names(false, "127.0.0.2", "127.0.0.1");
     struct cairn *cairn = open_client("two.test", port, 5000);
-    assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
     uint64_t begin = now_ms();
+    assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
     assert_true(is_reached(cairn, listener, 3000));
-    assert_in_range(now_ms() - begin, 100, 950); /* within the first attempt */
+    assert_true(now_ms() - begin >= 100);
+    assert_timing(now_ms() - begin <= 950); /* within the first attempt */
     cairn_close(cairn);
     for (int i = 0; i < 3; i++) {
         close(fillers[i]);
@@ -190,13 +193,14 @@ static void a_slow_name_server_outlasts_no_timeout(void **state)
     struct cairn_result result;
     uint64_t begin = now_ms();
     assert_int_equal(cairn_call(cairn, &get, &result), CAIRN_CONNECT);
-    assert_in_range(now_ms() - begin, 200, 900);
+    assert_true(now_ms() - begin >= 200);
+    assert_timing(now_ms() - begin <= 900);
     assert_non_null(strstr(cairn_last_error(cairn), "slow.test"));
     assert_non_null(strstr(cairn_last_error(cairn), "looked up"));
     begin = now_ms();
     assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
     cairn_step(cairn);
-    assert_true(now_ms() - begin < 200); /* nothing waits */
+    assert_timing(now_ms() - begin < 200); /* nothing waits */
     set_names(false, "127.0.0.1", NULL);
     assert_true(is_reached(cairn, listener, 3000));
     assert_int_equal(names.asked, asked + 1); /* all waited for one answer */
@@ -215,7 +219,7 @@ static void closing_waits_for_no_name_server(void **state)
     cairn_run(cairn, 1000);
     uint64_t begin = now_ms();
     cairn_close(cairn);
-    assert_true(now_ms() - begin < 200);
+    assert_timing(now_ms() - begin < 200);
     set_names(false, "127.0.0.1", NULL); /* the answer comes, and nobody is there */
     close(bound);
 }
@@ -245,7 +249,8 @@ static void without_the_finer_wait_nothing_spins(void **state)
             cairn_run(cairn, 10500);
         }
         assert_int_equal(fine_waits, 1);
-        assert_in_range(turns, 2, 60);
+        assert_in_range(turns, 1, 60);
+        assert_timing(turns >= 2);
         fine_wait_errno = 0;
         cairn_close(cairn);
         close(listener);
