@@ -87,10 +87,7 @@ has_fence($living, 'two', 20, 'a plain key that became a hard link');
 SKIP: {
     my $released = ($ENV{BUILD} // 'build') . '/released/c341629/build/bin';
     skip 'release c341629 is not built', 1 if !-x "$released/cairnd";
-    SKIP: {
-        skip 'only the daemon of c341629 is built', 1 if !-x "$released/cairn";
-        is((run_command(["$released/cairn", 'verify', $backup]))[0], 0, '0.1.0 reads a backup with fences');
-    }
+    is((run_command(["$released/cairn", 'verify', $backup]))[0], 0, '0.1.0 reads a backup with fences');
     my $old = standalone(start => 0);
     $old->program(1, "$released/cairnd");
     $old->start(1);

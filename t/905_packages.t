@@ -27,7 +27,7 @@ is(join(' ', grep { !$shown{$_} } sort keys %declared), '', 'src/client/cairn.ma
 is(join(' ', grep { !$declared{$_} } sort keys %shown), '', 'and no other');
 
 if ($build =~ /san-/ || !-x '/usr/bin/dh') {
-    diag 'no packages are built: ' . ($build =~ /san-/ ? 'programs with sanitizers are for tests' : '`mk/deps.sh deb` installs what that takes');
+    SKIP: { skip $build =~ /san-/ ? 'programs with sanitizers are not packaged' : 'debhelper is not installed (mk/deps.sh deb)', 1 }
     done_testing;
     exit;
 }

@@ -1,0 +1,60 @@
+package Cairn::Harness;
+
+# The harness that prove uses in mk/tests.mk. It lists the skips that @ALLOWED does not explain.
+# With STRICT_SKIPS=1, as in .ci/run, they fail the run: a test that skips proves nothing.
+use strict;
+use warnings;
+use parent 'TAP::Harness';
+
+# Every skip that CI accepts: the test, the text of the skip, and whether it is justified here.
+my @ALLOWED = (
+    # A container may have no FUSE device.
+    [qr/./, qr{^(no /dev/fuse here|needs /dev/fuse and root)$}, sub { !-e '/dev/fuse' }],
+
+    # These need privileges that a user or a container may lack.
+    [qr/543_/, qr{^needs /dev/fuse and root$},  sub { $> != 0 }],
+    [qr/240_/, qr/^no tmpfs can be mounted/,    sub { !succeeds('unshare -m true') }],
+    [qr/./,    qr/^no network namespaces here/, sub { !succeeds('unshare -n true') }],
+
+    # Optional tools, which are too large for `make deps`.
+    [qr/710_/,     qr/^promtool is not installed/,  sub { !succeeds('command -v promtool') }],
+    [qr/740_/,     qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
+    [qr/90[56]_/, qr/^debhelper is not installed/, sub { !succeeds('command -v dh') }],
+
+    # These interrupt a command midway. On a busy machine it can finish before the signal is sent.
+    [qr/29[23]_/, qr/^it was too fast$/, sub { 1 }],
+);
+
+sub succeeds {
+    my ($command) = @_;
+    return system('sh', '-c', "$command >/dev/null 2>&1") == 0;
+}
+
+sub is_allowed {
+    my ($test, $reason) = @_;
+    return scalar grep { $test =~ $_->[0] && $reason =~ $_->[1] && $_->[2]->() } @ALLOWED;
+}
+
+sub runtests {
+    my ($self, @tests) = @_;
+    my %skips;
+    # The raw lines are matched, because the parser does not look into subtests.
+    $self->callback(made_parser => sub {
+        my ($parser, $job) = @_;
+        $parser->callback(ALL => sub {
+            my ($reason) = $_[0]->raw =~ /^\s*(?:(?:not )?ok\b.*?|1\.\.0\s*)(?<!\\)#\s*skip\S*\s*(.*)/i;
+            $skips{ $job->[0] }{$reason} = 1 if defined $reason;
+        });
+    });
+    my $results = $self->SUPER::runtests(@tests);
+
+    my @unexpected;
+    for my $test (sort keys %skips) {
+        push @unexpected, map { "  $test: $_\n" } grep { !is_allowed($test, $_) } sort keys %{ $skips{$test} };
+    }
+    print "Unexpected skips:\n", @unexpected if @unexpected;
+    die "Result: FAIL (t/lib/Cairn/Harness.pm lists the skips that are allowed)\n" if @unexpected && $ENV{STRICT_SKIPS};
+    return $results;
+}
+
+1;
