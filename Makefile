@@ -43,7 +43,7 @@ PROTO_H := $(PROTOS:%=$(BUILD)/proto/%.pb-c.h)
 BINARIES := $(BUILD)/bin/cairnd $(BUILD)/bin/cairn $(BUILD)/bin/cairn-fuse
 
 .PHONY: all
-all: $(BINARIES) $(BUILD)/lib/libcairn.a pgext ## build everything into build/
+all: $(BINARIES) $(BUILD)/lib/libcairn.a pgext ## build the programs, the client library and the PostgreSQL extension into build/
 
 # --- Generated protobuf code
 $(BUILD)/proto/%.pb-c.c $(BUILD)/proto/%.pb-c.h: proto/%.proto
@@ -134,28 +134,16 @@ $(BUILD)/t/forget: $(BUILD)/obj/t/lib/forget.o $(call links,store $(call needs,s
 TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget
 
 .PHONY: unit
-unit: $(UNIT_TESTS) ## run the unit tests (cmocka, TAP)
+unit: $(UNIT_TESTS) ## run the unit tests
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove --exec '' $(UNIT_TESTS)
 
 include $(filter-out mk/layers.mk,$(wildcard mk/*.mk))
 
-SYSTEM_TESTS := $(sort $(wildcard t/[0-9]*.t))
-# These keep all cores busy, or judge how long a failure lasts: one at a time. The others mostly wait for processes, so they run side by side.
-ALONE_TESTS  := $(filter t/05% t/152% t/20% t/22% t/25% t/26%,$(SYSTEM_TESTS))
-TEST_JOBS    ?= 2
-PROVE_FLAGS  ?=
-PROVE        := CMOCKA_MESSAGE_OUTPUT=TAP BUILD=$(abspath $(BUILD)) timeout 2700 prove -It/lib $(PROVE_FLAGS)
-
 .PHONY: test-programs
-test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build all that the tests need
-
-.PHONY: check
-check: test-programs ## build, then all tests: unit (cmocka) and system (Perl), by prove
-	@failed=0; $(PROVE) -j$(TEST_JOBS) $(UNIT_TESTS) $(filter-out $(ALONE_TESTS),$(SYSTEM_TESTS)) || failed=1; \
-	  $(PROVE) $(ALONE_TESTS) || failed=1; exit $$failed
+test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build everything that the tests need
 
 .PHONY: lint
-lint: all ## check layers, owners of libraries, and that nothing but env/ reaches the outside world
+lint: all ## check the includes between layers, and that only src/env calls the operating system
 	@BUILD=$(abspath $(BUILD)) prove -It/lib t/001_lint.t
 
 .PHONY: fmt
@@ -164,15 +152,15 @@ fmt: ## format all C sources
 
 # --- Trying it
 .PHONY: deps
-deps: ## install what is missing (apt; prints its line first)
+deps: ## install missing build and test packages with apt (prints the command first)
 	@mk/deps.sh
 
 .PHONY: deps-doors
-deps-doors: ## install what the tests of HTTP use where it is there: promtool, a browser
+deps-doors: ## install optional tools for the HTTP tests, such as promtool and Chromium
 	@mk/deps.sh doors
 
 .PHONY: run
-run: ## install what is missing, build, start a cluster with mount and PostgreSQL, and take the tour
+run: ## install missing packages, build, start a local cluster and run the tour
 	@mk/deps.sh
 	@$(MAKE) --no-print-directory all
 	@mk/tour.sh $(TOUR_DIR)
@@ -180,7 +168,7 @@ run: ## install what is missing, build, start a cluster with mount and PostgreSQ
 TOUR_DIR ?= .cairn
 
 .PHONY: stop
-stop: ## end what `make run` started; the data stays
+stop: ## stop the cluster that `make run` started; its data is kept
 	@$(BUILD)/bin/cairn dev down --dir $(TOUR_DIR)
 
 # --- Fuzzing (clang's libFuzzer). The corpus of past findings runs in make check through the unit tests.
@@ -190,7 +178,7 @@ FUZZ_SOURCES  = $(wildcard src/base/*.c) src/wire/frame.c src/wire/gets_page.c $
 FUZZ_LIBS     = -lxxhash -lprotobuf-c
 
 .PHONY: fuzz $(FUZZ_TARGETS)
-fuzz: $(FUZZ_TARGETS) ## run each fuzz target for FUZZ_SECONDS
+fuzz: $(FUZZ_TARGETS) ## run each fuzz target (FUZZ_SECONDS=60)
 
 $(FUZZ_TARGETS): $(PROTO_C)
 	@mk/deps.sh fuzz
@@ -200,7 +188,7 @@ $(FUZZ_TARGETS): $(PROTO_C)
 
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z][a-z -]*:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | awk -F'\t' '{printf "%-14s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z][a-z -]*:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | awk -F'\t' '{printf "%-16s %s\n", $$1, $$2}'
 
 .PHONY: clean
 clean: ## remove build/

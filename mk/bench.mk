@@ -25,20 +25,20 @@ $(BENCH_GAPS): $(BUILD)/obj/bench/gaps.o $(BUILD)/obj/src/tools/bench/histogram.
 	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
-deps-bench: ## install the peers that `make bench` compares with, and perf (apt; starts no service)
+deps-bench: ## install etcd, Redis and perf for `make bench` with apt (starts no service)
 	@mk/deps.sh bench
 
 BENCH_PROGRAMS := $(BENCH_LOAD) $(BENCH_FLOOR) $(BUILD)/t/shim.so
 .PHONY: bench
-bench: release $(BENCH_PROGRAMS) ## Cairn against etcd and Redis, in turn: writes bench/RESULTS.md (BENCH_FLAGS=…)
+bench: release $(BENCH_PROGRAMS) ## compare Cairn with etcd and Redis, and write bench/RESULTS.md (BENCH_FLAGS=…)
 	@BUILD=$(BUILD) bench/run $(BENCH_FLAGS)
 
 .PHONY: bench-quick
-bench-quick: release $(BENCH_PROGRAMS) ## the same in under three minutes, into build/bench/quick
+bench-quick: release $(BENCH_PROGRAMS) ## run a three-minute version of `make bench`; results go to build/bench/quick
 	@BUILD=$(BUILD) bench/run --quick $(BENCH_FLAGS)
 
 .PHONY: bench-long
-bench-long: release $(BENCH_PROGRAMS) ## ten million keys against one million, into build/bench/long
+bench-long: release $(BENCH_PROGRAMS) ## compare ten million keys with one million; results go to build/bench/long
 	@BUILD=$(BUILD) bench/run --long $(BENCH_FLAGS)
 
 # What the hot paths take, in instructions (bench/hotpath.c says how they are driven).
@@ -53,9 +53,9 @@ $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 test-programs: $(HOTPATH)
 
 .PHONY: hotpath
-hotpath: $(HOTPATH) ## count the hot paths' instructions: RENEW="why" writes bench/hotpath.tsv anew
+hotpath: $(HOTPATH) ## count the instructions of the hot paths (RENEW="reason" rewrites bench/hotpath.tsv)
 	@BUILD=$(BUILD) bench/hotpath $(if $(RENEW),--renew '$(RENEW)')
 
 .PHONY: flame
-flame: $(BINARIES) ## flame graphs of put-50 and get-50 by Linux perf, into build/bench (FLAME_FLAGS="--rows put-200")
+flame: $(BINARIES) ## record flame graphs of put-50 and get-50 into build/bench (FLAME_FLAGS="--rows put-200")
 	@BUILD=$(BUILD) bench/flame $(FLAME_FLAGS)

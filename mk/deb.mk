@@ -6,7 +6,7 @@ DEB_STAGE := $(DEB)/cairn
 DEB_DATE   = $(shell git log -1 --format=%cD 2>/dev/null || date -R -r src/base/version.h)
 
 .PHONY: deb
-deb: release ## the Debian packages, into build/deb
+deb: release ## build the Debian packages into build/deb
 	@mk/deps.sh deb
 	@$(MAKE) --no-print-directory deb-built
 
@@ -23,6 +23,6 @@ deb-built:
 
 # Apart from `make check`: it wants root and a mirror, and takes minutes.
 .PHONY: deb-check
-deb-check: ## install the packages of build/deb into a fresh Debian 12 and use them
+deb-check: ## install the packages of build/deb into a fresh Debian 12 and test them
 	@mk/deps.sh deb-check
 	@mk/deb-check.sh $(DEB)

@@ -42,7 +42,7 @@ SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
                      UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
 
 .PHONY: check-sanitized
-check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan: SANITIZED_TESTS="t/700_http.t …"
+check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan (SANITIZED_TESTS="t/700_http.t …")
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED_BUILD) \
 	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
 	@ln -sfnT $(abspath $(BUILD))/pgext $(SANITIZED_BUILD)/pgext # PostgreSQL cannot load a sanitized one

@@ -22,7 +22,7 @@ $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
 all: $(BUILD)/lib/$(SONAME)
 
 .PHONY: install
-install: release ## install the release build under DESTDIR and PREFIX; the extension goes where pg_config says
+install: release ## install the release build under DESTDIR and PREFIX, and the extension where pg_config says
 	@$(MAKE) --no-print-directory install-built
 
 # Without building anything.

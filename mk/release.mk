@@ -31,7 +31,7 @@ $(RELEASE)/learnt: $(RELEASE_SOURCES)
 	@touch $@
 
 .PHONY: release
-release: $(RELEASE)/learnt ## the optimised build, which `make install` installs and `make bench` measures, into build/release: minutes
+release: $(RELEASE)/learnt ## build the optimized programs for install and bench into build/release (takes minutes)
 	@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=use all $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
 
 # The client library for others who do not melt: one object with the public names alone.
@@ -48,6 +48,6 @@ endif
 # The same tests that the development build passes, on these programs: one node, three, bad input, the mount, SQL, kills.
 RELEASE_TESTS := $(foreach number,010 030 100 130 200 500 600 700 910,$(wildcard t/$(number)_*.t))
 .PHONY: release-check
-release-check: release $(TEST_PROGRAMS) ## the release build, tested
+release-check: release $(TEST_PROGRAMS) ## run the main system tests against the release build
 	@mkdir -p $(RELEASE)/t && cp $(TEST_PROGRAMS) $(RELEASE)/t
 	@BUILD=$(abspath $(RELEASE)) timeout 1500 prove -It/lib $(PROVE_FLAGS) $(RELEASE_TESTS)

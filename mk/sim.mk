@@ -39,7 +39,7 @@ $(SIM_WHOLE): $(SIM_BINARY)
 # SEEDS=n runs of at least 60 simulated seconds each, with trouble for 50 of them. FIRST=n begins there.
 CAMPAIGN_SEEDS = $(if $(SEEDS),$(SEEDS),10000)
 .PHONY: campaign
-campaign: $(SIM_WHOLE) ## 10,000 long runs, an hour of two cores: SEEDS=, FIRST=1000000
+campaign: $(SIM_WHOLE) ## run 10,000 long simulations, about an hour on two cores (SEEDS=10000 FIRST=1000000)
 	@$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(if $(FIRST),$(FIRST),1000000) --trouble 50 --least 60 $(SIM_FLAGS)
 
 # The same checker for histories of real processes (t/sim/linear_main.c says how).
@@ -52,7 +52,7 @@ $(LINEAR_BINARY): $(BUILD)/obj/t/sim/linear_main.o $(BUILD)/obj/t/sim/linear.o $
 # SEED=n [TRACE=1] replays one run; SEEDS=n, SECONDS=n say how much, JOBS=n how many runs at a time (else one a core); SIM_FLAGS=… passes
 # anything else.
 .PHONY: sim
-sim: $(SIM_BINARY) ## simulate clusters under faults: SEEDS=200, SECONDS=60, SEED=n TRACE=1
+sim: $(SIM_BINARY) ## simulate clusters under faults (SEEDS=200 SECONDS=60; one run: SEED=n TRACE=1)
 	@$(SIM_BINARY) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace) $(if $(SEEDS),--seeds $(SEEDS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(filter command% environment,$(origin JOBS)),--jobs $(JOBS)) $(SIM_FLAGS)
 
@@ -60,6 +60,6 @@ sim: $(SIM_BINARY) ## simulate clusters under faults: SEEDS=200, SECONDS=60, SEE
 SANITIZED := $(BUILD)/san-address-undefined
 SANITIZED_SEEDS = $(if $(SEEDS),$(SEEDS),20)
 .PHONY: sim-sanitized
-sim-sanitized: $(SIM_BINARY) ## the simulator under address and undefined sanitizers, traces compared with the plain build's: SEEDS=20
+sim-sanitized: $(SIM_BINARY) ## run the simulator under ASan and UBSan and compare its traces with the normal build's (SEEDS=20)
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED) $(SANITIZED)/t/sim
 	@t/sim/compare.pl --seeds $(SANITIZED_SEEDS) $(if $(FIRST),--first $(FIRST)) $(SIM_FLAGS) $(SIM_BINARY) $(SANITIZED)/t/sim

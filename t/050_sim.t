@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that the production code survives simulated faults: the simulator's own tests pass, a few hundred seeds (as many as fit into
-# SIM_SECONDS, 45 by default) run without a violation, a seed gives the same trace twice, and disks that forget what was synced are
+# Shows that the production code survives simulated faults: the simulator's own tests pass, 24 fixed seeds (t/053_sim_seeds.t
+# has more) run without a violation, a seed gives the same trace twice, and disks that forget what was synced are
 # noticed. Runs the simulator's binary on all cores; whole clusters, virtual time, no real processes.
 use strict;
 use warnings;
@@ -32,7 +32,7 @@ for my $seed (@kept) {
     is $status, 0, "seed $seed, which once found a bug" or diag @lines;
 }
 
-($status, @lines) = sim('--first', 1000, '--seeds', $ENV{SIM_SEEDS} // 300, '--seconds', $ENV{SIM_SECONDS} // 45);
+($status, @lines) = sim('--first', 1000, '--seeds', 24);
 is $status, 0, 'seeds run without a violation' or diag @lines;
 ok scalar(grep { /^determinism: [1-9]/ } @lines), 'some of them twice, with the same trace';
 like "@lines", qr/^ ?\d+ of \d+ cells visited, 0 of them in runs that failed$/m, 'it tells which faults met which workloads';

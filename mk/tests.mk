@@ -1,0 +1,48 @@
+# The test targets. t/README.md says what belongs in each.
+
+SYSTEM_TESTS := $(sort $(wildcard t/[0-9]*.t))
+numbered = $(foreach number,$(1),$(wildcard t/$(number)_*.t))
+
+# What `make check` runs, longest first so that the jobs end together: released data (910), SQL (6xx),
+# TLS (152, 155), the mount (500), HTTP and gRPC (7xx), fixed seeds (05x), one value through several
+# interfaces (130), a cluster (100), the command line (010, 131), layers and documentation (00x).
+QUICK_TESTS := $(call numbered,910 600 152 500 700 050 130 100 131 610 730 001 010 155 720 051 002 003) \
+               $(UNIT_TESTS)
+
+# Tests that use every core by themselves. They run one at a time.
+SERIAL_TESTS := $(call numbered,053)
+
+# All other system tests, so a new file needs no entry here. Those that take 20 s or more start first.
+LONG_TESTS  := $(call numbered,288 230 906 140 160 170 183 289 281 521 621 506 154 200 541 625 721 262 \
+                               251 265 260 270 280 624 250 297 220 041 282 043 134 150 232)
+OTHER_TESTS := $(filter-out $(QUICK_TESTS) $(SERIAL_TESTS),$(LONG_TESTS) $(filter-out $(LONG_TESTS),$(SYSTEM_TESTS)))
+
+# Tests that bound elapsed time, directly or in a helper program.
+TIMING_TESTS = $(patsubst t/unit/%.c,$(BUILD)/t/%,$(shell grep -l 'include "../timing.h"' $(UNIT_SOURCES))) \
+               $(shell grep -l -e Cairn::Timing -e CAIRN_TIMING $(SYSTEM_TESTS))
+
+# A system test waits for about half of its time, so more jobs than cores pay off.
+TEST_JOBS   ?= 4
+PROVE_FLAGS ?=
+PROVE       := CMOCKA_MESSAGE_OUTPUT=TAP BUILD=$(abspath $(BUILD)) \
+               timeout 2700 perl -It/lib -S prove --harness Cairn::Harness -It/lib $(PROVE_FLAGS)
+
+# Each of these shell fragments sets `failed` instead of stopping, so one run reports every failure.
+RUN_QUICK = $(PROVE) -j$(TEST_JOBS) $(QUICK_TESTS) || failed=1
+RUN_REST  = $(PROVE) -j$(TEST_JOBS) $(OTHER_TESTS) || failed=1; $(PROVE) $(SERIAL_TESTS) || failed=1
+
+.PHONY: check
+check: test-programs ## run the main tests: layers, unit tests, fixed seeds, each interface, released data
+	@failed=0; $(RUN_QUICK); exit $$failed
+
+.PHONY: check-rest
+check-rest: test-programs ## run the tests of check-full that check leaves out
+	@failed=0; $(RUN_REST); exit $$failed
+
+.PHONY: check-full
+check-full: test-programs ## run all tests, without judging elapsed time
+	@failed=0; $(RUN_QUICK); $(RUN_REST); exit $$failed
+
+.PHONY: check-timing
+check-timing: test-programs ## run the tests that bound elapsed time, one at a time; needs an idle machine
+	@CAIRN_TIMING=1 $(PROVE) $(TIMING_TESTS)
