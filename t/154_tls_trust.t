@@ -178,7 +178,7 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the line that openssl prints');
     like(states(), qr/ alice:revoked :revoked$/, 'is listed');
     ok(ends($stream), 'ends an HTTP stream');
-    ok(logs(2, qr/connection closed: its certificate is revoked/), 'and the connection of a watch');
+    ok(logs(2, qr/connection closed: the peer's certificate is revoked/), 'and the connection of a watch');
     is(http_status('alice'), '000', 'HTTP refuses the handshake');
     $cluster->start(3, files('n3'));
     $cluster->wait_back(3);
@@ -207,6 +207,11 @@ subtest 'a removed node' => sub {
     ok(ends($stream), 'which ends its connections');
     ok(wait_until('the refusal', sub { (at(1, 'n4', qw(--timeout 300ms user list)))[2] =~ /refused: the certificate is revoked/ }),
         'and is refused with the cause, although members have its host');
+    my $refusals = sub { scalar(() = $cluster->log_text(1) =~ /client=\S+ refused: the certificate is revoked/g) };
+    my ($logged, $began) = ($refusals->(), time);
+    cmp_ok($logged, '>', 0, 'the refusal is logged');
+    at(1, 'n4', qw(--timeout 300ms user list)) for 1 .. 5;
+    cmp_ok($refusals->() - $logged, '<=', 1 + (time - $began + 1) / 10, 'at most once in 10 s');
     $cluster->join_node(4, files('n4'));
     is($cluster->reap(4), 1, 'n4 starts and exits');
     like($cluster->log_text(4), qr/n4 is not in the cluster 'cairn' any more/, 'having learned why');
@@ -244,7 +249,7 @@ subtest 'connections end with their trust' => sub {
     ok(ends($stream), 'its stream ends');
     sign('brief', until => time + 4);
     spawn("$pki/brief.out", curl('brief', '/v1/watch?prefix=open/'));
-    ok(logs(1, qr/connection closed: its certificate expired on/), 'a certificate expires during a stream');
+    ok(logs(1, qr/connection closed: the peer's certificate expired on/), 'a certificate expires during a stream');
 };
 
 subtest 'a reload keeps the certificate that works' => sub {
@@ -255,7 +260,7 @@ subtest 'a reload keeps the certificate that works' => sub {
     my %why = (
         web              => "is not for this node's host 127.0.0.1 but for www.example",
         'second/foreign' => 'is not issued by a CA in tls-ca',
-        client_use       => 'does not permit the server use',
+        client_use       => 'does not permit server authentication (serverAuth)',
         outsider         => 'is revoked',
     );
     for my $name (sort keys %why) {

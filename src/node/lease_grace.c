@@ -1,29 +1,30 @@
-/* See lease_grace.h. */
+/* The lease grace period after a restart; see lease_grace.h. */
 #include "node/lease_grace.h"
 
 #include "node/node_private.h"
 
-enum { KEPT_US = 30 * 1000 * 1000 }; /* the file costs a sync each time that it comes */
+/* How long the file outlives the last lease. Creating it again costs a sync. */
+enum { KEEP_FILE_US = 30 * 1000 * 1000 };
 
 static const char name[] = "vows";
 
-static bool is_there(struct node *node)
+static bool file_exists(struct node *node)
 {
     struct buf content = { 0 };
     struct err err;
     int status = files_load(node->env, node->config.data, name, MAGIC_LEASE_GRACE, &content, &err);
     buf_fini(&content);
-    return status != ERR_NOT_FOUND; /* a damaged one has been written */
+    return status != ERR_NOT_FOUND; /* a damaged file counts as present */
 }
 
 void lease_grace_begin(struct node *node, bool has_joined)
 {
     struct lease_grace *lease_grace = &node->lease_grace;
     uint64_t now_us = env_now_us(node->env);
-    lease_grace->is_written = is_there(node);
+    lease_grace->is_written = file_exists(node);
     lease_grace->held_us = now_us;
     if (lease_grace->is_written || has_joined) {
-        lease_grace->rests_until_us = now_us + CACHE_LEASE_US;
+        lease_grace->ends_us = now_us + CACHE_LEASE_US;
         requests_admit(&node->requests, ERR_UNAVAILABLE, "the node has just started");
     }
 }
@@ -46,7 +47,7 @@ static void remove_file(struct node *node)
     struct err err;
     char *path = mem_printf("%s/%s", node->config.data, name);
     if (env_file_remove(node->env, path, &err) ==
-        0) { /* should it come back, a start takes longer */
+        0) { /* If a crash undoes the removal, the next start only takes longer. */
         node->lease_grace.is_written = false;
     }
     mem_free(path);
@@ -57,15 +58,15 @@ void lease_grace_tick(struct node *node)
     struct lease_grace *lease_grace = &node->lease_grace;
     uint64_t now_us = env_now_us(node->env);
     cache_leases_tick(&node->cache_leases);
-    if (lease_grace_rest(lease_grace) && now_us >= lease_grace->rests_until_us) {
-        lease_grace->rests_until_us = 0;
+    if (lease_grace_is_active(lease_grace) && now_us >= lease_grace->ends_us) {
+        lease_grace->ends_us = 0;
         if (!node->is_stopping && !node->is_stopped) {
             requests_admit(&node->requests, 0, NULL);
         }
     }
     if (cache_leases_has_holders(&node->cache_leases)) {
         lease_grace->held_us = now_us;
-    } else if (lease_grace->is_written && now_us - lease_grace->held_us >= KEPT_US) {
+    } else if (lease_grace->is_written && now_us - lease_grace->held_us >= KEEP_FILE_US) {
         lease_grace->held_us = now_us;
         remove_file(node);
     }

@@ -1,14 +1,15 @@
-/* See access.h. */
+/* Identifies the user behind a connection, and logs denied requests. See access.h. */
 #include "request/access.h"
 
 #include <stdio.h>
 
 enum {
-    TELL_US = 1000 * 1000,
-    KEY_TEXT_BYTES = (ACCESS_TEXT_BYTES - 4) / 4, /* each may take four */
+    LOG_INTERVAL_US = 1000 * 1000,
+    KEY_TEXT_BYTES = (ACCESS_TEXT_BYTES - 4) / 4, /* an escaped byte takes 4 characters */
 };
 
-/* Who may do everything: the token in the node's folder, another node. */
+/* Built-in administrators: the holder of the token in the node's data directory, and other
+ * nodes. */
 static const struct rights_user local_admin = { .name = "(local)", .is_admin = true };
 static const struct rights_user node_admin = { .name = "(node)", .is_admin = true };
 
@@ -28,7 +29,7 @@ void access_fini(struct access *access)
     access->rights = NULL;
 }
 
-/* --- Who it is */
+/* --- Identifying the user */
 
 static int refuse(struct principal *principal, int status, const char *text)
 {
@@ -44,8 +45,9 @@ static int find_anonymous(const struct rights *rights, struct principal *princip
     return principal->user ? 0 : refuse(principal, ERR_UNAUTHENTICATED, text);
 }
 
-/* By token, else by certificate, else as who shows nothing. */
-static int find_shown(const struct access *access, struct principal *principal)
+/* Finds the user by token, else by certificate. Without a token or a matching certificate, the
+ * client is the anonymous user, if that user exists. */
+static int find_by_credentials(const struct access *access, struct principal *principal)
 {
     const struct rights *rights = access->rights;
     if (principal->has_token) {
@@ -54,9 +56,10 @@ static int find_shown(const struct access *access, struct principal *principal)
         principal->user = is_local ? &local_admin
                           : rights ? rights_find_token(rights, principal->token)
                                    : NULL;
-        return principal->user || !rights
-                   ? 0
-                   : refuse(principal, ERR_UNAUTHENTICATED, "no user has this token");
+        return principal->user || !rights ? 0
+                                          : refuse(principal, ERR_UNAUTHENTICATED,
+                                                   "the token does not belong to any user; it may "
+                                                   "have been replaced, or its user removed");
     }
     principal->user = principal->is_node ? &node_admin
                       : rights && principal->certificate[0] != 0
@@ -64,31 +67,40 @@ static int find_shown(const struct access *access, struct principal *principal)
                           : NULL;
     return principal->user || !rights
                ? 0
-               : find_anonymous(
-                     rights, principal,
-                     principal->certificate[0] != 0 ? "no user has the certificate's name" : NULL);
+               : find_anonymous(rights, principal,
+                                principal->certificate[0] != 0
+                                    ? "the name in the client certificate is not the name of a user"
+                                    : NULL);
 }
 
 static int find(const struct access *access, struct principal *principal)
 {
-    int status = find_shown(access, principal);
-    const struct rights_user *shown = principal->user;
+    int status = find_by_credentials(access, principal);
+    const struct rights_user *authenticated = principal->user;
     const char *wanted = principal->wanted;
-    if (status == 0 && !access->rights && (!shown || wanted[0] != 0)) {
-        return refuse(principal, ERR_UNAVAILABLE, "this node has not heard yet who the users are");
+    if (status == 0 && !access->rights && (!authenticated || wanted[0] != 0)) {
+        return refuse(principal, ERR_UNAVAILABLE,
+                      "this node has not received the list of users yet; retry shortly");
     }
-    if (status != 0 || wanted[0] == 0 || strcmp(wanted, shown->name) == 0) {
+    if (status != 0 || wanted[0] == 0 || strcmp(wanted, authenticated->name) == 0) {
         return status;
     }
-    if (!shown->is_admin) {
-        return refuse(principal, ERR_DENIED, "it is another user's token or certificate");
+    if (!authenticated->is_admin) {
+        return refuse(principal, ERR_DENIED,
+                      "the token or certificate belongs to another user; only an administrator may "
+                      "act as a different user");
     }
     principal->user = rights_find_name(access->rights, wanted);
     if (!principal->user &&
-        shown == &node_admin) { /* a door asks for who showed it a certificate, or nothing */
+        authenticated ==
+            &node_admin) {
+                /* The HTTP gateway is acting for a client whose certificate names no user, or that
+                 * sent no credentials. */
         return find_anonymous(access->rights, principal, NULL);
     }
-    return principal->user ? 0 : refuse(principal, ERR_UNAUTHENTICATED, "there is no such user");
+    return principal->user
+               ? 0
+               : refuse(principal, ERR_UNAUTHENTICATED, "the requested user does not exist");
 }
 
 int access_identify(const struct access *access, struct principal *principal, const char **text)
@@ -103,7 +115,7 @@ int access_identify(const struct access *access, struct principal *principal, co
     return principal->status;
 }
 
-/* --- The log */
+/* --- Logging denials */
 
 const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
 {
@@ -117,22 +129,22 @@ const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
     return out;
 }
 
-void access_tell(struct access *access, struct env *env, struct logger *logger,
-                 const struct principal *principal, const struct access_refusal *refusal)
+void access_log_refusal(struct access *access, struct env *env, struct logger *logger,
+                        const struct principal *principal, const struct access_refusal *refusal)
 {
     uint64_t now_us = env_now_us(env);
     char key[ACCESS_TEXT_BYTES], name[ACCESS_TEXT_BYTES];
-    if (access->told_us != 0 && now_us - access->told_us < TELL_US) {
-        access->untold++;
+    if (access->logged_us != 0 && now_us - access->logged_us < LOG_INTERVAL_US) {
+        access->suppressed++;
         return;
     }
-    const char *who = principal->user        ? principal->user->name
-                      : principal->has_token ? "?token"
-                                             : principal->certificate;
+    const char *user_name = principal->user        ? principal->user->name
+                            : principal->has_token ? "?token"
+                                                   : principal->certificate;
     LOG_WARN(logger, "event=denied user=\"%s\" what=%s key=\"%s\" from=%s more=%llu (%s)",
-             access_escape(span_of_string(who), name), refusal->what, access_escape(refusal->key, key),
-             principal->from ? principal->from : "?", (unsigned long long)access->untold,
-             err_info(refusal->status)->name);
-    access->told_us = now_us;
-    access->untold = 0;
+             access_escape(span_of_string(user_name), name), refusal->what,
+             access_escape(refusal->key, key), principal->from ? principal->from : "?",
+             (unsigned long long)access->suppressed, err_info(refusal->status)->name);
+    access->logged_us = now_us;
+    access->suppressed = 0;
 }

@@ -1,5 +1,5 @@
-/* sync: keeps a folder equal to the keys below a prefix. First all of them are compared, then changes come as they are made. Whatever goes wrong on the
- * way ends in comparing all of them again. */
+/* `cairn sync`: keeps a local directory equal to the keys below a prefix. It first compares all
+ * keys, then applies changes from a watch. After a recoverable error it compares all keys again. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +15,10 @@
 #include "tools/transfer/mirror.h"
 
 enum {
-    LOOK_MS = 250,
-    SETTLE_MS = 50,       /* changes that come together are one for the command, */
-    SETTLE_MAX_MS = 1000, /* but it doesn't wait longer than that */
-    AGAIN_S = 2,
+    POLL_MS = 250,
+    SETTLE_MS = 50,       /* the --exec command runs after this long without changes, */
+    SETTLE_MAX_MS = 1000, /* or at the latest this long after the first change */
+    RETRY_S = 2,
     SILENCE_MS = 5 * 1000,
 };
 
@@ -27,10 +27,10 @@ struct syncing {
     struct mirror *mirror;
     const char *directory, *command;
     char *prefix;
-    bool is_once, has_begun;    /* it was whole once */
-    bool is_silent;             /* that has been said */
-    bool is_partial;            /* the user may not read all of it */
-    uint64_t changed, since_ms; /* what the command has not heard of yet */
+    bool is_once, has_begun;    /* has_begun: the first comparison has finished */
+    bool is_silent;             /* an outage has been reported */
+    bool is_partial;            /* the user may not read all keys */
+    uint64_t changed, since_ms; /* changes since the command last ran; time of the first */
     int exit_code;
 };
 
@@ -56,11 +56,12 @@ static void run_command(struct syncing *syncing)
     int status = follow_run(syncing->command, variables, "", 0);
     mem_free(directory);
     if (status != 0 && !follow_is_over()) {
-        fprintf(stderr, "cairn: the command ended with status %d\n", status);
+        fprintf(stderr, "cairn: the command exited with status %d\n", status);
     }
 }
 
-/* The folder may have changed, and nothing more comes for the moment, or not for long. */
+/* Runs the --exec command if there are changes, and either no more are arriving (is_quiet) or the
+ * first is older than SETTLE_MAX_MS. */
 static void settle(struct syncing *syncing, bool is_quiet)
 {
     bool is_due = is_quiet || now_ms() - syncing->since_ms > SETTLE_MAX_MS;
@@ -72,11 +73,11 @@ static void settle(struct syncing *syncing, bool is_quiet)
     }
 }
 
-static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *watch)
+static void report_outage(struct syncing *syncing, const struct cairn_watch *watch)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watch);
     if (silence_ms > SILENCE_MS && !syncing->is_silent) {
-        fprintf(stderr, "cairn: the cluster is out of reach; %s stays as it is until it is back\n",
+        fprintf(stderr, "cairn: the cluster is unreachable; %s is not updated until it is back\n",
                 syncing->directory);
         syncing->is_silent = true;
     } else if (silence_ms < SILENCE_MS / 2 && syncing->is_silent) {
@@ -85,8 +86,9 @@ static void tell_of_silence(struct syncing *syncing, const struct cairn_watch *w
     }
 }
 
-/* What a user may not read is no change to him, as it is in no listing: only his rights tell that something is missing. */
-static void look_at_rights(struct syncing *syncing)
+/* Warns if the user may not read the whole prefix. Watches and listings omit unreadable keys
+ * silently, so only the user's grants reveal that keys may be missing. */
+static void check_grants(struct syncing *syncing)
 {
     struct buf list = { 0 };
     struct rights *rights = NULL;
@@ -95,8 +97,10 @@ static void look_at_rights(struct syncing *syncing)
     if (users_read(syncing->ctl->cairn, true, &list, &version) == 0 &&
         rights_unpack(buf_span(&list), version, &rights, &ignored) == 0 && rights->count > 0 &&
         !rights_allow(&rights->users[0], RIGHTS_READ, span_of_string(syncing->prefix))) {
-        fprintf(stderr, "cairn: %s may not read all keys below \"%s\": %s lacks the others\n",
-                rights->users[0].name, syncing->prefix, syncing->directory);
+        fprintf(
+            stderr,
+            "cairn: %s may not read all keys below \"%s\": %s contains only the readable ones\n",
+            rights->users[0].name, syncing->prefix, syncing->directory);
         syncing->is_partial = true;
     }
     rights_free(rights);
@@ -108,7 +112,7 @@ static int take(struct syncing *syncing, const struct cairn_change *change)
     if (change->kind == CAIRN_CHANGE_READY) {
         int status = mirror_end(syncing->mirror);
         if (!syncing->has_begun) {
-            look_at_rights(syncing);
+            check_grants(syncing);
         }
         syncing->has_begun = true;
         return status;
@@ -118,18 +122,19 @@ static int take(struct syncing *syncing, const struct cairn_change *change)
                : mirror_put(syncing->mirror, change);
 }
 
-/* Until it is over (0), or all is to be compared again (an error; 1: of the folder). */
+/* Applies changes from the watch. Returns 0 when finished, an error of the watch, or 1 after an
+ * error in the local directory. */
 static int follow(struct syncing *syncing, struct cairn_watch *watch)
 {
     struct cairn_change change;
     while (!follow_is_over()) {
-        int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : LOOK_MS);
+        int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : POLL_MS);
         if (status < 0) {
             return status;
         }
         if (status == 0) {
             settle(syncing, true);
-            tell_of_silence(syncing, watch);
+            report_outage(syncing, watch);
             continue;
         }
         int taken = take(syncing, &change);
@@ -150,12 +155,12 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
 
 static void wait_a_little(void)
 {
-    for (int i = 0; i < AGAIN_S * 4 && !follow_is_over(); i++) {
+    for (int i = 0; i < RETRY_S * 4 && !follow_is_over(); i++) {
         usleep(250 * 1000);
     }
 }
 
-/* One comparison of all, and what follows. True: once more. */
+/* Compares all keys once, then follows changes. Returns true if the caller should start over. */
 static bool run_once(struct syncing *syncing)
 {
     struct cairn_watch *watch;
@@ -171,15 +176,15 @@ static bool run_once(struct syncing *syncing)
     if (status == 0) {
         return false;
     }
-    bool is_folder = status == 1,
-         may_pass = is_folder || cairn_error(status)->is_retryable || status == CAIRN_TOO_OLD;
+    bool is_local = status == 1,
+         may_pass = is_local || cairn_error(status)->is_retryable || status == CAIRN_TOO_OLD;
     if (!may_pass || !syncing->has_begun || syncing->is_once) {
-        syncing->exit_code = is_folder ? 1 : ctl_fail_last(syncing->ctl, status);
+        syncing->exit_code = is_local ? 1 : ctl_fail_last(syncing->ctl, status);
         return false;
     }
     if (status != CAIRN_TOO_OLD) {
-        if (!is_folder && !syncing->is_silent) {
-            fprintf(stderr, "cairn: %s; tries again\n", cairn_last_error(syncing->ctl->cairn));
+        if (!is_local && !syncing->is_silent) {
+            fprintf(stderr, "cairn: %s; retrying\n", cairn_last_error(syncing->ctl->cairn));
             syncing->is_silent = true;
         }
         wait_a_little();
@@ -201,7 +206,7 @@ int ctl_sync(struct ctl *ctl)
     }
     memcpy(syncing.prefix, ctl->argv[0], size);
     if (size > 0 && syncing.prefix[size - 1] != '/') {
-        syncing.prefix[size] = '/'; /* a folder, as for a mount */
+        syncing.prefix[size] = '/'; /* the prefix names a directory, as for a mount */
     }
     follow_until_signal();
     syncing.mirror =
