@@ -1,9 +1,14 @@
-/* How long partitions can't be written to while replicas move: writes some keys at even distances and tells the longest wait of each.
+/* Measures how long partitions are unavailable for writes while replicas move. It writes a set of
+ * keys at regular intervals and records the longest wait of each key.
  *
  *   gaps ENDPOINTS SECONDS [KEYS [INTERVAL_MS]]
  *
- * Keys are spread over all partitions. A wait counts from when a put was due, so one that stands behind a gap counts all of it. Prints
- * "puts N failed N p50_ms X p99_ms X longest_p50_ms X longest_p99_ms X longest_ms X": first of all puts, then of the keys' longest waits. */
+ * The keys are spread over all partitions. A wait is measured from when the put was due, so a put
+ * that is delayed by an outage counts the whole delay. The output is:
+ *
+ *   puts N failed N p50_ms X p99_ms X longest_p50_ms X longest_p99_ms X longest_ms X
+ *
+ * The first percentiles are over all puts, and the longest_* ones over each key's longest wait. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +21,7 @@
 struct key {
     struct load *load;
     char name[32];
-    double due; /* of the put that is under way, or of the next one */
+    double due; /* when the current or next put is due */
     double longest;
     int busy;
 };
@@ -59,7 +64,7 @@ static void submit(struct key *key)
     key->busy = 1;
 }
 
-/* Submits what is due; the time until something else is. */
+/* Submits the puts that are due. Returns the time until the next one is. */
 static int turn(struct load *load, double now)
 {
     double next = now + 100;
@@ -109,5 +114,5 @@ int main(int argc, char **argv)
     printf("puts %ld failed %ld p50_ms %.2f p99_ms %.2f longest_p50_ms %.1f longest_p99_ms %.1f longest_ms %.1f\n", load.puts, load.failed,
            (double)histogram_quantile(&load.all, 0.5) / 1000, (double)histogram_quantile(&load.all, 0.99) / 1000, load.keys[load.key_count / 2].longest,
            load.keys[load.key_count * 99 / 100].longest, load.keys[load.key_count - 1].longest);
-    exit(0); /* what is still under way ends with the process */
+    exit(0); /* abandons the puts that are still in flight */
 }

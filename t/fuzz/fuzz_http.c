@@ -1,5 +1,6 @@
-/* Fuzz target: the HTTP door with any bytes on a connection, at once and in pieces, over a cluster in memory: HTTP/1.1, HTTP/2, gRPC, JSON.
- * The first byte says how large the pieces are. Build: make fuzz_http. */
+/* Fuzz target for the HTTP gateway (HTTP/1.1, HTTP/2, gRPC and JSON), on an in-memory cluster. The
+ * input is sent on a connection twice: all at once, and in pieces. Its first byte gives the size of
+ * the pieces. Run it with `make fuzz_http`. */
 #include "http_input.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,9 +1,10 @@
-/* Transfers between accounts until the time is over, each one transaction of two keys:
+/* Transfers money between accounts for a given time. Each transfer is a transaction on two keys.
  *
  *   bank ENDPOINTS ACCOUNTS SECONDS SEED
  *
- * Prints "done N lost N unknown N longest MS": committed, overtaken by others, without an outcome, and the longest call in milliseconds. Exit 1 for
- * anything else that happens. */
+ * Prints "done N lost N unknown N longest MS": the transfers that committed, that lost a conflict
+ * and that have an unknown outcome, and the longest call in milliseconds. Exits with 1 on any other
+ * error. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +19,7 @@ static double now(void)
     return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
 }
 
-/* What an account holds; -1: it can't be read. */
+/* Returns an account's balance, or -1 if it cannot be read. */
 static long read_account(struct cairn_txn *txn, const char *name)
 {
     struct cairn_result result;

@@ -1,4 +1,5 @@
-/* See fake_env.h. What is written is copied when it is told as written, not before: so a sanitizer sees memory that was given up too early. */
+/* See fake_env.h. Written data is copied only when the write is reported as complete, so a
+ * sanitizer detects a buffer that was freed too early. */
 #include "fake_env.h"
 
 #include <string.h>
@@ -42,7 +43,7 @@ static void defer(struct env *env, struct env_task *task)
     }
 }
 
-/* A timer is in the list by its impl, which has room for the links. */
+/* A timer's `impl` field holds its list links. */
 static void timer_stop(struct env *env, struct env_timer *timer)
 {
     list_remove((struct list *)timer->impl);
@@ -61,7 +62,7 @@ static int listen_on(struct env *env, const char *address,
 {
     fake_of(env)->on_accept = on_accept;
     fake_of(env)->ctx = ctx;
-    *out = (struct env_listener *)env; /* only handed back */
+    *out = (struct env_listener *)env; /* never dereferenced */
     return 0;
 }
 
@@ -262,7 +263,8 @@ void fake_env_fini(struct fake_env *fake)
     }
 }
 
-/* --- What the door asks of the production env beyond env.h. Its library is in memory, too, and has nothing to tell by itself. */
+/* --- Stubs for the functions of env_uv.h that the gateway calls. The fake client library has no
+ * descriptor to watch. */
 
 int env_uv_watch(struct env *env, int descriptor, void (*on_readable)(void *ctx), void *ctx,
                  struct err *err)

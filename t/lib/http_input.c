@@ -16,7 +16,8 @@ static void stopped(void *ctx)
 {
 }
 
-/* The keys' times are those of the real clock: so many bytes behind each mark become zeroes. */
+/* Replaces the keys' timestamps with zeroes, because they come from the real clock. `size` bytes
+ * after each `mark` are replaced. */
 static void blank_times(struct buf *answer)
 {
     static const struct {
@@ -74,7 +75,7 @@ void http_input_try(struct span bytes, size_t piece)
     struct buf whole = http_input_answer(bytes, 0), parts = http_input_answer(bytes, piece);
     bool is_http2 = bytes.size >= 3 && memcmp(bytes.data, "PRI", 3) == 0;
 
-    /* HTTP/2 tells windows and settings when it has the time. */
+    /* HTTP/2 is exempt: its window updates and settings depend on timing. */
     if (!is_http2 && !span_equal(buf_span(&whole), buf_span(&parts))) {
         fprintf(stderr, "--- sent\n%.*s\n--- answered at once\n%.*s\n--- in pieces of %zu\n%.*s\n",
                 (int)bytes.size, (const char *)bytes.data, (int)whole.size, (char *)whole.data,

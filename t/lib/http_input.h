@@ -1,13 +1,15 @@
-/* The whole HTTP door on a network and a cluster of memory, fed with any bytes: for fuzzing and for its unit test. */
+/* Feeds arbitrary bytes to the whole HTTP gateway, on an in-memory network and cluster. The fuzzer
+ * and the gateway's unit test use this. */
 #ifndef HTTP_INPUT_H
 #define HTTP_INPUT_H
 
 #include "base/bytes.h"
 
-/* Opens a door, sends the bytes on one connection in pieces of `piece` bytes (0: at once), hangs up, closes the door. CHECKs that nothing is
- * held or under way afterwards. Returns what was answered, to be freed with buf_fini. */
+/* Starts a gateway, sends the bytes on one connection in pieces of `piece` bytes (0: all at once),
+ * disconnects and stops the gateway. CHECKs that no memory or request is left. Returns the
+ * response, which the caller frees with buf_fini. */
 struct buf http_input_answer(struct span bytes, size_t piece);
-/* The same bytes at once and in pieces: answers of HTTP/1 must be equal. */
+/* Sends the bytes at once and then in pieces. For HTTP/1, CHECKs that the responses are equal. */
 void http_input_try(struct span bytes, size_t piece);
 
 #endif

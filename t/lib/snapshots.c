@@ -1,10 +1,11 @@
-/* Sums over accounts (t/lib/bank.c), from snapshots, until the time is over:
+/* Sums the accounts of t/lib/bank.c from read snapshots, for a given time.
  *
  *   snapshots ENDPOINTS ACCOUNTS SUM SECONDS PER_SECOND
  *
- * Each snapshot is read twice, by a scan at once and by gets a while later. Prints "seen N wrong N lost N none N longest MS": sums, those that were
- * others, snapshots that were lost before the second reading, times that none could be had, and how long the slowest took to take. Exit 1 for anything
- * else that happens. */
+ * Each snapshot is read twice: immediately by a scan, and later by gets. The output is "seen N
+ * wrong N lost N none N longest MS": the sums computed, the sums that differed from SUM, the
+ * snapshots lost before the second read, the failed attempts to take one, and the longest time to
+ * take one. Exits with 1 on any other error. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

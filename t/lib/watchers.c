@@ -1,15 +1,19 @@
-/* Many watchers, for tests and measurements: each has a handle, and so connections, of its own; each put is told to several; every stream is compared with
- * what was written, key by key, and each event's way is timed.
+/* Runs many watchers, for tests and measurements. Each has its own handle and connections, and each
+ * put reaches several of them. The program compares what each watcher received with what was
+ * written, key by key, and measures the latency of each event.
  *
  *   watchers ENDPOINTS WATCHERS GROUPS PUTS_PER_SECOND SECONDS
  *
- * Watcher i hears of the keys "w/GROUP/…" of group i % GROUPS. Each key is written by one put after the other. The first watcher has a process of its own,
- * whose number is printed ("alone PID") before "ready": a test may stop it, and continue it before the end ("written" is printed then). At last:
+ * Watcher i watches the keys "w/GROUP/…" of group i % GROUPS. A key has only one put in flight at a
+ * time. The first watcher runs in its own process, whose pid is printed ("alone PID") before
+ * "ready". A test may stop that process, and continue it when "written" is printed. The last line
+ * is:
  *
  *   puts N events N per_second N p50_ms X p99_ms X max_ms X wrong N
  *
- * from the moment when a put was submitted; the first watcher's events aren't timed. wrong: streams, of a key as a watcher has heard it, that lack a
- * change or have one too many or out of order. Exit 0 if there are none. */
+ * Latency is measured from the submission of the put, for all watchers but the first. A *stream* is
+ * one key's changes as one watcher received them. `wrong` counts the streams with a missing, extra
+ * or reordered change. The exit code is 0 if there are none. */
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
@@ -27,14 +31,14 @@
 #include "client/cairn.h"
 
 enum {
-    KEYS = 4, /* of a group */
+    KEYS = 4, /* per group */
     PROCESSES = 10,
-    BUCKETS = 100 * 1000, /* of 0.1 ms */
+    BUCKETS = 100 * 1000, /* 0.1 ms each */
     GRACE_S = 60,
     TURN_MS = 10,
 };
 
-/* What was written to a key, or heard of it: the versions in their order, as a hash. */
+/* The sequence of versions that were written to a key or received for it, as a hash. */
 struct stream {
     _Atomic uint64_t count, last, hash;
 };
@@ -42,11 +46,11 @@ struct stream {
 /* Shared by all processes. */
 struct shared {
     _Atomic int ready;
-    _Atomic bool is_over; /* `written` is complete */
+    _Atomic bool is_over; /* all puts have finished */
     _Atomic uint64_t events, buckets[BUCKETS];
-    bool is_unsure
-        [1 << 16]; /* keys with a put of unknown outcome: watchers are compared with each other */
-    struct stream streams[]; /* written, by key; then heard, by watcher */
+    /* By key: a put had an unknown outcome, so the watchers are compared with each other. */
+    bool is_unsure[1 << 16];
+    struct stream streams[]; /* written, by key; then received, by watcher */
 };
 
 static struct shared *shared;
@@ -153,7 +157,7 @@ static bool has_heard_all(const struct watcher *watcher)
     return true;
 }
 
-/* Every `step`th watcher from the first one. */
+/* Runs the watchers first, first + step, and so on, up to `end`. */
 static void watch(long first, long step, long end)
 {
     struct watcher *all = calloc((size_t)(end - first) / (size_t)step + 1, sizeof *all);
@@ -182,7 +186,7 @@ static void watch(long first, long step, long end)
             drain(watcher);
         }
         left = count;
-        if (now_us() - all_us > TURN_MS * 1000) { /* their timers */
+        if (now_us() - all_us > TURN_MS * 1000) { /* run the handles' timers */
             all_us = now_us();
             left = 0;
             for (long i = 0; i < count; i++) {
@@ -256,7 +260,7 @@ static void write_all(void)
                 sent++;
             }
         }
-        sent = due; /* what could not be sent in time is not caught up on */
+        sent = due; /* skip the puts that could not be sent in time */
         turn(cairn, 1);
     }
     for (long i = 0; i < count; i++) {
@@ -268,7 +272,7 @@ static void write_all(void)
     free(slots);
 }
 
-/* --- The end */
+/* --- Results */
 
 static double percentile(double part)
 {
@@ -346,7 +350,7 @@ int main(int argc, char **argv)
     uint64_t in_time = shared->events;
     shared->is_over = true;
     printf("written\n");
-    alarm(GRACE_S); /* whoever hasn't heard all by then never will */
+    alarm(GRACE_S); /* a watcher that is incomplete by then has failed */
     for (int status, bad = 0; children > 0; children--) {
         if (wait(&status) < 0 || status != 0) {
             bad++;

@@ -1,4 +1,5 @@
-/* What somebody typed finds the name that was meant, and nothing when none is like it. */
+/* Tests spelling suggestions: a typo finds the intended name, and a word that resembles no name
+ * finds none. */
 #include "base/nearest.h"
 
 #include <setjmp.h>

@@ -1,4 +1,5 @@
-/* Sizes, durations and flags as people write them: what is taken and what it means, and what is refused rather than guessed. */
+/* Tests the parsing of sizes, durations and flags: the accepted forms with their values, and
+ * ambiguous input, which must be refused. */
 #include "base/units.h"
 
 #include <setjmp.h>

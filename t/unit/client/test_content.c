@@ -1,4 +1,6 @@
-/* Large values in the client's heart, while the cluster refuses or is slow: no byte is shown that wasn't fetched, and nobody waits for nothing. */
+/* Tests large values in the client core while the cluster is slow or refuses requests. A read must
+ * never return a byte that was not fetched, and a caller must never wait when no request is
+ * pending. */
 #include "fake_cluster.h"
 
 #include "base/level.h"
@@ -33,7 +35,7 @@ static void wait_for(struct fake *fake, struct core_content *content)
     assert_true(has_moved);
 }
 
-/* 0, or why it failed. *at is how far it has come. */
+/* Writes from *at up to `end`, and advances *at. Returns 0 or an error. */
 static int write_up_to(struct fake *fake, struct core_content *content, size_t *at, size_t end)
 {
     while (*at < end) {
@@ -80,7 +82,7 @@ static struct core_content *open_stored(struct fake *fake)
     return content;
 }
 
-/* Three chunks, of which the last is half full and has a tail behind it. */
+/* Opens a value of three chunks and a tail. The last chunk is half full. */
 static struct core_content *open_sample(struct fake *fake)
 {
     size_t at = 0;
@@ -97,7 +99,7 @@ static struct core_content *open_sample(struct fake *fake)
     return open_stored(fake);
 }
 
-/* The byte, or why it can't be read. */
+/* Returns the byte at `offset`, or an error. */
 static int read_byte(struct fake *fake, struct core_content *content, size_t offset)
 {
     uint8_t byte;
@@ -152,7 +154,7 @@ static void the_tail_is_read_while_its_chunk_is_on_its_way(void **state)
     struct core_content *content = open_sample(fake);
     size_t last = core_content_size(content) - 1;
     uint8_t byte;
-    assert_int_equal(core_content_read(content, 0, &byte, 1), ERR_BUSY); /* and all that follows */
+    assert_int_equal(core_content_read(content, 0, &byte, 1), ERR_BUSY); /* also reads ahead */
     assert_int_equal(read_byte(fake, content, last), byte_at(last));
     core_content_close(content);
     fake_free(fake);
@@ -201,7 +203,8 @@ static void a_slow_reader_fetches_each_chunk_once(void **state)
     fake_free(fake);
 }
 
-/* Else all later gets would count as one of many, and not go to their primary. */
+/* Otherwise every later get would be treated as one of many in flight, and would not be sent to its
+ * primary. */
 static void chunks_that_were_read_are_no_open_gets(void **state)
 {
     struct fake *fake = begin();

@@ -1,14 +1,15 @@
-/* What a client may keep, and until when: cache.c over three nodes that promise, ask and fall silent as a test says. Whole schedules are the simulator's
+/* Tests what a client may cache, and for how long (client/features/cache.c). Three fake nodes grant
+ * leases, send recalls and fall silent as each test directs. The simulator covers random schedules
  * (t/sim/workload_kept.c). */
 #include "fake_cluster.h"
 
 #include "base/cache_lease.h"
 #include "client/features/cache.h"
 
-/* What the three nodes do, and what they were told. */
+/* What the three nodes are to do, and what the client has sent them. */
 static struct nodes {
     uint64_t reign[FAKE_NODES], asked[FAKE_NODES], settled[FAKE_NODES], dropped[FAKE_NODES];
-    uint64_t name[FAKE_NODES]; /* to be dropped, 0: nothing */
+    uint64_t name[FAKE_NODES]; /* the name to recall, or 0 */
     int holds[FAKE_NODES];
     uint64_t muted;
     int drops, tickets;
@@ -84,7 +85,7 @@ static struct core_cache *open_keep(struct fake *fake, struct cairn_kept *kept)
     nodes = (struct nodes){ .reign = { 1, 2, 3 } };
     fake->on_watch = answer;
     struct cairn_request request = fake_request(CAIRN_GET, "a/b", NULL);
-    fake_call(fake, &request, NULL); /* the topology comes */
+    fake_call(fake, &request, NULL); /* fetches the topology */
     assert_int_equal(core_cache_open(fake->core, &events, NULL, fake->now_us, &keep), 0);
     assert_int_equal(core_cache_begin(keep, kept, folder, name, fake->now_us), 0);
     pass(fake, 50);
@@ -104,17 +105,17 @@ static void it_keeps_what_was_read_while_nodes_promise(void **state)
     struct core_cache *keep = open_keep(fake, &kept);
     uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_int_not_equal(turn, 0);
-    assert_int_equal(left_us(fake, keep, &kept), 0); /* it hasn't come */
+    assert_int_equal(left_us(fake, keep, &kept), 0); /* the read has not completed */
     assert_true(core_cache_came(keep, &kept, turn, true));
     for (int i = 0; i < 20; i++) {
         uint64_t left = left_us(fake, keep, &kept);
         assert_true(left > CACHE_LEASE_TRUSTED_US / 2 && left <= CACHE_LEASE_TRUSTED_US);
         pass(fake, 100);
     }
-    fake_kill(fake, 0); /* one of three may be away, */
+    fake_kill(fake, 0); /* the lease survives the loss of one node */
     pass(fake, 2000);
     assert_true(left_us(fake, keep, &kept) > 0);
-    fake_kill(fake, 1); /* two may not */
+    fake_kill(fake, 1); /* but not of two */
     pass(fake, 1000);
     assert_int_equal(left_us(fake, keep, &kept), 0);
     core_cache_close(keep);
@@ -132,16 +133,16 @@ static void it_drops_what_a_node_names_and_keeps_nothing_new_before_that_is_sett
     }
     pass(fake, 100);
     assert_int_equal(nodes.drops, 1);
-    assert_false(core_cache_came(keep, &kept, turn, true)); /* the read was under way */
+    assert_false(core_cache_came(keep, &kept, turn, true)); /* recalled during the read */
     assert_int_equal(nodes.tickets, FAKE_NODES);
     assert_int_equal(nodes.dropped[0], 1);
     assert_int_equal(core_cache_begin(keep, &kept, folder, name, fake->now_us), 0);
-    nodes.settled[0] = nodes.settled[1] = 1; /* two suffice */
+    nodes.settled[0] = nodes.settled[1] = 1; /* a majority is enough */
     pass(fake, 100);
     turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_int_not_equal(turn, 0);
     uint64_t second = core_cache_begin(keep, &kept, folder, name, fake->now_us);
-    assert_false(core_cache_came(keep, &kept, turn, true)); /* another read has begun since */
+    assert_false(core_cache_came(keep, &kept, turn, true)); /* a newer read has begun */
     assert_true(core_cache_came(keep, &kept, second, true));
     core_cache_close(keep);
     fake_free(fake);
@@ -174,7 +175,7 @@ static void it_keeps_nothing_beyond_a_break(void **state)
     nodes.reign[0] = 11;
     pass(fake, 100);
     assert_true(left_us(fake, keep, &kept) > 0);
-    nodes.reign[1] = 12; /* both hold the folder again, but were away */
+    nodes.reign[1] = 12; /* two nodes have now lost the lease and granted a new one */
     pass(fake, 100);
     assert_int_equal(left_us(fake, keep, &kept), 0);
     assert_int_equal(nodes.holds[1], 2);
@@ -192,9 +193,10 @@ static void what_hangs_on_nothing_below_outlasts_writes_there(void **state)
     nodes.name[0] = promise_name(name) | CACHE_LEASE_BELOW;
     pass(fake, 100);
     assert_true(left_us(fake, keep, &kept) > 0);
-    assert_int_equal(nodes.muted, promise_name(name)); /* nobody need ask again */
+    assert_int_equal(nodes.muted, promise_name(name)); /* further recalls are unnecessary */
     turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
-    assert_false(core_cache_came(keep, &kept, turn, true)); /* for this isn't kept any more */
+    /* so such a result is no longer cached */
+    assert_false(core_cache_came(keep, &kept, turn, true));
     core_cache_close(keep);
     fake_free(fake);
 }
@@ -247,7 +249,7 @@ static void a_folder_that_is_left_is_held_again_later(void **state)
     fake_free(fake);
 }
 
-/* A listing doesn't say beforehand what it will show. */
+/* The names in a listing are not known when it begins. */
 static void what_a_listing_shows_is_kept_but_for_what_changes_meanwhile(void **state)
 {
     static const struct span other = { (const uint8_t *)"a/c", 3 };
@@ -255,11 +257,12 @@ static void what_a_listing_shows_is_kept_but_for_what_changes_meanwhile(void **s
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 }, kept_other = { 0 }, kept_third = { 0 };
     struct core_cache *keep = open_keep(fake, &kept);
-    nodes.name[0] = nodes.name[1] = promise_name(third); /* is in doubt on two nodes, and stays so */
+    /* recalled by two nodes, and never settled */
+    nodes.name[0] = nodes.name[1] = promise_name(third);
     pass(fake, 100);
     struct cairn_listing *listing = core_cache_list(keep, folder, fake->now_us);
     assert_non_null(listing);
-    nodes.name[2] = promise_name(name); /* one node says what others haven't heard of yet */
+    nodes.name[2] = promise_name(name); /* only one node has seen this change yet */
     pass(fake, 100);
     assert_false(core_cache_listed(listing, &kept, name, true, fake->now_us));
     assert_false(core_cache_listed(listing, &kept_third, third, true, fake->now_us));

@@ -1,4 +1,5 @@
-/* Looks of the client's heart: one frame a node; certain only where the answers speak for all partitions; else the caller is told so, soon. */
+/* Tests path lookups in the client core. A lookup sends one frame to each node, and succeeds only
+ * if the responses cover all partitions. Otherwise it fails quickly. */
 #include "fake_cluster.h"
 
 #include "base/level.h"
@@ -16,7 +17,7 @@ static void on_looked(void *arg, int status, const struct cairn_look *found)
     *looked = (struct looked){ true, status, *found };
 }
 
-/* With a topology that knows looks. */
+/* Returns a fake cluster whose feature level supports path lookups. */
 static struct fake *begin(void)
 {
     struct fake *fake = fake_new();
@@ -66,7 +67,7 @@ static void what_nobody_speaks_for_is_not_certain(void **state)
     fake->leaders[7] = -1;
     struct looked none = look(fake, "none"), again = look(fake, "none");
     assert_int_equal(none.status, CAIRN_UNAVAILABLE);
-    assert_int_equal(again.status, CAIRN_UNAVAILABLE); /* and isn't tried at once */
+    assert_int_equal(again.status, CAIRN_UNAVAILABLE); /* fails without sending a frame */
     assert_int_equal(fake->frames[VERB_LOOK], FAKE_NODES);
     fake->leaders[7] = 0;
     bool never = false;

@@ -1,5 +1,6 @@
-/* The client's sockets against listeners of loopback and a name server that this program plays: getaddrinfo and epoll_pwait2 are its
- * own. Names with several addresses, names that take long, machines without the finer wait. */
+/* Tests the client's sockets against listeners on loopback. This program replaces getaddrinfo and
+ * epoll_pwait2, to simulate host names with several addresses, a slow name server, and kernels
+ * without epoll_pwait2. */
 #include "client/cairn.h"
 
 #include <arpa/inet.h>
@@ -23,13 +24,13 @@
 
 #include "../timing.h"
 
-/* --- The system, as the tests want it */
+/* --- Replacements for libc functions */
 
 static struct {
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    const char *addresses[4]; /* of every name; none: there is no such host */
-    bool is_slow;             /* no answer until that is over */
+    const char *addresses[4]; /* the answer for every name; empty: unknown host */
+    bool is_slow;             /* queries block while this is set */
     int asked, signals_open;
 } names = { .lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER };
 
@@ -87,7 +88,8 @@ int epoll_pwait2(int fd, struct epoll_event *events, int count, const struct tim
 
 /* --- Listeners */
 
-/* Bound to the port, or to a free one for *port 0; listens unless backlog is negative. */
+/* Returns a socket bound to *port, or to a free port if that is 0. It listens unless `backlog` is
+ * negative. */
 static int bind_to(const char *address, int *port, int backlog)
 {
     struct sockaddr_in four = { .sin_family = AF_INET, .sin_port = htons((uint16_t)*port) };
@@ -125,7 +127,7 @@ static void done(void *arg, struct cairn_result *result)
 
 static const struct cairn_request get = { .verb = CAIRN_GET, .key = "a", .key_size = 1 };
 
-/* Runs the client until somebody connects to the listener: whether that was within the time. */
+/* Runs the client until it connects to the listener. Returns false after `most_ms`. */
 static bool is_reached(struct cairn *cairn, int listener, uint64_t most_ms)
 {
     struct pollfd one = { listener, POLLIN, 0 };
@@ -164,7 +166,7 @@ static void an_address_that_says_nothing_makes_room_for_the_next(void **state)
     int full = bind_to("127.0.0.2", &port, 0);
     struct sockaddr_in to = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port) };
     inet_pton(AF_INET, "127.0.0.2", &to.sin_addr);
-    for (int i = 0; i < 3; i++) { /* nobody accepts: further ones hang */
+    for (int i = 0; i < 3; i++) { /* fill the backlog, so that further connects hang */
         fillers[i] = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
         (void)!connect(fillers[i], (struct sockaddr *)&to, sizeof to);
     }
@@ -200,10 +202,10 @@ static void a_slow_name_server_outlasts_no_timeout(void **state)
     begin = now_ms();
     assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
     cairn_step(cairn);
-    assert_timing(now_ms() - begin < 200); /* nothing waits */
+    assert_timing(now_ms() - begin < 200); /* no call blocks */
     set_names(false, "127.0.0.1", NULL);
     assert_true(is_reached(cairn, listener, 3000));
-    assert_int_equal(names.asked, asked + 1); /* all waited for one answer */
+    assert_int_equal(names.asked, asked + 1); /* all shared one query */
     assert_int_equal(names.signals_open, 0);
     cairn_close(cairn);
     close(listener);
@@ -220,7 +222,7 @@ static void closing_waits_for_no_name_server(void **state)
     uint64_t begin = now_ms();
     cairn_close(cairn);
     assert_timing(now_ms() - begin < 200);
-    set_names(false, "127.0.0.1", NULL); /* the answer comes, and nobody is there */
+    set_names(false, "127.0.0.1", NULL); /* the answer arrives after the handle is closed */
     close(bound);
 }
 
@@ -239,7 +241,7 @@ static void without_the_finer_wait_nothing_spins(void **state)
     static const int errors[] = { ENOSYS, EPERM };
     for (int i = 0; i < 2; i++) {
         int port = 0, status = 1, turns = 0;
-        int listener = bind_to("127.0.0.1", &port, 8); /* accepts and says nothing */
+        int listener = bind_to("127.0.0.1", &port, 8); /* never responds */
         struct cairn *cairn = open_client("127.0.0.1", port, 5000);
         fine_wait_errno = errors[i];
         fine_waits = 0;

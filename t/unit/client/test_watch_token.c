@@ -1,4 +1,4 @@
-/* Tokens of watches: what was put in comes out, they are short, and what is none is refused. */
+/* Tests watch tokens: they survive a round trip, they are short, and invalid ones are refused. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -33,7 +33,7 @@ static void round_trip_token(const struct watch_token *token, size_t size_max)
         assert_ptr_equal(hashtab_find(&found.known, hash), version);
     }
     watch_token_fini(&found);
-    /* Whatever letter is wrong. */
+    /* A wrong character is detected at any position. */
     for (size_t i = 0; i < text.size; i += 1 + text.size / 50) {
         uint8_t was = text.data[i];
         text.data[i] = was == 'A' ? 'Z' : 'A';

@@ -1,4 +1,5 @@
-/* A watch over three nodes that answer as a test says. Whole schedules are the simulator's (t/sim/watchers.c). */
+/* Tests a watch against three fake nodes with scripted responses. The simulator covers random
+ * schedules (t/sim/watchers.c). */
 #include "fake_cluster.h"
 
 #include "wire/change_page.h"
@@ -17,7 +18,7 @@ static void fetch_done(void *arg, int status)
     fetched->status = status;
 }
 
-/* cairn_watch_next over virtual time. */
+/* Like cairn_watch_next, but in virtual time. */
 static int next(struct fake *fake, struct core_watch *watch, struct cairn_change *change)
 {
     int status;
@@ -30,8 +31,9 @@ static int next(struct fake *fake, struct core_watch *watch, struct cairn_change
     return status;
 }
 
-/* Every partition begins at BEGIN, and has a change there as soon as somebody waits for one. Nobody speaks for SHY_GROUP before two have been asked:
- * so it is dealt to a node that has told the others' changes already. */
+/* Every partition starts at position BEGIN, and has a change there as soon as the client waits for
+ * one. The first two requests for SHY_GROUP get no position, so the client assigns it to a node
+ * that has already reported the other partitions' changes. */
 static void busy_cluster(struct fake *fake, uint64_t link, int node, const struct frame *frame)
 {
     Cairn__V1__WatchRequest *asked =
@@ -42,7 +44,7 @@ static void busy_cluster(struct fake *fake, uint64_t link, int node, const struc
         Cairn__V1__WatchPlace *place = asked->places[i];
         if (place->group == SHY_GROUP && place->from == 0 && fake->rule_state++ < 2) {
             place->verdict = CAIRN__V1__WATCH_PLACE__VERDICT__ELSEWHERE;
-            fake->answer_after_us = 5 * FAKE_LATENCY_US; /* the others are told meanwhile */
+            fake->answer_after_us = 5 * FAKE_LATENCY_US; /* the other changes arrive first */
         } else if (place->from == 0) {
             place->from = BEGIN;
         } else if (place->from == BEGIN && page.size == 0) {
@@ -74,7 +76,7 @@ static void it_begins_though_changes_come_before_all_partitions_are_heard_of(voi
     assert_int_equal(core_watch_open(fake->core, &options, fake->now_us, &watch), 0);
     assert_int_equal(next(fake, watch, &change), 1);
     assert_int_equal(change.kind, CAIRN_CHANGE_READY);
-    while (told < FAKE_PARTITIONS) { /* and each change comes once */
+    while (told < FAKE_PARTITIONS) { /* each change arrives once */
         assert_int_equal(next(fake, watch, &change), 1);
         assert_int_equal(change.kind, CAIRN_CHANGE_PUT);
         assert_int_equal(change.meta.version, BEGIN);
@@ -97,7 +99,7 @@ static void it_has_reached_a_token_when_all_before_it_was_told(void **state)
     assert_int_equal(core_watch_open(fake->core, &options, fake->now_us, &late), 0);
     assert_int_equal(next(fake, early, &change), 1);
     char *begin = mem_strdup(core_watch_token(early));
-    assert_int_equal(core_watch_has_reached(late, begin), 0); /* it has not even begun */
+    assert_int_equal(core_watch_has_reached(late, begin), 0); /* it has not started yet */
     assert_int_equal(next(fake, late, &change), 1);
     assert_int_equal(core_watch_has_reached(late, begin), 1);
     for (int i = 0; i < FAKE_PARTITIONS; i++) {

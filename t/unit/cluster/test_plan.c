@@ -1,5 +1,5 @@
-/* The plan: nodes that come take their share with as few moves as there can be, those that are to go hold nothing, bytes count, and a plan that is
- * carried out asks for no other. */
+/* Tests the planning of partition moves. New nodes get their share with the fewest possible moves,
+ * leaving nodes get nothing, partition sizes count, and a second plan changes nothing. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -44,7 +44,7 @@ static void done(struct topology *topology)
     mem_free(topology->partitions);
 }
 
-/* A plan for the next epoch. Returns how many copies are to be made. */
+/* Makes a plan for the next epoch. Returns the number of new replicas. */
 static size_t plan(struct topology *topology, const uint64_t *bytes)
 {
     uint64_t first_new = topology->next_replica_id;
@@ -108,13 +108,13 @@ static void one_node_grows_to_five(void **state)
     make(&topology, 1, 128, 3);
     assert_int_equal(plan(&topology, NULL), 0);
     add_node(&topology);
-    assert_int_equal(plan(&topology, NULL), 129); /* with the control group */
+    assert_int_equal(plan(&topology, NULL), 129); /* including the control group */
     assert_even(&topology, 2);
     add_node(&topology);
     assert_int_equal(plan(&topology, NULL), 129);
     assert_even(&topology, 3);
     add_node(&topology);
-    assert_int_equal(plan(&topology, NULL), 96 + 1); /* a quarter of 384 moves, no more */
+    assert_int_equal(plan(&topology, NULL), 96 + 1); /* only a quarter of the 384 replicas move */
     assert_even(&topology, 3);
     add_node(&topology);
     assert_int_equal(plan(&topology, NULL), 384 / 5 + 1);
@@ -131,11 +131,12 @@ static void a_drained_node_holds_nothing(void **state)
     topology.nodes[2].weight = 0;
     assert_int_equal(plan(&topology, NULL), held);
     assert_even(&topology, 3);
-    topology.nodes[1].weight = topology.nodes[0].weight = 0; /* two are left for three copies */
+    /* two nodes are left for three replicas */
+    topology.nodes[1].weight = topology.nodes[0].weight = 0;
     plan(&topology, NULL);
     assert_even(&topology, 2);
     topology.nodes[3].weight = topology.nodes[4].weight = 0;
-    assert_false(plan_make(&topology, NULL, 0)); /* somebody must hold it */
+    assert_false(plan_make(&topology, NULL, 0)); /* no node could take the data */
     done(&topology);
 }
 
@@ -145,11 +146,11 @@ static void weights_count(void **state)
     make(&topology, 4, 256, 2);
     topology.nodes[0].weight = 3;
     plan(&topology, NULL);
-    assert_true(load_of(&topology, 0) >= 254); /* half of all copies, each partition once */
+    assert_true(load_of(&topology, 0) >= 254); /* half of all replicas: one of each partition */
     done(&topology);
 }
 
-/* What a node holds, as the planner measures it: small partitions by their number, large ones by their bytes. */
+/* Returns a node's load as the planner measures it: 16 MiB per replica, plus the bytes. */
 static uint64_t cost_on(const struct topology *topology, const uint64_t *bytes, size_t node)
 {
     uint64_t sum = 0;
@@ -162,7 +163,8 @@ static uint64_t cost_on(const struct topology *topology, const uint64_t *bytes, 
     return sum;
 }
 
-/* The fullest node and the emptiest differ by an eighth at most, or by a partition. */
+/* Asserts that the fullest and the emptiest node differ by at most an eighth, or by one
+ * partition. */
 static void assert_even_costs(const struct topology *topology, const uint64_t *bytes)
 {
     uint64_t most = 0, least = UINT64_MAX, sum = 0, largest = 0, count = 0;
@@ -187,7 +189,7 @@ static void bytes_are_evened_out(void **state)
     struct topology topology;
     uint64_t bytes[257];
     make(&topology, 6, 256, 2);
-    for (size_t i = 0; i < 257; i++) { /* all that is large lies on two nodes */
+    for (size_t i = 0; i < 257; i++) { /* put all large partitions on the same nodes */
         bool is_large = topology.partitions[i].replicas[0].node_id == topology.nodes[0].id;
         bytes[i] = is_large ? 100 << 20 : 1 << 20;
     }
@@ -196,7 +198,7 @@ static void bytes_are_evened_out(void **state)
     done(&topology);
 }
 
-/* Who holds it has less of the others, instead of what everybody has. */
+/* The node with the huge partition gets fewer other partitions, not an equal share. */
 static void one_of_a_hundred_times_the_bytes_counts(void **state)
 {
     struct topology topology;
@@ -208,7 +210,7 @@ static void one_of_a_hundred_times_the_bytes_counts(void **state)
     assert_int_equal(plan(&topology, bytes), 0);
     bytes[7] = 100ull << 30;
     size_t moved = plan(&topology, bytes);
-    assert_true(moved >= 14 && moved <= 16); /* all others that its node had */
+    assert_true(moved >= 14 && moved <= 16); /* all other partitions of its node */
     for (size_t i = 0; i < 4; i++) {
         bool has_it = topology.partitions[7].replicas[0].node_id == topology.nodes[i].id;
         assert_true(has_it ? load_of(&topology, i) == 1 : load_of(&topology, i) >= 20);
@@ -216,7 +218,7 @@ static void one_of_a_hundred_times_the_bytes_counts(void **state)
     done(&topology);
 }
 
-/* --- Any cluster */
+/* --- Random clusters */
 
 static uint64_t seed = 1;
 
@@ -252,8 +254,8 @@ static size_t least(size_t a, size_t b)
     return a < b ? a : b;
 }
 
-/* Whatever it is asked: as many copies as there can be, on nodes that may hold some, in as many zones as there can be, in less than a second; and then
- * nothing is left to do. */
+/* Every plan has as many replicas as possible, only on eligible nodes, and in as many zones as
+ * possible. Planning takes less than a second, and a second plan changes nothing. */
 static void any_cluster_gets_a_sound_plan(void **state)
 {
     static const char *const places[] = { "", "a", "b", "c", "d", "e" };
@@ -370,7 +372,8 @@ static void a_node_that_is_away_gets_only_what_nobody_else_can_take(void **state
     done(&topology);
 }
 
-/* Five nodes hold 48 copies, so they differ by one, and a few bytes would justify a move. */
+/* Five nodes hold 48 replicas, so their counts differ by one, and a few bytes would justify a
+ * move. */
 static void an_outage_moves_nothing(void **state)
 {
     struct topology topology;

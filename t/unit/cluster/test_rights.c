@@ -1,4 +1,5 @@
-/* Rights: ranges of prefixes against a plain look at every key; what a scan is cut down to, in both directions; lists that are none. */
+/* Tests permissions: prefix ranges against a naive check of every key, the restriction of scans in
+ * both directions, and invalid user lists. */
 #include "cluster/rights.h"
 
 #include <setjmp.h>
@@ -20,7 +21,8 @@ static uint64_t draw(uint64_t *random, uint64_t below)
     return (z ^ (z >> 31)) % below;
 }
 
-/* Bytes at the ends of the alphabet, so that prefixes meet, contain each other and have no end. */
+/* Draws a key from few bytes, including 0x00 and 0xff, so that prefixes are adjacent, nested or
+ * without an upper bound. */
 static size_t draw_key(uint64_t *random, uint8_t *out, size_t least)
 {
     static const uint8_t letters[] = { 0x00, 'a', 'b', 0xfe, 0xff };
@@ -39,7 +41,7 @@ static struct buf pack(const Cairn__Control__Users *users)
     return packed;
 }
 
-/* An administrator, and one with these rights to read. */
+/* Returns a list with an administrator, and a user who may read these prefixes. */
 static struct rights *make(ProtobufCBinaryData *reads, size_t count)
 {
     Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
@@ -66,7 +68,8 @@ static bool is_within(struct span key, struct span from, struct span to)
     return span_compare(key, from) >= 0 && (to.size == 0 || span_compare(key, to) < 0);
 }
 
-/* Follows the pages of a scan, and notes for this key whether one of them has it. False: a page lies outside what was asked for, or two have it. */
+/* Follows the pages of a scan, and sets *is_found if one covers `key`. Returns false if a page lies
+ * outside the requested range, or if two pages cover the key. */
 static bool walk(const struct rights_user *user, bool is_reverse, struct span from, struct span to,
                  struct span key, bool *is_found)
 {
@@ -74,7 +77,7 @@ static bool walk(const struct rights_user *user, bool is_reverse, struct span fr
     for (int page = 0; page <= PREFIXES_MAX; page++) {
         struct span low = from, high = to, next;
         if (!rights_narrow(user, is_reverse, &low, &high, &next)) {
-            return page == 0; /* else the last one would not have said that there is more */
+            return page == 0; /* a later page was announced, so it must exist */
         }
         if (span_compare(low, from) < 0 ||
             (to.size && (!high.size || span_compare(high, to) > 0)) ||
@@ -87,7 +90,7 @@ static bool walk(const struct rights_user *user, bool is_reverse, struct span fr
         }
         *(is_reverse ? &to : &from) = next;
     }
-    return false; /* without end */
+    return false; /* the scan does not end */
 }
 
 static void ranges_are_prefixes(void **state)

@@ -1,5 +1,6 @@
-/* The door as a whole, on a network and a cluster of memory: who sends bytes one by one gets the same answers, rubbish harms nobody, who is
- * slow or leaves is seen off, and all memory comes back. */
+/* Tests the whole HTTP gateway on an in-memory network and cluster. Responses do not depend on how
+ * the input is split, garbage does no harm, slow and departed clients are disconnected, and all
+ * memory is released. */
 #include "http_input.h"
 
 #include <setjmp.h>
@@ -51,7 +52,8 @@ static void test_pieces(void **state)
 #define PUT "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n"
 #define CHUNKED PUT "Transfer-Encoding: chunked\r\n\r\n"
 
-/* Each request is followed by a valid one, which is served only if the first one's end is certain. */
+/* Each request is followed by a valid one, which is served only if the first one's end is
+ * certain. */
 static void test_framing(void **state)
 {
     static const struct {
@@ -108,7 +110,8 @@ static void test_framing(void **state)
     }
 }
 
-/* What fuzzing begins with, HTTP/2 and gRPC among it. The first byte is the size of a piece. */
+/* Reads one of the fuzzer's sample inputs, which include HTTP/2 and gRPC. Drops the first byte,
+ * which is the piece size. */
 static void read_sample(int number, struct buf *out)
 {
     static const char *const names[] = { "api", "http2", "kv", "reflection", "rest", "v0" };
@@ -116,13 +119,14 @@ static void read_sample(int number, struct buf *out)
     snprintf(path, sizeof path, "t/fuzz/http/%s", names[number % 6]);
     FILE *file = fopen(path, "r");
 
-    assert_non_null(file); /* from the top folder, as make does */
+    assert_non_null(file); /* run from the top directory, as make does */
     out->size = fread(buf_reserve(out, 4096), 1, 4096, file);
     buf_consume(out, 1);
     fclose(file);
 }
 
-/* Requests with some bytes changed: no answer depends on how they arrive, and nothing stays behind. */
+/* Sends requests with some bytes changed. No response may depend on how the input is split, and
+ * nothing may leak. */
 static void test_rubbish(void **state)
 {
     uint64_t random = 88172645463325252;
@@ -145,7 +149,7 @@ static void test_rubbish(void **state)
     }
 }
 
-/* --- One door that goes on */
+/* --- Tests with a long-lived gateway */
 
 struct fixture {
     struct fake_env fake;
@@ -203,7 +207,7 @@ static struct env_conn *ask(struct fixture *fixture, const char *text)
     return conn;
 }
 
-/* Seconds until the door closes the connection, in its steps of one. */
+/* Returns the whole seconds until the gateway closes the connection. */
 static int seconds_open(struct fixture *fixture, const struct env_conn *conn)
 {
     int seconds = 0;
@@ -223,7 +227,7 @@ static void test_slow_clients(void **state)
     assert_in_range(seconds_open(fixture, idle), 295, 310);
     struct env_conn *slow = fake_conn_open(&fixture->fake);
     for (int i = 0; i < 60 && !fake_conn_is_closed(slow);
-         i++) { /* a byte a second is no progress of a header */
+         i++) { /* one byte per second does not extend the header timeout */
         fake_conn_send(
             slow, span_of("GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy" + i, 1));
         fake_env_pass(&fixture->fake, 1000000);
@@ -284,7 +288,7 @@ static bool has_frame(const struct env_conn *conn, uint8_t type)
     return false;
 }
 
-/* Seconds until the door sends such a frame; 1000 if it does not. */
+/* Returns the seconds until the gateway sends a frame of this type, or 1000 if it does not. */
 static int seconds_until(struct fixture *fixture, const struct env_conn *conn, uint8_t type)
 {
     int seconds = 0;
@@ -305,7 +309,7 @@ static void test_http2_quiet_stream(void **state)
     assert_int_equal(seconds_open(fixture, conn), 1000);
     assert_int_equal(fixture->door->in_flight, 1);
     send_frame(conn, H2_RST_STREAM, 0, 1, span_of("\0\0\0\10", 4));
-    assert_in_range(seconds_open(fixture, conn), 295, 310); /* idle only now */
+    assert_in_range(seconds_open(fixture, conn), 295, 310); /* the idle time starts only now */
     assert_true(has_frame(conn, H2_GOAWAY));
 }
 
@@ -333,7 +337,7 @@ static void test_http2_slow_clients(void **state)
     assert_int_equal(fixture->door->held_bytes, 0);
 }
 
-/* The door runs out of room while an upload's handler is running. */
+/* The gateway reaches its memory limit while an upload's handler is running. */
 static void test_no_room_during_upload(void **state)
 {
     struct fixture *fixture = *state;
@@ -369,7 +373,8 @@ static void test_last_modified_is_not_after_date(void **state)
     }
 }
 
-/* Who leaves before the answer: his write is made, and nothing is left of his request. */
+/* A client disconnects before the response. Its write is still applied, and its request is
+ * freed. */
 static void test_gone(void **state)
 {
     static const char *const texts[] = {
@@ -409,7 +414,8 @@ static void test_stop(void **state)
     assert_memory_equal(fake_conn_received(busy).data, "HTTP/1.1 204", 12);
 }
 
-/* Many ask for large values and don't read them: what is held has a bound, and others are told to come again. */
+/* Many clients request big values and do not read them. The gateway's memory stays bounded, and
+ * further clients are told to retry. */
 static void test_deaf_clients(void **state)
 {
     static const char get[] = "GET /v1/kv/large HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -435,7 +441,7 @@ static void test_deaf_clients(void **state)
     struct env_conn *other = ask(fixture, get);
     fake_env_run(&fixture->fake);
     assert_memory_equal(fake_conn_received(other).data, "HTTP/1.1 503", 12);
-    seconds_open(fixture, writer); /* those who don't read are seen off */
+    seconds_open(fixture, writer); /* the clients that do not read are disconnected */
     assert_int_equal(fixture->door->conn_count, 0);
     assert_int_equal(fixture->door->held_bytes, 0);
 }

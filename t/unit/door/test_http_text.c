@@ -1,4 +1,4 @@
-/* The texts within HTTP: what is taken, what is refused, and the edges between. */
+/* Tests the text formats used in HTTP: valid input, invalid input and the edge cases. */
 #include "door/http_text.h"
 
 #include <setjmp.h>
@@ -36,7 +36,7 @@ static void test_percent_encoding(void **state)
     buf_fini(&out);
 }
 
-/* What is encoded is decoded to the same, for every byte. */
+/* Every byte value survives encoding and decoding. */
 static void test_all_bytes(void **state)
 {
     uint8_t bytes[256];
@@ -74,7 +74,7 @@ static void test_base64(void **state)
     assert_true(http_text_base64_decode(span_of_string("+/+/"), &out));
     assert_bytes(&out, "\xfb\xff\xbf\xfb\xff\xbf", 6);
     buf_clear(&out);
-    assert_true(http_text_base64_decode(span_of_string("aGVsbG8"), &out)); /* padding may lack */
+    assert_true(http_text_base64_decode(span_of_string("aGVsbG8"), &out)); /* padding is optional */
     assert_bytes(&out, "hello", 5);
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         assert_false(http_text_base64_decode(span_of_string(bad[i]), &out));
@@ -155,10 +155,10 @@ static void test_date(void **state)
 
     http_text_date(784111777, date);
     assert_string_equal(date, "Sun, 06 Nov 1994 08:49:37 GMT");
-    http_text_date(UINT64_MAX, date); /* anything, within its room */
+    http_text_date(UINT64_MAX, date); /* must not overflow the buffer */
 }
 
-/* Who may be called, by which names. */
+/* Tests which host names a client may use to address the gateway. */
 static void test_hosts(void **state)
 {
     static const char *const own[] = { "localhost",  "LOCALHOST:7480", "127.0.0.1:7480",

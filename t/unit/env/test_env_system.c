@@ -1,5 +1,6 @@
-/* What the production env asks of the system, seen at the system's calls: which folders it syncs, how often it tries direct writes where the
- * device refuses them, where it listens, and that it keeps descriptors for files. */
+/* Tests the production env by observing its system calls: which directories it syncs, how often it
+ * tries direct writes on a device that refuses them, where it listens, and that it reserves
+ * descriptors for files. */
 #include "env/env_uv.h"
 
 #include <errno.h>
@@ -16,11 +17,11 @@
 
 #include "base/mem.h"
 
-static char synced[2000]; /* paths, one a line */
+static char synced[2000]; /* paths, one per line */
 static bool refuses_direct;
 static int direct_count;
 
-/* In place of libc's: the program's own symbols win. */
+/* Overrides libc's fsync, to record the path. */
 int fsync(int fd)
 {
     char link[40], path[200] = "";
@@ -76,7 +77,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* A new folder is there after a power cut only when the one that holds it was synced. */
+/* A new directory survives a power cut only if its parent was synced. */
 static void who_holds_a_new_folder_is_synced(void **state)
 {
     struct fixture *fixture = *state;
@@ -88,7 +89,7 @@ static void who_holds_a_new_folder_is_synced(void **state)
     snprintf(expected, sizeof expected, "%s\n%s/a\n", fixture->dir, fixture->dir);
     assert_string_equal(synced, expected);
     assert_int_equal(env_dir_make(fixture->env, path, &err), 0);
-    assert_string_equal(synced, expected); /* nothing new */
+    assert_string_equal(synced, expected); /* no further sync */
 
     assert_int_equal(chdir(fixture->dir), 0);
     synced[0] = '\0';
@@ -156,7 +157,7 @@ static void visit_accept(void *ctx, struct env_conn *conn)
     ((struct visit *)ctx)->accepted++; /* not attached: the env closes it */
 }
 
-/* Whoever connects to the name finds it by either family, where the machine has both. */
+/* A client can connect to the name over IPv4 and IPv6, if the machine has both. */
 static void a_name_is_listened_on_at_all_addresses(void **state)
 {
     static const char *const hosts[] = { "127.0.0.1", "[::1]", "localhost" };
@@ -175,7 +176,7 @@ static void a_name_is_listened_on_at_all_addresses(void **state)
     assert_int_equal(status, 0);
     int expected = 0;
     for (size_t i = 0; i < 3; i++) {
-        /* Whether localhost is ::1, too, is /etc/hosts' word. */
+        /* /etc/hosts decides whether localhost is also ::1. */
         bool must_open = i != 1 || (has_v6 && env_uv_listener_address(listener)[0] == '[');
         snprintf(address, sizeof address, "%s%s", hosts[i],
                  strrchr(env_uv_listener_address(listener), ':'));
@@ -189,7 +190,7 @@ static void a_name_is_listened_on_at_all_addresses(void **state)
     env_listener_close(fixture->env, listener);
 }
 
-/* A crowd of clients leaves the node what it needs to open its own files. */
+/* Many clients cannot use up the descriptors that the node needs for its own files. */
 static void descriptors_are_kept_for_files(void **state)
 {
     enum { FEW = 64, CROWD = 80 };
@@ -211,7 +212,7 @@ static void descriptors_are_kept_for_files(void **state)
         count++;
     }
     assert_true(taken[count] ==
-                FEW - 10); /* the client's end gets the next, the server's the one behind */
+                FEW - 10); /* the client's and then the server's socket come next */
     int status = env_connect(fixture->env, env_uv_listener_address(listener), &visit_events, &visit,
                              &conn, &err);
     assert_int_equal(status, 0);

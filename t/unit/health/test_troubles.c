@@ -1,4 +1,5 @@
-/* The diagnosis of a cluster of three nodes and one partition, from written status reports. */
+/* Tests the diagnosis of a cluster with three nodes and one partition, from literal status
+ * reports. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,8 @@ enum { DAY_S = 24 * 3600, NOW_S = 1800000000 /* 2027-01-15 08:00 UTC */ };
 #define ABSENT "\"error\":\"ERR_CONNECT\""
 #define REPLICAS "\"replicas\":[{\"node\":\"a\"},{\"node\":\"b\"},{\"node\":\"c\"}]"
 
-/* a, b and c are members of each node's report. `expected` is the state, then each trouble. */
+/* a, b and c are JSON members for the three nodes' reports. `expected` is the state, followed by
+ * each problem. */
 static void check(const char *a, const char *b, const char *c, const char *expected)
 {
     char text[2048];

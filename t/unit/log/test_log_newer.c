@@ -1,6 +1,9 @@
-/* A log that a newer version wrote in: a segment or the votes file of a newer format, or a record of a kind to come: in the last batch, in
- * one that others follow, in one that is torn, or known only from the copy behind it. None of that is damage: the log doesn't open, whether
- * others could heal it or not, and no byte of it changes. Where the checksum is wrong it stays damage. */
+/* Tests a log that a newer version has written to. It has a segment or a votes file of a newer
+ * format, or a record of an unknown kind. That record is in the last batch, in an earlier one or in
+ * a torn one, or is known only from the copy of its header in the next batch.
+ *
+ * None of this counts as damage: the log refuses to open, even if peers could repair it, and no
+ * byte changes. With a wrong checksum, the same bytes do count as damage. */
 #include "base/check.h"
 #include "log_script.h"
 
@@ -9,15 +12,15 @@
 
 enum { KIND_TO_COME = LOG_RECORD_KIND_MAX + 1 };
 
-/* Where the newest segment ends. */
+/* The end of the newest segment. */
 struct tail {
     struct env_file *file;
     uint64_t segment, sequence;
     uint32_t sector;
-    struct buf table; /* the last batch's record headers, of those that were added here */
+    struct buf table; /* the record headers of the last batch that the test added */
 };
 
-/* Over names and contents of all files, in any order. */
+/* Returns a hash of all file names and contents, independent of their order. */
 static uint64_t sum_files(const struct fake_env *fake)
 {
     uint64_t sum = fake->names.count;
@@ -45,7 +48,7 @@ static void find_tail(struct world *world, struct tail *tail)
     log_record_scan_end(&scan);
 }
 
-/* One more batch, with one record of group 1. Returns its first sector. */
+/* Appends a batch with one record of group 1. Returns its first sector. */
 static uint32_t add_batch(struct tail *tail, uint8_t kind)
 {
     static const uint8_t payload[1000] = { 7 };
@@ -102,7 +105,7 @@ static void write_newer(struct world *world, enum newer what)
         set_format(bytes, FORMAT_LOG_READ + 1);
     } else if (what == NEWER_VOTES) {
         uint8_t *votes = fake_find(world->fake, "data/log/votes")->cached;
-        memcpy(votes, "CAIRNLOG", 8); /* the checksum is that of a segment's header */
+        memcpy(votes, "CAIRNLOG", 8); /* checksummed like a segment's header */
         set_format(votes, FORMAT_LOG_READ + 1);
         memcpy(votes, "CAIRNVOT", 8);
     } else {
@@ -119,7 +122,7 @@ static void write_newer(struct world *world, enum newer what)
     buf_fini(&tail.table);
 }
 
-/* A log with something in it, and nobody who has it open. */
+/* Returns a world with a closed log that has some entries. */
 static struct world *new_closed(bool is_alone)
 {
     struct world *world = world_new(15);
@@ -157,7 +160,7 @@ static void what_is_newer_is_left_alone(void **state)
     }
 }
 
-/* The same number in a header whose checksum is wrong. */
+/* A newer format number in a header with a wrong checksum is only damage. */
 static void a_damaged_number_is_damage(void **state)
 {
     struct world *world = new_closed(true);
@@ -165,7 +168,7 @@ static void a_damaged_number_is_damage(void **state)
     struct err err;
     find_tail(world, &tail);
     tail.file->cached[8] = FORMAT_LOG_READ + 1;
-    assert_int_equal(world_open(world, &err), 0); /* what the header said follows from the rest */
+    assert_int_equal(world_open(world, &err), 0); /* the header can be reconstructed */
     check_all_recovered(world);
     world_free(world);
 
@@ -173,7 +176,7 @@ static void a_damaged_number_is_damage(void **state)
     find_tail(world, &tail);
     uint32_t sector = add_batch(&tail, LOG_RECORD_ENTRY);
     tail.file->cached[sector * 512 + 8 + LOG_RECORD_HEAD + 35] = KIND_TO_COME;
-    assert_int_equal(world_open(world, &err), 0); /* suspect, and healed by others */
+    assert_int_equal(world_open(world, &err), 0); /* suspect, to be repaired by peers */
     assert_true(log_stats(world->log)->suspects > 0);
     buf_fini(&tail.table);
     world_free(world);

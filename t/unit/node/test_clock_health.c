@@ -1,5 +1,6 @@
-/* Shows whose wall clock is found wrong: by a majority only, after a while, and not for a way that took long or a process that
- * was paused. Clusters of some nodes are played: each hears of the others' clocks ten times a second. */
+/* Tests the detection of wrong wall clocks. A clock is judged wrong only by a majority and only
+ * after a while, and never because of network delay or a paused process. The tests simulate one
+ * node that receives the other nodes' times ten times a second. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,11 +20,11 @@ static const uint64_t wall_us = 1700000000000000;
 struct play {
     struct clock_health clocks;
     uint64_t now_us, connected_us;
-    size_t count;                       /* of others */
-    int64_t own_us, off_us[OTHERS_MAX]; /* by which clocks are off */
-    uint64_t way_us[OTHERS_MAX];        /* what frames take */
+    size_t count;                       /* number of other nodes */
+    int64_t own_us, off_us[OTHERS_MAX]; /* the clocks' errors */
+    uint64_t way_us[OTHERS_MAX];        /* network delay */
     bool is_silent[OTHERS_MAX];
-    int news[5]; /* how often each was told */
+    int news[5]; /* how often each verdict was reported */
 };
 
 static struct play begin(size_t count)
@@ -73,7 +74,7 @@ static void the_one_that_is_off_is_wrong_for_all(void **state)
     }
 }
 
-/* One that leaps to and fro is wrong all the time; one that is slewed is told once. */
+/* A clock that jumps back and forth stays wrong throughout. One that is slewed is reported once. */
 static void verdicts_do_not_flap(void **state)
 {
     (void)state;
@@ -113,7 +114,8 @@ static void without_a_majority_nobody_is_wrong(void **state)
     }
 }
 
-/* Who is alone, or hears too few, judges nobody: two of five that agree with each other are no majority. */
+/* A node that is alone, or hears too few others, judges no clock. Two of five that agree are not a
+ * majority. */
 static void few_say_nothing(void **state)
 {
     (void)state;
@@ -130,7 +132,8 @@ static void few_say_nothing(void **state)
     assert_true(cut_off.clocks.own.is_wrong);
 }
 
-/* Frames that waited for ten seconds, for a paused process or a link, come before those that did not. */
+/* After a paused process or a stalled link, frames that are ten seconds old arrive before fresh
+ * ones. */
 static void what_comes_late_is_no_offset(void **state)
 {
     (void)state;
@@ -150,7 +153,7 @@ static void what_comes_late_is_no_offset(void **state)
     assert_in_range(play.clocks.off_us + 2000, 0, 4000);
 }
 
-/* The bounds on the date, relative to the true one. */
+/* Returns the bounds on the date, relative to the true date. */
 static struct clock_date date_error(struct play *play)
 {
     struct clock_date date =
@@ -214,8 +217,8 @@ static void a_node_that_starts_alone_knows_no_date(void **state)
     assert_date_is_exact(&play);
 }
 
-/* Of four nodes one is away and this one is fast, so no majority agrees. A TTL that started by the
- * own clock would be an hour too long after the next restart. */
+/* Of four nodes, one is down and this one is fast, so no majority agrees. A TTL that started by
+ * this node's clock would be an hour too long after the next restart. */
 static void two_clocks_overrule_a_fast_one_without_a_majority(void **state)
 {
     (void)state;
@@ -229,7 +232,7 @@ static void two_clocks_overrule_a_fast_one_without_a_majority(void **state)
     }
 }
 
-/* The same frames can come from right clocks, if they waited that long on their connections. */
+/* Correct clocks produce the same frames if those are delayed that long on their connections. */
 static void delayed_frames_do_not_overrule_the_own_clock(void **state)
 {
     (void)state;
@@ -241,7 +244,7 @@ static void delayed_frames_do_not_overrule_the_own_clock(void **state)
     assert_date_is_safe(&play);
 }
 
-/* For some seconds both look fast, because the least delay of each is remembered. */
+/* For some seconds both clocks seem fast, because the smallest delay of each is remembered. */
 static void two_clocks_that_are_fast_in_turn_are_no_majority(void **state)
 {
     (void)state;
@@ -280,7 +283,7 @@ static void a_verdict_about_an_unheard_node_lapses(void **state)
     pass(&play, 5ull * SECOND_US);
     assert_false(play.clocks.others[3].is_wrong);
 
-    /* A doubt that began before the silence does not shorten the next one. */
+    /* A suspicion from before the silence does not count towards the next verdict. */
     play.is_silent[3] = false;
     pass(&play, STEP_US);
     play.is_silent[3] = true;

@@ -1,4 +1,5 @@
-/* Shows when something that is wrong is told: once, when it has lasted; and when it is over, once more. */
+/* Tests alarms (node/monitor/alarms.h). A problem is reported once when it has lasted long enough,
+ * and once more when it is over. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +11,7 @@
 
 enum { ON_US = 300, OFF_US = 1000, STEP_US = 100 };
 
-/* Looks every STEP_US at what is so from the time `from` to `to`; how often it was told. */
+/* Updates the alarm every STEP_US between `from` and `to`. Returns the number of reports. */
 static unsigned look(struct alarm *alarm, bool is_bad, uint64_t from, uint64_t to)
 {
     unsigned told = 0;
@@ -43,7 +44,7 @@ static void its_end_is_told_when_that_lasts(void **state)
     struct alarm alarm = { 0 };
     look(&alarm, true, 1000, 2000);
     assert_int_equal(look(&alarm, false, 2000, 2000 + OFF_US), 0);
-    assert_int_equal(look(&alarm, true, 2000 + OFF_US, 4000), 0); /* it was no end */
+    assert_int_equal(look(&alarm, true, 2000 + OFF_US, 4000), 0); /* the gap was too short */
     assert_int_equal(look(&alarm, false, 4000, 8000), 1);
     assert_false(alarm.is_on);
     assert_int_equal(alarm.changed_us, 4000 + OFF_US);

@@ -1,5 +1,6 @@
-/* Shows whom a node lets in when another one greets, and whom it calls: a process that follows a dead one, a copy of one that lives, one that
- * nobody called, one at another address, one that says nothing. Connections are the test's (its functions take the place of wire/conn.c's), and so is time. */
+/* Tests which handshakes a node accepts, and which peers it dials. The cases are a restarted peer,
+ * a duplicate of a live one, an unexpected one, one with a new address, and a silent one. The test
+ * replaces wire/conn.c and the clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +18,7 @@ struct conn {
     const struct conn_events *events;
     void *ctx;
     bool is_closed;
-    int32_t told; /* status of the last greeting */
+    int32_t told; /* status of the last handshake message */
     unsigned greetings;
     char address[32];
 };
@@ -125,7 +126,7 @@ static void pass(uint64_t us)
     }
 }
 
-/* --- The node: takes everybody */
+/* --- The node, which accepts every peer */
 
 static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, struct buf *message)
 {
@@ -156,7 +157,7 @@ static const struct peer_link_events events = { .greet = on_greet, .judge = on_j
 static struct logger logger = { .level = LOGGER_ERROR, .write = on_line };
 static const struct hlc hlc = { .time = 1 };
 
-/* The node m with the others a, which calls it, and z, which it calls. */
+/* Sets up node m with two peers: a dials m, and m dials z. */
 static int setup(void **state)
 {
     struct peer_links *links = MEM_NEW(struct peer_links);
@@ -177,7 +178,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* A process of a greets. The status that it is answered with. */
+/* Sends a handshake from a process of node a. Returns the status of the response. */
 static int greet_from(struct peer_links *links, uint64_t boot_id, const char *address)
 {
     Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
@@ -206,7 +207,7 @@ static void a_process_follows_a_dead_one(void **state)
     assert_true(conns[0].is_closed);
 }
 
-/* The end of the first was not noticed, and it was heard a moment ago. */
+/* The first process died unnoticed, and was heard from only a moment ago. */
 static void at_once_it_waits_until_the_dead_one_is_silent(void **state)
 {
     struct peer_links *links = *state;
@@ -260,7 +261,8 @@ static void who_is_to_call_is_called_when_it_does_not(void **state)
     assert_true(is_called);
 }
 
-/* The others call it where it was. What they remember of it must reach it before it votes. */
+/* Its peers still dial the old address, and it must get their record of its votes before it can
+ * vote. */
 static void who_has_moved_calls_all_at_once(void **state)
 {
     struct peer_links *links = *state;
@@ -276,7 +278,7 @@ static void who_has_moved_calls_all_at_once(void **state)
     assert_true(is_called);
 }
 
-/* Where it says that it is comes first, where it was second. */
+/* The address that the peer announced is tried first, and its old address second. */
 static void one_that_moved_is_called_where_it_is(void **state)
 {
     struct peer_links *links = *state;
@@ -295,7 +297,7 @@ static void one_that_moved_is_called_where_it_is(void **state)
     }
 }
 
-/* The last one takes the slot of one that is gone. */
+/* The last link takes the slot of the removed one. */
 static void one_that_is_gone_is_called_no_more(void **state)
 {
     struct peer_links *links = *state;
@@ -312,14 +314,14 @@ static void one_that_is_gone_is_called_no_more(void **state)
     assert_int_equal(conn_count, before);
 }
 
-/* Else the end of a machine that lost its power goes unnoticed where neither has anything to say. */
+/* Otherwise a peer that lost power would go unnoticed on an idle connection. */
 static void a_quiet_one_is_greeted_now_and_then(void **state)
 {
     struct peer_links *links = *state;
     unsigned heard_ms = 0;
     assert_int_equal(greet_from(links, 1, ""), 0);
     assert_int_equal(conns[0].greetings, 1);
-    for (; heard_ms < 10000; heard_ms += TICK_US / 1000) { /* who is heard needs none */
+    for (; heard_ms < 10000; heard_ms += TICK_US / 1000) { /* an active peer needs no probe */
         pass(TICK_US);
         links->items[0]->heard_us = now_us;
         peer_links_nudge(links);
@@ -332,7 +334,7 @@ static void a_quiet_one_is_greeted_now_and_then(void **state)
     assert_int_equal(conns[0].greetings, 1 + 3);
     conns[0].events->on_close(conns[0].ctx, &conns[0], ERR_CLOSED, NULL);
     pass(4 * SECOND_US);
-    peer_links_nudge(links); /* and who is gone is called, not greeted */
+    peer_links_nudge(links); /* a disconnected peer is dialed, not probed */
     assert_int_equal(conns[0].greetings, 1 + 3);
 }
 

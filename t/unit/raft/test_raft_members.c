@@ -1,5 +1,6 @@
-/* Shows how the members of a group change (I23 to I27 of raft.c): from when an entry that names them counts and until when, what a leader has to
- * have committed before, and that a restart finds them in the log. Random schedules are test_raft_model.c's. */
+/* Tests membership changes (I23 to I27 in raft.c): when a membership entry takes effect and stops
+ * counting, what a leader must have committed first, and that a restart finds the members in the
+ * log. test_raft_model.c covers random schedules. */
 #include "raft_script.h"
 
 /* Five replicas, of which 1, 2 and 3 are members. */
@@ -11,7 +12,7 @@ static struct world *three_of_five(void)
 
 static const uint64_t everybody[] = { 1, 2, 3, 4, 5 };
 
-/* Adds or removes a member at leader `id`; its log has the entry then. */
+/* Adds or removes a member at leader `id`, which appends the entry to its log. */
 static int change(struct world *w, int id, int member)
 {
     struct raft *raft = world_raft(w, id);
@@ -46,19 +47,19 @@ static void one_change_at_a_time(void **state)
     world_settle(w);
     raft_learn(world_raft(w, 1), everybody, 5);
     assert_int_equal(change(w, 1, 4), 0);
-    assert_int_equal(members_at(w, 1), 0x1e); /* it counts from now on */
+    assert_int_equal(members_at(w, 1), 0x1e); /* takes effect before the commit */
     assert_int_equal(change(w, 1, 5), ERR_BUSY);
     assert_int_equal(members_at(w, 2), 0xe);
     world_settle(w);
     assert_int_equal(members_at(w, 2), 0x1e);
-    assert_int_equal(change(w, 1, 1), ERR_BAD_REQUEST); /* never itself */
+    assert_int_equal(change(w, 1, 1), ERR_BAD_REQUEST); /* a leader cannot remove itself */
     assert_int_equal(change(w, 1, 5), 0);
     world_settle(w);
     assert_int_equal(members_at(w, 5), 0x3e);
     world_free(w);
 }
 
-/* Without this two leaders could make two majorities that don't meet. */
+/* Without this rule, two leaders could have disjoint majorities. */
 static void not_before_an_entry_of_the_own_term(void **state)
 {
     struct world *w = three_of_five();
@@ -81,7 +82,7 @@ static void members_that_are_replaced_count_no_more(void **state)
     world_settle(w);
     world_isolate(w, 1, true);
     assert_int_equal(change(w, 1, 4), 0);
-    world_restart(w, 1); /* it doesn't take its last entry for committed */
+    world_restart(w, 1); /* must not assume that its last entry is committed */
     assert_int_equal(members_at(w, 1), 0x1e);
     world_elect(w, 2);
     world_propose(w, 2, 3);
@@ -114,7 +115,7 @@ static void a_restart_finds_them_in_the_log(void **state)
     world_free(w);
 }
 
-/* If it had the entry, it would neither campaign nor vote for who lacks it. */
+/* With that entry, the replica would neither campaign nor vote for a candidate that lacks it. */
 static void who_is_removed_does_not_get_the_entry_before_it_is_committed(void **state)
 {
     struct world *w = three_of_five();
@@ -130,11 +131,12 @@ static void who_is_removed_does_not_get_the_entry_before_it_is_committed(void **
     world_free(w);
 }
 
-/* The store that it is of had applied later entries, too, of which the image says nothing but who the members are. */
+/* The sender's store had applied entries after the snapshot's index. Of those, the snapshot carries
+ * only the membership. */
 static void an_image_may_name_members_of_later(void **state)
 {
     struct world *w = three_of_five();
-    struct raft *raft = world_raft(w, 4); /* it has nothing */
+    struct raft *raft = world_raft(w, 4); /* an empty replica */
     const struct raft_members members = { .index = 9,
                                           .count = 3,
                                           .items = { { 1, 1 }, { 2, 2 }, { 4, 4 } } };

@@ -1,4 +1,5 @@
-/* Whom a replica has to ask before an entry counts, and until when: cache_leases.c over entries that the test makes, with a clock that it sets. */
+/* Tests which clients must get a recall before a replica may acknowledge an entry, and how long it
+ * waits for them (cache_leases.c). The test creates the entries and sets the clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -76,7 +77,7 @@ static void put(struct fixture *fixture, uint64_t index, const char *key)
                .type = COMMAND_PUT, .feature_level = LEVEL_KNOWN, .key = span_of_string(key) });
 }
 
-/* The next name that he is told; 1: there is none. */
+/* Returns the next name that is recalled from this holder, or 1 if there is none. */
 static uint64_t told(struct holder *holder)
 {
     uint8_t names[8];
@@ -92,7 +93,7 @@ static void an_entry_waits_for_those_who_hold_its_folder(void **state)
 {
     struct fixture fixture;
     begin(&fixture);
-    put(&fixture, 1, "a/b"); /* nobody holds anything */
+    put(&fixture, 1, "a/b"); /* no leases exist yet */
     struct holder *one = hold(&fixture, 1, "a/"), *two = hold(&fixture, 2, "a/");
     struct holder *other = hold(&fixture, 3, "b/");
     put(&fixture, 2, "c/d");
@@ -105,7 +106,7 @@ static void an_entry_waits_for_those_who_hold_its_folder(void **state)
     assert_int_equal(told(one), promise_name(span_of_string("a/c")));
     assert_int_equal(told(one), 1);
     holder_dropped(&fixture.cache_leases, one, 2);
-    assert_int_equal(first(&fixture), 3); /* the second one keeps it still */
+    assert_int_equal(first(&fixture), 3); /* the second holder has not dropped it */
     holder_dropped(&fixture.cache_leases, two, 1);
     assert_int_equal(first(&fixture), 4);
     holder_dropped(&fixture.cache_leases, two, 2);
@@ -129,10 +130,10 @@ static void nobody_is_waited_for_when_his_time_is_over(void **state)
     cache_leases_tick(&fixture.cache_leases);
     assert_int_equal(first(&fixture), UINT64_MAX);
     assert_int_equal(fixture.cache_leases.lapsed, 1);
-    put(&fixture, 6, "k"); /* not for the next write either, */
+    put(&fixture, 6, "k"); /* the next write does not wait for that holder */
     assert_int_equal(first(&fixture), UINT64_MAX);
     assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder),
-                     ERR_BUSY); /* nor soon */
+                     ERR_BUSY); /* no new lease for a while */
     fixture.now_us += CACHE_LEASE_PAUSE_US;
     assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder), 0);
     assert_int_equal(holder->folders.count, 0);
@@ -165,7 +166,7 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     uint64_t name = promise_name(span_of_string("a/b"));
     put(&fixture, 1, "a/b/c/d");
     assert_int_equal(told(holder), name | CACHE_LEASE_BELOW);
-    put(&fixture, 2, "a/b/"); /* the folder's own record */
+    put(&fixture, 2, "a/b/"); /* the directory's own record */
     assert_int_equal(told(holder), name);
     holder_mute(&fixture.cache_leases, holder, name);
     put(&fixture, 3, "a/b/e");
@@ -204,7 +205,7 @@ static void a_transaction_asks_for_all_that_it_writes(void **state)
     assert_int_equal(holder_tell(holder, names, 4), 2);
     assert_int_equal(get_u64(names), promise_name(span_of_string("a/y")));
     assert_int_equal(get_u64(names + 8), promise_name(span_of_string("a/z")));
-    /* One whose writes were stored before: nobody knows which they are. */
+    /* A staged transaction's entry does not name its keys, so everything is recalled. */
     uint8_t staged[64], *end_of = txn_part_begin(staged, TXN_STAGED + TXN_PREPARE, 1);
     put_u32(end_of, 1);
     put_u64(end_of + 4, 7);
@@ -224,7 +225,7 @@ static void without_memory_an_entry_waits_until_all_is_over(void **state)
     fixture.gates.of[MEM_LOG].refuse_more = 10;
     put(&fixture, 3, "k");
     assert_int_equal(first(&fixture), 3);
-    holder_dropped(&fixture.cache_leases, holder, UINT64_MAX); /* he wasn't asked */
+    holder_dropped(&fixture.cache_leases, holder, UINT64_MAX); /* beyond any recall that was sent */
     assert_int_equal(first(&fixture), 3);
     fixture.now_us += CACHE_LEASE_US;
     cache_leases_tick(&fixture.cache_leases);

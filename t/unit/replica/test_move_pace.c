@@ -1,4 +1,5 @@
-/* When moves go gently, and how much they send then: a sender that always has a piece, beside clients who come and go. */
+/* Tests when partition moves are throttled, and to what rate. The sender always has data to send,
+ * and the clients' load varies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,7 @@
 #include "replica/move_pace.h"
 
 enum { TICKS = 100, RATE = 1 << 20, PIECE = 64 << 10, BUDGET = 100 << 20, PIECES_A_TICK = 10 };
-enum { ALL = TICKS * PIECES_A_TICK * PIECE }; /* that the sender has in a second */
+enum { ALL = TICKS * PIECES_A_TICK * PIECE }; /* bytes per second without a limit */
 
 struct scene {
     struct move_pace pace;
@@ -23,7 +24,7 @@ static struct scene begin(void)
     };
 }
 
-/* The bytes that leave in a second. */
+/* Simulates one second. Returns the bytes sent. */
 static int64_t pass_second(struct scene *scene, uint64_t operations, enum move_part part)
 {
     int64_t sent = 0;
@@ -46,7 +47,7 @@ static void only_a_busy_node_holds_back(void **state)
         assert_int_equal(pass_second(&scene, 50, MOVE_IMAGE), ALL);
     }
     pass_second(&scene, 1000, MOVE_IMAGE);
-    for (int i = 0; i < 10; i++) { /* and it owes nothing for before */
+    for (int i = 0; i < 10; i++) { /* the unthrottled bytes are not charged later */
         assert_in_range(pass_second(&scene, 1000, MOVE_IMAGE), RATE - PIECE, RATE + PIECE);
     }
     pass_second(&scene, 0, MOVE_IMAGE);

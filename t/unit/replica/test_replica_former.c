@@ -1,4 +1,5 @@
-/* Shows that a replica that has left its group can be read on, without holding the log, and that a crash meanwhile leaves one like any other. */
+/* Tests that a replica that has left its group stays readable without pinning the log, and that it
+ * opens as an ordinary replica after a crash. */
 #include "replica_fixture.h"
 
 enum { ENTRIES = 40 };
@@ -34,10 +35,10 @@ static void is_read_while_the_log_forgets_it(void **state)
     assert_true(applied > ENTRIES);
     assert_true(replica_may_stay_readable(former));
     replica_retire(former);
-    world.replica = NULL; /* it is told of nothing */
+    world.replica = NULL; /* the fixture sends it no more events */
     replica_free_log(former);
     assert_int_equal(replica_raft(former)->log_start,
-                     1); /* nothing is flushed, so a start needs all */
+                     1); /* nothing is flushed, so a restart needs the whole log */
     flush(&world);
     replica_free_log(former);
     assert_int_equal(replica_raft(former)->log_start, applied + 1);

@@ -1,8 +1,9 @@
-/* Shows which replica of a group a node opens where the topology in its folder and its log name different ones, at a level at which replicas don't
- * change yet: the folder may keep a topology from before an upgrade, and the log goes on. */
+/* Tests which replica a node opens if its stored topology and its log name different ones, at a
+ * feature level without membership changes. This happens when the stored topology is from before an
+ * upgrade and the log is newer. */
 #include "replica_fixture.h"
 
-/* Of three replicas the one here has that id. */
+/* Returns a group of three replicas, in which the local one has this id. */
 static struct topology_partition group_with(uint64_t id)
 {
     return (struct topology_partition){ .group = GROUP,
@@ -18,7 +19,7 @@ static void a_log_may_be_newer_than_the_topology(void **state)
     struct world world;
     world_init(&world, 3, &older);
     assert_int_equal(replica_raft(world.replica)->config.self, REPLICA);
-    assert_false(replica_is_wanted(world.replica)); /* by that topology: a newer one will say */
+    assert_false(replica_is_wanted(world.replica)); /* until a newer topology arrives */
     world_fini(&world);
 }
 

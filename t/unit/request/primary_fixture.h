@@ -1,5 +1,6 @@
-/* The requests of a node that leads the first of two partitions. That replica is real, with its log
- * and store (replica_fixture.h). Nobody leads the second partition. Timers never fire by themselves. */
+/* A fixture for the request layer of a node that is the primary of the first of two partitions.
+ * That replica is real, with its log and store (replica_fixture.h). The second partition has no
+ * primary. Timers never fire by themselves. */
 #ifndef T_UNIT_REQUEST_PRIMARY_FIXTURE_H
 #define T_UNIT_REQUEST_PRIMARY_FIXTURE_H
 
@@ -28,7 +29,7 @@ struct primary {
 /* One request from another node. */
 struct call {
     struct request_origin origin;
-    int status; /* of the answer's frame, or UNANSWERED */
+    int status; /* the response's status, or UNANSWERED */
 };
 
 static inline uint64_t primary_now_us(struct env *env)

@@ -1,4 +1,5 @@
-/* Who somebody is: by what he shows, what he asks to be, and what the node knows of users. */
+/* Tests authentication: which user a client is, given its credentials, the user it asks to act as,
+ * and the node's list of users. */
 #include "request/access.h"
 
 #include <setjmp.h>
@@ -12,7 +13,8 @@
 
 enum { HASH = RIGHTS_HASH_BYTES };
 
-/* root and ada with tokens of ones and twos; and those who show nothing, if that's wished. */
+/* Returns the users root and ada, whose token hashes are all ones and all twos, and optionally the
+ * user anonymous. */
 static struct rights *make(bool has_anonymous)
 {
     uint8_t ones[HASH], twos[HASH];
@@ -41,11 +43,11 @@ static struct rights *make(bool has_anonymous)
 }
 
 struct row {
-    int token; /* each byte of its hash; 0: none */
+    int token; /* the byte that fills the token's hash; 0: no token */
     const char *certificate, *wanted;
     bool is_node;
     int status;
-    const char *name; /* who it is then */
+    const char *name; /* the expected user */
 };
 
 static void expect(const struct access *access, const struct row *row)
@@ -56,7 +58,7 @@ static void expect(const struct access *access, const struct row *row)
     snprintf(principal.certificate, sizeof principal.certificate, "%s",
              row->certificate ? row->certificate : "");
     snprintf(principal.wanted, sizeof principal.wanted, "%s", row->wanted ? row->wanted : "");
-    for (int i = 0; i < 2; i++) { /* the second time it is remembered */
+    for (int i = 0; i < 2; i++) { /* the second result is cached */
         assert_int_equal(access_identify(access, &principal, &text), row->status);
         assert_string_equal(principal.user ? principal.user->name : "", row->name ? row->name : "");
     }
@@ -75,7 +77,7 @@ static void what_is_shown(void **state)
         { .certificate = "eve", .status = ERR_UNAUTHENTICATED },
         { .status = ERR_UNAUTHENTICATED },
         { .certificate = "n1", .is_node = true, .name = "(node)" },
-        /* Who is asked as. */
+        /* Acting as another user. */
         { .token = 2, .wanted = "ada", .name = "ada" },
         { .token = 2, .wanted = "root", .status = ERR_DENIED },
         { .token = 1, .wanted = "ada", .name = "ada" },
@@ -112,7 +114,7 @@ static void who_shows_nothing(void **state)
     access_fini(&access);
 }
 
-/* A node that has just started. */
+/* A node that has just started does not have the list of users yet. */
 static void users_that_are_not_known_yet(void **state)
 {
     static const struct row rows[] = {

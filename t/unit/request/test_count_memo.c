@@ -1,4 +1,5 @@
-/* What was counted is known again for the same question, replica and state, and for nothing else. */
+/* Tests the cache of key counts. A count is reused only for the same query, replica and replica
+ * state. */
 #include "request/count_memo.h"
 
 #include <setjmp.h>
@@ -42,9 +43,9 @@ static void test_answers(void **state)
     assert_ptr_equal(take(memos, question_from("a")), memo);
     assert_true(knows(memo, 1, view));
     assert_false(knows(memo, 2, view));
-    assert_false(knows(memo, 1, (struct store_view){ 7, 101, 1 })); /* it has changed */
+    assert_false(knows(memo, 1, (struct store_view){ 7, 101, 1 })); /* more was applied */
     assert_false(knows(memo, 1, (struct store_view){ 8, 100, 1 })); /* another replica */
-    assert_false(knows(memo, 1, (struct store_view){ 7, 100, 2 })); /* an image took its place */
+    assert_false(knows(memo, 1, (struct store_view){ 7, 100, 2 })); /* a snapshot was installed */
     struct store_view nameless = { 7, 0, 1 };
     count_memo_set(memo, 2, &nameless, &five);
     assert_false(knows(memo, 2, nameless));
@@ -65,7 +66,7 @@ static void test_questions(void **state)
         assert_false(knows(take(memos, others[i]), 0, view));
     }
     assert_true(knows(take(memos, question_from("a")), 0, view));
-    for (int i = 0; i < 1000; i++) { /* the oldest are forgotten */
+    for (int i = 0; i < 1000; i++) { /* evicts the oldest entries */
         char from[8];
         snprintf(from, sizeof from, "%d", i);
         take(memos, question_from(from));
@@ -83,7 +84,7 @@ static void test_bound(void **state)
     count_memo_set(memo, 0, &view, &five);
     count_memo_move_bound(memo, span_of_string("m"));
     assert_true(span_equal(count_memo_bound(memo), span_of_string("m")));
-    assert_false(knows(memo, 0, view)); /* that was to the end */
+    assert_false(knows(memo, 0, view)); /* that count was for the range without a bound */
     count_memos_free(memos);
 }
 

@@ -1,5 +1,6 @@
-/* Shows the life of a request by a table of verbs that the test writes: a verb may answer more than once, is looked at again while it is
- * parked, ends at its deadline, and is dropped exactly once. Who asks is the test, too. */
+/* Tests the life cycle of a request, with a table of test verbs. A verb may respond several times,
+ * is polled while it is parked, ends at its deadline, and is dropped exactly once. The test also
+ * plays the client. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -59,7 +60,7 @@ static void park(struct request *request, const struct frame *frame)
     request_park(request);
 }
 
-/* Tells "answer 1" and so on, and ends with the last one. */
+/* Sends "answer 1", "answer 2" and so on, one per call. The last one ends the request. */
 static void tell_next(struct request *request)
 {
     Cairn__V1__ErrorInfo info;
@@ -73,7 +74,7 @@ static void tell_next(struct request *request)
     }
 }
 
-/* Tells one thing, and waits for more to tell. */
+/* Sends one response and leaves the request open. */
 static void tell_once(struct request *request, const struct frame *frame)
 {
     Cairn__V1__ErrorInfo info;
@@ -120,7 +121,7 @@ static const struct request_verb *const table[VERBS] = { [VERB_COUNTING] = &coun
                                                          [VERB_WATCHING] = &watching,
                                                          [VERB_LED_ELSEWHERE] = &led_elsewhere };
 
-/* --- Who asks */
+/* --- The client */
 
 struct fixture {
     struct env env;
@@ -224,7 +225,7 @@ static void a_request_may_have_several_answers(void **state)
         assert_int_equal(fixture->answers[i - 1].frame.verb, VERB_COUNTING);
         assert_int_equal(fixture->answers[i - 1].frame.flags, i < LAST ? FRAME_FOLLOWED : 0);
         assert_int_equal(fixture->origin.count,
-                         i < LAST); /* it counts as unanswered until the last */
+                         i < LAST); /* unanswered until the last response */
     }
     assert_int_equal(seen.drops, 1);
     requests_sweep(&fixture->requests, true);
@@ -297,8 +298,8 @@ static void what_is_not_admitted_hears_why(void **state)
     assert_int_equal(seen.drops, 0);
 }
 
-/* A node without a replica of a group asks whom it takes for the primary. One that isn't, and may not pass the request on, says who is; so the next
- * try goes there. */
+/* A node without a replica of a group sends its request to the presumed primary. If that node is
+ * not the primary and may not forward the request, it names the primary for the next attempt. */
 static void who_does_not_lead_says_who_does(void **state)
 {
     struct fixture *fixture = *state;

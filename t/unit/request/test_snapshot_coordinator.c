@@ -1,6 +1,6 @@
-/* Shows that only the primary of the first partition takes snapshots: a node that loses this role
- * routes the waiting requests again and begins no further round. Nobody leads the second partition,
- * so every round ends without a snapshot. */
+/* Tests that only the primary of the first partition takes read snapshots. A node that loses this
+ * role routes the waiting requests again and begins no further round. The second partition has no
+ * primary, so every round ends without a snapshot. */
 #include "primary_fixture.h"
 
 #include "request/snapshot_private.h"

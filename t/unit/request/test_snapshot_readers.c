@@ -1,4 +1,5 @@
-/* Shows when snapshots count as read: a node that is to leave waits for that (node/membership/join.c), and ten seconds at most for readers that say nothing more. */
+/* Tests when a node's read snapshots count as in use. A leaving node waits for their readers
+ * (node/membership/join.c), but at most ten seconds for a reader that has gone silent. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -105,7 +106,7 @@ static void silence_ends_it(void **state)
     requests_admit(&fixture.requests, 0, NULL);
     request_origin_init(&fixture.origin, on_answer, on_room, on_abandon);
     fixture.origin.is_node = true;
-    assert_false(is_read(&fixture, true)); /* none ever was */
+    assert_false(is_read(&fixture, true)); /* no snapshot was taken yet */
 
     say(&fixture, CAIRN__V1__PIN_REQUEST__STEP__KEEP, first);
     assert_true(is_read(&fixture, false));
@@ -119,7 +120,7 @@ static void silence_ends_it(void **state)
 
     say(&fixture, CAIRN__V1__PIN_REQUEST__STEP__KEEP, 2 * first);
     say(&fixture, CAIRN__V1__PIN_REQUEST__STEP__DROP, 2 * first);
-    assert_false(is_read(&fixture, false)); /* it was given back */
+    assert_false(is_read(&fixture, false)); /* it was released */
     assert_true(is_read(&fixture, true));
     requests_fini(&fixture.requests);
 }

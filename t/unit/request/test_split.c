@@ -210,7 +210,8 @@ static void a_replica_that_hears_no_majority_refuses_at_once(void **state)
     assert_true(await_answer(split, ERR_NOT_PRIMARY) <= TICK_US);
 }
 
-/* As beside a bridge: the nodes that it hears follow a primary that it does not hear. */
+/* A partial network split: the nodes that this replica hears follow a primary that it cannot
+ * hear. */
 static void a_replica_that_hears_a_majority_but_no_primary_waits_briefly(void **state)
 {
     struct split *split = *state;

@@ -89,7 +89,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* A new request of this user, with a ticket or NULL, and with node.batch. */
+/* Returns a new request from this user for node.batch. `ticket` may be NULL. */
 static struct request *ask(const char *user, const uint8_t *ticket)
 {
     const char *text;
@@ -103,7 +103,7 @@ static struct request *ask(const char *user, const uint8_t *ticket)
     return &node.request;
 }
 
-/* The ticket that the user gets by reading a/file. */
+/* Fills in the ticket that the user gets by reading a/file. */
 static void issue(const char *user, struct attributes attributes, uint8_t ticket[TICKET_BYTES])
 {
     const struct record record = { .attributes = attributes };
@@ -159,7 +159,8 @@ static void a_forged_reference_is_refused(void **state)
 {
     assert_false(may_store(ask("bob", NULL), hard_link));
     assert_false(may_store(&node.request, with_list));
-    /* Nor can it be stored in parts: the type alone, or the number over an existing link. */
+    /* A link cannot be stored in two steps either: the type alone, or a new number for an existing
+     * link. */
     assert_false(
         may_store(&node.request, (struct attributes){ .mask = ATTRIBUTE_MODE, .mode = NAME_MODE }));
     struct batch_item renumber =
@@ -211,7 +212,8 @@ static void a_ticket_is_bound_to_its_user_and_grants(void **state)
     assert_false(may_read(ask("alice", ticket), content_key));
 }
 
-/* Whether bob may rename this key without a ticket. If so, the delete must carry the condition. */
+/* Returns whether bob may rename this key without a ticket. If so, the delete must carry the
+ * condition. */
 static bool may_rename(const char *from, enum batch_condition condition, struct attributes has)
 {
     struct batch_item item;

@@ -1,5 +1,6 @@
-/* Shows how patient prepares wait for locks: none is starved, a staged one waits like any other,
- * and a repeated one does not wait for its own locks. Each character of `keys` is one key. */
+/* Tests how "patient" prepares (request/verb_txn.c) wait for locks. None is starved, a staged one
+ * waits like any other, and a repeated one does not wait for its own locks. Each character of
+ * `keys` is one key. */
 #include "primary_fixture.h"
 
 #include "proto/peer.pb-c.h"
@@ -7,7 +8,7 @@
 
 enum { SESSION = 9, STAGED_NUMBER = 1000, MESSAGE_BYTES = 32 };
 
-/* Lets time pass, and looks at parked requests as the node's tick does. */
+/* Advances time, and polls the parked requests as the node's tick does. */
 static void pass(struct primary *primary, uint64_t us)
 {
     for (uint64_t passed_us = 0; passed_us < us; passed_us += TICK_US) {
@@ -62,7 +63,7 @@ static void prepare(struct primary *primary, struct call *call, uint64_t number,
     send_step(primary, call, COMMAND_TXN, number, &value);
 }
 
-/* One piece for each key. */
+/* Stages one piece for each key, and prepares them. */
 static void prepare_staged(struct primary *primary, struct call *call, uint64_t number,
                            const char *keys)
 {
@@ -109,7 +110,8 @@ static void an_overdue_step_is_not_overtaken(void **state)
     prepare(&primary, &early, 3, "b");
     assert_true(is_prepared(&primary, 1) && is_prepared(&primary, 3));
 
-    /* Key a becomes free while b is held. If the next holder took a, this could go on for ever. */
+    /* Key a becomes free while b is locked. If a later transaction could take a, the waiter could
+     * starve. */
     pass(&primary, SECOND_US / 2);
     release(&primary, 1);
     prepare(&primary, &late, 4, "a");

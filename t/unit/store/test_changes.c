@@ -1,4 +1,6 @@
-/* The ring of changes against all that was ever noted: what it says to remember is there, in order, and it says so for the newest. */
+/* Tests the ring buffer of changes against a list of all recorded changes. If the ring accepts a
+ * position, it must return every later change in order. It must always accept the newest
+ * position. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,7 +27,7 @@ struct model {
     struct changes *changes;
     struct noted *noted;
     size_t count;
-    uint64_t index[GROUPS], begun[GROUPS]; /* of the last entry; of the last beginning */
+    uint64_t index[GROUPS], begun[GROUPS]; /* the last entry; the last changes_begin */
     uint32_t ordinal;
 };
 
@@ -50,7 +52,8 @@ static void note(struct model *model, uint32_t group, uint64_t index, uint32_t o
     blob_unref(blob);
 }
 
-/* All that was noted from that place on must come, and nothing else of the group. */
+/* Reads a group's changes from this position on, and asserts that they are exactly the recorded
+ * ones. */
 static void read_on(const struct model *model, uint32_t group, uint64_t index, uint32_t ordinal)
 {
     uint64_t at;
@@ -74,7 +77,7 @@ static void read_on(const struct model *model, uint32_t group, uint64_t index, u
         assert_true(span_equal(change.key, span_of_string(noted->key)));
         assert_int_equal(change.value_size, noted->value_size);
         assert_true(change.value.size == 0 || change.value.size == noted->value_size);
-        if (change.value.size > 1000) { /* held, and not yet freed */
+        if (change.value.size > 1000) { /* shared with the log, and must not be freed yet */
             assert_int_equal(change.value.data[0], (i + 1) % 100);
             assert_int_equal(change.value.data[change.value.size - 1], (i + 1) % 100);
         }
@@ -94,12 +97,12 @@ static void what_is_remembered_is_whole(void **state)
     while (model.count < NOTED_MAX - 10) {
         uint32_t group = 1 + (uint32_t)rand() % (GROUPS - 1);
         uint64_t index = model.index[group] +=
-            1 + (uint64_t)(rand() % 3); /* others changed nothing */
+            1 + (uint64_t)(rand() % 3); /* some entries change nothing */
         int count = rand() % 5 ? 1 : 1 + rand() % 5;
         for (int i = 0; i < count; i++) {
             note(&model, group, index, (uint32_t)i);
         }
-        if (rand() % 200 == 0) { /* an image, maybe of an earlier state */
+        if (rand() % 200 == 0) { /* a replica snapshot, possibly of an earlier state */
             index -= (uint64_t)(rand() % 3) < index ? (uint64_t)(rand() % 3) : 0;
             changes_begin(model.changes, group, index);
             model.index[group] = model.begun[group] = index;
@@ -114,7 +117,7 @@ static void what_is_remembered_is_whole(void **state)
             tried++;
             found += changes_seek(model.changes, group, index, 0, &at);
             read_on(&model, group, index, (uint32_t)(rand() % 3));
-            /* The newest is never forgotten. */
+            /* The newest position is always available. */
             assert_true(changes_seek(model.changes, group, model.index[group] + 1, 0, &at));
         }
     }
@@ -136,7 +139,8 @@ static void a_group_that_never_began_is_unknown(void **state)
     changes_free(changes);
 }
 
-/* Who reads for several groups begins where the earliest of them does. */
+/* A reader of several groups starts at the earliest of their positions, so it passes the stale
+ * changes. */
 static void what_a_group_noted_before_it_began_anew_is_not_told(void **state)
 {
     struct noted noted[3];
@@ -147,7 +151,7 @@ static void what_a_group_noted_before_it_began_anew_is_not_told(void **state)
     changes_begin(model.changes, 2, 0);
     note(&model, 1, 1, 0);
     note(&model, 2, 9, 0);
-    changes_begin(model.changes, 2, 5); /* an image took it back */
+    changes_begin(model.changes, 2, 5); /* a replica snapshot resets the group */
     note(&model, 2, 6, 0);
     assert_true(changes_seek(model.changes, 1, 1, 0, &at));
     assert_true(changes_next(model.changes, &at, &change) && change.group == 1);

@@ -1,5 +1,5 @@
-/* The index of folders against a plain list of what was noted: it never denies what is there, mostly denies what isn't, and says nothing of groups that
- * aren't known, whatever the size of its table. */
+/* Tests the directory index against a plain list of keys, for several table sizes. It has no false
+ * negatives and few false positives, and it never excludes a group that it has not indexed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +26,7 @@ static bool may_have(const struct directory_index *index, uint32_t group, const 
     return groups[group / 64] >> group % 64 & 1;
 }
 
-/* Key number n, and the group that it lies in. */
+/* Writes the name of key number n, and returns its group. */
 static uint32_t name_key(uint32_t n, char *key)
 {
     sprintf(key, "top%u/sub%u/file%u", n % 7, n % 91, n);
@@ -81,7 +81,7 @@ static void test_it_denies_what_is_not_there(void **state)
 static void test_groups_that_are_not_known(void **state)
 {
     struct directory_index index = { 0 };
-    assert_true(may_have(&index, 5, "a/")); /* there is none */
+    assert_true(may_have(&index, 5, "a/")); /* the index has no table yet */
     directory_index_set_known(&index, 5, true);
     assert_false(directory_index_is_known(&index, 5));
     assert_true(directory_index_init(&index, NULL, 64, 1 << 16));
@@ -89,7 +89,7 @@ static void test_groups_that_are_not_known(void **state)
     directory_index_set_known(&index, 5, true);
     assert_false(may_have(&index, 5, "a/"));
     assert_true(may_have(&index, 6, "a/"));
-    directory_index_set_known(&index, 100, true); /* it has no room for that one */
+    directory_index_set_known(&index, 100, true); /* beyond the index's 64 groups */
     directory_index_note(&index, 100, span_of_string("a/b"));
     assert_true(may_have(&index, 100, "a/"));
     directory_index_set_known(&index, 5, false);

@@ -1,5 +1,6 @@
-/* Stepwise iteration of the expiry table, by which backups list fences: it misses no entry, even if
- * the table grows or the iteration continues on a smaller table, as on another replica. */
+/* Tests the stepwise iteration of the expiry table, which backups use to list fences. It misses no
+ * entry, even if the table grows or the iteration continues on a smaller table, as on another
+ * replica. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* Keys that end, and fences, as a replica applies them: nothing goes before an entry says so, a life is measured by the monotonic clock where that is
- * possible, and all of it is there after flushes and restarts. */
+/* Tests expiry and fences as a replica applies them. Only a log entry removes a key, a TTL is
+ * measured by the monotonic clock where possible, and all of it survives flushes and restarts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -64,7 +64,8 @@ static bool exists(const struct fixture *fixture, const char *key)
     return rc == 0;
 }
 
-/* What the primary does. How many bytes it proposed. */
+/* Removes the keys that are due, as the primary would. Returns the size of the command's key
+ * list. */
 static size_t expire(struct fixture *fixture)
 {
     struct buf keys = { 0 };
@@ -114,7 +115,7 @@ static void a_later_write_decides(void **state)
     write_key(fixture, COMMAND_PUT, "touched", 1000, 0);
     fixture->env.now_us += SECOND;
     assert_true(store_take_due(fixture->replica, fixture->env.now_us, &keys));
-    /* The removal is on its way when these come. */
+    /* These writes are applied after the removal was proposed, but before it is applied. */
     fixture_put(fixture, "stays", "x");
     fixture_apply(fixture, (struct command){ .type = COMMAND_SETATTR,
                                              .feature_level = LEVEL_EXPIRY,
@@ -152,7 +153,8 @@ static void no_wall_clock_changes_a_life(void **state)
     assert_true(expire(fixture) > 0);
 }
 
-/* As whoever changes a value does: he names the date that he has read. */
+/* A client that rewrites a value passes on the expiry that it has read. That must not restart the
+ * timer. */
 static void the_same_date_keeps_a_life(void **state)
 {
     struct fixture *fixture = *state;
@@ -176,7 +178,7 @@ static void the_same_date_keeps_a_life(void **state)
     fixture_apply(fixture, again);
     assert_true(is_due(fixture, "a"));
     assert_int_equal(store_get(fixture->replica, span_of_string("a"), &record, &err), 0);
-    again.attributes.expires_at_us = record.attributes.expires_at_us + 1; /* another date is one */
+    again.attributes.expires_at_us = record.attributes.expires_at_us + 1; /* a different expiry */
     store_turn_end(fixture->store);
     fixture_apply(fixture, again);
     assert_true(is_due(fixture, "a"));
@@ -184,14 +186,14 @@ static void the_same_date_keeps_a_life(void **state)
     assert_false(is_due(fixture, "a"));
 }
 
-/* After a start only the date is known. It counts with a margin for differences between clocks. */
+/* After a restart only the expiry date is known. It applies with a margin for clock differences. */
 static void after_a_restart_the_date_counts(void **state)
 {
     struct fixture *fixture = *state;
     write_key(fixture, COMMAND_PUT, "a", 60000, 0);
     fixture_flush(fixture);
     fixture_reopen(fixture);
-    assert_false(is_due(fixture, "a")); /* nobody has said what time it is */
+    assert_false(is_due(fixture, "a")); /* the store does not know the date yet */
     store_tell_date(fixture->store, date_us + fixture->env.now_us, fixture->env.now_us);
     assert_false(is_due(fixture, "a"));
     store_tell_date(fixture->store, date_us + fixture->env.now_us + 3600ull * SECOND,
@@ -225,16 +227,18 @@ static void a_fence_outlives_its_key(void **state)
     store_tell_date(fixture->store, date_us + fixture->env.now_us, fixture->env.now_us);
     assert_int_equal(write_key(fixture, COMMAND_PUT, "a", 0, 8).status, ERR_FENCED);
     assert_false(exists(fixture, "a"));
-    assert_int_equal(fixture_put(fixture, "a", "x").status, 0); /* who shows none is not held up */
+    /* a write without a fence succeeds */
+    assert_int_equal(fixture_put(fixture, "a", "x").status, 0);
     assert_int_equal(write_key(fixture, COMMAND_DELETE, "a", 0, 8).status, ERR_FENCED);
     assert_int_equal(write_key(fixture, COMMAND_DELETE, "a", 0, 9).status, 0);
     fixture->env.now_us += 23ull * 3600 * SECOND;
     assert_int_equal(expire(fixture), 0);
     assert_int_equal(write_key(fixture, COMMAND_PUT, "a", 0, 8).status, ERR_FENCED);
     fixture->env.now_us += 2ull * 3600 * SECOND;
-    assert_false(is_due(fixture, "a")); /* there is no key that readers would have to wait for */
+    assert_false(is_due(fixture, "a")); /* only the fence is due, so reads need not wait */
     assert_true(expire(fixture) > 0);
-    assert_int_equal(write_key(fixture, COMMAND_PUT, "a", 0, 8).status, 0); /* forgotten */
+    /* the fence has expired */
+    assert_int_equal(write_key(fixture, COMMAND_PUT, "a", 0, 8).status, 0);
 }
 
 static void a_moment_lacks_what_had_ended(void **state)
@@ -266,7 +270,7 @@ static void a_moment_lacks_what_had_ended(void **state)
     store_snapshot_close(moment);
 }
 
-/* --- The table against a plain array */
+/* --- The expiry table, compared with a plain array */
 
 enum { KEYS = 50, STEPS = 20000 };
 
@@ -322,7 +326,8 @@ static void the_next_is_first(void **state)
     expiry_table_fini(&table);
 }
 
-/* A put with an end whose n-th allocation is refused changes nothing. False: there were fewer. */
+/* Fails the n-th allocation of a put with a TTL, and asserts that nothing changed. Returns false if
+ * the put needs fewer allocations. */
 static bool starve_put(struct fixture *fixture, uint64_t n)
 {
     struct mem_gates gates = { 0 };

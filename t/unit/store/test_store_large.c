@@ -1,5 +1,6 @@
-/* Large values as a replica applies them: who may refer to which chunks, what is noted to be freed when a record changes, and that uploads and notes
- * outlive flushes and restarts. */
+/* Tests large values as a replica applies them: which chunks a record may refer to, which chunks
+ * are noted for release when a record changes, and that uploads and these notes survive flushes and
+ * restarts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -53,7 +54,8 @@ static int upload(struct fixture *fixture, const char *key, char name, uint32_t 
         .status;
 }
 
-/* A reference to chunks as "a0 a1 b3": upload and number; "--" is a hole. `by`: the upload that it ends, which gave out `used` numbers. */
+/* Builds a reference from text such as "a0 a1 b3". Each word is an upload and a chunk number, and
+ * "--" is a hole. The reference completes the upload `by`, which used `used` chunk numbers. */
 static struct buf make_reference(const char *chunks, char by, uint32_t used)
 {
     struct buf out = { 0 };
@@ -77,7 +79,7 @@ static struct buf make_reference(const char *chunks, char by, uint32_t used)
     return out;
 }
 
-/* ttl_ms and fence: 0: none. */
+/* `ttl_ms` and `fence` may be 0 for none. */
 static struct store_result put_guarded(struct fixture *fixture, const char *key, const char *chunks,
                                        char by, uint32_t used, uint32_t ttl_ms, uint64_t fence)
 {
@@ -104,7 +106,7 @@ static int put(struct fixture *fixture, const char *key, const char *chunks, cha
     return put_guarded(fixture, key, chunks, by, used, 0, 0).status;
 }
 
-/* All chunks that notes ask to be freed, oldest note first. */
+/* Asserts which chunks are noted for release, oldest note first. */
 static void expect_freed(struct fixture *fixture, const char *expected)
 {
     struct txn_table *table = store_replica_txns(fixture->replica);
@@ -131,13 +133,14 @@ static void a_value_owns_what_its_upload_brought(void **state)
 {
     struct fixture *fixture = *state;
     struct record record;
-    assert_int_equal(put(fixture, "k", "a0 a1", 'a', 2), ERR_ABORTED); /* nobody said so */
+    assert_int_equal(put(fixture, "k", "a0 a1", 'a', 2), ERR_ABORTED); /* no such upload */
     assert_int_equal(upload(fixture, "k", 'a', 0, 4), 0);
-    assert_int_equal(put(fixture, "other", "a0 a1", 'a', 2), ERR_ABORTED); /* another key's */
-    assert_int_equal(put(fixture, "k", "a0 a0", 'a', 2), ERR_ABORTED);     /* twice */
-    assert_int_equal(put(fixture, "k", "a0 a5", 'a', 6), ERR_ABORTED);     /* more than it may */
+    /* another key's upload */
+    assert_int_equal(put(fixture, "other", "a0 a1", 'a', 2), ERR_ABORTED);
+    assert_int_equal(put(fixture, "k", "a0 a0", 'a', 2), ERR_ABORTED);     /* duplicate chunk */
+    assert_int_equal(put(fixture, "k", "a0 a5", 'a', 6), ERR_ABORTED);     /* beyond the upload */
     assert_int_equal(put(fixture, "k", "a0 a2", 'a', 3), 0);
-    expect_freed(fixture, "a1"); /* it was sent, and replaced before anybody saw it */
+    expect_freed(fixture, "a1"); /* uploaded, but not in the reference */
     assert_int_equal(store_get(fixture->replica, span_of_string("k"), &record, NULL), 0);
     assert_int_equal(record_size(&record), 2 * CHUNK);
     store_turn_end(fixture->store);
@@ -152,7 +155,7 @@ static void what_is_replaced_is_freed(void **state)
     assert_int_equal(put(fixture, "k", "a0 a1 a2", 'a', 3), 0);
     expect_freed(fixture, "");
     upload(fixture, "k", 'b', 0, 9);
-    assert_int_equal(put(fixture, "k", "a0 b0 a2 b1", 'b', 2), 0); /* shares the others */
+    assert_int_equal(put(fixture, "k", "a0 b0 a2 b1", 'b', 2), 0); /* shares a0 and a2 */
     expect_freed(fixture, "a1");
     assert_int_equal(put(fixture, "k", "a0 --", 0, 0), 0);
     expect_freed(fixture, "a1 b0 a2 b1");
@@ -190,7 +193,7 @@ static void an_upload_that_was_given_up_is_over(void **state)
     expect_freed(fixture, "a0 a1 a2 a3");
 }
 
-/* value NULL: it is dropped. */
+/* Writes a chunk, or drops it if `value` is NULL. Returns the status. */
 static int chunk_status(struct fixture *fixture, char name, uint32_t number, const char *value)
 {
     uint8_t key[CHUNK_KEY_BYTES];
@@ -234,7 +237,7 @@ static void all_of_it_outlives_a_restart(void **state)
     fixture_reopen(fixture);
     expect_freed(fixture, "a1");
     expect_chunk(fixture, 'a', 0, "0123456789");
-    assert_int_equal(fixture_scrub(fixture, 1), 0); /* step by step */
+    assert_int_equal(fixture_scrub(fixture, 1), 0); /* in the smallest steps */
     assert_int_equal(put(fixture, "k", "a0 b0", 'b', 1), 0);
     chunk(fixture, 'a', 1, NULL);
     chunk(fixture, 'a', 1, NULL);
@@ -254,7 +257,7 @@ static void all_of_it_outlives_a_restart(void **state)
     expect_chunk(fixture, 'a', 0, "0123456789");
 }
 
-/* Its client stood still, or the network did; by then the chunks were dropped. */
+/* The client or the network stalled, and the upload's chunks were dropped in the meantime. */
 static void a_chunk_that_comes_too_late_is_refused(void **state)
 {
     struct fixture *fixture = *state;
@@ -263,9 +266,9 @@ static void a_chunk_that_comes_too_late_is_refused(void **state)
     chunk(fixture, 'a', 0, "0123456789");
     assert_int_equal(upload(fixture, "k", 'a', 0, 0), 0);
     chunk(fixture, 'a', 0, NULL);
-    assert_true(list_is_empty(&table->ended)); /* all that was dropped had come */
+    assert_true(list_is_empty(&table->ended)); /* the dropped chunk had arrived */
     chunk(fixture, 'a', 1, NULL);
-    chunk(fixture, 'a', 2, NULL); /* the word is there already */
+    chunk(fixture, 'a', 2, NULL); /* the upload is already marked as ended */
     for (int i = 0; i < 2; i++) {
         assert_int_equal(chunk_status(fixture, 'a', 1, "abcdefghij"), ERR_ABORTED);
         assert_int_equal(chunk_status(fixture, 'a', 3, "abcdefghij"), ERR_ABORTED);
@@ -286,7 +289,8 @@ static void a_chunk_that_comes_too_late_is_refused(void **state)
     chunk(fixture, 'a', 1, "abcdefghij");
 }
 
-/* A command that the n-th allocation ends, a flush, and the same again. False: there were fewer. */
+/* Fails the n-th allocation of a command, flushes, and applies the command again. Returns false if
+ * it needs fewer allocations. */
 static bool starve(struct fixture *fixture, uint64_t n, struct command command)
 {
     struct mem_gates gates = { 0 };
@@ -322,7 +326,7 @@ static bool starve_put(struct fixture *fixture, uint64_t n)
     return is_starved;
 }
 
-/* Of two chunks one has come. */
+/* Drops two chunks, of which only one has arrived. */
 static bool starve_drop(struct fixture *fixture, uint64_t n)
 {
     uint8_t keys[2 * CHUNK_KEY_BYTES];
@@ -378,7 +382,7 @@ static void a_drop_without_memory_is_whole_in_the_end(void **state)
     assert_true(n > 4);
 }
 
-/* --- Where large values meet what else a record may have */
+/* --- Large values with a TTL or a fence */
 
 static bool exists(struct fixture *fixture, const char *key)
 {
@@ -388,7 +392,7 @@ static bool exists(struct fixture *fixture, const char *key)
     return rc == 0;
 }
 
-/* What the primary does. */
+/* Removes the keys that are due, as the primary would. */
 static void expire(struct fixture *fixture)
 {
     struct buf keys = { 0 };
@@ -431,7 +435,7 @@ static void what_gets_another_end_keeps_its_chunks(void **state)
     expect_freed(fixture, "a1");
     struct command command = { .type = COMMAND_SETATTR,
                                .feature_level = LEVEL_LARGE,
-                               .attributes = { .mask = ATTRIBUTE_EXPIRES }, /* for good */
+                               .attributes = { .mask = ATTRIBUTE_EXPIRES }, /* removes the TTL */
                                .key = span_of_string("k") };
     assert_int_equal(fixture_apply(fixture, command).status, 0);
     expect_freed(fixture, "a1");
@@ -450,7 +454,7 @@ static void who_is_fenced_frees_nothing(void **state)
     assert_int_equal(put_guarded(fixture, "k", "a0 a1", 'a', 2, 0, 7).status, 0);
     assert_int_equal(put_guarded(fixture, "k", "b0", 'b', 1, 0, 6).status, ERR_FENCED);
     expect_freed(fixture, "");
-    /* The late writer's upload is as it was: it can still be given up. */
+    /* The fenced writer's upload is unchanged, and can still be abandoned. */
     assert_int_equal(upload(fixture, "k", 'b', 0, 0), 0);
     expect_freed(fixture, "b0 b1 b2 b3 b4 b5 b6 b7 b8");
     struct command command = {

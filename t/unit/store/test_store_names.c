@@ -1,5 +1,6 @@
-/* Names (base/name.h) as a replica sees them: only who means the name itself may write to it, at once or in a transaction over several partitions; and a large
- * value whose place another value takes in the transaction that moves it keeps its chunks. */
+/* Tests hard links (base/name.h) as a replica applies them. A write changes a link only if it
+ * addresses the link itself, both alone and in a transaction over several partitions. A large value
+ * keeps its chunks if one transaction moves it and puts another value under its old key. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -73,7 +74,7 @@ static void a_name_is_written_by_who_means_it(void **state)
         assert_int_equal(apply(fixture, COMMAND_PUT, "n", CONDITION_PRESENT, 0, 0644).status,
                          ERR_LINKED);
         assert_int_equal(apply(fixture, COMMAND_PUT, "n", CONDITION_VERSION, version, 0644).status,
-                         ERR_LINKED); /* the content may have that version, too */
+                         ERR_LINKED); /* that version could be the inode's */
         assert_int_equal(apply(fixture, COMMAND_SETATTR, "n", 0, 0, 0644).status, ERR_LINKED);
         assert_int_equal(apply(fixture, COMMAND_DELETE, "n", 0, 0, 0).status, ERR_LINKED);
         assert_int_equal(apply(fixture, COMMAND_PUT, "n", CONDITION_ABSENT, 0, 0644).status,
@@ -144,7 +145,7 @@ static void what_was_prepared_for_a_name_is_done(void **state)
     assert_int_equal(mode_of(fixture, "gone"), ERR_NOT_FOUND);
 }
 
-/* --- Large values that change places */
+/* --- Moving large values */
 
 static struct buf make_large(struct fixture *fixture, const char *key, char name)
 {

@@ -1,6 +1,7 @@
-/* What a newer version stored: an identity, a replica's state, a session, a record of a kind, format or field to come. None of that is damage:
- * the store or the replica doesn't open, or the node is told to stop; nothing is healed away, and nothing is written. Where the checksum is
- * wrong the same bytes are damage. */
+/* Tests data that a newer version has stored: an identity, a replica's state, a session, or a
+ * record with an unknown kind, format or field. None of this counts as damage. The store or the
+ * replica refuses to open, or the node is told to stop, and nothing is repaired or written. With a
+ * wrong checksum, the same bytes do count as damage. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,7 +43,8 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Replaces a value in LMDB; `change` gets a copy, and says how long it is then. A key of "" is the first. */
+/* Replaces a value in LMDB. `change` edits a copy and returns its new size. The key "" selects the
+ * first entry. */
 static void edit(struct fixture *fixture, const char *database, const char *key_text,
                  size_t (*change)(struct span key, uint8_t *value, size_t size))
 {
@@ -83,7 +85,7 @@ static uint64_t sum_data(const struct fixture *fixture)
     return sum;
 }
 
-/* Opening fails so, and writes nothing. */
+/* Asserts that opening fails with `expected` and writes nothing. */
 static void expect_refusal(struct fixture *fixture, int expected)
 {
     struct err err = { 0 };
@@ -101,7 +103,7 @@ static void expect_refusal(struct fixture *fixture, int expected)
 static size_t newer_identity(struct span key, uint8_t *value, size_t size)
 {
     put_u32(value + 8, FORMAT_STORE_READ + 1);
-    memset(value + size, 5, 20); /* it may have grown */
+    memset(value + size, 5, 20); /* a newer format may be longer */
     put_u32(value + 12,
             format_sum((struct span){ 0 }, span_of(value, size + 20), 12, FORMAT_STORE_FIRST));
     return size + 20;
@@ -120,7 +122,7 @@ static size_t newer_meta(struct span key, uint8_t *value, size_t size)
     return newer_value(key, value, size, FORMAT_STORE_READ + 1, FORMAT_STORE_FIRST);
 }
 
-/* A session's sum is over its id, not over all of the key. */
+/* A session's checksum covers its id, not its whole key. */
 static size_t newer_session(struct span key, uint8_t *value, size_t size)
 {
     return newer_value(span_of(key.data + 16, key.size - 16), value, size, FORMAT_SESSION_READ + 1,
@@ -159,7 +161,7 @@ static void a_newer_session_is_not_opened(void **state)
 
 /* --- Records */
 
-/* As record_pack does, for a head of any size. */
+/* Sets the checksum as record_pack does, but for a header of any size. */
 static size_t finish_record(struct span key, uint8_t *value, size_t head, size_t size)
 {
     uint32_t crc = record_content_checksum(key, span_of(value + head, size - head));
@@ -200,7 +202,7 @@ static size_t (*const changes[])(struct span key, uint8_t *value,
                                  size_t size) = { newer_kind, newer_format, newer_fields,
                                                   damaged_kind };
 
-/* --- Everybody who reads records */
+/* --- Each code path that reads records */
 
 static int by_get(struct fixture *fixture)
 {

@@ -1,4 +1,5 @@
-/* Moments against copies of all that was there: while keys change, flushes run, and moments are opened and closed in any order. */
+/* Tests read snapshots against full copies of the data, while keys change, flushes run, and
+ * snapshots are opened and closed in random order. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +13,7 @@
 
 enum { KEYS = 60, MOMENTS = 6, STEPS = 6000, LARGE = 3000 };
 
-/* Of a key: its value is `size` bytes, each the version's lowest. */
+/* The expected state of a key. Its value is `size` copies of the version's lowest byte. */
 struct known {
     uint64_t version; /* 0: absent */
     size_t size;
@@ -116,7 +117,7 @@ static void keep_what_was(void **state)
         } else if (what < 83) {
             fixture_flush(&fixture);
         } else if (what < 90) {
-            fake_env_settle(&fixture.env); /* tidies */
+            fake_env_settle(&fixture.env); /* runs the cleanup */
         } else if (any->moment) {
             expect_all(&fixture, any);
             store_snapshot_close(any->moment);
@@ -137,7 +138,7 @@ static void keep_what_was(void **state)
     fixture_fini(&fixture);
 }
 
-/* One that didn't begin in time is in nobody's way. */
+/* A snapshot that did not begin before the next change has no effect on the others. */
 static void begin_before_a_change(void **state)
 {
     struct fixture fixture;
@@ -158,7 +159,7 @@ static void begin_before_a_change(void **state)
     fixture_fini(&fixture);
 }
 
-/* The oldest goes, and says so. */
+/* The oldest snapshot is dropped, and reads from it report that. */
 static void are_lost_without_room(void **state)
 {
     struct fixture fixture;
@@ -203,7 +204,7 @@ static struct store_replica *open_other(struct fixture *fixture, uint64_t id)
     return replica;
 }
 
-/* Writes as many keys as are copied in several goes. */
+/* Writes so many keys that copying their old records takes several steps. */
 static void put_many(struct fixture *fixture, const char *value)
 {
     for (int i = 0; i < 1500; i++) {
@@ -231,7 +232,8 @@ static void expect_many(struct fixture *fixture, struct store_snapshot *moment, 
     assert_int_equal(count, 1500);
 }
 
-/* Who reads what other replicas held reads on, also where what a newer moment kept of them was just being copied. */
+/* The snapshot stays readable for the other replicas, even if a newer snapshot's old records were
+ * just being copied into it. */
 static void a_replica_that_ends_takes_only_its_part(void **state)
 {
     struct fixture fixture;
@@ -253,7 +255,7 @@ static void a_replica_that_ends_takes_only_its_part(void **state)
     put_many(&other, "changed");
     put_many(&fixture, "new");
     store_snapshot_close(newer);
-    fake_env_pass(&fixture.env, 2000); /* copies a part of the first one's keys */
+    fake_env_pass(&fixture.env, 2000); /* copies some of the first replica's keys */
     assert_true(store_replica_drop(both[0]));
     both[0] = open_other(&fixture, 6);
     assert_false(store_snapshot_is_settled(older, both[0]));

@@ -1,5 +1,6 @@
-/* What the store's format 3 holds beyond format 2: a partition's range, members and version base, and state that is neither a record nor a
- * session. It comes through flushes, restarts and images; folders of format 2 stay what they are at the first level, and migrate at the next. */
+/* Tests what store format 3 adds to format 2: a partition's range, members and version base, and
+ * state that is neither a record nor a session. All of it survives flushes, restarts and replica
+ * snapshots. A store of format 2 stays unchanged at feature level 1, and migrates at level 2. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,7 +48,7 @@ static void on_done(void *ctx, int status, const struct err *err)
     ((struct pair *)ctx)->status = status;
 }
 
-/* Sends all in pieces as small as can be. */
+/* Transfers a replica snapshot in the smallest possible pieces. */
 static int send_image(struct pair *pair)
 {
     struct store_image *image;
@@ -85,7 +86,7 @@ static void set(struct fixture *fixture, const char *key, const char *value)
         store_state_set(fixture->replica, span_of_string(key), value ? &span : NULL, NULL), 0);
 }
 
-/* NULL: there is none. */
+/* A `value` of NULL expects the key to be absent. */
 static void expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct span found;
@@ -115,7 +116,8 @@ static uint32_t read_format(const struct fixture *fixture, struct span from, siz
     return format;
 }
 
-/* Closed: which formats the identity and the replica's record have. */
+/* Closes the store, asserts the formats of its identity and of the replica's record, and reopens
+ * it. */
 static void expect_formats(struct fixture *fixture, uint32_t identity, uint32_t record)
 {
     fixture_close(fixture);
@@ -124,7 +126,7 @@ static void expect_formats(struct fixture *fixture, uint32_t identity, uint32_t 
     fixture_open(fixture);
 }
 
-/* --- */
+/* --- Tests */
 
 static void state_goes_through_flushes_and_restarts(void **unused)
 {
@@ -226,7 +228,7 @@ static void an_image_brings_all_and_the_level(void **unused)
     }
 }
 
-/* The first level, until an image of the next one arrives: that node's topology is late. */
+/* The receiver has an outdated topology. It is at level 1 when a snapshot of level 2 arrives. */
 static void a_newer_image_raises_the_level_first(void **unused)
 {
     struct pair *pair = *unused;
@@ -239,7 +241,8 @@ static void a_newer_image_raises_the_level_first(void **unused)
     expect_formats(&pair->to, FORMAT_STORE, FORMAT_STORE);
 }
 
-/* The level has risen, and the sender's record is still of the first one: what it lacks is what the sender knows. */
+/* The level has risen, but the sender's stored record is still of level 1. The sender adds the
+ * missing fields from memory. */
 static void an_image_of_an_older_record_is_whole(void **unused)
 {
     struct pair *pair = *unused;
@@ -257,7 +260,8 @@ static void an_image_of_an_older_record_is_whole(void **unused)
     expect_formats(&pair->from, FORMAT_STORE, FORMAT_STORE_FIRST);
 }
 
-/* The sender's topology is late: it sends what the first level knows, and the receiver keeps what it knows beyond that. */
+/* The sender has an outdated topology and sends a snapshot of level 1. The receiver keeps its own
+ * values of the newer fields. */
 static void an_older_image_fits(void **unused)
 {
     struct pair *pair = *unused;
@@ -321,23 +325,24 @@ static void format_2_stays_until_the_level_rises(void **unused)
     expect_formats(fixture, FORMAT_STORE_FIRST, FORMAT_STORE_FIRST);
     assert_int_equal(store_replica_partition(fixture->replica)->member_count, 0);
     store_raise_level(fixture->store, LEVEL_STATE);
-    expect_formats(fixture, FORMAT_STORE_FIRST, FORMAT_STORE_FIRST); /* it died before it could */
+    expect_formats(fixture, FORMAT_STORE_FIRST, FORMAT_STORE_FIRST); /* closed before the write */
     store_raise_level(fixture->store, LEVEL_STATE);
     fake_env_settle(&fixture->env);
-    expect_formats(fixture, FORMAT_STORE, FORMAT_STORE_FIRST); /* the number comes first */
-    store_replica_begin(fixture->replica, BASE, members, 2);   /* too late for a base */
+    expect_formats(fixture, FORMAT_STORE, FORMAT_STORE_FIRST); /* the identity changes first */
+    store_replica_begin(fixture->replica, BASE, members, 2);   /* too late to set a base */
     assert_int_equal(store_replica_partition(fixture->replica)->version_base, 0);
     fixture_put(fixture, "other", "value");
     fixture_flush(fixture);
     expect_formats(fixture, FORMAT_STORE, FORMAT_STORE);
-    store_replica_begin(fixture->replica, 0, members, 3); /* the record says it now */
+    /* ignored: the record has the members now */
+    store_replica_begin(fixture->replica, 0, members, 3);
     assert_int_equal(store_replica_partition(fixture->replica)->member_count, 2);
-    fixture_put(fixture, "third", "value"); /* config says the first level still */
+    fixture_put(fixture, "third", "value"); /* the configuration still says level 1 */
     fixture_flush(fixture);
     expect_formats(fixture, FORMAT_STORE, FORMAT_STORE);
 }
 
-/* A flush writes one replica after the other, here each in a transaction of its own. */
+/* A flush writes the replicas one after another. Here each gets its own LMDB transaction. */
 static void a_death_between_two_formats_loses_nothing(void **unused)
 {
     struct fixture *fixture = &((struct pair *)*unused)->to;
@@ -371,7 +376,7 @@ static void a_death_between_two_formats_loses_nothing(void **unused)
     assert_int_equal(store_replica_applied(second), 1);
     uint64_t digest = store_replica_digest(fixture->replica);
     uint64_t time = store_replica_time(fixture->replica);
-    fixture->replica = second; /* its log has the rest */
+    fixture->replica = second; /* replay the rest from its log */
     fixture_apply(fixture, (struct command){ .type = COMMAND_PUT,
                                              .key = span_of_string("key"),
                                              .value = span_of_string("new"),
@@ -425,7 +430,8 @@ static struct store_result raise_above(struct fixture *fixture, uint64_t above)
 
 static void versions_are_lifted_below_the_level(void **state)
 {
-    struct fixture *fixture = &((struct pair *)*state)->to; /* whose topology is late */
+    /* the store with an outdated topology */
+    struct fixture *fixture = &((struct pair *)*state)->to;
     fixture_put(fixture, "key", "value");
     assert_int_equal(raise_above(fixture, 5000).version, 5000);
     fixture_flush(fixture);
@@ -433,7 +439,8 @@ static void versions_are_lifted_below_the_level(void **state)
     assert_int_equal(fixture_put(fixture, "key", "value").version, 5001);
 }
 
-/* Also while a flush is under way, which must not tell the new base with the old index; and through an image. */
+/* Versions are raised during a flush, which must not store the new base with the old index. The
+ * base also survives a replica snapshot. */
 static void versions_are_lifted(void **state)
 {
     struct pair *pair = *state;
@@ -449,14 +456,14 @@ static void versions_are_lifted(void **state)
     assert_true(store_flush_start(fixture->store));
     fake_env_settle(&fixture->env);
     store_turn_end(fixture->store);
-    assert_false(changes_seek(changes, 1, before, 0, &at)); /* watchers begin anew */
+    assert_false(changes_seek(changes, 1, before, 0, &at)); /* watchers must restart */
     fixture_reopen(fixture);
     assert_int_equal(store_replica_applied(fixture->replica), 1);
     assert_int_equal(store_replica_partition(fixture->replica)->version_base, 0);
 
-    assert_int_equal(raise_above(fixture, 5000).version, 5000); /* from the log once more */
+    assert_int_equal(raise_above(fixture, 5000).version, 5000); /* replayed from the log */
     assert_int_equal(fixture_put(fixture, "new", "value").version, 5001);
-    assert_int_equal(raise_above(fixture, 4000).version, 5002); /* never down */
+    assert_int_equal(raise_above(fixture, 4000).version, 5002); /* the base never falls */
     assert_int_equal(fixture_put(fixture, "new", "value").version, 5003);
     assert_int_equal(store_get(fixture->replica, span_of_string("old"), &record, NULL), 0);
     assert_int_equal(record.version, before);

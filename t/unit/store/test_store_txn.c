@@ -1,5 +1,6 @@
-/* Transactions as a replica applies them: whole or not at all, locks and who meets them, outcomes that stay what they are, and all of that after
- * flushes, restarts and images. */
+/* Tests transactions as a replica applies them: atomicity, locks and the requests that they block,
+ * and outcomes that never change. All of it must survive flushes, restarts and replica
+ * snapshots. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -34,7 +35,8 @@ static int teardown(void **state)
     return 0;
 }
 
-/* "+key=value" puts, "-key" deletes, "!key" demands absence, "?key=value" a value. */
+/* Adds an item: "+key=value" puts, "-key" deletes, "!key" requires absence, and "?key=value"
+ * requires that value. */
 static void add(struct buf *out, const char *word)
 {
     const char *equals = strchr(word, '=');
@@ -98,7 +100,7 @@ static int ask(struct fixture *fixture, uint64_t number)
         .status;
 }
 
-/* NULL: absent. */
+/* A `value` of NULL expects the key to be absent. */
 static void expect(struct fixture *fixture, const char *key, const char *value)
 {
     struct record record;
@@ -197,8 +199,8 @@ static void locks_are_met_by_all(void **state)
     assert_int_equal(apply(fixture, 1, TXN_PREPARE, WORDS("+a=1", "?b=1")).status, 0);
     expect(fixture, "a", NULL);
     assert_true(store_is_locked(fixture->replica, a, false, 2));
-    assert_false(store_is_locked(fixture->replica, a, false, 1)); /* it came later */
-    assert_false(store_is_locked(fixture->replica, b, false, 2)); /* a mere condition */
+    assert_false(store_is_locked(fixture->replica, a, false, 1)); /* locked after the read began */
+    assert_false(store_is_locked(fixture->replica, b, false, 2)); /* only a shared lock */
     assert_true(store_is_locked(fixture->replica, b, true, 2));
     assert_true(store_range_is_locked(fixture->replica, none, b, 2));
     assert_false(store_range_is_locked(fixture->replica, b, none, 2));
@@ -212,8 +214,8 @@ static void locks_are_met_by_all(void **state)
     expect(fixture, "a", "1");
     expect(fixture, "d", NULL);
     assert_false(store_is_locked(fixture->replica, a, true, UINT64_MAX));
-    assert_int_equal(apply(fixture, 2, TXN_ALONE, WORDS("+b=2")).status, 0); /* the same number */
-    assert_int_equal(apply(fixture, 3, TXN_PREPARE, WORDS("+a=2")).status, ERR_ABORTED); /* over */
+    assert_int_equal(apply(fixture, 2, TXN_ALONE, WORDS("+b=2")).status, 0); /* a retry */
+    assert_int_equal(apply(fixture, 3, TXN_PREPARE, WORDS("+a=2")).status, ERR_ABORTED); /* final */
     assert_false(store_has_txns(fixture->replica));
 }
 
@@ -228,7 +230,7 @@ static void what_comes_late_changes_nothing(void **state)
     assert_int_equal(apply(fixture, 3, TXN_PREPARE, WORDS("+b=3")).status, 0);
     settle(fixture, 3, TXN_COMMITTED);
     fixture_put(fixture, "b", "4");
-    assert_int_equal(apply(fixture, 3, TXN_PREPARE, WORDS("+b=3")).status, 0); /* as before */
+    assert_int_equal(apply(fixture, 3, TXN_PREPARE, WORDS("+b=3")).status, 0); /* a duplicate */
     settle(fixture, 3, TXN_COMMITTED);
     expect(fixture, "b", "4");
 }
@@ -237,7 +239,7 @@ static void outcomes_outlive_sessions(void **state)
 {
     struct fixture *fixture = *state;
     assert_int_equal(apply(fixture, 1, TXN_DECIDE, WORDS("+a=1")).status, 0);
-    fixture->time += hlc_from_us(11ull * 60 * 1000 * 1000); /* the session is forgotten */
+    fixture->time += hlc_from_us(11ull * 60 * 1000 * 1000); /* the session expires */
     fixture_put(fixture, "b", "1");
     assert_int_equal(ask(fixture, 1), 0);
     settle(fixture, 1, TXN_FORGOTTEN);
@@ -309,7 +311,7 @@ static void large_ones_are_stored_before(void **state)
     stage(fixture, 7, 1, "+b=2");
     stage(fixture, 7, 1, "+b=2");
     assert_int_equal(apply_staged(fixture, 1, TXN_PREPARE, HOME, 7, 3),
-                     ERR_ABORTED); /* one lacks */
+                     ERR_ABORTED); /* a piece is missing */
     assert_int_equal(apply_staged(fixture, 2, TXN_DECIDE, OWN, 7, 0), ERR_ABORTED);
     assert_int_equal(apply_staged(fixture, 3, TXN_PREPARE, OWN, 7, 2), 0);
     assert_int_equal(apply_staged(fixture, 3, TXN_PREPARE, OWN, 7, 2), 0);
@@ -318,7 +320,7 @@ static void large_ones_are_stored_before(void **state)
     assert_int_equal(fixture_put(fixture, "b", "x").status, ERR_LOCKED);
     expect(fixture, "b", NULL);
     assert_int_equal(apply_staged(fixture, 3, TXN_DECIDE, OWN, 7, 0), 0);
-    settle(fixture, 7, TXN_UNSTAGED); /* it is in use */
+    settle(fixture, 7, TXN_UNSTAGED); /* ignored: the pieces are in use */
     settle(fixture, 3, TXN_COMMITTED);
     expect(fixture, "a", "1");
     expect(fixture, "b", "2");
@@ -332,7 +334,8 @@ static void large_ones_are_stored_before(void **state)
     assert_false(store_has_txns(fixture->replica));
 }
 
-/* The next attempt may come before the last one is settled here: conditions share their locks. */
+/* The next attempt may prepare before the previous one is settled here, because conditions take
+ * shared locks. */
 static void pieces_stay_while_an_attempt_needs_them(void **state)
 {
     struct fixture *fixture = *state;
@@ -350,7 +353,8 @@ static void pieces_stay_while_an_attempt_needs_them(void **state)
     assert_int_equal(fixture_put(fixture, "a", "x").status, 0);
 }
 
-/* A moment has what home had decided by then, also where it is written later; and nothing of what was decided later. */
+/* A read snapshot includes the transactions that home had decided when it was taken, even if they
+ * are applied here later. It includes none that were decided later. */
 static void a_moment_has_whole_transactions(void **state)
 {
     struct fixture *fixture = *state;
@@ -371,7 +375,8 @@ static void a_moment_has_whole_transactions(void **state)
     struct store_snapshot *late = store_snapshot_open(&fixture->replica, 1);
     settle(fixture, 1, TXN_COMMITTED);
     settle(fixture, 2, TXN_COMMITTED);
-    assert_false(store_snapshot_begin(late, NULL, 0)); /* and what it doesn't know hides nothing */
+    /* too late, and must not affect the others */
+    assert_false(store_snapshot_begin(late, NULL, 0));
     store_snapshot_close(late);
     assert_false(store_snapshot_is_locked(moment, fixture->replica, a, b));
     fixture_put(fixture, "a", "3");

@@ -1,5 +1,5 @@
-/* Folders of backups: random histories are read back as they were, also when old moments were removed; every flipped bit is noticed; what a run that died
- * has left does no harm. */
+/* Tests backup directories. Random histories are read back correctly, also after old backups were
+ * removed. Every flipped bit is detected, and files left by a crashed run do no harm. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,14 +21,15 @@
 
 enum { KEYS = 60, MOMENTS = 24 };
 
-/* What the keys hold at a moment; 0: not there. The number makes the value, and is the version. */
+/* The expected state of the keys in one backup. Each number is the key's version and determines its
+ * value; 0 means absent. */
 struct truth {
     uint32_t of[KEYS];
 };
 
 struct fixture {
     char folder[64];
-    uint32_t next; /* version */
+    uint32_t next; /* the next version */
     struct truth truths[MOMENTS + 1];
 };
 
@@ -42,7 +43,7 @@ static int setup(void **state)
     return 0;
 }
 
-/* Calls it for each file with content. */
+/* Calls `call` for each file that is not empty. */
 static size_t for_files(struct fixture *fixture,
                         void (*call)(struct fixture *fixture, const char *path))
 {
@@ -84,7 +85,7 @@ static struct span key_of(size_t i, char *out)
     return span_of(out, (size_t)sprintf(out, "key/%03zu", i));
 }
 
-/* Some are empty, some fill several blocks. */
+/* Generates a value from its number. Some values are empty, and some fill several blocks. */
 static void value_of(uint32_t number, struct buf *out)
 {
     size_t size = number % 7 == 0 ? 0 : number % 31 == 0 ? 200000 : number % 50;
@@ -100,7 +101,7 @@ static void read_set(struct fixture *fixture, struct backup_set *set)
     assert_int_equal(backup_set_read(set, fixture->folder, true, NULL), 0);
 }
 
-/* The layer that leads from one truth to the next. */
+/* Adds a layer with the changes from one state to the next. */
 static void add_layer(struct fixture *fixture, const struct truth *from, const struct truth *to,
                       bool is_full, bool is_complete)
 {
@@ -175,7 +176,7 @@ static void ignore(void *ctx, uint64_t done)
     (void)done;
 }
 
-/* As `cairn verify` does. 0: all is whole. */
+/* Verifies as `cairn verify` does. Returns 0 if everything is intact. */
 static int verify(struct fixture *fixture, struct err *err)
 {
     struct backup_set set;
@@ -208,7 +209,7 @@ static void histories_are_read_back(void **state)
     for (size_t i = 1; i <= MOMENTS; i++) {
         truths[i] = truths[i - 1];
         change(fixture, &truths[i], (size_t)random() % 20);
-        if (i % 5 == 0) { /* a run that ended early: some keys are in a layer of their own */
+        if (i % 5 == 0) { /* an interrupted run left some keys in a layer of their own */
             struct truth some = truths[i - 1];
             memcpy(some.of, truths[i].of, sizeof some.of / 2);
             add_layer(fixture, &truths[i - 1], &some, false, false);
@@ -252,7 +253,7 @@ static void flip_all(struct fixture *fixture, const char *path)
             assert_int_equal(pwrite(fd, &byte, 1, at), 1);
         }
     }
-    for (off_t less = 1; less < size; less += 13) { /* cut, and longer */
+    for (off_t less = 1; less < size; less += 13) { /* truncate and extend the file */
         struct err err = { 0 };
         char *copy = malloc((size_t)size);
         assert_int_equal(pread(fd, copy, (size_t)size, 0), size);
@@ -277,7 +278,7 @@ static void every_flipped_bit_is_noticed(void **state)
     assert_int_equal(verify(fixture, NULL), 0);
 }
 
-/* Its files are removed, the others stay; and while it lives nobody else begins. */
+/* Only the crashed run's files are removed. While a run is alive, no other can start. */
 static void what_a_dead_run_left_is_removed(void **state)
 {
     struct fixture *fixture = *state;
@@ -289,7 +290,7 @@ static void what_a_dead_run_left_is_removed(void **state)
     add_layer(fixture, &truth, &truth, true, true);
     assert_int_equal(layer_create(&writer, fixture->folder, 2, &head, &err), 0);
     assert_int_equal(stream_write(&writer.keys, "x", 1, &err), 0);
-    writer.is_there = true; /* so that it doesn't tidy up */
+    writer.is_there = true; /* prevents the cleanup */
     layer_writer_fini(&writer);
     assert_int_equal(verify(fixture, &err), 0);
     assert_int_equal(backup_set_lock(&set, fixture->folder, &err), 0);
@@ -299,7 +300,7 @@ static void what_a_dead_run_left_is_removed(void **state)
     assert_int_equal(for_files(fixture, flip_all), 2);
 }
 
-/* name_of: the number of a content; 0: it is a value. */
+/* Adds a hard link to the inode number `name_of`, or an ordinary value if that is 0. */
 static void add_record(struct layer_writer *writer, const char *key, uint32_t name_of,
                        const char *value)
 {
@@ -316,7 +317,7 @@ static void add_record(struct layer_writer *writer, const char *key, uint32_t na
         layer_add_value(writer, span_of_string(key), &meta, span_of_string(value), NULL), 0);
 }
 
-/* Of a file with several names the content is found from each of them, also from an earlier layer; if it lacks, that is noticed. */
+/* Each hard link finds its inode, even in an earlier layer. A missing inode is detected. */
 static void names_lead_to_their_content(void **state)
 {
     struct fixture *fixture = *state;
@@ -352,7 +353,7 @@ static void names_lead_to_their_content(void **state)
     assert_non_null(content);
     assert_int_equal(content->names, 2);
     assert_null(backup_links_find(&links, &other));
-    for (int i = 0; i < 2; i++) { /* as often as one likes */
+    for (int i = 0; i < 2; i++) { /* it can be read repeatedly */
         buf_clear(&value);
         assert_int_equal(backup_links_read(&links, content, &record, &value, &err), 0);
         assert_true(span_equal(buf_span(&value), span_of_string("seven")));

@@ -1,4 +1,5 @@
-/* Times as programs write them are read as what they mean; what is no time, or no day, is refused. */
+/* Tests the parsing of timestamps in the forms that programs write. Invalid times and dates are
+ * refused. */
 #include "tools/cli/iso_time.h"
 
 #include <setjmp.h>

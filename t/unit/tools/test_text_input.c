@@ -1,5 +1,6 @@
-/* The reader of text input gives the same lines for each way of saving a text, and escaped CSV
- * holds no formula and is read back as it was: for every short cell of the bytes that matter. */
+/* Tests that the reader of text input returns the same lines however the text was saved. Also tests
+ * that escaped CSV contains no formula and reads back unchanged, for every short cell made of the
+ * relevant bytes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -69,7 +70,7 @@ static void encodings_are_never_guessed(void **state)
     assert_reads(TEXT("a"), "ascii//IGNORE", "unknown encoding");
 }
 
-/* Each byte becomes three, so the converter runs out of room again and again. */
+/* Each byte becomes three, so the converter's buffer fills up repeatedly. */
 static void long_lines_are_converted_whole(void **state)
 {
     struct buf bytes = { 0 }, expected = { 0 };
@@ -102,7 +103,7 @@ static void formulas_are_recognized(void **state)
 }
 
 static const char alphabet[] = "'=-@1a \t\r\n\",";
-enum { LETTERS = sizeof alphabet - 1, CELLS = 271453 /* all of up to five letters */ };
+enum { LETTERS = sizeof alphabet - 1, CELLS = 271453 /* all with up to five letters */ };
 
 static void make_cell(unsigned number, struct buf *out)
 {

@@ -1,4 +1,4 @@
-/* Pages of changes: what goes in comes out, and what was cut or is something else is refused. */
+/* Tests pages of changes: they survive a round trip, and truncated or invalid pages are refused. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

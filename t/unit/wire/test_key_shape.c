@@ -1,4 +1,4 @@
-/* Which keys have a shape, and which have not though they nearly do. */
+/* Tests which keys match a shape (wire/key_shape.h), including near misses. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

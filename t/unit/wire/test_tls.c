@@ -1,5 +1,6 @@
-/* Two sessions of the TLS filter talk in memory: whatever the cuts, the plain text comes whole and in order; what was cut off or damaged never
- * comes; and each certificate that must not be believed is refused on both sides, with the cause in words. */
+/* Tests two TLS sessions that are connected in memory. The plain text arrives complete and in order
+ * however the stream is split. Truncated or damaged data is never delivered. Each side refuses an
+ * untrusted certificate, with a message that gives the cause. */
 #include "wire/tls.h"
 
 #include <setjmp.h>
@@ -19,7 +20,7 @@ struct pair {
     struct buf cert, key;
 };
 
-/* What most tests need: an authority, a node at 127.0.0.1, ::1 and db.example, a client. */
+/* What most tests need: a CA, a client, and a node at 127.0.0.1, ::1 and db.example. */
 struct fixture {
     struct pair authority, stranger, node, client;
     struct tls *node_tls, *client_tls;
@@ -130,7 +131,8 @@ static void take(struct side *side, struct span bytes)
     }
 }
 
-/* Carries what one side has to say to the other, the first piece `first` bytes long and the others `each`. */
+/* Delivers one side's output to the other. The first piece has `first` bytes, and the others
+ * `each`. */
 static bool carry(struct side *from, struct side *to, size_t first, size_t each)
 {
     struct buf *out = tls_out(from->session);
@@ -141,7 +143,7 @@ static bool carry(struct side *from, struct side *to, size_t first, size_t each)
     while (at < flying.size) {
         size_t more = piece < flying.size - at ? piece : flying.size - at;
         uint8_t *alone =
-            mem_dup(flying.data + at, more); /* so that the sanitizer sees a step too far */
+            mem_dup(flying.data + at, more); /* lets the sanitizer detect an overrun */
         take(to, span_of(alone, more));
         mem_free(alone);
         at += more;
@@ -174,7 +176,7 @@ static void say(struct side *side, struct span text)
     assert_int_equal(tls_send(side->session, text, &side->err), 0);
 }
 
-/* --- Cuts */
+/* --- Splitting the stream */
 
 static void exchange_with_cuts(struct fixture *fixture, size_t first, size_t each)
 {
@@ -200,10 +202,10 @@ static void exchange_with_cuts(struct fixture *fixture, size_t first, size_t eac
 
 static void any_cut_gives_the_same_text(void **state)
 {
-    enum { FLIGHT_BYTES = 1500 }; /* of a handshake, at most */
+    enum { FLIGHT_BYTES = 1500 }; /* upper bound for one handshake flight */
 
     exchange_with_cuts(*state, SIZE_MAX, SIZE_MAX);
-    exchange_with_cuts(*state, 1, 1); /* at every place */
+    exchange_with_cuts(*state, 1, 1); /* split at every byte */
     exchange_with_cuts(*state, 7, 7);
     exchange_with_cuts(*state, 16384, 16384);
     for (size_t cut = 1; cut < FLIGHT_BYTES; cut += 23) { /* two pieces */
@@ -235,7 +237,7 @@ static void what_was_changed_is_refused(void **state)
     struct fixture *fixture = *state;
     const struct span text = span_of("a value", 7);
 
-    for (size_t at = 0; at < 5 + 7 + 1 + 16; at++) { /* head, text, its type, sum */
+    for (size_t at = 0; at < 5 + 7 + 1 + 16; at++) { /* header, text, content type, tag */
         struct talk talk = talk_begin(fixture->client_tls, "127.0.0.1", fixture->node_tls);
         talk_on(&talk, SIZE_MAX, SIZE_MAX);
         say(&talk.client, text);
@@ -243,7 +245,7 @@ static void what_was_changed_is_refused(void **state)
         tls_out(talk.client.session)->data[at] ^= 1;
         carry(&talk.client, &talk.server, SIZE_MAX, SIZE_MAX);
         assert_int_equal(talk.server.plain.size, 0);
-        /* A longer size waits for more. */
+        /* If the length field grew, the server waits for more data. */
         assert_true(talk.server.status == ERR_TLS || at == 3 || at == 4);
         talk_end(&talk);
     }
@@ -260,7 +262,7 @@ static void the_end_is_told(void **state)
     carry(&talk.client, &talk.server, 3, 3);
     assert_int_equal(talk.server.status, 0);
     assert_int_equal(talk.server.plain.size, 4);
-    say(&talk.server, span_of("answer", 6)); /* each direction ends by itself */
+    say(&talk.server, span_of("answer", 6)); /* each direction closes independently */
     carry(&talk.server, &talk.client, 3, 3);
     assert_int_equal(talk.client.plain.size, 6);
     talk_end(&talk);
@@ -268,7 +270,7 @@ static void the_end_is_told(void **state)
 
 /* --- Certificates */
 
-/* Both sides say what they found; NULL: all is well there. */
+/* Runs a handshake and asserts each side's error text. NULL expects no error on that side. */
 static void assert_talk(struct tls *client, const char *host, struct tls *server,
                         const char *client_says, const char *server_says)
 {
@@ -362,7 +364,7 @@ static void plain_text_is_recognised(void **state)
     talk_end(&talk);
 }
 
-/* --- Files that are no such */
+/* --- Invalid certificate and key files */
 
 static void assert_material(struct span ca, struct span cert, struct span key, const char *text)
 {

@@ -1,5 +1,6 @@
-/* Which certificates tls_trust_identify takes for nodes': wildcard ones, and plain ones, which have
- * no extensions. It checks no signatures, so the certificates here are self-signed. */
+/* Tests which certificates tls_trust_identify accepts as node certificates, for wildcard
+ * certificates and for plain ones, which have no extensions. The function checks no signatures, so
+ * the certificates here are self-signed. */
 #include "wire/tls_trust.h"
 
 #include <openssl/x509v3.h>
@@ -10,7 +11,8 @@
 
 #include "wire/tls_certificate.h"
 
-/* `hosts` is the subject alternative name as openssl.cnf has it; NULL: a plain certificate. */
+/* `hosts` is the subject alternative name in the syntax of openssl.cnf, or NULL for a plain
+ * certificate. */
 static X509 *make(const char *name, const char *hosts)
 {
     X509 *certificate = X509_new();
