@@ -1,6 +1,7 @@
 #!/bin/sh
-# Part of mk/deb-check.sh, which reads it in the fresh Debian while no node runs: the same three nodes with TLS, and users with rights on one prefix each,
-# on all five doors: command line, files, SQL, HTTP, gRPC.
+# Part of mk/deb-check.sh, which sources it inside the fresh Debian while no node is running. It
+# restarts the three nodes with TLS, adds users with permissions on one prefix each, and tests them
+# through the command line, the mount, SQL, HTTP and gRPC.
 # shellcheck disable=SC2086 # $nodes, $tls: several words
 
 pki=/etc/cairn/pki
@@ -20,12 +21,12 @@ for name in n1 n2 n3; do
     nodes="$nodes $!"
 done
 
-as() { # user, words of cairn…
+as() { # USER CAIRN-ARGUMENT…
     user=$1
     shift
     cairn --tls-ca $pki/ca.crt --tls-cert $pki/$user.crt --tls-key $pki/$user.key "$@"
 }
-# The exit code, and why.
+# Runs a command, and prints its exit code and the name of its error.
 refusal() {
     if "$@" >/dev/null 2>/tmp/refusal; then echo 0; else echo "$? $(grep -o 'ERR_[A-Z]*' /tmp/refusal)"; fi
 }
@@ -59,7 +60,7 @@ S
 check 'SQL: a table has what is hers' 'ada/cli ada/file ada/row' "$(sql psql -qAtc "SELECT string_agg(key, ' ' ORDER BY key) FROM kv")"
 check 'and another row is refused' 42501 "$(sql psql -v VERBOSITY=verbose -qAtc "SELECT value FROM kv WHERE key = 'eve/secret'" 2>&1 | grep -o 42501)"
 
-web() { # token, path, options of curl…
+web() { # TOKEN-FILE PATH CURL-OPTION…
     token=$(cat /tmp/$1)
     path=$2
     shift 2
@@ -69,7 +70,7 @@ check 'HTTP: what is hers' 'from SQL' "$(web ada /v1/kv/ada/row)"
 check 'and another is refused' 403 "$(web ada /v1/kv/eve/secret -o /dev/null -w '%{http_code}')"
 check 'a listing, too' '"ada/cli" "ada/file" "ada/row"' "$(web ada '/v1/kv?prefix=' | grep -o '"a[a-z]*/[a-z]*"' | xargs -d '\n')"
 
-# A request of one field, as gRPC frames it: a byte 0, the length in four, the message.
+# Sends a request with one field. A gRPC frame is a zero byte, a four-byte length and the message.
 grpc_get() {
     printf '%b' "$(printf '\\0000\\0000\\0000\\0000\\0%03o\\0012\\0%03o%s' $((${#2} + 2)) ${#2} "$2")" |
         web "$1" /cairn.v1.KV/Get --http2 -H 'content-type: application/grpc' -H 'te: trailers' --data-binary @- -D - -o /dev/null | tr -d '\r' | sed -n 's/^grpc-status: //p'

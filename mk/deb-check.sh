@@ -1,7 +1,11 @@
 #!/bin/sh
-# Installs the packages (mk/deb-check.sh FOLDER) into a fresh Debian 12 of their own and uses them as a person would: three nodes, keys, a mount, SQL,
-# a C program, then TLS and users; then removes and purges them. Needs root, mmdebstrap and a Debian mirror. Nothing outside a temporary folder changes: what runs is in
-# namespaces of its own, its loopback included, and ends with them.
+# Usage: mk/deb-check.sh DIRECTORY
+#
+# Installs the packages in DIRECTORY into a fresh Debian 12 and uses them: three nodes, keys, a
+# mount, SQL, a C program, and then TLS and users. Finally it removes and purges them.
+#
+# It needs root, mmdebstrap and a Debian mirror. It changes nothing outside a temporary directory.
+# All processes run in their own namespaces, with their own loopback, and end with them.
 # shellcheck disable=SC2016 # some texts are for other shells
 set -eu
 
@@ -36,11 +40,11 @@ if [ "${1:-}" != --inside ]; then
 fi
 
 fail() { echo "FAILED: $*" >&2; exit 1; }
-check() { # what, expected, got
+check() { # DESCRIPTION EXPECTED ACTUAL
     [ "$2" = "$3" ] || fail "$1: expected \"$2\", got \"$3\""
     echo "ok: $1"
 }
-wait_for() { # what, command…
+wait_for() { # DESCRIPTION COMMAND…
     what=$1
     shift
     for _ in $(seq 600); do
@@ -60,13 +64,13 @@ end_nodes() {
     done
     echo 'ok: all nodes ended in order'
 }
-# In the background: there it is the process that $! names.
+# Runs a command as the user cairn. Start it in the background; because of exec, $! is its pid.
 as_cairn() { exec setpriv --reuid cairn --regid cairn --clear-groups -- "$@"; }
 
 check 'the folder of the data is the service user'"'"'s' 'cairn 750' "$(stat -c '%U %a' /var/lib/cairn)"
 check 'the mount program is where mount(8) looks' /usr/bin/cairn-fuse "$(readlink -f /sbin/mount.cairn)"
 
-# The node as installed.
+# One node with the installed configuration.
 as_cairn cairnd --config /etc/cairn/cairnd.conf 2>/tmp/cairnd.log &
 lone=$!
 wait_for 'the node starts as it is installed' cairn put greeting hello
@@ -74,7 +78,7 @@ check 'curl finds it' hello "$(curl -s 127.0.0.1:7480/v1/kv/greeting)"
 kill $lone
 wait $lone || fail "cairnd ended with $?"
 
-# Three, by the examples.
+# Three nodes with the example configurations.
 cp /usr/share/doc/cairn-server/examples/n?.conf /etc/cairn
 nodes=
 for name in n1 n2 n3; do

@@ -1,8 +1,9 @@
-# What src/door holds in itself, as arrays of bytes: the descriptors of its gRPC services, and the files of the status page.
+# Files that are embedded in the HTTP gateway as byte arrays: the descriptors of its gRPC services,
+# and the status page.
 PAGE_FILES := $(notdir $(wildcard src/door/page/*))
 EMBEDDED   := $(BUILD)/embedded/services.h $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
 
-# The numbers of a file's bytes, with commas.
+# Writes a file's bytes as a comma-separated list of numbers.
 embed = od -An -v -tu1 $(1) | sed 's/  *\([0-9][0-9]*\)/\1,/g' > $@
 
 SERVICES := service api health reflection reflection_v1alpha
@@ -20,7 +21,7 @@ $(BUILD)/obj/src/door/grpc_reflection.o: $(BUILD)/embedded/services.h
 $(BUILD)/obj/src/door/page.o: $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
 tidy: | $(EMBEDDED)
 
-# The door on a network and a cluster of memory (t/lib/http_input.c).
+# The gateway on an in-memory network and cluster (t/lib/http_input.c).
 HTTP_INPUT := $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BUILD)/obj/t/lib/fake_cairn.o
 $(BUILD)/t/door/test_http_input: $(HTTP_INPUT)
 $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BUILD)/obj/t/unit/door/%.o: CPPFLAGS += -It/lib

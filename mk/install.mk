@@ -1,4 +1,4 @@
-# What is installed where: by `make install` from the release build, and into the packages (mk/deb.mk).
+# Installation. Both `make install` and the Debian packages (mk/deb.mk) use these rules.
 VERSION := $(shell sed -n 's/.*CAIRN_VERSION "\(.*\)"/\1/p' src/base/version.h)
 SONAME  := libcairn.so.0
 
@@ -7,14 +7,14 @@ MANDIR      ?= $(PREFIX)/share/man
 COMPLETIONS ?= $(PREFIX)/share/bash-completion/completions
 # The build to install.
 FROM        ?= $(RELEASE)
-# The shared library comes with the packages alone: elsewhere the system doesn't look for it, and programs would start no more that are linked with
-# what `pkg-config --libs cairn` says.
+# Only the packages install the shared library. Under other prefixes the dynamic linker might not
+# find it, and programs linked with `pkg-config --libs cairn` would fail to start.
 SHARED      ?=
 
-# What the client library needs.
+# The libraries that libcairn needs.
 CLIENT_LIBS := -lprotobuf-c -lssl -lcrypto
 
-# The client library for programs that are not to be linked anew with each of its versions.
+# The shared client library.
 $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
@@ -25,7 +25,7 @@ all: $(BUILD)/lib/$(SONAME)
 install: release ## install the release build under DESTDIR and PREFIX, and the extension where pg_config says
 	@$(MAKE) --no-print-directory install-built
 
-# Without building anything.
+# Installs without building anything.
 .PHONY: install-built
 install-built:
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(PREFIX)/include $(DESTDIR)$(COMPLETIONS) $(DESTDIR)/sbin

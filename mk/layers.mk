@@ -1,8 +1,12 @@
-# The layers: what each folder may include besides itself. The build links by this table, `make lint` holds every #include against it, and
-# docs/internals/architecture.md draws it. tbl/ (tables) and proto/ (messages) are data.
+# The layers: which other directories each directory may include. The build links by this table,
+# `make lint` checks every #include against it, and docs/internals/architecture.md draws it. tbl/
+# (tables) and proto/ (messages) contain only data.
 #
-# The tools see of fuse/ how keys are mapped to files (mapping.h) and where extended attributes stand (xattr_list.h), which are linked into them as objects.
-# The door sees of the client library what others do: client/cairn.h. The Raft core sees nothing but base/: it stays a pure function. The log stands above it because it speaks the core's terms (runs, starts).
+# - The tools use two modules of fuse/, which are linked in as objects: the mapping between keys and
+#   paths (mapping.h) and the format of extended attributes (xattr_list.h).
+# - The HTTP gateway (door), fuse/ and pgext/ may include only cairn.h of the client library.
+# - The Raft core includes only base/, so that it stays a pure function.
+# - The log is above the Raft core because it uses the core's types (runs and starts).
 SEES_base    := tbl
 SEES_proto   :=
 SEES_env     := base
@@ -40,5 +44,5 @@ SIBLINGS_tools/dev        := cli
 
 LAYERS := base proto env wire cluster raft log store replica peer request node server client health door daemon tools
 
-# All that a program must be linked with that uses layer $(1): what it sees, and what that sees.
+# The layers that a program must link if it uses layer $(1), direct and indirect.
 needs = $(sort $(filter-out tbl fuse,$(foreach layer,$(SEES_$(1)),$(layer) $(call needs,$(layer)))))

@@ -1,5 +1,5 @@
-# The daemon as a build to come: it knows one more feature level (base/level.h), at which it has a command of its own and writes stored formats
-# one step further. For the tests of clusters that are upgraded, and go back.
+# Builds cairnd as a simulated future release, for tests of upgrades and downgrades. It supports one
+# more feature level (base/level.h), which adds a command and raises the stored formats by one.
 NEXT_LAYERS  := log store peer node
 NEXT_OBJECTS := $(foreach layer,$(NEXT_LAYERS),$(patsubst %.c,$(BUILD)/next/%.o,$(call sources,$(layer))))
 NEXT_BINARY  := $(BUILD)/t/cairnd-next
@@ -8,7 +8,7 @@ $(BUILD)/next/%.o: %.c | $(PROTO_H)
 	@mkdir -p $(@D)
 	@$(CC) $(CPPFLAGS) -DFORMAT_STEP=1 $(CFLAGS) -c -o $@ $<
 
-# Its objects come first, so those of today's archives are left out.
+# These objects come first, so the linker skips their counterparts in the archives.
 $(NEXT_BINARY): $(BUILD)/obj/src/daemon/daemon.o $(NEXT_OBJECTS) $(call links,daemon $(call needs,daemon))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"

@@ -1,4 +1,4 @@
-# What src/tools holds in itself, as bytes: the part of bash's completion that is the same for all commands.
+# Embeds the fixed part of the bash completion script in `cairn`, as a byte array.
 $(BUILD)/embedded/%.bash.h: src/tools/cli/%.bash
 	@mkdir -p $(@D)
 	@$(call embed,$<)

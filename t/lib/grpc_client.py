@@ -1,5 +1,6 @@
-# Asks a node by gRPC with Google's library, and prints what t/720_grpc.t expects: one line a check, "ok NAME" or "not ok NAME: what came".
-# Arguments: H:P, and the folder with the messages' Python code, as protoc makes it.
+# The client of t/730_grpc.t, which calls a node with Google's gRPC library. It prints "ok NAME" or
+# "not ok NAME: RESULT" for each check. Arguments: HOST:PORT, and the directory with the Python code
+# that protoc generated.
 import http.client
 import json
 import os
@@ -18,7 +19,7 @@ import reflection_pb2 as reflection
 import service_pb2 as service
 from google.protobuf import descriptor_pb2
 
-# Clients take answers of 4 MiB unless they are told to take more.
+# By default a client accepts responses of at most 4 MiB.
 channel = grpc.insecure_channel(address, [("grpc.max_receive_message_length", 16 << 20)])
 
 
@@ -40,13 +41,13 @@ def refused(*arguments, **options):
 
 
 def responses_sent():
-    """By the node with status 200, as every gRPC response is. Asking adds one."""
+    """Counts responses with HTTP status 200, as all gRPC responses have. This request adds one."""
     link = http.client.HTTPConnection(address)
     link.request("GET", "/metrics")
     return int(re.search(rb'answers_total{code="2xx"} (\d+)', link.getresponse().read())[1])
 
 
-# The services that Cairn descends from.
+# The services of Cairn's predecessors.
 ask("/api.Cluster/Set", api.SetRequest(entry=api.Entry(key="b", value="b-value")), api.SetResponse)
 check("api.Cluster", ask("/api.Cluster/Get", api.GetRequest(key="b"), api.GetResponse).entry, api.Entry(key="b", value="b-value"))
 ask("/api.Node/Set", api.SetRequest(entry=api.Entry(key="ä", value="ö")), api.SetResponse)
@@ -81,7 +82,7 @@ check("where it can be stored", "PUT /v1/kv/KEY" in error.details())
 error = refused("/cairn.v1.KV/Put", client.PutRequest(key=b"k", value=bytes((8 << 20) + 1)), client.PutResponse)
 check("a value that is hardly too large", "PUT /v1/kv/KEY" in error.details())
 
-# Streams, many calls at once.
+# Streams and concurrent calls.
 put_many = channel.unary_unary("/cairn.v1.KV/Put", request_serializer=lambda m: m.SerializeToString(), response_deserializer=client.PutResponse.FromString)
 calls = [put_many.future(client.PutRequest(key=b"scan/%05d" % i, value=b"v" * 1000), timeout=20) for i in range(3000)]
 check("3,000 calls at once", all(call.result().version for call in calls))
@@ -95,7 +96,7 @@ next(stream)
 stream.cancel()
 check("one that is given up", ask("/cairn.v1.KV/Get", client.GetRequest(key=b"scan/00001"), client.GetResponse).value, b"v" * 1000)
 
-# Changes.
+# Watches.
 changes = ask("/cairn.v1.Watch/Watch", service.WatchFilter(prefix=b"watched/"), service.Change, kind="unary_stream", timeout=60)
 check("a watch is ready", next(changes).kind, service.Change.READY)
 ask("/cairn.v1.KV/Put", client.PutRequest(key=b"watched/1", value=b"one"), client.PutResponse)
@@ -109,7 +110,7 @@ check("a watch goes on", [next(changes).kind, next(changes).kind], [service.Chan
 changes.cancel()
 check("no token", refused("/cairn.v1.Watch/Watch", service.WatchFilter(since="x"), service.Change, kind="unary_stream").code(), grpc.StatusCode.INVALID_ARGUMENT)
 
-# How it is.
+# Node information and health.
 check("Node/Info", ask("/cairn.v1.Node/Info", service.InfoRequest(), service.InfoResponse).name, "n1")
 check("Node/Health", ask("/cairn.v1.Node/Health", service.HealthRequest(), service.HealthResponse), service.HealthResponse(ready=True))
 cluster = ask("/cairn.v1.Cluster/Status", service.ClusterStatusRequest(), service.ClusterStatus)
@@ -119,7 +120,7 @@ check("health of nothing", refused("/grpc.health.v1.Health/Check", health.Health
 watch = ask("/grpc.health.v1.Health/Watch", health.HealthCheckRequest(), health.HealthCheckResponse, kind="unary_stream", timeout=60)
 check("health, watched", next(watch).status, 1)
 
-# Reflection, by both names.
+# Reflection, under both service names.
 for version in ("v1", "v1alpha"):
     info = channel.stream_stream(f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
                                  request_serializer=lambda m: m.SerializeToString(), response_deserializer=reflection.ServerReflectionResponse.FromString)
@@ -127,7 +128,7 @@ for version in ("v1", "v1alpha"):
 
     def questions():
         yield reflection.ServerReflectionRequest(list_services="")
-        asked.wait(10)  # the answer comes while the client goes on to ask
+        asked.wait(10)  # the response must arrive while the request stream is still open
         yield reflection.ServerReflectionRequest(file_containing_symbol="cairn.v1.KV.Get")
         yield reflection.ServerReflectionRequest(file_by_filename="client.proto")
         yield reflection.ServerReflectionRequest(file_by_filename="nothing.proto")

@@ -1,5 +1,5 @@
-# Puts by gRPC while some partitions have no majority: prints a line a check, as grpc_client.py does. Arguments: H:P, and the folder with the
-# messages' Python code.
+# Sends puts by gRPC while some partitions have no majority. The arguments and the output are as for
+# grpc_client.py.
 import os
 import sys
 import time
@@ -25,7 +25,7 @@ def refused(keys, timeout):
     return [key for key, call in calls if call.exception()]
 
 
-lost = refused(refused(range(100), 3), 3)  # twice: the first time new primaries may still be elected
+lost = refused(refused(range(100), 3), 3)  # twice, because elections may still be running
 served = [key for key in range(100) if key not in lost]
 check("some partitions take writes, some don't", lost and served)
 began = time.monotonic()
@@ -35,11 +35,11 @@ done = []
 for i, call in enumerate(calls):
     call.add_done_callback(lambda call, i=i: done.append((time.monotonic() - began, served[i % len(served)])))
 check("4,000 puts succeed", all(call.result().version for call in calls))
-# (On a crowded machine a key may be among the lost whose primary was only slow.)
+# On a busy machine, `lost` may include a key whose primary was only slow.
 check("while others still wait for a majority", not all(call.done() for call in stuck))
 done.sort()
 took = [done[int(part * 3999)][0] for part in (0, 0.5, 0.99, 1)]
-# A put that a node forgot would come again after a third of its time.
+# If a node dropped a put, it would be sent again after a third of its timeout.
 if os.environ.get("CAIRN_TIMING"):
     check("and none of them is forgotten until it is sent again", took[3] - took[2] < 15)
 print("the puts took, by quantile:", ["%.1f s" % time for time in took], "the last was of key", done[-1][1])

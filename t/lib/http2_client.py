@@ -111,7 +111,7 @@ class Connection:
                 assert has_sent, "the server has stalled"
 
     def send_bodies(self):
-        """One frame for each stream that may send."""
+        """Sends one frame for each stream that may send."""
         has_sent = False
         for stream in self.streams.values():
             size = min(FRAME_BYTES, self.window, stream.window, len(stream.body) - stream.sent)

@@ -43,7 +43,7 @@ def watch(link):
 
 
 def requests_in_progress(link):
-    """Without the request that asks."""
+    """Returns the number of requests in flight, not counting this one."""
     lines = link.finish(link.request("GET", "/metrics")).content.decode().splitlines()
     return int(next(line for line in lines if line.startswith("cairn_http_requests_in_flight ")).split()[1]) - 1
 

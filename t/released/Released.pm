@@ -1,10 +1,11 @@
 package Released;
 
-# Data folders that a released build left, and what people wrote for it. t/910_released.t opens and runs them with the build under test,
-# t/released/record makes them with the released one; both go through here, so that they do the same.
+# Opens the data directories of a release, and runs the scripts and programs that were written for
+# it. t/released/record does this with the released build, and t/910_released.t with the current
+# one. Both use this module, so that they do exactly the same.
 #
-#   Released::take_ports();                                    # first of all: in a network of its own, or when no other test on this machine uses them
-#   my $cluster = Released::open_folder($release, 'clean');    # a Cairn::Cluster on a copy of the data
+#   Released::take_ports();                                    # must come first
+#   my $cluster = Released::open_folder($release, 'clean');    # a cluster on a copy of the data
 #   is(Released::digest($cluster), …);
 #   my %texts = Released::use_as_written($release, $cluster, 'src/client');
 use strict;
@@ -21,7 +22,8 @@ use Cairn::Mount qw(read_bytes names xattr);
 use Cairn::Network;
 use Cairn::Postgres;
 
-# A topology names addresses, so each folder has its ports for ever. They lie below those that systems give to whoever asks for any.
+# The stored topology contains addresses, so each kind of data directory has fixed ports. They are
+# below the range of ephemeral ports.
 our %folders = (
     clean   => { nodes => 3, port => 17811, what => 'three nodes that were stopped' },
     killed  => { nodes => 3, port => 17821, what => 'three nodes that were killed' },
@@ -33,14 +35,15 @@ my $http_port = 17819;
 my $lock_port = 17810;
 my $lock;
 
-# All kinds, or those that a release has: kinds may be added later.
+# Returns all kinds, or those that $release has. Older releases may lack some.
 sub kinds {
     my ($release) = @_;
     return grep { !defined $release || -e "$release/$_.keys" } sort keys %folders;
 }
 
-# All ports are free in a network namespace, which needs root. Else whoever listens on the first port may use the others; the kernel gives it back
-# when a test dies.
+# Reserves the fixed ports. As root, this enters a new network namespace, where all ports are free.
+# Otherwise a socket that listens on the first port serves as a lock, which the kernel releases if
+# the test dies.
 sub take_ports {
     return if Cairn::Network->unshare;
     wait_until("port $lock_port: another run of this test has it", sub {
@@ -48,7 +51,7 @@ sub take_ports {
     }, 120);
 }
 
-# The nodes of a kind in their folder (made if missing), not yet started.
+# Returns a cluster of this kind in $folder, which is created if necessary. No node is started.
 sub cluster {
     my ($kind, $folder, @args) = @_;
     my $known = $folders{$kind} // croak "no folder $kind";
@@ -69,7 +72,7 @@ sub open_folder {
     return $cluster;
 }
 
-# Release 98c23db has none.
+# Returns whether the build has an HTTP gateway. Release 98c23db has none.
 sub has_http { return (run_command([bin('cairnd'), '--help']))[1] =~ /--http\b/ }
 
 sub printable {
@@ -86,7 +89,7 @@ sub bytes_of {
     return $text;
 }
 
-# A line for each key: the key, a hash of its value, its version and attributes.
+# Returns one line per key: the key, a hash of its value, its version and its attributes.
 sub digest {
     my ($cluster) = @_;
     my ($exit, $out, $err) = $cluster->cairn('--timeout', '20s', '-o', 'jsonl', 'scan');
@@ -101,7 +104,7 @@ sub digest {
     return $text;
 }
 
-# One line for each name below tree/, as a mount shows it.
+# Returns one line for each name below tree/, as a mount shows it.
 sub tree {
     my ($cluster) = @_;
     my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/tree');
@@ -116,9 +119,9 @@ sub tree {
     return $text;
 }
 
-# --- What people wrote
+# --- Scripts and programs written for the release
 
-# The names of all members of a JSON document, as a program would reach for them.
+# Returns the paths of all members of a JSON document.
 sub members {
     my ($value, $path) = @_;
     return map { members($_, "$path\[]") } @$value if ref $value eq 'ARRAY';
@@ -137,7 +140,8 @@ sub members_of_outputs {
     return join '', map { "$_\n" } sort keys %seen;
 }
 
-# Linked with what the installed cairn.pc names; the flags of a sanitizer are in the name of its build.
+# Builds program.c with the libraries that the installed cairn.pc names, and runs it. The sanitizer
+# flags are derived from the name of the build directory.
 sub run_program {
     my ($release, $cluster, $scratch, $include) = @_;
     my $build = abs_path($ENV{BUILD} // 'build');
@@ -170,7 +174,8 @@ sub run_sql {
     return "$out${err}exit $exit\n";
 }
 
-# Runs everything that stands in a release's folder beside its data; the results by the names of the files that hold the right ones.
+# Runs a release's scripts, program and SQL. Returns a hash from the name of each file with expected
+# output to the actual output.
 sub use_as_written {
     my ($release, $cluster, $scratch, $include) = @_;
     return (

@@ -1,12 +1,13 @@
 package Cairn::Browser;
 
-# A headless Chromium that a test drives by the DevTools protocol, over two pipes: no port, no library.
+# Drives a headless Chromium through the DevTools protocol. It uses two pipes, so it needs no port
+# and no library.
 #
-#   my $browser = Cairn::Browser->new(width => 390, height => 844) // plan skip_all => …;   # undef: there is none
+#   my $browser = Cairn::Browser->new(width => 390, height => 844);    # undef without Chromium
 #   $browser->open('http://…');
-#   my $title = $browser->js('document.title');         # any value that JSON can say; a promise is waited for
+#   my $title = $browser->js('document.title');    # returns any JSON value; awaits a promise
 #   $browser->wait_for('a row', 'document.querySelector("td")');
-#   $browser->picture('NAME');                          # into the folder $ENV{CAIRN_PICTURES}, if that is set
+#   $browser->picture('NAME');    # saves a screenshot in $ENV{CAIRN_PICTURES}, if that is set
 use strict;
 use warnings;
 use Carp;
@@ -27,7 +28,7 @@ sub new {
     pipe $self->{in}, my $their_out or die;
     $self->{pid} = fork // die "fork: $!";
     if ($self->{pid} == 0) {
-        my ($in, $out) = map { POSIX::dup2(fileno $_, 100 + fileno $_) } $their_in, $their_out;    # out of the way, also of each other
+        my ($in, $out) = map { POSIX::dup2(fileno $_, 100 + fileno $_) } $their_in, $their_out;    # so that the dup2 calls below overwrite neither
         POSIX::dup2($in, 3);
         POSIX::dup2($out, 4);
         CORE::open STDOUT, '>', '/dev/null';
@@ -46,7 +47,7 @@ sub new {
     return $self;
 }
 
-# One command and its answer; events are passed over.
+# Sends one command and returns its response. Events are ignored.
 sub ask {
     my ($self, $method, $params) = @_;
     my $id = $self->{next}++;
@@ -79,7 +80,7 @@ sub js {
     return $answer->{result}{value};
 }
 
-# Until the code is true; returns its value.
+# Waits until the JavaScript expression is true, and returns its value.
 sub wait_for {
     my ($self, $what, $code, $seconds) = @_;
     my $end = time + ($seconds // 20);

@@ -1,18 +1,22 @@
 package Cairn::Doors;
 
-# Clients that use a few keys through the mount and through SQL, and write down what they did and saw as t/sim/linear_main.c reads it. Beside
-# the clients of t/lib/history.c, which use the client library, their histories are one.
+# Clients that read and write a few keys through the mount and through SQL. They record their
+# operations in the format of t/sim/linear_main.c, so these can be checked as one history together
+# with those of t/lib/history.c, which uses the client library.
 #
-#   my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'all/', keys => 2, seed => 7, files => [$mount->root, …], sql => 4);
-#   $doors->wait_each(50);                         # operations of each client
-#   my $said = $doors->stop;                       # { files => { ok => 812, unknown => 3, … }, sql => { … } }
-#   is($doors->failures('files'), '');             # the errors that they met, with their numbers
+#   my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'all/', keys => 2,
+#       seed => 7, files => [$mount->root, …], sql => 4);
+#   $doors->wait_each(50);               # until each client has done 50 operations
+#   my $said = $doors->stop;             # { files => { ok => 812, unknown => 3, … }, sql => … }
+#   is($doors->failures('files'), '');   # the errors that occurred, with their counts
 #   is($history->verdict($doors->histories), '');
 #
-# files: the folder in which each client of that kind finds the keys; sql: the number of sessions, over the table kv.
+# `files` has one directory per file client, in which that client finds the keys. `sql` is the
+# number of sessions, which use the table kv.
 #
-# A file is read by open, read, close, and written as programs do: by `>`, by a new file that takes the old one's name, and by `>` in a
-# process that starts another one between open and write, which for a moment has the empty file open too.
+# A file is read by open, read and close. It is written in three ways that programs use: by `>`, by
+# renaming a new file over it, and by `>` in a process that starts a child between open and write.
+# That child briefly has the empty file open too.
 use strict;
 use warnings;
 use Carp;
@@ -50,7 +54,7 @@ sub start {
     return $self;
 }
 
-# Operations until SIGTERM, with rests between them, so that the checker's work stays bounded.
+# Runs operations until SIGTERM. Pauses between them keep the checker's work bounded.
 sub run_client {
     my ($client, $use) = @_;
     my $is_stopping = 0;
@@ -80,7 +84,7 @@ sub read_file {
     return (value => length $text ? $text =~ s/[^!-~]/?/gr : '(empty)', outcome => 'ok');
 }
 
-# A failure at open stored nothing. One that comes later may have.
+# If open fails, nothing was stored. After a later failure the outcome is unknown.
 sub write_file {
     my ($path, $value, $starts_process) = @_;
     sysopen(my $file, $path, O_WRONLY | O_CREAT | O_TRUNC) or return (outcome => 'nothing', why => "open to write: $!");
@@ -115,7 +119,8 @@ sub use_file {
 
 # --- SQL
 
-# What a failed statement did, by its SQLSTATE: classes that say "nothing was applied" are taken at their word.
+# Returns the outcome of a failed statement, from its SQLSTATE. The classes that mean "nothing was
+# applied" are trusted.
 sub outcome_of_error {
     my ($answer) = @_;
     my ($state) = $answer =~ /(?:ERROR|FATAL):\s+(\w{5})/ or return;
@@ -143,7 +148,7 @@ sub use_row {
     return (kind => 'put', condition => $kind eq 'insert' ? 'absent' : 'present', value => $value, outcome => $outcome, @why);
 }
 
-# Waits until each client has done so many operations in all.
+# Waits until each client has done $count operations in total.
 sub wait_each {
     my ($self, $count) = @_;
     for my $client (@{ $self->{clients} }) {
@@ -155,7 +160,7 @@ sub wait_each {
     }
 }
 
-# --- The end
+# --- Results
 
 sub histories { my ($self) = @_; return map { $_->{file} } @{ $self->{clients} } }
 

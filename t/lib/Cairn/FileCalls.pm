@@ -1,14 +1,16 @@
 package Cairn::FileCalls;
 
-# File operations as programs make them, drawn at random and done anywhere, so that a mount can be held against a local disk.
+# Random file operations that can run in any directory, to compare a mount with a local disk.
 #
-#   begin_calls($seed);                          # the same calls for the same seed from here on
+#   begin_calls($seed);                          # the same seed gives the same calls
 #   my $call = draw_call(\%weights);             # [name, path, other path, text, number]
-#   my $came = do_call("$root/one", @$call);     # 'ok', what was read, or 'ENOENT' …; equal on all file systems
-#   my $rest = begin_call("$root/one", @$call);  # only up to what follows an open(2): code that does the rest, or the outcome
+#   my $came = do_call("$root/one", @$call);     # 'ok', the data read, or an error like 'ENOENT'
+#   my $rest = begin_call("$root/one", @$call);  # stops after open(2); see below
 #   my $tree = tree_of("$root/one");             # [{ name, mode, gid, size, content, mtime }, …]
 #
-# Each is a whole operation: what is opened is closed again, and its outcome is the first thing that went wrong, close included.
+# A call's result must be the same on all file systems. Each call closes what it opens, and returns
+# the first error, including one from close. begin_call returns a sub that does the rest of the
+# call, or the result if nothing is left to do.
 use strict;
 use warnings;
 use Errno ();
@@ -29,7 +31,7 @@ sub error_name {
     return "errno $number";
 }
 
-# Opens; what it returns does the rest and closes.
+# Opens the file, and returns a sub that runs $code and closes it.
 sub with_file {
     my ($path, $flags, $mode, $code) = @_;
     sysopen(my $file, $path, $flags, $mode) or return error_name();
@@ -61,7 +63,7 @@ my %calls = (
     change    => sub { my ($p, undef, $t, $n) = @_; with_file($p, O_RDWR, 0, sub { defined sysseek($_[0], $n, 0) ? write_all($_[0], $t) : undef }) },
     read      => sub { with_file($_[0], O_RDONLY, 0, \&read_all) },
     truncate  => sub { my ($p, undef, undef, $n) = @_; said(truncate $p, $n) },
-    save      => sub {    # as editors do: a new file that takes the old one's name
+    save      => sub {    # as editors do: write a new file and rename it over the old one
         my ($p, undef, $t) = @_;
         my $came = whole(with_file("$p.new", O_WRONLY | O_CREAT | O_TRUNC, 0666, sub { write_all($_[0], $t) }));
         return $came ne 'ok' ? $came : rename("$p.new", $p) ? 'ok' : do { my $why = error_name(); unlink "$p.new"; $why };
@@ -71,8 +73,8 @@ my %calls = (
     rmdir  => sub { said(rmdir $_[0]) },
     rename => sub { said(rename $_[0], $_[1]) },
     chmod  => sub { said(chmod 0600 + $_[3] % 64, $_[0]) },
-    team   => sub { -d $_[0] ? said(chown(-1, 1001, $_[0]) && chmod 02775, $_[0]) : 'no folder' },    # a folder that passes on its group
-    date   => sub { -d $_[0] ? 'a folder' : said(utime $_[3] * 1e6, $_[3] * 1e6, $_[0]) },    # a folder's time may move a second after its names
+    team   => sub { -d $_[0] ? said(chown(-1, 1001, $_[0]) && chmod 02775, $_[0]) : 'no folder' },    # makes a setgid directory
+    date   => sub { -d $_[0] ? 'a folder' : said(utime $_[3] * 1e6, $_[3] * 1e6, $_[0]) },    # not for directories, whose mtime may lag by a second
     stat   => sub { my @s = lstat $_[0] or return error_name(); sprintf '%o gid %d%s', @s[2, 5], -d _ ? '' : " links $s[3], $s[7] bytes" },
     list   => sub { opendir(my $d, $_[0]) or return error_name(); join ' ', sort grep { !/^\.\.?$/ } readdir $d },
 );
@@ -82,7 +84,8 @@ sub begin_calls {
     $written = 0;
 }
 
-# Weights by names of calls; on these paths, or all that there are. Every text is one that nobody else writes.
+# Draws a call. $weights maps the names of calls to their weights, and @paths defaults to all paths.
+# Each call writes a unique text.
 sub draw_call {
     my ($weights, @paths) = @_;
     @paths = @all_paths unless @paths;
@@ -123,7 +126,7 @@ sub tree_of {
     return @found;
 }
 
-# As text, without times.
+# Formats a tree as text, without times.
 sub show_tree {
     return join '', map { sprintf "%s %o gid %s %s %s\n", $_->{name}, $_->{mode} // 0, $_->{gid} // '?', $_->{content}, $_->{size} // '?' } @_;
 }
