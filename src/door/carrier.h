@@ -1,9 +1,10 @@
-/* The interface for carriers, the protocols that bring exchanges (http1.c, http2.c).
+/* The interface for carriers: the protocol modules (http1.c, http2.c) that receive requests and
+ * send responses. See http_exchange.h for exchanges and handlers.
  *
- * A carrier cannot know whether a handler is at work on an exchange, with callbacks pending that
- * point to it. So it never answers or refuses a request itself. It calls serve_reject, which goes
- * through the running handler, and exchange_abandon, which waits for it. The functions that answer
- * are poisoned here, so a carrier that uses one does not compile. */
+ * A carrier cannot know whether a handler is working on an exchange and has pending callbacks that
+ * point to it. So a carrier never answers or refuses a request itself. It calls serve_reject, which
+ * goes through the running handler, or exchange_abandon, which waits for that handler. The
+ * functions that answer are poisoned here, so a carrier that uses one does not compile. */
 #ifndef DOOR_CARRIER_H
 #define DOOR_CARRIER_H
 

@@ -1,5 +1,7 @@
-/* See door.h. The client library gets its turn once in a turn of the loop, when all that arrived has been looked at: so requests that
- * came together on many connections leave in one frame. */
+/* Starts and stops the HTTP gateway (see door.h), and runs its timer and its client library.
+ *
+ * The client library runs once per iteration of the event loop, after all input has been processed.
+ * Requests that arrive together on many connections therefore go to the node in one frame. */
 #include "door/door.h"
 
 #include <stdlib.h>
@@ -13,10 +15,10 @@
 
 enum {
     TICK_US = 1000 * 1000,
-    STOP_US = 3 * 1000 * 1000, /* for requests that are under way when the door stops */
+    STOP_US = 3 * 1000 * 1000, /* how long door_stop waits for requests in progress */
 };
 
-/* --- The client library's turn */
+/* --- Running the client library */
 
 void door_wake(struct door *door)
 {
@@ -28,7 +30,7 @@ static void step(struct env_task *task)
     struct door *door = container_of(task, struct door, step);
 
     cairn_step(door->cairn);
-    if (cairn_timeout_ms(door->cairn) == 0) { /* callbacks have asked for more */
+    if (cairn_timeout_ms(door->cairn) == 0) { /* the callbacks submitted more requests */
         door_wake(door);
     }
 }
@@ -66,7 +68,7 @@ static void tick(struct env_timer *timer)
     door_consider_end(door);
 }
 
-/* --- Life */
+/* --- Starting and stopping */
 
 static void on_accept(void *ctx, struct env_conn *raw)
 {
@@ -173,7 +175,7 @@ void door_close(struct door *door)
         door_conn_end(container_of(link, struct door_conn, link));
     }
     env_uv_unwatch(door->config.loop);
-    principals_close(door); /* answers what is under way, to nobody */
+    principals_close(door); /* completes pending requests; their responses are discarded */
 }
 
 void door_free(struct door *door)

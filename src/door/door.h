@@ -1,12 +1,15 @@
-/* The door to the network for those who don't speak the framed protocol: HTTP on one port, for one node.
+/* The HTTP gateway ("door" in identifiers): serves REST, gRPC, metrics and the status page on one
+ * port of one node, for clients that do not use Cairn's framed protocol.
  *
- * It is a client like any other: what it knows of the cluster it asks through client/cairn.h, over a connection to its own node.
- * Only what the node tells of itself (report.h) comes another way. It lives on a loop and a thread of its own, so that nothing
- * that is asked of it delays the node's work:
+ * The gateway is an ordinary client of the cluster. It uses client/cairn.h over a connection to the
+ * local node. Only the local node's own state (node_report.h) reaches it another way. It has its
+ * own thread and event loop, so no HTTP request can delay the node. Its life cycle is:
  *
- *   door_open → (the loop runs) → door_stop → config.on_stopped → door_close → env_uv_free → door_free
+ *   door_open → (the loop runs) → door_stop → config.on_stopped
+ *             → door_close → env_uv_free → door_free
  *
- * door_close may come at any time instead of door_stop. All calls on the thread of the loop, or while it doesn't run. */
+ * door_close may be called at any time instead of door_stop. Make all calls on the loop's thread,
+ * or while the loop is not running. */
 #ifndef DOOR_DOOR_H
 #define DOOR_DOOR_H
 
@@ -19,24 +22,29 @@ struct node_report;
 struct cairn_tls;
 
 struct door_config {
-    struct env *loop;      /* the env_uv that the door's env stands on, where that encrypts; NULL: it is one itself */
+    /* If the gateway's env is a TLS layer, the env_uv beneath it. NULL if the env is an env_uv. */
+    struct env *loop;
     const char *listen;    /* "HOST:PORT" */
-    const char *names;     /* "NAME[,NAME…]": further hosts by which it may be called; NULL: none */
-    const char *endpoints; /* of the cluster, the own node first */
-    const struct cairn_tls *tls; /* how they are spoken to (cairn.h); NULL: in plain text. Borrowed for door_open */
-    bool requires_certificate;  /* of the client, for everything but health probes */
-    uint64_t value_bytes;       /* largest value that the nodes take; 0: as node.h has it */
-    struct node_report *report; /* of the own node; outlives the door */
-    /* After door_stop: what was asked has been answered, or has had its time. */
+    const char *names;     /* extra host names to accept, "NAME[,NAME…]"; may be NULL */
+    const char *endpoints; /* the cluster's nodes, the local one first */
+    /* TLS settings for the endpoints (cairn.h), or NULL for plain text. Used only during
+     * door_open. */
+    const struct cairn_tls *tls;
+    bool requires_certificate;  /* all requests but health probes need a client certificate */
+    uint64_t value_bytes;       /* largest value that nodes accept; 0 for node.h's default */
+    struct node_report *report; /* the local node's state; must outlive the gateway */
+    /* Called after door_stop, when all requests have been answered or the wait has timed out. */
     void (*on_stopped)(void *ctx);
     void *ctx;
 };
 
-/* Everything in the configuration is copied but the report. ERR_USAGE, ERR_IO: an address that is malformed or taken. */
+/* Starts listening. Copies the configuration, except for the report. Returns 0, ERR_USAGE if the
+ * address is malformed, or ERR_IO if it is in use. */
 int door_open(struct env *env, struct logger *logger, const struct door_config *config, struct door **out, struct err *err);
-/* Takes no more connections and requests, lets those under way end. */
+/* Stops accepting connections and requests. Requests in progress may finish. */
 void door_stop(struct door *door);
-/* Ends everything; connections tell their end when the env is freed. */
+/* Closes the listener, all connections and all handles. The connections' close callbacks run when
+ * the env is freed, so call door_free after that. */
 void door_close(struct door *door);
 void door_free(struct door *door);
 

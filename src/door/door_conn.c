@@ -1,6 +1,7 @@
-/* One TCP connection of the door: which protocol it speaks, and how long the other side may take.
+/* One TCP connection of the HTTP gateway: detects its protocol and enforces its timeouts.
  *
- * HTTP/2 begins with a preface that no request of HTTP/1 begins with, by its first three letters already (RFC 9113, 3.4). */
+ * An HTTP/2 connection starts with a preface whose first three letters, "PRI", start no HTTP/1
+ * request (RFC 9113, 3.4). */
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
@@ -8,9 +9,9 @@
 enum {
     S = 1000 * 1000,
     IDLE_US = 300 * S,   /* between requests */
-    REQUEST_US = 30 * S, /* for a header; for the next bytes of a body */
-    READER_US = 300 * S, /* to take an answer; whose host is gone is noticed by the system */
-    LINGER_US = 2 * S,   /* to close, when it was told that we will */
+    REQUEST_US = 30 * S, /* for a whole header, or for the next bytes of a body */
+    READER_US = 300 * S, /* for the client to read a response; the kernel detects dead hosts */
+    LINGER_US = 2 * S,   /* for the client to close after the last response */
 };
 
 static const char http2_first[] = "PRI";
@@ -65,7 +66,8 @@ void door_conn_tick(struct door_conn *conn)
     }
 }
 
-/* False: it can't be said yet, or there is no memory. */
+/* Picks HTTP/1 or HTTP/2 from the first bytes. Returns false if more bytes are needed or memory has
+ * run out. */
 static bool choose_protocol(struct door_conn *conn, struct span data)
 {
     for (size_t i = 0; i < data.size && conn->first_size < sizeof http2_first - 1; i++) {
@@ -90,7 +92,7 @@ static void on_data(void *ctx, struct env_conn *raw, struct span data)
         if (!choose_protocol(conn, data)) {
             return;
         }
-        if (before) { /* what came alone */
+        if (before) { /* replay the bytes of earlier reads */
             conn->protocol->on_data(conn, span_of(conn->first, before));
         }
     }

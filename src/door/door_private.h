@@ -1,14 +1,14 @@
-/* What the files of the door share; for nobody else.
+/* Private declarations shared by the files of the HTTP gateway (see door.h).
  *
- *   door.c        listening, the client library's turn, time
- *   door_conn.c   one TCP connection: which protocol it speaks, how long it may take
- *   http1.c, http2.c  the protocols: bytes to exchanges and back
- *   http1_framing.c  where an HTTP/1 request ends
- *   http_exchange.c  one request and its answer, whatever protocol brought it
- *   serve.c       who serves a request
- *   guard.c       who may ask: no page of another site
- *   principal.c       who asks: a user of the cluster, or nobody in particular
- *   rest_*.c      what is served */
+ *   door.c            listening, running the client library, the timer
+ *   door_conn.c       one TCP connection: protocol detection and timeouts
+ *   http1.c, http2.c  the protocols: convert bytes to exchanges and back
+ *   http1_framing.c   finds the end of an HTTP/1 request
+ *   http_exchange.c   an exchange: one request and its response, in either protocol
+ *   serve.c           routes a request to its handler
+ *   guard.c           rejects cross-site requests from browsers
+ *   principal.c       identifies the sender of a request
+ *   rest_*.c          the REST handlers */
 #ifndef DOOR_DOOR_PRIVATE_H
 #define DOOR_DOOR_PRIVATE_H
 
@@ -20,24 +20,26 @@
 #include "env/env.h"
 
 enum {
-    DOOR_REQUEST_MS = 5000, /* longest wait without progress */
+    DOOR_REQUEST_MS = 5000, /* timeout of a request to the cluster that makes no progress */
     DOOR_WRITERS = 64,
 };
 
-/* Who asks: handles of the client library that show the same token, or speak for the same certificate. */
+/* The identity behind requests: a token, a certificate's user, or anonymous. It owns the client
+ * library handles that authenticate with that identity. */
 struct door_principal {
-    struct list link; /* door->parties */
+    struct list link; /* in door->principals */
     struct door *door;
-    char *token, *user; /* NULL: none */
+    char *token, *user; /* NULL if not given */
     struct cairn *cairn;
     struct writer {
-        struct cairn *cairn; /* the first one's is the party's; NULL: not needed yet */
-        uint64_t count;      /* writes that it was given */
+        struct cairn *cairn; /* NULL until needed; writers[0] uses the principal's main handle */
+        uint64_t count;      /* writes submitted so far */
         struct list unanswered;
     } writers[DOOR_WRITERS];
-    size_t exchanges; /* that are its */
+    size_t exchanges; /* number of exchanges that use this principal */
     uint64_t used_us;
-    /* Whether it is a user at all: as it was told last, and who waits for that. */
+    /* For principal_check: the time and result of the last check of the credentials, and the
+     * exchanges that wait for the check in progress. */
     uint64_t checked_us;
     int status;
     bool is_checking;
@@ -47,79 +49,83 @@ struct door_principal {
 struct door {
     struct env *env;
     struct logger *logger;
-    struct door_config config; /* strings are owned */
+    struct door_config config; /* the gateway owns its strings */
     struct env_listener *listener;
-    struct cairn *cairn; /* the nobody's; the others' stand beside it */
+    struct cairn *cairn; /* the anonymous principal's handle; all others are opened `beside` it */
     struct door_principal *nobody;
-    struct list principals; /* users */
+    struct list principals; /* all but the anonymous one */
     size_t principal_count;
-    struct env_task step; /* gives the client library its turn, when everything that arrived has been looked at */
+    struct env_task step; /* runs the client library after all input has been processed */
     struct env_timer tick;
     struct list conns;
-    struct list watchers; /* of the node's health, by gRPC */
+    struct list watchers; /* open calls of grpc.health.v1.Health/Watch */
     struct cluster_page {
-        struct list waiting; /* exchanges that want it, while the nodes are asked */
+        struct list waiting; /* /v1/status requests that wait for the nodes' replies */
         bool is_asking;
-        char *text;          /* the last one, */
+        char *text;          /* the cached response */
         size_t size;
-        uint64_t made_us;    /* and when that was */
+        uint64_t made_us;    /* when `text` was built */
     } cluster;
     size_t conn_count;
-    size_t in_flight;  /* exchanges that a handler works on */
-    size_t held_bytes; /* bodies that arrive, and contents that wait to be sent */
+    size_t in_flight;  /* exchanges with a running handler */
+    size_t held_bytes; /* buffered request bodies and unsent response content */
     uint64_t now_us;   /* as of the last tick */
     char date[32];     /* see door_date */
-    uint64_t date_s;   /* the second that it shows */
+    uint64_t date_s;   /* the time that `date` shows */
     bool is_stopping, is_stopped;
-    uint64_t stop_us;  /* when it ends at the latest */
+    uint64_t stop_us;  /* deadline for stopping */
     struct door_counters {
         uint64_t connections, connections_refused;
-        uint64_t answers[6]; /* by the first digit of their status */
+        uint64_t answers[6]; /* responses, by the first digit of their status */
     } counters;
 };
 
 /* --- door.c */
 
-/* Something was asked of the client library: it gets its turn at the end of this one. */
+/* Schedules the client library to run at the end of this loop iteration. Call it after submitting
+ * anything to the library. */
 void door_wake(struct door *door);
-/* The present time, for the Date header. Valid until the next call. */
+/* Returns the current time formatted for the Date header. Valid until the next call. */
 const char *door_date(struct door *door);
-/* A connection has ended, or an answer was sent: while stopping that may have been the last. */
+/* Calls config.on_stopped if the gateway is stopping and is idle or past its deadline. Call it when
+ * a connection closes or an exchange finishes. */
 void door_consider_end(struct door *door);
 
 /* --- writers.c */
 
-/* As cairn_submit, for who asks. */
+/* Like cairn_submit, with a handle of the exchange's principal. */
 int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done, void *arg);
 void writers_close(struct door_principal *principal);
 
 /* --- principal.c */
 
-/* Finds out who asks. False: it is answered. */
+/* Identifies the sender and sets exchange->principal. Returns false after sending an error. */
 bool principal_enter(struct exchange *exchange);
 void principal_leave(struct exchange *exchange);
-/* Runs the exchange's handler if who asks is a user, or there are none. */
+/* Runs the exchange's handler if the principal is a valid user or the cluster has no users.
+ * Otherwise sends an error. It may have to wait for the cluster. */
 void principal_check(struct exchange *exchange);
-/* Of the door's own handle. NULL: err says why. */
+/* Creates the anonymous principal, whose handle is door->cairn. Returns NULL and sets err on
+ * failure. */
 struct door_principal *principal_new_nobody(struct door *door, struct err *err);
-/* A handle that asks as this party does. */
+/* Opens a handle that authenticates as this principal. The caller closes it. */
 int principal_open_handle(const struct door_principal *principal, struct cairn **out, char *error_text);
-/* Closes those that were not heard of for a while. */
+/* Closes principals that have been idle for 30 seconds. */
 void principals_tick(struct door *door);
 void principals_close(struct door *door);
 
 /* --- door_conn.c */
 
-/* A protocol on a connection. */
+/* The callbacks of a protocol (HTTP/1 or HTTP/2) on a connection. */
 struct door_conn;
 struct door_protocol {
     void (*on_data)(struct door_conn *conn, struct span data);
     void (*on_written)(struct door_conn *conn);
-    /* No more requests after those that are under way. */
+    /* The gateway is stopping: finish the requests in progress and accept no more. */
     void (*on_stop)(struct door_conn *conn);
-    /* The connection is gone; frees what is in conn->state. */
+    /* The connection has closed: free conn->state. */
     void (*on_close)(struct door_conn *conn);
-    /* Once a second; may be NULL. */
+    /* Called once a second. May be NULL. */
     void (*on_tick)(struct door_conn *conn);
 };
 
@@ -127,34 +133,35 @@ struct door_conn {
     struct list link;
     struct door *door;
     struct env_conn *raw;
-    const struct door_protocol *protocol; /* NULL: the first bytes will tell */
-    void *state;                          /* the protocol's */
-    uint8_t first[4];                     /* while they may still be those of HTTP/2 */
+    const struct door_protocol *protocol; /* NULL until the first bytes have arrived */
+    void *state;                          /* owned by the protocol */
+    uint8_t first[4];                     /* the first bytes, for protocol detection */
     size_t first_size;
-    uint64_t since_us; /* when what it waits for began: a request's next bytes, or that the other side takes an answer */
+    uint64_t since_us; /* when the current wait began or last made progress */
     enum door_wait {
         DOOR_WAITS_FOR_REQUEST, /* idle */
-        DOOR_WAITS_FOR_BYTES,   /* of a request that has begun */
-        DOOR_WAITS_FOR_ANSWER,  /* ours */
-        DOOR_WAITS_FOR_READER,  /* an answer is being sent */
-        DOOR_WAITS_FOR_END,     /* the other side is to close */
+        DOOR_WAITS_FOR_BYTES,   /* a request is partly received */
+        DOOR_WAITS_FOR_ANSWER,  /* the gateway has yet to respond */
+        DOOR_WAITS_FOR_READER,  /* a response is being sent */
+        DOOR_WAITS_FOR_END,     /* the client is expected to close */
     } wait;
     bool is_closed;
 };
 
 void door_conn_accept(struct door *door, struct env_conn *raw);
-/* From now on it waits for this. */
+/* Sets what the connection is waiting for, and restarts its timeout. */
 void door_conn_wait(struct door_conn *conn, enum door_wait wait);
-/* Whether a wait that began at since_us has lasted longer than is allowed. */
+/* Returns true if a wait that began at since_us has timed out. */
 bool door_wait_is_over(const struct door *door, enum door_wait wait, uint64_t since_us);
-/* Closes it when its time is over; once a second. */
+/* Closes the connection if its wait has timed out. Call it once a second. */
 void door_conn_tick(struct door_conn *conn);
 void door_conn_close(struct door_conn *conn);
-/* The same, and what it asked for is forgotten at once. Not inside a protocol's call. */
+/* Like door_conn_close, but abandons the connection's exchanges immediately. Must not be called
+ * from a protocol callback. */
 void door_conn_end(struct door_conn *conn);
 
 extern const struct door_protocol http1_protocol, http2_protocol;
-/* False: there is no memory; the connection closes. */
+/* Start the protocol on a connection. Return false if out of memory; the caller then closes it. */
 bool http1_begin(struct door_conn *conn);
 bool http2_begin(struct door_conn *conn);
 

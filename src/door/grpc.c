@@ -1,4 +1,4 @@
-/* See grpc.h. */
+/* gRPC framing, status codes and dispatch to methods. See grpc.h. */
 #include "door/grpc.h"
 
 #include <arpa/inet.h>
@@ -11,10 +11,10 @@
 #include "proto/grpc.pb-c.h"
 
 enum {
-    PREFIX_BYTES = 5, /* compressed?, and four bytes of length */
+    PREFIX_BYTES = 5, /* a compression flag and four bytes of length */
     MESSAGE_BYTES_MAX = LIMIT_VALUE_BYTES + (64 << 10),
-    PROBE_BYTES_MAX = 1024,       /* of a health request, which anyone may send */
-    UNSENT_BYTES_MAX = 256 << 10, /* of responses; more: a stream of requests is paused */
+    PROBE_BYTES_MAX = 1024,       /* health requests are small, because they need no credentials */
+    UNSENT_BYTES_MAX = 256 << 10, /* with more unsent output, a request stream is paused */
 };
 
 static const struct grpc_method *const tables[] = { grpc_kv_methods, grpc_text_methods,
@@ -46,7 +46,7 @@ bool grpc_has_service(struct span name)
     return false;
 }
 
-/* --- Answering */
+/* --- Responses */
 
 static void add_headers(struct exchange *exchange)
 {
@@ -71,7 +71,7 @@ void grpc_send(struct grpc_call *call, const ProtobufCMessage *message)
     }
 }
 
-/* Texts in trailers are percent-encoded where they aren't plain ASCII. */
+/* Appends the grpc-message trailer. Bytes other than printable ASCII are percent-encoded. */
 static void add_text(struct buf *out, const char *text)
 {
     buf_printf(out, "grpc-message: ");
@@ -154,7 +154,8 @@ static enum grpc_status status_of(int code)
     }
 }
 
-/* The status once more, with the error's name for programs: google.rpc.ErrorInfo. */
+/* Appends the grpc-status-details-bin trailer. It repeats the status and gives programs the ERR_
+ * name, as a google.rpc.ErrorInfo. */
 static void add_details(struct buf *out, enum grpc_status status, const char *name,
                         const char *text)
 {
@@ -192,7 +193,8 @@ void grpc_fail(struct grpc_call *call, int code, const char *text)
     grpc_end(call, status, text);
 }
 
-/* Adds the details of a refusal that was decided in terms of HTTP, and returns its status. */
+/* Converts an HTTP refusal to a gRPC status, which it returns. Sets *text, and appends the error
+ * details to the trailers if the refusal has an error code. */
 static enum grpc_status take_refusal(struct exchange *exchange,
                                      const struct exchange_refusal *refusal, const char **text)
 {
@@ -225,7 +227,7 @@ static bool grpc_answer_refusal(struct exchange *exchange, const struct exchange
     if (!exchange->is_http2) {
         return false;
     }
-    CHECK(!exchange->state); /* a call ends by grpc_end */
+    CHECK(!exchange->state); /* a call that has started must end through grpc_end */
     enum grpc_status status = take_refusal(exchange, refusal, &text);
     end_exchange(exchange, status, text);
     return true;
@@ -236,7 +238,7 @@ static void grpc_rejected(struct exchange *exchange, const struct exchange_refus
     struct grpc_call *call = exchange->state;
     const char *text;
 
-    CHECK(!call->is_begun); /* a method begins only when the request is whole */
+    CHECK(!call->is_begun); /* a method starts only when the request is complete */
     enum grpc_status status = take_refusal(exchange, refusal, &text);
     grpc_end(call, status, text);
 }
@@ -250,9 +252,10 @@ void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_do
     }
 }
 
-/* --- Being asked */
+/* --- Requests */
 
-/* "100m": a number and its unit. What is shorter than a ms is one; what is too long for us is the longest. */
+/* Returns the grpc-timeout header (a number and a unit, such as "100m") in milliseconds, clamped to
+ * 1..UINT32_MAX. Returns 0 if the header is missing or malformed. */
 static uint32_t timeout_of(const struct exchange *exchange)
 {
     static const struct {
@@ -299,7 +302,7 @@ static void grpc_run(struct exchange *exchange)
     }
 }
 
-/* False: it has ended. */
+/* Unpacks one request message. Returns false if it ended the call with an error. */
 static bool take_message(struct grpc_call *call, struct span message)
 {
     if (call->request) {
@@ -392,7 +395,7 @@ static void grpc_gone(struct exchange *exchange)
     struct grpc_call *call = exchange->state;
 
     if (!call->is_begun || call->method->takes_many) {
-        grpc_end(call, GRPC_CANCELLED, NULL); /* nothing is under way that would end it */
+        grpc_end(call, GRPC_CANCELLED, NULL); /* no pending callback would end the call */
     } else if (call->method->on_gone) {
         call->method->on_gone(call);
     }

@@ -1,8 +1,10 @@
-/* gRPC over the exchanges of HTTP/2 (https://github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md): a call is one exchange, whose bodies are
- * messages with a length before each, and whose end is a status in the trailers.
+/* gRPC on top of HTTP/2 exchanges (https://github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md). A call is
+ * one exchange. Its request and response bodies are sequences of length-prefixed messages, and its
+ * status is sent in the trailers.
  *
- * A method gets its call when the request has come: method->run. It answers with grpc_answer, or grpc_send… and grpc_end, or grpc_fail;
- * after the end the call is gone. Those that take a stream of requests get each (run is called for each, and `ended` at their end). */
+ * method->run is called when the request has arrived. The method responds with grpc_answer, with
+ * grpc_fail, or with any number of grpc_send followed by grpc_end. Ending a call frees it. If the
+ * method takes a stream of requests, run is called once for each message. */
 #ifndef DOOR_GRPC_H
 #define DOOR_GRPC_H
 
@@ -37,45 +39,49 @@ struct grpc_method {
     const char *path; /* "/package.Service/Method" */
     const ProtobufCMessageDescriptor *request;
     void (*run)(struct grpc_call *call);
-    /* Of streams, the rest may be NULL: */
-    bool takes_many;                           /* requests; the call ends with the client's side */
-    void (*on_drained)(struct grpc_call *call); /* all that was sent has left */
-    void (*on_gone)(struct grpc_call *call);    /* nobody waits any more: ends with grpc_end, now or later */
+    /* The remaining fields are for streaming methods and are optional. */
+    /* Takes a stream of requests. The call ends when the client ends that stream. */
+    bool takes_many;
+    void (*on_drained)(struct grpc_call *call); /* all sent messages have been written */
+    /* The client has disconnected. The method must still call grpc_end, now or later. */
+    void (*on_gone)(struct grpc_call *call);
 };
 
 struct grpc_call {
     struct exchange *exchange;
     const struct grpc_method *method;
-    ProtobufCMessage *request; /* the method's; freed with the call, or before the next one */
-    bool is_begun;             /* the method has got it */
-    uint32_t timeout_ms;       /* how long the client waits; 0: it didn't say */
-    void *state;               /* the method's */
+    ProtobufCMessage *request; /* freed with the call, or when the next request arrives */
+    bool is_begun;             /* method->run has been called */
+    uint32_t timeout_ms;       /* the client's timeout; 0 if it gave none */
+    void *state;               /* for the method's use */
 };
 
-/* "package.Service" */
+/* Returns true if the service "package.Service" exists. */
 bool grpc_has_service(struct span name);
-/* Once a second: tells those who watch the node's health. */
+/* Sends changes of the node's health to Health/Watch calls. Call it once a second. */
 void grpc_node_tick(struct door *door);
-/* For grpc.health.v1.Health. */
+/* The handler for grpc.health.v1.Health, which needs no credentials. */
 extern const struct exchange_handler grpc_probe_handler;
-/* The handler for a gRPC call; NULL if the request is not one. */
+/* Returns the handler for a gRPC call, or NULL if the request is not gRPC. */
 const struct exchange_handler *grpc_handler_of(const struct exchange *exchange);
 
-/* Adds a message to the answer; it leaves with the turn. */
+/* Appends a message to the response. It is written at the end of this loop iteration. */
 void grpc_send(struct grpc_call *call, const ProtobufCMessage *message);
-/* text: for people, may be NULL. */
+/* Ends the call and frees it. `text` is a human-readable message, or NULL. */
 void grpc_end(struct grpc_call *call, enum grpc_status status, const char *text);
-/* The one message, and the end. */
+/* Sends one message and ends the call with GRPC_OK. */
 void grpc_answer(struct grpc_call *call, const ProtobufCMessage *message);
-/* Ends it with the status that belongs to an error of the table, its name in the details; text NULL: the table's. */
+/* Ends the call with the gRPC status for `code` (tbl/errors.def), and puts the error's name in the
+ * status details. If `text` is NULL, the error's default text is used. */
 void grpc_fail(struct grpc_call *call, int code, const char *text);
-/* Asks the cluster, for at most as long as the client waits; done gets the call as its arg. What is wrong at once ends the call. */
+/* Submits a request to the cluster with the client's timeout. `done` receives the call as its
+ * argument. If the submission fails, the call is ended and `done` is not called. */
 void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_done done);
 
-/* `to` points to *attributes afterwards. */
+/* Converts metadata to its message. `to` may point to *attributes afterwards. */
 void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to, Cairn__V1__Attributes *attributes);
 
-/* The methods, by file: each table ends with a path of NULL. */
+/* The method tables, one per source file. Each ends with a NULL path. */
 extern const struct grpc_method grpc_kv_methods[], grpc_watch_methods[], grpc_text_methods[], grpc_node_methods[], grpc_reflection_methods[];
 
 #endif

@@ -1,4 +1,4 @@
-/* cairn.v1.KV: keys and values by gRPC. */
+/* The gRPC service cairn.v1.KV: Get, Put, Delete and Scan (proto/service.proto). */
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -8,7 +8,7 @@
 #include "door/grpc.h"
 #include "proto/service.pb-c.h"
 
-enum { SCAN_BYTES = 256 << 10 }; /* of entries that wait to be sent; more: the scan pauses */
+enum { SCAN_BYTES = 256 << 10 }; /* a scan pauses when this much output is unsent */
 
 _Static_assert((int)CAIRN__V1__CONSISTENCY__STALE == (int)CAIRN_STALE &&
                    (int)CAIRN__V1__CONSISTENCY__LEASE == (int)CAIRN_LEASE &&
@@ -104,7 +104,7 @@ static void fail_write(struct grpc_call *call, const struct cairn_result *result
 {
     if (result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED) {
         buf_printf(&call->exchange->trailers, "cairn-version: %llu\r\n",
-                   (unsigned long long)result->meta.version); /* the present one */
+                   (unsigned long long)result->meta.version); /* the key's current version */
     }
     grpc_fail(call, result->status, NULL);
 }
@@ -207,7 +207,7 @@ static void send_entry(struct grpc_call *call, const struct cairn_entry *entry)
 
 static void scan_fetched(void *arg, int status);
 
-/* Goes on until entries lack, which are fetched, or enough wait to be sent. */
+/* Sends entries until the next page must be fetched, SCAN_BYTES are unsent, or the scan ends. */
 static void scan_on(struct grpc_call *call)
 {
     struct scan *scan = call->state;

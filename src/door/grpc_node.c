@@ -1,4 +1,5 @@
-/* How the node and the cluster are, by gRPC: cairn.v1.Node and .Cluster, Info and Health of api.Node, grpc.health.v1. */
+/* The gRPC services that report on the node and the cluster: cairn.v1.Node, cairn.v1.Cluster,
+ * grpc.health.v1.Health, and the Info and Health methods of api.Node. */
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,9 +15,9 @@
 #include "proto/health.pb-c.h"
 #include "proto/service.pb-c.h"
 
-enum { NODE_MS = 1000 }; /* how long a node is waited for, when all are asked */
+enum { NODE_MS = 1000 }; /* timeout for each node's reply to a cluster status request */
 
-/* --- The own node */
+/* --- The local node */
 
 static struct node_facts *facts_of(const struct grpc_call *call)
 {
@@ -77,12 +78,12 @@ static void api_health_run(struct grpc_call *call)
     grpc_answer(call, &answer.base);
 }
 
-/* --- grpc.health.v1. Watchers are told of changes by the door's tick. */
+/* --- grpc.health.v1. The gateway's tick sends changes to the watchers. */
 
 struct watcher {
-    struct list link; /* door->watchers */
+    struct list link; /* in door->watchers */
     struct grpc_call *call;
-    int status; /* told last */
+    int status; /* the last status sent */
 };
 
 static bool is_service(const char *name)
@@ -164,13 +165,13 @@ static void watch_run(struct grpc_call *call)
     if (is_service(asked->service)) {
         list_append(&door->watchers, &watcher->link);
         watcher_tell(watcher, serving_status(door));
-    } else { /* the protocol wants the call to go on: the service may come */
+    } else { /* the protocol keeps the call open, because the service may appear later */
         watcher_tell(watcher,
                      GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN);
     }
 }
 
-/* --- The cluster: the library's JSON, as a message */
+/* --- Cluster status: converts the client library's JSON to a message */
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -225,7 +226,7 @@ static void answer_cluster(struct grpc_call *call, const json_t *cluster)
     answer.nodes = pointers;
     json_array_foreach(json_object_get(cluster, "partitions"), at, partition)
     {
-        answer.partitions += number_of(partition, "group") != 0; /* that is the control group */
+        answer.partitions += number_of(partition, "group") != 0; /* 0 is the control group */
     }
     answer.partitions_without_primary = answer.partitions > led ? answer.partitions - led : 0;
     grpc_answer(call, &answer.base);

@@ -1,5 +1,7 @@
-/* gRPC's server reflection: clients such as grpcurl learn services and messages from here. The answers are the descriptors that protoc
- * made of proto/, embedded as they are. Version 1 and its predecessor have equal messages, so one code serves both. */
+/* gRPC server reflection, from which clients such as grpcurl learn the services and messages.
+ *
+ * The responses are the descriptors that protoc generated from proto/, embedded unchanged. Versions
+ * v1 and v1alpha have identical messages, so the same code serves both. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -17,7 +19,8 @@ typedef Grpc__Reflection__V1__ServerReflectionResponse Response;
 
 /* --- Finding a file */
 
-/* "package.Name", or "package.Name.more" for what lies within. */
+/* Returns true if `symbol` is one of the items ("package.Name") or is nested in one
+ * ("package.Name.more"). */
 static bool file_has(const Cairn__Grpc__File *file, Cairn__Grpc__Named *const *items, size_t count,
                      const char *symbol)
 {
@@ -45,7 +48,7 @@ static bool file_has_symbol(const Cairn__Grpc__File *file, const char *symbol)
            file_has(file, file->service, file->n_service, symbol);
 }
 
-/* Both return the index of a file; the number of files when there is none. */
+/* find_file and find_symbol return the index of the file, or `count` if there is none. */
 static size_t find_file(Cairn__Grpc__File *const *files, size_t count, const char *name)
 {
     size_t at = 0;
@@ -66,7 +69,7 @@ static size_t find_symbol(Cairn__Grpc__File *const *files, size_t count, const c
     return at;
 }
 
-/* --- Answers */
+/* --- Responses */
 
 static void tell_services(struct grpc_call *call, Response answer, Cairn__Grpc__File *const *files,
                           size_t count)
@@ -138,7 +141,7 @@ static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *pac
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_CONTAINING_SYMBOL:
         found = find_symbol(files, count, asked->file_containing_symbol);
         break;
-    default: /* extensions, which proto3 has none of */
+    default: /* requests for extensions; proto3 has none */
         break;
     }
     if (found < count) {
@@ -148,7 +151,7 @@ static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *pac
     }
 }
 
-/* --- The descriptors, unpacked as far as is needed */
+/* --- Unpacking the descriptors (only the fields in proto/grpc.proto) */
 
 static void with_files(struct grpc_call *call)
 {
@@ -158,7 +161,7 @@ static void with_files(struct grpc_call *call)
 
     for (size_t i = 0; i < packed->n_file; i++) {
         files[i] = cairn__grpc__file__unpack(NULL, packed->file[i].len, packed->file[i].data);
-        CHECK(files[i]); /* protoc made them */
+        CHECK(files[i]); /* protoc's output is well-formed */
     }
     answer_request(call, packed, files);
     for (size_t i = 0; i < packed->n_file; i++) {

@@ -1,11 +1,12 @@
-/* api.Cluster and api.Node, Get and Set: the services of the stores that Cairn descends from, whose keys and values are text. */
+/* Get and Set of the gRPC services api.Cluster and api.Node (proto/api.proto). They exist for
+ * clients of the stores that Cairn descends from, in which keys and values are text. */
 #include "base/err.h"
 #include "door/grpc.h"
 #include "door/http_text.h"
 #include "proto/api.pb-c.h"
 #include "proto/grpc.pb-c.h"
 
-/* A string in a message must be UTF-8: clients refuse the whole answer otherwise. */
+/* Returns true for valid UTF-8. Clients reject a whole response if a string field is not UTF-8. */
 static bool is_text(struct span bytes)
 {
     while (bytes.size) {

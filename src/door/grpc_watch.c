@@ -1,4 +1,4 @@
-/* cairn.v1.Watch: a stream of changes. As rest_watch.c, in messages. */
+/* The gRPC service cairn.v1.Watch, which streams changes. rest_watch.c is its REST counterpart. */
 #include "base/mem.h"
 #include "door/door_private.h"
 #include "door/grpc.h"
@@ -13,7 +13,7 @@ enum {
 struct stream {
     struct grpc_call *call;
     struct cairn_watch *watch;
-    struct env_timer timer; /* looks whether the node stops, or is cut off */
+    struct env_timer timer; /* checks whether the node is stopping or cut off */
     struct watch_outage outage;
     bool is_fetching;
 };
@@ -27,7 +27,7 @@ static void stream_free(struct stream *stream)
     mem_free(stream);
 }
 
-/* text NULL: that of the error. */
+/* Ends the call with an error. If `text` is NULL, the error's default text is used. */
 static void stream_fail(struct stream *stream, int status, const char *text)
 {
     struct grpc_call *call = stream->call;

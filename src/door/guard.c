@@ -1,10 +1,10 @@
-/* See guard.h. */
+/* Checks the Host and Origin headers and the client certificate. See guard.h. */
 #include "door/guard.h"
 
 #include "door/door_private.h"
 #include "door/http_text.h"
 
-/* "HOST:PORT", "HOST", "[V6]:PORT" or "[V6]" without the port. */
+/* Returns the host part of "HOST:PORT", "HOST", "[V6]:PORT" or "[V6]". */
 static struct span host_of(struct span authority)
 {
     const uint8_t *end;
@@ -17,7 +17,8 @@ static struct span host_of(struct span authority)
     return end ? span_of(authority.data, (size_t)(end - authority.data)) : authority;
 }
 
-/* Four numbers, or [V6]. A name that looks so, like 1.2.3, is none that a browser would look up. */
+/* Returns true for an IP address: digits and dots, or [V6]. Text such as 1.2.3 also passes, which
+ * is safe because a browser would not resolve it through DNS. */
 static bool is_number(struct span host)
 {
     for (size_t i = 0; host.size && host.data[0] != '[' && i < host.size; i++) {
@@ -69,7 +70,7 @@ bool guard_knows_host(struct span authority, const char *listen, const char *nam
                       strncasecmp((const char *)host.data, (const char *)own.data, own.size) == 0);
 }
 
-/* "http://HOST:PORT" without the scheme; "null" as it is. */
+/* Strips the scheme from "http://HOST:PORT". The origin "null" is returned unchanged. */
 static struct span authority_of(struct span origin)
 {
     const uint8_t *mark = memmem(origin.data, origin.size, "://", 3);
@@ -98,7 +99,7 @@ bool guard_admit(struct exchange *exchange)
         exchange_refuse(exchange, 400, "there are %zu Host headers", hosts);
         return false;
     }
-    /* Without one it was no browser. */
+    /* Browsers always send Host, so a request without it needs no check. */
     if (hosts && !guard_knows_host(host, config->listen, config->names)) {
         exchange_refuse(exchange, 403,
                         "this node doesn't know itself as %.*s; --http-names lists further names",

@@ -1,19 +1,24 @@
-/* Keeps pages of other sites out. A browser sends requests for any page to any address, loopback included; but it says for which
- * page (Origin), and by which name it reached this node (Host): a site can make its own name point here. */
+/* Protects the gateway against cross-site requests and DNS rebinding.
+ *
+ * Any web page can make a browser send requests to any address, including loopback. But the browser
+ * names the page's site in the Origin header, and the name that it used for this node in the Host
+ * header. Both are checked, because a site can point its own DNS name at this node. */
 #ifndef DOOR_GUARD_H
 #define DOOR_GUARD_H
 
 #include "door/http_exchange.h"
 
-/* In every answer: a browser takes it for what it says that it is, and no other site's page gets it as an image or a script. */
+/* Sent with every response. They stop a browser from guessing the content type, and stop other
+ * sites from loading a response as an image or a script. */
 #define GUARD_HEADERS "x-content-type-options: nosniff\r\ncross-origin-resource-policy: same-origin\r\n"
 
-/* False: it is answered, with 403 or 400. */
+/* Checks the Host and Origin headers. Returns false after responding with 403 or 400. */
 bool guard_admit(struct exchange *exchange);
-/* True if the port requires a client certificate and the connection has none. */
+/* Returns true if the port requires a client certificate and the connection has none. */
 bool guard_lacks_certificate(const struct exchange *exchange);
-/* Whether the host of "HOST[:PORT]" is one of ours: a loopback name or address, that on which we listen, one of `names` ("A,B", NULL
- * allowed). Listening on all addresses, any address in numbers is: no site can have one as its name. */
+/* Returns true if the host in "HOST[:PORT]" is acceptable: a loopback name or address, the listen
+ * address, or one of `names` ("A,B", or NULL). If the gateway listens on all addresses, any IP
+ * address is acceptable, because a site cannot have one as its DNS name. */
 bool guard_knows_host(struct span authority, const char *listen, const char *names);
 
 #endif

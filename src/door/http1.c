@@ -1,9 +1,10 @@
-/* HTTP/1.1 on a connection: one request at a time, in order. What arrives behind a request that isn't answered yet waits, up to a
- * bound, then reading pauses. http1_framing.c finds the ends of header and body; libhttp_parser
- * splits the header into its parts.
+/* HTTP/1.1 on one connection. Requests are served one at a time, in order. Pipelined input is
+ * buffered up to PENDING_BYTES_MAX, and then reading pauses. http1_framing.c finds the ends of the
+ * header and the body; libhttp_parser splits the header into its parts.
  *
- *   I1  exchange is the request under way, or that of which nothing has come yet; NULL only without memory.
- *   I2  Between an answer's env_conn_write and on_written its memory stays as it is. */
+ * I1  `exchange` is the request in progress, or an empty exchange for the next request. It is NULL
+ *     only if memory ran out.
+ * I2  The memory of a response does not change between env_conn_write and on_written. */
 #include <http_parser.h>
 #include <stdio.h>
 
@@ -16,7 +17,7 @@
 enum {
     PENDING_BYTES_MAX = 64 << 10,
     DRAINED_BYTES_MAX =
-        16 << 20, /* of a body that is refused: read to its end, so that the connection can go on */
+        16 << 20, /* a refused body up to this size is read, to keep the connection usable */
 };
 
 struct http1 {
@@ -24,24 +25,24 @@ struct http1 {
     http_parser parser;
     struct http1_framing framing;
     struct exchange *exchange;
-    struct buf pending; /* arrived behind the request under way */
-    struct buf head;    /* of the answer that is being sent */
-    bool is_busy;       /* a request is whole, or answered before that: nothing more is read now */
+    struct buf pending; /* input that arrived after the request in progress */
+    struct buf head;    /* the response header or the piece being written */
+    bool is_busy;       /* the request is complete or was answered early; parsing is suspended */
     bool is_writing;
-    bool is_waiting; /* an answer waits for "100 Continue" to be out */
-    bool is_last;    /* the connection ends with this answer */
+    bool is_waiting; /* the response waits until "100 Continue" has been written */
+    bool is_last;    /* close the connection after this response */
     bool is_stopping;
-    bool is_draining; /* answered before the body has come, which is dropped */
-    bool is_stream; /* the answer comes in pieces: it has no length, and ends with the connection */
+    bool is_draining; /* answered before the body arrived; the body is being discarded */
+    bool is_stream; /* the response is sent in pieces, and the connection closes after it */
     bool is_in_body;          /* the header has been read, and more of the body is to come */
     bool is_header_too_large; /* found while parsing */
     bool has_eof;             /* the client has shut down its sending side */
-    bool is_lingering; /* all is said; what still comes is dropped */
+    bool is_lingering; /* the last response has been sent; further input is discarded */
 };
 
 static void read_on(struct http1 *http, struct span data);
 
-/* --- The answer */
+/* --- The response */
 
 static void write_answer(struct http1 *http)
 {
@@ -73,10 +74,11 @@ static void write_answer(struct http1 *http)
     struct span parts[] = { buf_span(&http->head), content };
     http->is_writing = true;
     door_conn_wait(http->conn, DOOR_WAITS_FOR_READER);
-    env_conn_write(door->env, http->conn->raw, parts, 2); /* a failure is told by on_close */
+    env_conn_write(door->env, http->conn->raw, parts, 2); /* on_close reports a failure */
 }
 
-/* Who asked whether a body is wanted won't send it, or will: that can't be told from the next request. */
+/* Returns true if the rest of a refused body can be read and discarded. With an Expect header it
+ * cannot: the client may or may not send the body, so the next request's start is unknown. */
 static bool can_drain(const struct http1 *http)
 {
     return http->is_in_body && !http->is_last && !http->framing.is_chunked &&
@@ -100,14 +102,15 @@ static void http1_answer(struct exchange *exchange)
     }
 }
 
-/* What was added since, the end, or that there is room for more. */
+/* Continues a streamed response: writes new content, or closes the connection at its end, or asks
+ * the handler for more. */
 static void write_more(struct http1 *http)
 {
     struct exchange *exchange = http->exchange;
 
     if (exchange->built.size) {
         struct buf sent = http->head;
-        http->head = exchange->built; /* stays as it is until it is written (I2) */
+        http->head = exchange->built; /* unchanged until it has been written (I2) */
         buf_clear(&sent);
         exchange->built = sent;
         exchange_count_built(exchange);
@@ -134,7 +137,7 @@ static void http1_go_on(struct exchange *exchange)
     }
 }
 
-/* Reading stops while the handler is behind with the body, or too many requests wait. */
+/* Pauses reading while the handler has paused the body or too much pipelined input is buffered. */
 static void pace_reading(struct http1 *http)
 {
     bool is_paused = http->exchange->is_body_paused || http->pending.size > PENDING_BYTES_MAX;
@@ -146,7 +149,7 @@ static void http1_pace_body(struct exchange *exchange)
 {
     struct http1 *http = exchange->carrier_ctx;
 
-    if (http->is_in_body) { /* a pause does not count against the client */
+    if (http->is_in_body) { /* a pause does not count toward the client's timeout */
         door_conn_wait(http->conn,
                        exchange->is_body_paused ? DOOR_WAITS_FOR_ANSWER : DOOR_WAITS_FOR_BYTES);
     }
@@ -155,7 +158,8 @@ static void http1_pace_body(struct exchange *exchange)
 
 static const struct exchange_carrier carrier = { http1_answer, http1_go_on, http1_pace_body };
 
-/* After the end of input, the connection stays only to answer the requests that came whole. */
+/* After the client's end of input, closes the connection once all complete requests are
+ * answered. */
 static void close_if_finished(struct http1 *http)
 {
     if (http->has_eof && !http->is_writing && (!http->is_busy || http->is_lingering)) {
@@ -163,7 +167,8 @@ static void close_if_finished(struct http1 *http)
     }
 }
 
-/* The request has come and its answer has gone. */
+/* Closes the connection or prepares it for the next request. Called when the request has been
+ * received and its response has been written. */
 static void finish(struct http1 *http)
 {
     if (http->is_last) {
@@ -188,7 +193,7 @@ static void http1_on_written(struct door_conn *conn)
     } else if (http->is_stream) {
         write_more(http);
         return;
-    } else if (!http->exchange->is_answered) { /* it was "100 Continue" */
+    } else if (!http->exchange->is_answered) { /* the write was "100 Continue" */
         close_if_finished(http);
         return;
     } else if (http->exchange->is_whole) {
@@ -196,7 +201,8 @@ static void http1_on_written(struct door_conn *conn)
     } else if (http->is_draining) {
         door_conn_wait(conn, DOOR_WAITS_FOR_BYTES);
     } else {
-        /* Closing while something arrives would let the system drop the answer on its way: the other side closes first. */
+        /* Closing a socket that is still receiving data can make the kernel drop the response. So
+         * wait for the client to close first. */
         http->is_lingering = true;
         pace_reading(http);
         door_conn_wait(conn, DOOR_WAITS_FOR_END);
@@ -213,7 +219,7 @@ static void http1_on_written(struct door_conn *conn)
 
 /* --- The request */
 
-/* What a parser callback returns: -1 ends parsing. */
+/* Returns the result for a parser callback: 0, or -1 to stop parsing if the header is too large. */
 static int check_fit(struct http1 *http, bool fits)
 {
     http->is_header_too_large |= !fits;
@@ -250,12 +256,13 @@ static const http_parser_settings settings = {
     .on_headers_complete = skip_body,
 };
 
-/* Where the next request begins is unknown, so the connection ends with this answer. */
+/* Refuses the request and closes the connection after the response, because the start of the next
+ * request is unknown. */
 static void reject(struct http1 *http, int status, const char *detail)
 {
     http->is_last = true;
     serve_reject(http->exchange, status, detail);
-    http->exchange->is_whole = status == 400; /* then nothing more of it is waited for */
+    http->exchange->is_whole = status == 400; /* after a 400, do not wait for the rest */
 }
 
 static void reject_malformed(struct http1 *http, const char *problem)
@@ -272,7 +279,7 @@ static void reject_large_header(struct http1 *http)
     serve_reject_large_header(http->exchange);
 }
 
-/* Whoever asks whether a body is wanted hears it before he sends it. */
+/* Sends "100 Continue" if the client is waiting for it before it sends the body. */
 static void tell_continue(struct http1 *http)
 {
     static const char text[] = "HTTP/1.1 100 Continue\r\n\r\n";
@@ -285,7 +292,7 @@ static void tell_continue(struct http1 *http)
     }
 }
 
-/* RFC 9112, 6.1 and 6.3. False: the request is rejected. */
+/* Checks Transfer-Encoding (RFC 9112, 6.1 and 6.3). Returns false after rejecting the request. */
 static bool check_codings(struct http1 *http, struct span codings)
 {
     const uint8_t *comma = memrchr(codings.data, ',', codings.size);
@@ -307,7 +314,8 @@ static bool check_codings(struct http1 *http, struct span codings)
     return false;
 }
 
-/* Finds out how the body is delimited; *length stays 0 for chunks. False: it is rejected. */
+/* Checks the version, Host, and how the body is delimited. *length stays 0 for a chunked body.
+ * Returns false after rejecting the request. */
 static bool check_head(struct http1 *http, uint64_t *length)
 {
     struct exchange *exchange = http->exchange;

@@ -1,4 +1,4 @@
-/* See http1_framing.h. One state machine reads all lines: the header, chunk sizes, the trailer. */
+/* See http1_framing.h. One state machine reads the header, the chunk size lines and the trailer. */
 #include "door/http1_framing.h"
 
 #include "base/check.h"
@@ -36,7 +36,7 @@ static enum http1_framing_result enter(struct http1_framing *framing, enum state
     return HTTP1_FRAMING_MORE;
 }
 
-/* RFC 9110, 5.6.2. */
+/* Returns true for a character that is allowed in a field name (RFC 9110, 5.6.2). */
 static bool is_token(uint8_t byte)
 {
     return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') ||

@@ -19,23 +19,23 @@ enum http1_framing_result {
     HTTP1_FRAMING_MORE,
     HTTP1_FRAMING_DONE,
     HTTP1_FRAMING_MALFORMED, /* see `problem` */
-    HTTP1_FRAMING_TOO_LARGE, /* a chunk's size line or the trailer: over LIMIT_HTTP_HEADER_BYTES */
+    HTTP1_FRAMING_TOO_LARGE, /* a chunk size line or the trailer exceeds LIMIT_HTTP_HEADER_BYTES */
 };
 
 struct http1_framing {
     int state;           /* private */
     bool has_cr;         /* the last byte was a CR */
     bool has_bare_lf;    /* a line of the header ended without CR, which RFC 9112, 2.2 tolerates */
-    bool is_chunked;     /* the body is */
-    uint64_t left;       /* bytes still to come of the body, or of the current chunk */
-    size_t line_bytes;   /* of a chunked body since its last data */
-    const char *problem; /* a constant text for the client */
+    bool is_chunked;     /* the body uses chunked encoding */
+    uint64_t left;       /* bytes remaining in the body or in the current chunk */
+    size_t line_bytes;   /* framing bytes read since the last chunk data */
+    const char *problem; /* why the request is malformed: a static string for the client */
 };
 
 /* Moves the well-formed header bytes at the front of *data to *head. */
 enum http1_framing_result http1_framing_head(struct http1_framing *framing, struct span *data,
                                              struct span *head);
-/* length: at least 1. */
+/* Selects how the body is delimited: by a length of at least 1, or by chunked encoding. */
 void http1_framing_expect_length(struct http1_framing *framing, uint64_t length);
 void http1_framing_expect_chunks(struct http1_framing *framing);
 /* Consumes bytes at the front of *data. *part is the body data among them, and may be empty. */

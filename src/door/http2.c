@@ -1,18 +1,19 @@
-/* HTTP/2 on a connection, by nghttp2: many exchanges at a time, each a stream.
+/* HTTP/2 on one connection, using nghttp2. Each stream carries one exchange.
  *
- * What the library wants to send is gathered into `out` and written at the end of the turn, in one call for all answers of the turn.
- * The next is gathered when that has gone: so a peer who doesn't read costs one buffer, and contents wait where they are.
+ * nghttp2's output is collected in `out` and written at the end of the loop iteration, in one call
+ * for all responses. No more is collected until that write completes. A client that does not read
+ * therefore costs one buffer, and the remaining content stays in its exchanges.
  *
  * Flow control is per stream. A stream's window reopens as its data is accepted, except while its
- * handler has paused the body. The connection's window always reopens at once and the socket is never
- * paused, so a slow upload holds up no other stream.
+ * handler has paused the body. The connection's window always reopens at once and the socket is
+ * never paused, so a slow upload holds up no other stream.
  *
- * Time limits are per stream, too (see stream_wait). A connection is idle only without streams.
+ * Timeouts are per stream, too (see stream_wait). A connection is idle only if it has no streams.
  *
- *   I1  A struct stream is the library's user data of its stream, until that closes. Its exchange may
- *       live longer.
- *   I2  Between env_conn_write and on_written `out` stays as it is.
- *   I3  At most STREAM_WINDOW bytes arrive for a body after it was paused. */
+ * I1  A struct stream is nghttp2's user data for its stream until that stream closes. Its exchange
+ *     may live longer.
+ * I2  `out` does not change between env_conn_write and on_written.
+ * I3  At most STREAM_WINDOW bytes arrive for a body after it was paused. */
 #include <nghttp2/nghttp2.h>
 #include <stdio.h>
 #include <strings.h>
@@ -24,10 +25,10 @@
 
 enum {
     OUT_BYTES = 256 << 10,
-    STREAM_WINDOW = 1 << 20, /* what a client may send of one body before it hears from us */
+    STREAM_WINDOW = 1 << 20, /* body bytes that a client may send before a window update */
     CONN_WINDOW = 8 << 20,
-    HEADERS_MAX = 24,       /* of an answer */
-    DROPPED_MAX = 16 << 20, /* of a body that was refused */
+    HEADERS_MAX = 24,       /* header fields in a response */
+    DROPPED_MAX = 16 << 20, /* bytes of a refused body to discard before resetting its stream */
 };
 
 struct http2 {
@@ -42,18 +43,18 @@ struct http2 {
 };
 
 struct stream {
-    struct list link; /* http->streams */
+    struct list link; /* in http->streams */
     struct http2 *http;
     struct exchange *exchange;
     int32_t id;
     size_t unconsumed;       /* body bytes for which the window has not been reopened */
-    size_t dropped;          /* body bytes that came after the answer */
-    size_t sent;             /* of the content */
-    struct env_task drained; /* tells the handler that all content so far was sent */
+    size_t dropped;          /* body bytes that arrived after the response */
+    size_t sent;             /* content bytes passed to nghttp2 */
+    struct env_task drained; /* notifies the handler that all content so far has been sent */
     enum door_wait wait;     /* as of the last tick */
     uint64_t since_us;       /* when that wait began, or last made progress */
     bool has_head, is_header_too_large, is_reset;
-    bool is_streamed; /* the answer began with exchange_begin: its content is `built` */
+    bool is_streamed; /* the response began with exchange_begin, so its content is in `built` */
 };
 
 /* --- Sending */
@@ -100,7 +101,7 @@ static void http2_on_written(struct door_conn *conn)
     struct http2 *http = conn->state;
 
     http->is_writing = false;
-    door_conn_wait(conn, DOOR_WAITS_FOR_ANSWER); /* no limit: http2_on_tick has its own */
+    door_conn_wait(conn, DOOR_WAITS_FOR_ANSWER); /* no timeout here; see http2_on_tick */
     flush_soon(http);
 }
 
@@ -116,9 +117,10 @@ static void stream_reset(struct stream *stream, uint32_t error)
     flush_soon(http);
 }
 
-/* --- Answers */
+/* --- Responses */
 
-/* "name: value\r\n"… as the library wants it; returns how many there are. */
+/* Splits "name: value\r\n" lines into nghttp2 fields that point into `head`. Returns their
+ * number. */
 static size_t cut_head(struct span head, nghttp2_nv *out, size_t max)
 {
     size_t count = 0;
@@ -146,7 +148,7 @@ static int send_trailers(const struct stream *stream)
     return nghttp2_submit_trailer(stream->http->session, stream->id, fields, count);
 }
 
-/* Gives the library the next piece of a content. */
+/* nghttp2's data callback: copies the next piece of the response content. */
 static ssize_t read_content(nghttp2_session *session, int32_t id, uint8_t *to, size_t size,
                             uint32_t *flags, nghttp2_data_source *source, void *ctx)
 {
@@ -400,15 +402,16 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
     return 0;
 }
 
-/* --- Time limits */
+/* --- Timeouts */
 
-/* Whose turn it is. A stream that waits for the node, such as a quiet watch, has no time limit. */
+/* Returns what the stream is waiting for. A stream that waits for the node, such as a quiet watch,
+ * has no timeout. */
 static enum door_wait stream_wait(const struct stream *stream)
 {
     const struct exchange *exchange = stream->exchange;
 
     if (nghttp2_session_get_stream_local_close(stream->http->session, stream->id) == 1) {
-        return DOOR_WAITS_FOR_BYTES; /* all is sent; the client has yet to end its request */
+        return DOOR_WAITS_FOR_BYTES; /* the response is sent, but the request has not ended */
     }
     if (exchange->is_answered && (!exchange->goes_on || exchange->built.size > stream->sent)) {
         return DOOR_WAITS_FOR_READER;
@@ -459,7 +462,7 @@ static void http2_on_tick(struct door_conn *conn)
 {
     struct http2 *http = conn->state;
 
-    LIST_FOR(link, &http->streams) /* streams close only when the library sends or receives */
+    LIST_FOR(link, &http->streams) /* streams close only while nghttp2 sends or receives */
     {
         stream_tick(container_of(link, struct stream, link));
     }
@@ -498,7 +501,7 @@ static void http2_on_close(struct door_conn *conn)
 
     list_remove(&http->flush.link);
     struct list *link;
-    while ((link = list_take_first(&http->streams))) { /* the library doesn't tell their end */
+    while ((link = list_take_first(&http->streams))) { /* nghttp2 does not report these */
         stream_free(container_of(link, struct stream, link));
     }
     nghttp2_session_del(http->session);

@@ -1,4 +1,4 @@
-/* See http_exchange.h. */
+/* Memory accounting, request fields, responses and errors of an exchange. See http_exchange.h. */
 #include "door/http_exchange.h"
 
 #include <jansson.h>
@@ -11,7 +11,7 @@
 #include "door/guard.h"
 #include "door/http_text.h"
 
-enum { KEPT_BYTES = 16 << 10 }; /* of a buffer, from one request to the next */
+enum { KEPT_BYTES = 16 << 10 }; /* larger buffers are freed between requests */
 
 /* --- Memory */
 
@@ -37,7 +37,8 @@ void exchange_count_built(struct exchange *exchange)
 {
     struct door *door = exchange->door;
 
-    exchange->held += exchange->built.size - exchange->built_held; /* less, too: sizes wrap round */
+    /* may shrink: unsigned wraparound */
+    exchange->held += exchange->built.size - exchange->built_held;
     door->held_bytes += exchange->built.size - exchange->built_held;
     exchange->built_held = exchange->built.size;
 }
@@ -52,7 +53,7 @@ static void buf_keep_small(struct buf *buf)
     }
 }
 
-/* Takes out of it what outlives a request: memory for the next one. */
+/* Clears everything but the connection's fields and the buffers that the next request can reuse. */
 void exchange_reset(struct exchange *exchange)
 {
     CHECK(!exchange->is_running); /* I2 */
@@ -182,7 +183,7 @@ static bool field_begin(struct exchange *exchange)
 bool exchange_add_name(struct exchange *exchange, struct span part)
 {
     if (exchange->path
-            .data) { /* behind the body: nobody asks for it, and the text has to stay where it is */
+            .data) { /* a trailer field: it is unused, and `text` must not be reallocated */
         return true;
     }
     struct exchange_field *last =
@@ -242,7 +243,7 @@ void exchange_take_body(struct exchange *exchange, size_t size)
     exchange->door->held_bytes -= size;
 }
 
-/* The next field of that name from *at on. */
+/* Returns the value of the next field with this name, starting at index *at, and advances *at. */
 static struct span field_next(const struct exchange *exchange, const char *name, size_t *at)
 {
     size_t size = strlen(name);
@@ -273,7 +274,7 @@ size_t exchange_field_count(const struct exchange *exchange, const char *name)
     return count;
 }
 
-/* --- The answer */
+/* --- The response */
 
 static void handler_done(struct exchange *exchange)
 {
@@ -282,7 +283,8 @@ static void handler_done(struct exchange *exchange)
     exchange_pause_body(exchange, false); /* the carrier discards the rest */
 }
 
-/* Without a Cache-Control, caches guess how long an answer stays fresh, also a 404 (RFC 9111, 4.2.2). */
+/* Adds "Cache-Control: no-cache" unless the handler has set that header. Without it, caches guess
+ * how long a response stays fresh, even a 404 (RFC 9111, 4.2.2). */
 static void require_revalidation(struct exchange *exchange)
 {
     static const char name[] = "cache-control:";
@@ -408,9 +410,9 @@ static void add_refusal_headers(struct exchange *exchange, const struct exchange
         exchange_head(exchange, "cairn-outcome", "unknown");
     } else if (code ? cairn_error(code)->is_retryable : refusal->status == 503) {
         exchange_head(exchange, "retry-after", "1");
-    } else if (code == ERR_UNAUTHENTICATED) { /* browsers ask people, for a name and a token */
+    } else if (code == ERR_UNAUTHENTICATED) { /* browsers prompt for a user name and a token */
         exchange_head(exchange, "www-authenticate", "Bearer realm=\"cairn\"");
-        if (!guard_lacks_certificate(exchange)) { /* else no password would help */
+        if (!guard_lacks_certificate(exchange)) { /* otherwise no password would help */
             exchange_head(exchange, "www-authenticate", "Basic realm=\"cairn\", charset=\"UTF-8\"");
         }
     }

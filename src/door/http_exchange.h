@@ -1,16 +1,21 @@
-/* An exchange: one HTTP request and its answer, whichever version of the protocol brings it.
+/* An exchange is one HTTP request and its response ("answer" in identifiers), independent of the
+ * protocol version.
  *
- * Handlers that take a body in parts (gRPC) run as soon as the header is there, then get each part.
+ * Two modules work on an exchange. The carrier (http1.c or http2.c) fills in the request and sends
+ * the response. The handler, which serve.c chooses, produces the response. The life cycle is:
  *
- * Its carrier (a connection's protocol) fills in the request and sends the answer; its handler (serve.c chooses it) answers. Life:
+ *   exchange_new → method, target, fields → serve_head → body → serve_whole
+ *                → handler->run → … → exchange_answer → sent → exchange_free
  *
- *   exchange_new → method, target, fields → serve_head → body → serve_whole → handler->run → … → exchange_answer → sent → exchange_free
+ * A handler that takes the body in parts (gRPC, large uploads) runs as soon as the header is
+ * complete, and then receives each part.
  *
- *   I1  A handler answers each exchange once, and doesn't touch it afterwards.
- *   I2  While a handler works on it, it lives, also when the connection has gone: then `carrier` is NULL, and the answer frees it.
- *       Writes that were asked for are made, as if the answer had been lost.
- *   I3  While a handler is running, only that handler answers. Others report to it through on_rejected
- *       and on_gone (carrier.h). */
+ * I1  A handler answers each exchange exactly once and does not touch it afterwards.
+ * I2  An exchange lives as long as a handler works on it, even if the connection closes. In that
+ *     case `carrier` is NULL and answering frees the exchange. Submitted writes still take effect,
+ *     as if the response had been lost.
+ * I3  While a handler is running, only that handler answers. Other code notifies it through
+ *     on_rejected and on_gone (carrier.h). */
 #ifndef DOOR_HTTP_EXCHANGE_H
 #define DOOR_HTTP_EXCHANGE_H
 
@@ -31,15 +36,15 @@ enum exchange_method {
     EXCHANGE_DELETE = 16,
 };
 
-/* Offsets in exchange.text. Names are in small letters. */
+/* A request header field, as offsets into exchange.text. Names are lowercase. */
 struct exchange_field {
     uint32_t name, name_size, value, value_size;
 };
 
 struct exchange_carrier {
-    /* Status, head and content are set; no body follows for HEAD. */
+    /* Sends the response. Status, head and content are set. For HEAD, no content is sent. */
     void (*answer)(struct exchange *exchange);
-    /* Of an answer that goes on: there is more content, or its end. */
+    /* A streamed response has more content, or has ended. */
     void (*go_on)(struct exchange *exchange);
     /* is_body_paused has changed. */
     void (*pace_body)(struct exchange *exchange);
@@ -47,88 +52,98 @@ struct exchange_carrier {
 
 /* Why a request failed. */
 struct exchange_refusal {
-    int status;         /* of HTTP */
-    int code;           /* of tbl/errors.def; 0: none */
-    const char *detail; /* for people; may be NULL */
+    int status;         /* HTTP status */
+    int code;           /* error from tbl/errors.def, or 0 */
+    const char *detail; /* human-readable explanation; may be NULL */
 };
 
-/* Who serves. */
+/* The callbacks and limits for one kind of request. */
 struct exchange_handler {
-    /* The body is whole; with take: the header is there. */
+    /* Called when the body is complete or, if `take` is set, when the header is complete. */
     void (*run)(struct exchange *exchange);
-    /* More of the body has come, or its end (is_whole); takes out of `body` what it can use. NULL: run gets it all. */
+    /* Called when more of the body has arrived or it has ended (is_whole). Removes from `body` what
+     * it can use. If NULL, `run` gets the whole body. */
     void (*take)(struct exchange *exchange);
-    /* The other side has taken all content of an answer that goes on. */
+    /* Called when all content of a streamed response so far has been sent. */
     void (*on_drained)(struct exchange *exchange);
-    /* The asker has gone before the answer's end; exchange_answer or exchange_end must still come, now or later. NULL: they come anyway. */
+    /* Called when the client disconnects before the response has ended. The handler must still call
+     * exchange_answer or exchange_end, now or later. May be NULL if it will do so anyway. */
     void (*on_gone)(struct exchange *exchange);
-    /* Required with take: the rest of the body will not be delivered. The handler cancels its work and
-     * finishes its answer before it returns. */
+    /* Called when the rest of the body will not be delivered. The handler cancels its work and
+     * finishes its response before it returns. Required if `take` is set. */
     void (*on_rejected)(struct exchange *exchange, const struct exchange_refusal *refusal);
-    /* Answers with a refusal in the form that this handler's clients need, also before run. NULL, or
-     * false: it is sent as problem+json. */
+    /* Sends an error in the format that this handler's clients need. May be called before `run`. If
+     * it is NULL or returns false, the error is sent as problem+json. */
     bool (*answer_refusal)(struct exchange *exchange, const struct exchange_refusal *refusal);
-    /* Appends a sentence that names the limit which a body exceeded. NULL: it names body_max. */
+    /* Appends a sentence that names the limit which a body exceeded. If NULL, body_max is named. */
     void (*describe_limit)(const struct exchange *exchange, struct buf *out);
     size_t body_max; /* bytes of the body that may be buffered */
-    const struct exchange_handler *larger; /* takes a body that is announced with more, in parts; NULL: it is refused */
-    /* What it answers this node knows by itself: so it is asked here whether who wants it is a user. Without take. */
+    /* The handler for a PUT whose Content-Length exceeds body_max. It takes the body in parts. If
+     * NULL, such a request is refused. */
+    const struct exchange_handler *larger;
+    /* The response comes from this node's own state, so the cluster would not check the
+     * credentials. The gateway checks them first (principal_check). Not allowed with `take`. */
     bool is_for_users;
 };
 
 struct exchange {
     struct door *door;
-    const struct exchange_carrier *carrier; /* NULL: nobody waits any more */
+    const struct exchange_carrier *carrier; /* NULL after the client has disconnected */
     void *carrier_ctx;
-    struct env_conn *raw; /* the connection; as long as there is a carrier */
-    struct door_principal *principal; /* who asks, from serve_head on; NULL: nobody has asked yet */
-    struct list waiting; /* among those that wait for the same answer of the cluster: of its party, or of the page */
+    struct env_conn *raw; /* the connection; valid while `carrier` is set */
+    struct door_principal *principal; /* the sender; NULL until serve_head sets it */
+    struct list waiting; /* link in principal->waiting or door->cluster.waiting */
     bool is_http2;
 
     enum exchange_method method;
     struct buf text; /* target and fields */
     size_t target_at, target_size;
-    struct span path, query; /* of the target, as they stand there; from serve_head on */
+    struct span path, query; /* parts of the target, still encoded; set by serve_head */
     struct exchange_field *fields;
     size_t field_count, field_capacity;
     struct buf body;
-    bool is_whole;       /* all of the body has come */
-    bool is_duplex;      /* the body is a stream of messages, with any pauses between them */
+    bool is_whole;       /* the whole body has arrived */
+    bool is_duplex;      /* the body is a stream of messages; pauses between them never time out */
     bool is_body_paused; /* see exchange_pause_body */
 
     const struct exchange_handler *handler;
-    void *state;     /* the handler's */
-    bool is_running; /* a handler works on it */
+    void *state;     /* for the handler's use */
+    bool is_running; /* a handler is working on the exchange */
     bool is_answered;
 
     int status;
-    struct buf head;     /* "name: value\r\n"… of the answer, names in small letters */
-    struct buf built;    /* content that was made here, */
-    void *owned;         /* or a value, to be freed with free(3) */
-    struct span content; /* what is sent: a part of one of them */
-    size_t content_size; /* what the header says, also without content (HEAD) */
-    bool goes_on;        /* more content may follow: exchange_send, exchange_end */
-    struct buf trailers; /* as head; HTTP/2 only. Without exchange_begin they go with the head */
-    size_t held;         /* bytes of it that the door counts, */
-    size_t built_held;   /* and of them, those of `built` */
+    struct buf head;     /* response header lines, "name: value\r\n", with lowercase names */
+    struct buf built;    /* content generated by the handler */
+    void *owned;         /* a value used as content; released with free(3) */
+    struct span content; /* the bytes to send: part of `built` or of `owned` */
+    size_t content_size; /* the Content-Length, even if no content is sent (HEAD) */
+    bool goes_on;        /* a streamed response is open (exchange_send, exchange_end) */
+    /* Trailer lines in the format of `head`, for HTTP/2 only. Without exchange_begin they are sent
+     * with the header. */
+    struct buf trailers;
+    size_t held;         /* this exchange's share of door->held_bytes */
+    size_t built_held;   /* the part of `held` that is in `built` */
 };
 
 /* --- For carriers */
 
-/* NULL: there is no memory. */
+/* Returns a new, empty exchange, or NULL if out of memory. */
 struct exchange *exchange_new(struct door *door, const struct exchange_carrier *carrier, void *ctx);
-/* Empty again, for the next request of the same connection; keeps small memory. */
+/* Empties the exchange for the connection's next request. Small buffers are reused. */
 void exchange_reset(struct exchange *exchange);
 void exchange_free(struct exchange *exchange);
-/* The connection or the stream is gone: frees it, now or when its handler has answered. */
+/* Reports that the connection or stream has closed. Frees the exchange now or, if a handler is
+ * running, when it has answered. */
 void exchange_abandon(struct exchange *exchange);
 void exchange_set_method(struct exchange *exchange, struct span name);
-/* False: more header than is allowed, or no memory. */
+/* Appends a piece of the request target. Returns false if the header is too large or memory ran
+ * out. */
 bool exchange_add_target(struct exchange *exchange, struct span part);
-/* Pieces of names and values, in order. A piece of a name behind one of a value begins a new field. */
+/* Append pieces of field names and values, in order. A name piece that follows a value piece starts
+ * a new field. They return false like exchange_add_target. */
 bool exchange_add_name(struct exchange *exchange, struct span part);
 bool exchange_add_value(struct exchange *exchange, struct span part);
-/* For serve_body. False: there is no room for it now. */
+/* Appends to the body, for serve_body. Returns false if the gateway has no buffer space now. */
 bool exchange_add_body(struct exchange *exchange, struct span part);
 
 /* --- For handlers */
@@ -137,53 +152,58 @@ static inline struct span exchange_target(const struct exchange *exchange)
 {
     return span_of(exchange->text.data + exchange->target_at, exchange->target_size);
 }
-/* The value of a field, without blanks around it. data NULL: there is none. Several of one name: the first, and *count. */
+/* Returns the trimmed value of the first header field with this lowercase name. Its `data` is NULL
+ * if there is no such field. */
 struct span exchange_field(const struct exchange *exchange, const char *name);
 size_t exchange_field_count(const struct exchange *exchange, const char *name);
 
-/* Drops bytes from the front of the body that have been used. */
+/* Removes `size` consumed bytes from the front of the body. */
 void exchange_take_body(struct exchange *exchange, size_t size);
-/* Stops or resumes the client's sending of this body, without affecting other exchanges. What is on its
- * way still arrives: one read of HTTP/1, one stream window of HTTP/2. Resume only when the buffered body
- * has been taken, or it grows without bound. The end of the answer resumes it. */
+/* Stops or resumes the client's sending of this body, without affecting other exchanges. Data in
+ * transit still arrives: one read for HTTP/1, one stream window for HTTP/2. Resume only after
+ * consuming the buffered body, or it grows without bound. Ending the response resumes it. */
 void exchange_pause_body(struct exchange *exchange, bool is_paused);
 
-/* Bytes were appended to `built`, or dropped: the door counts them. The functions below do that themselves. */
+/* Updates the gateway's memory accounting after `built` has grown or shrunk. The functions below
+ * that send a response call it themselves. */
 void exchange_count_built(struct exchange *exchange);
-/* Whether the door may hold so much more until it is sent. False: the exchange is to be refused with 503. To be asked before an answer of
- * some size is made: its size shows only when the cluster has told it. */
+/* Returns true if the gateway may buffer `size` more bytes. If not, refuse the request with 503.
+ * Call it before building a large response, once the cluster's reply has revealed the size. */
 bool exchange_has_room(const struct exchange *exchange, size_t size);
-/* The same for an answer that holds a whole value: 0, ERR_BUSY, or ERR_VALUE_TOO_LARGE if it can never
- * fit. *detail names the limit. */
+/* Like exchange_has_room, for a response that holds a whole value. Returns 0, ERR_BUSY, or
+ * ERR_VALUE_TOO_LARGE if the value can never fit. *detail names the limit. */
 int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail);
 extern const char exchange_no_room_text[];
 
-/* Adds a header to the answer; the name is a constant in small letters, the format too, as printf's. */
+/* Adds a response header. The name must be a lowercase string literal. It is followed by a printf
+ * format, also a literal, and its arguments. */
 #define exchange_head(exchange, name, ...) exchange_head_((exchange), name ": ", __VA_ARGS__)
 #define exchange_head_(exchange, name, format, ...) buf_printf(&(exchange)->head, name format "\r\n", ##__VA_ARGS__)
-/* The answer, with what was appended to `built` as content. */
+/* Sends the response with `built` as its content. */
 void exchange_answer(struct exchange *exchange, int status);
-/* With (a part of) a value, which is freed with free(3) when it has been sent. */
+/* Sends the response with `content`, which points into `owned`. Takes ownership of `owned` and
+ * releases it with free(3) after sending. */
 void exchange_answer_value(struct exchange *exchange, int status, void *owned, struct span content);
-/* Without content, but with a length: HEAD, 304. */
+/* Sends a response that has a length but no content, as for HEAD or 304. */
 void exchange_answer_size(struct exchange *exchange, int status, size_t size);
-/* An error as problem+json (RFC 9457), with a text for people: as printf's arguments, or what was appended to `built`. */
+/* Sends an error as problem+json (RFC 9457). exchange_refuse formats the detail like printf;
+ * exchange_refuse_built takes it from `built`. */
 #define exchange_refuse(exchange, status, ...) \
     do { \
         buf_printf(&(exchange)->built, __VA_ARGS__); \
         exchange_refuse_built((exchange), (status)); \
     } while (0)
 void exchange_refuse_built(struct exchange *exchange, int status);
-/* The same for a code of tbl/errors.def; detail may be NULL. */
+/* Sends the error `code` of tbl/errors.def with its HTTP status. `detail` may be NULL. */
 void exchange_fail(struct exchange *exchange, int code, const char *detail);
 void exchange_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal);
-/* A refusal as the JSON of RFC 9457, on one line without a line feed. */
+/* Appends a refusal as RFC 9457 JSON, on one line without a line feed. */
 void exchange_format_refusal(const struct exchange_refusal *refusal, struct buf *out);
-/* The detail of an error that has no better one: the limit that applied. NULL: there is none. */
+/* Returns the default detail for an error, which names the limit that applied, or NULL. */
 const char *exchange_default_detail(int code);
 
-/* An answer in pieces: begins with exchange_begin, goes on with what is appended to `built` and exchange_send, ends with exchange_end,
- * which frees it as exchange_answer does. */
+/* A streamed response. Start it with exchange_begin. Append each piece to `built` and call
+ * exchange_send. Finish with exchange_end, which releases the exchange as exchange_answer does. */
 void exchange_begin(struct exchange *exchange, int status);
 void exchange_send(struct exchange *exchange);
 void exchange_end(struct exchange *exchange);

@@ -1,4 +1,4 @@
-/* See http_text.h. */
+/* Parsing and formatting of HTTP syntax. See http_text.h. */
 #include "door/http_text.h"
 
 #include <stdio.h>
@@ -89,7 +89,7 @@ void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES])
 
 bool http_text_parse_date(struct span text, int64_t *seconds)
 {
-    /* cairnd stays in the C locale, whose names of days and months are those of HTTP. */
+    /* cairnd runs in the C locale, whose day and month names are those of HTTP. */
     static const char *const formats[] = { "%a, %d %b %Y %H:%M:%S GMT", "%a, %d-%b-%y %H:%M:%S GMT",
                                            "%a %b %d %H:%M:%S %Y" };
     char copy[48] = "";
@@ -228,7 +228,7 @@ static int base64_digit(uint8_t letter)
 bool http_text_base64_decode(struct span text, struct buf *out)
 {
     uint32_t bits = 0;
-    unsigned count = 0; /* of bits that wait */
+    unsigned count = 0; /* bits not yet output */
     size_t padding = 0, size = 0;
 
     while (text.size && text.data[text.size - 1] == '=' && padding < 2) {
@@ -274,7 +274,8 @@ void http_text_base64_encode(struct span bytes, struct buf *out)
 
 /* --- Entity tags and ranges */
 
-/* One tag; the rest of the list goes to *list. False: malformed. *version is 0 for a tag that was never ours. */
+/* Parses the first tag of *list and advances *list past it. Returns false if it is malformed.
+ * *version is 0 if the tag is not a Cairn version. */
 static bool next_tag(struct span *list, bool *is_weak, uint64_t *version)
 {
     struct span text = *list;
@@ -360,9 +361,9 @@ int http_text_range(struct span value, uint64_t whole, uint64_t *from, uint64_t 
     bool has_first = http_text_number(begin, &first), has_last = http_text_number(end, &last);
     if ((!has_first && begin.size) || (!has_last && end.size) || (!has_first && !has_last) ||
         (has_first && has_last && last < first)) {
-        return 0; /* malformed, or several: RFC 9110 allows to send all */
+        return 0; /* malformed, or several ranges: RFC 9110 allows sending everything */
     }
-    if (!has_first) { /* so many of the end */
+    if (!has_first) { /* a suffix range: the final `last` bytes */
         first = last < whole ? whole - last : 0;
         last = last ? whole - 1 : 0;
         if (!whole || last < first) {

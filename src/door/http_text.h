@@ -1,4 +1,5 @@
-/* The texts within HTTP requests and answers: pure functions. */
+/* Pure functions that parse and format parts of HTTP messages: dates, percent-encoding, query
+ * parameters, base64, entity tags and ranges. */
 #ifndef DOOR_HTTP_TEXT_H
 #define DOOR_HTTP_TEXT_H
 
@@ -7,53 +8,58 @@
 
 #include "base/bytes.h"
 
-/* Without blanks and tabs around it. */
+/* Returns the text without leading and trailing spaces and tabs. */
 struct span http_text_trim(struct span text);
-/* Whether they are equal but for the case of ASCII letters. */
+/* Compares two strings, ignoring the case of ASCII letters. */
 bool http_text_equal(struct span text, const char *other);
-/* "Not Found" for 404. */
+/* Returns the reason phrase of a status, such as "Not Found" for 404. */
 const char *http_text_reason(int status);
 enum { HTTP_DATE_BYTES = 30 };
-/* "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110, 5.6.7). */
+/* Formats seconds since 1970 as "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110, 5.6.7). */
 void http_text_date(uint64_t seconds, char out[HTTP_DATE_BYTES]);
-/* Reads that format and the two obsolete ones, as seconds since 1970. False: it is not a date. */
+/* Parses that format or one of the two obsolete ones. Returns false if the text is not a date. */
 bool http_text_parse_date(struct span text, int64_t *seconds);
 
-/* The value of a hexadecimal digit in either case, or -1. */
+/* Returns the value of an uppercase or lowercase hexadecimal digit, or -1. */
 int http_text_hex_digit(uint8_t letter);
-/* Appends the bytes that a part of a target stands for (RFC 3986, 2.1). False: a '%' without two digits. */
+/* Percent-decodes the text and appends it to `out` (RFC 3986, 2.1). Returns false if a '%' is not
+ * followed by two hexadecimal digits. */
 bool http_text_decode(struct span text, struct buf *out);
-/* The same for the value of a query parameter, in which '+' is a space, as form encoders write it. */
+/* Like http_text_decode, for a query parameter: '+' is a space, as form encoders write it. */
 bool http_text_decode_query(struct span text, struct buf *out);
-/* Appends the bytes so that they are one part of a path or a query; slashes stay. */
+/* Percent-encodes the bytes for a path or a query and appends them. Slashes are not encoded. */
 void http_text_encode(struct span bytes, struct buf *out);
-/* Takes the next parameter from a query, as it stands there; *value: data NULL without a '='. False: there is none. */
+/* Removes the next parameter from *query, without decoding it. value->data is NULL if it has no
+ * '='. Returns false at the end of the query. */
 bool http_text_next_parameter(struct span *query, struct span *name, struct span *value);
-/* The value of a query's parameter, as it stands there; data NULL: there is none. */
+/* Returns the undecoded value of a query parameter. Its `data` is NULL if the parameter is
+ * absent. */
 struct span http_text_parameter(struct span query, const char *name);
-/* A decimal number and nothing else. */
+/* Parses an unsigned decimal number. Returns false for any other text, or on overflow. */
 bool http_text_number(struct span text, uint64_t *out);
 
-/* Both alphabets (RFC 4648, 4 and 5), with or without padding. False: no base64. */
+/* Decodes either base64 alphabet (RFC 4648, 4 and 5), with or without padding, and appends the
+ * result. Returns false if the text is not base64. */
 bool http_text_base64_decode(struct span text, struct buf *out);
 void http_text_base64_encode(struct span bytes, struct buf *out);
 
-/* A list of entity tags (If-Match, If-None-Match), whose tags are versions in quotes. */
+/* A parsed list of entity tags (If-Match, If-None-Match). Cairn's tags are quoted versions. */
 struct http_tags {
-    bool is_any;      /* '*' */
-    size_t count;     /* of tags, */
-    uint64_t version; /* the first that is a strong tag of ours; 0: none is */
+    bool is_any;      /* the list is '*' */
+    size_t count;     /* number of tags */
+    uint64_t version; /* the first strong tag that is a version, or 0 */
     bool has_weak;
 };
-/* False: malformed. */
+/* Parses a list of entity tags. Returns false if it is malformed. */
 bool http_text_tags(struct span list, struct http_tags *out);
 /* RFC 9110, 8.8.3.2: in a strong comparison, a weak tag matches nothing. */
 enum http_comparison { HTTP_STRONG, HTTP_WEAK };
-/* Whether one of the list's tags is this version's. */
+/* Returns true if the list is '*' or has the tag of this version. */
 bool http_text_tags_have(struct span list, uint64_t version, enum http_comparison comparison);
 
-/* One range of bytes (RFC 9110, 14.1.2) of a content of this size. 0: there is none that counts, all is to be sent; 206: *from and
- * *size; 416: it lies outside. */
+/* Evaluates a Range header with one byte range (RFC 9110, 14.1.2) for content of `whole` bytes.
+ * Returns 206 and sets *from and *size, 416 if the range is outside the content, or 0 if the header
+ * is to be ignored and everything sent. */
 int http_text_range(struct span value, uint64_t whole, uint64_t *from, uint64_t *size);
 
 #endif

@@ -1,5 +1,7 @@
-/* See node_pages.h. Metrics in Prometheus' text format; their names follow its conventions, so tbl/metrics.def's microseconds and
- * milliseconds become seconds. */
+/* Serves /metrics, /healthz and /readyz (see node_pages.h).
+ *
+ * Metrics use the Prometheus text format and naming conventions. The microseconds and milliseconds
+ * of tbl/metrics.def are therefore converted to seconds. */
 #include "door/node_pages.h"
 
 #include <stddef.h>
@@ -10,7 +12,8 @@
 #include "door/node_report.h"
 #include "health/troubles.h"
 
-enum { SILENT_US = 5 * 1000 * 1000 }; /* a node that tells nothing for so long doesn't work */
+/* without a report for this long, the node counts as stalled */
+enum { SILENT_US = 5 * 1000 * 1000 };
 
 enum metric_kind { KIND_COUNTER, KIND_GAUGE };
 
@@ -27,7 +30,7 @@ static const struct metric metrics[] = {
 #undef METRIC
 };
 
-/* --- Text */
+/* --- The Prometheus text format */
 
 static void write_head(struct buf *out, const char *name, const char *type, const char *text)
 {
@@ -38,7 +41,8 @@ static void write_head(struct buf *out, const char *name, const char *type, cons
     buf_printf(out, "\n# TYPE cairn_%s %s\n", name, type);
 }
 
-/* "log_sync_us" is in seconds here: its name without the unit, and how many of it are one. */
+/* Returns the length of a metric's name without its "_us" or "_ms" suffix. Sets *per_second to the
+ * number of such units in a second, or to 0 if there is no suffix. */
 static size_t cut_unit(const char *name, double *per_second)
 {
     static const struct {
@@ -75,7 +79,7 @@ static void write_metric(struct buf *out, const struct metric *metric, uint64_t 
     }
 }
 
-/* labels: "" or `verb="GET",`. */
+/* Writes one histogram. `labels` is empty or ends with a comma, as in `verb="GET",`. */
 static void write_latency(struct buf *out, const char *name, const char *labels,
                           const struct latency *latency)
 {
@@ -91,7 +95,7 @@ static void write_latency(struct buf *out, const char *name, const char *labels,
     buf_printf(out, "cairn_%s_bucket{%sle=\"+Inf\"} %llu\n", name, labels,
                (unsigned long long)count);
     const char *open = labels_size ? "{" : "", *close = labels_size ? "}" : "";
-    labels_size -= labels_size > 0; /* the comma */
+    labels_size -= labels_size > 0; /* drop the comma */
     buf_printf(out, "cairn_%s_sum%s%.*s%s %.6f\n", name, open, labels_size, labels, close,
                (double)latency->total_us / 1e6);
     buf_printf(out, "cairn_%s_count%s%.*s%s %llu\n", name, open, labels_size, labels, close,
@@ -184,7 +188,8 @@ static void metrics_run(struct exchange *exchange)
     exchange_answer(exchange, 200);
 }
 
-/* What needs attention, one line each. None of it makes the node unready by itself. */
+/* Writes one line for each condition that needs attention. A warning alone does not make the node
+ * unready. */
 static void write_warnings(struct buf *out, const struct door *door)
 {
     struct node_facts *facts = MEM_NEW(struct node_facts);
@@ -204,7 +209,7 @@ static void write_warnings(struct buf *out, const struct door *door)
     mem_free(facts);
 }
 
-/* 200 "ok", or 503 with the reason, as plain text for people who read a probe's output. */
+/* Responds with 200 and "ok", or with 503 and the reason, as human-readable plain text. */
 static void answer_probe(struct exchange *exchange, bool wants_ready)
 {
     const char *trouble = node_trouble(exchange->door, wants_ready);

@@ -9,7 +9,7 @@
 
 struct node_report {
     pthread_mutex_t mutex;
-    struct node_facts facts; /* under it */
+    struct node_facts facts; /* protected by the mutex */
     atomic_bool has_users;
 };
 

@@ -1,5 +1,6 @@
-/* What the own node tells of itself: written now and then by the node's thread, read by the door's. So a scrape costs the node
- * nothing, and a node whose loop stands still is found out. */
+/* A copy of the local node's state and metrics. The node's thread writes it periodically and the
+ * HTTP gateway's thread reads it. A scrape therefore costs the node nothing, and an outdated report
+ * reveals that the node's event loop has stalled. */
 #ifndef DOOR_NODE_REPORT_H
 #define DOOR_NODE_REPORT_H
 
@@ -10,12 +11,12 @@
 #include "base/limits.h"
 
 struct node_facts {
-    uint64_t told_us; /* monotonic; 0: never */
+    uint64_t told_us; /* monotonic time of this report; 0 before the first one */
     char name[LIMIT_NAME_BYTES + 1];
     uint64_t id, epoch, uptime_us;
-    bool has_users; /* the cluster has */
-    bool is_ready; /* in a cluster, and each of its partitions has a primary */
-    char unreachable[200]; /* names of the nodes that it cannot reach */
+    bool has_users; /* the cluster has users */
+    bool is_ready; /* the node is in a cluster, and each of its partitions has a primary */
+    char unreachable[200]; /* names of the nodes that this node cannot reach */
     struct counters counters;
     struct latencies latencies;
 };
@@ -23,10 +24,10 @@ struct node_facts {
 struct node_report;
 struct node_report *node_report_new(void);
 void node_report_free(struct node_report *report);
-/* Any thread. */
+/* Copy the facts into or out of the report. Any thread may call these. */
 void node_report_tell(struct node_report *report, const struct node_facts *facts);
 void node_report_read(struct node_report *report, struct node_facts *out);
-/* That alone, for each request. */
+/* Returns has_users without locking, so it is cheap enough to call for every request. */
 bool node_report_has_users(const struct node_report *report);
 
 #endif

@@ -1,4 +1,5 @@
-/* See page.h. All nodes are asked for their state, at most twice a second however many look at it. */
+/* Serves the status page and /v1/status (see page.h). The cluster's state is cached, so the nodes
+ * are queried at most twice a second, however many browsers show the page. */
 #include "door/page.h"
 
 #include <jansson.h>
@@ -10,11 +11,12 @@
 
 enum {
     NODE_MS =
-        700, /* how long a node is waited for: who looks sees within two seconds that one has died */
+        700, /* timeout for each node's reply, so that a dead node shows within two seconds */
     FRESH_US = 500 * 1000,
 };
 
-/* --- The files. Nothing but they may run or be shown: what people store is text there, whatever it looks like. */
+/* --- The static files. The content security policy lets only these files run or load, so stored
+ * data that looks like markup stays text. */
 
 static const uint8_t html[] = {
 #include "embedded/page.html.h"
@@ -57,7 +59,7 @@ const struct exchange_handler page_html = { .run = html_run };
 const struct exchange_handler page_css = { .run = css_run };
 const struct exchange_handler page_js = { .run = js_run };
 
-/* --- The cluster: what the nodes tell, without what nobody reads */
+/* --- The cluster's state, reduced to the fields that the page shows */
 
 static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_s)
 {
@@ -91,7 +93,7 @@ static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_
     return out;
 }
 
-/* [group, primary or null, replicas…] */
+/* Returns [group, primary or null, replicas…]. */
 static json_t *partition_of(const json_t *partition)
 {
     const json_t *replica;
@@ -130,7 +132,7 @@ static json_t *page_of(const json_t *cluster, int64_t now_s)
         (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions", partitions);
 }
 
-/* --- Asking for it */
+/* --- Fetching and caching the state */
 
 static void answer_cluster(struct exchange *exchange)
 {

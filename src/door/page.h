@@ -1,4 +1,5 @@
-/* The status page, for people with a browser: three files that are embedded, and the cluster's state as JSON, which they show. */
+/* The status page for browsers: three embedded files (page/), and the cluster's state as JSON
+ * (/v1/status), which the page displays. */
 #ifndef DOOR_PAGE_H
 #define DOOR_PAGE_H
 

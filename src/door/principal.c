@@ -1,10 +1,14 @@
-/* Who asks, in a cluster with users: by `Authorization: Bearer TOKEN`, by Basic with the token as password (browsers ask people for that), or by the
- * certificate of the connection; else nobody in particular, whom nodes know as the user anonymous.
+/* Identifies the principal (the sender) of a request. The credentials are `Authorization: Bearer
+ * TOKEN`, or Basic authentication with the token as the password (browsers prompt for that), or the
+ * connection's client certificate. A request with none of these runs as the user "anonymous".
  *
- * The door judges nothing. It speaks to the cluster with handles that show the same token, or, as the node that it belongs to, for the user whom the
- * certificate names; nodes judge each frame (request/access.h). Only pages that don't ask the cluster are asked for: principal_check.
+ * The gateway makes no access decisions. Each principal has handles that present the same token to
+ * the cluster. For a certificate, they authenticate as the local node and act for the user that the
+ * certificate names. The nodes check every frame (request/access.h). Only pages served from local
+ * state need an explicit check: see principal_check.
  *
- * Without users all requests share the handles of nobody, whatever their headers say. */
+ * If the cluster has no users, no request is refused for its credentials. Requests without usable
+ * credentials share the anonymous principal. */
 #include <stdio.h>
 #include <string.h>
 
@@ -18,7 +22,7 @@ enum {
     S = 1000 * 1000,
     PRINCIPALS_MAX = 256,
     IDLE_US = 30 * S,
-    CHECKED_US = 2 * S, /* so long who was a user counts as one */
+    CHECKED_US = 2 * S, /* how long a successful check of the credentials is cached */
     TOKEN_BYTES = 513,
     USER_BYTES = 65,
 };
@@ -26,10 +30,10 @@ enum {
 static const char anonymous[] = "anonymous";
 
 struct shown {
-    char token[TOKEN_BYTES], user[USER_BYTES]; /* "": none */
+    char token[TOKEN_BYTES], user[USER_BYTES]; /* empty if not given */
 };
 
-/* --- What is shown */
+/* --- Credentials */
 
 static bool copy(struct span text, char *out, size_t room)
 {
@@ -42,7 +46,7 @@ static bool copy(struct span text, char *out, size_t room)
     return fits;
 }
 
-/* "NAME:TOKEN" in base64. */
+/* Parses Basic credentials, which are "NAME:TOKEN" in base64. Returns false if malformed. */
 static bool take_basic(struct span text, struct shown *out)
 {
     struct buf plain = { 0 };
@@ -63,14 +67,14 @@ static void take_certificate(const struct exchange *exchange, struct shown *out)
     struct env_identity identity;
     bool is_known = env_conn_identity(exchange->door->env, exchange->raw, &identity);
 
-    /* A node's own certificate is an administrator's, as on the other port. */
+    /* A node's certificate has administrator rights, as it does on the node's main port. */
     if (!is_known || !identity.is_node) {
         snprintf(out->user, sizeof out->user, "%s",
                  is_known && identity.name[0] ? identity.name : anonymous);
     }
 }
 
-/* False: what is shown can't be right. */
+/* Reads the request's credentials. Returns false if the Authorization header is malformed. */
 static bool take_shown(const struct exchange *exchange, struct shown *out)
 {
     struct span text = exchange_field(exchange, "authorization");
@@ -93,7 +97,7 @@ static bool take_shown(const struct exchange *exchange, struct shown *out)
            copy(rest, out->token, sizeof out->token);
 }
 
-/* --- Parties */
+/* --- Principals */
 
 int principal_open_handle(const struct door_principal *principal, struct cairn **out,
                           char *error_text)
@@ -134,7 +138,8 @@ static void principal_close(struct door_principal *principal)
     principal_free(principal);
 }
 
-/* NULL: err_text says why. */
+/* Creates a principal and opens its main handle. On failure, returns NULL and sets *status and
+ * error_text. */
 static struct door_principal *principal_new(struct door *door, const struct shown *shown,
                                                  char *error_text, int *status)
 {
@@ -170,7 +175,7 @@ static bool is_idle(const struct door_principal *principal)
     return !principal->exchanges && !principal->is_checking;
 }
 
-/* Closes who asked longest ago, if nothing is under way for him. */
+/* Closes the least recently used idle principal. Returns false if none is idle. */
 static bool make_room(struct door *door)
 {
     struct door_principal *oldest = NULL;
@@ -209,7 +214,8 @@ bool principal_enter(struct exchange *exchange)
     struct door_principal *principal = door->nobody;
     char text[256] = "";
     int status = 0;
-    /* Who shows a token or a certificate counts as such in any case: a node that has just started doesn't know yet that there are users. */
+    /* Pass on a token or a certificate even if no users are known: a node that has just started may
+     * not know yet that the cluster has users. */
     bool has_users = node_report_has_users(door->config.report);
     struct shown shown;
     bool is_shown = take_shown(exchange, &shown);
@@ -231,7 +237,7 @@ bool principal_enter(struct exchange *exchange)
         }
     }
     principal =
-        principal || has_users ? principal : door->nobody; /* without users any token will do */
+        principal || has_users ? principal : door->nobody; /* without users, ignore a bad token */
     if (!principal) {
         exchange_fail(exchange, status == ERR_USAGE ? ERR_UNAUTHENTICATED : status, text);
         return false;
@@ -276,7 +282,7 @@ void principals_close(struct door *door)
     door->principal_count = 0;
 }
 
-/* --- Pages of the node itself */
+/* --- Checking credentials for pages served from local state */
 
 static bool is_refusal(int status)
 {
@@ -290,7 +296,8 @@ static void checked(void *arg, int status)
 
     principal->is_checking = false;
     if (status && !is_refusal(status) && principal->checked_us) {
-        status = principal->status; /* nobody can be asked: the page may say why */
+        /* Reuse the last result: the cluster is unreachable, and the page may show why. */
+        status = principal->status;
     }
     principal->status = status;
     principal->checked_us = status && !is_refusal(status) ? 0 : env_now_us(principal->door->env);

@@ -1,7 +1,9 @@
-/* Large values as answers and as bodies: piece by piece, as fast as the other side takes them or the cluster does, so that one costs some MiB whatever
- * its size.
+/* Streams large values in responses (GET) and request bodies (PUT). Data moves piece by piece, at
+ * the pace of the client or the cluster, whichever is slower. A transfer therefore needs a few MiB
+ * of memory, whatever the value's size.
  *
- * An answer begins with the first piece: what is wrong until then is told by a status. After that it ends before its announced length. */
+ * The response header is sent with the first piece. An error before then is reported by the HTTP
+ * status. After that, an error ends the response short of its Content-Length. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "door/door_private.h"
@@ -9,7 +11,7 @@
 
 enum {
     PIECE_BYTES = 256 << 10,
-    BACKLOG_BYTES = 4 << 20, /* of a paused body: above all that can still be on its way */
+    BACKLOG_BYTES = 4 << 20, /* buffer for a paused body; exceeds what can be in transit */
 };
 
 /* --- Reading */
@@ -18,7 +20,7 @@ struct sending {
     struct exchange *exchange;
     struct cairn_content *content;
     uint64_t at, end;
-    int status; /* of HTTP */
+    int status; /* HTTP status */
     bool has_begun, is_fetching;
 };
 
@@ -34,7 +36,7 @@ static void end(struct sending *sending, int error)
     if (has_begun) {
         exchange_end(exchange);
     } else {
-        buf_clear(&exchange->head); /* it told of the value */
+        buf_clear(&exchange->head); /* these headers described the value */
         exchange_fail(exchange, error, error == ERR_BUSY ? exchange_no_room_text : NULL);
     }
 }
@@ -65,7 +67,7 @@ static void go_on(struct sending *sending)
     }
     int64_t got = cairn_content_try_read(sending->content, sending->at,
                                          exchange->built.data + exchange->built.size, most);
-    door_wake(exchange->door); /* what comes next is asked for */
+    door_wake(exchange->door); /* lets the library request the next chunks */
     if (got == ERR_BUSY) {
         sending->is_fetching = true;
         cairn_content_fetch(sending->content, moved, sending);
@@ -123,7 +125,7 @@ void rest_content_drained(struct exchange *exchange)
 
 void rest_content_gone(struct exchange *exchange)
 {
-    if (exchange->state) { /* else the cluster's answer is still to come */
+    if (exchange->state) { /* otherwise the cluster's reply is still pending */
         end(exchange->state, ERR_CANCELLED);
     }
 }
@@ -145,7 +147,7 @@ static void free_receiving(struct receiving *receiving)
 
     exchange->state = NULL;
     cairn_content_close(receiving->content);
-    door_wake(exchange->door); /* what was left half-way is to be freed */
+    door_wake(exchange->door); /* lets the library free an unfinished upload */
     buf_fini(&receiving->key);
     mem_free(receiving);
 }
@@ -240,7 +242,7 @@ static void receive_run(struct exchange *exchange)
     }
     int status = cairn_content_open(exchange->principal->cairn, key.data, key.size, NULL,
                                     &receiving->content);
-    receiving->put.key = NULL; /* the content knows it */
+    receiving->put.key = NULL; /* the content already has the key */
     receiving->put.key_size = 0;
     receiving->key = key;
     receiving->exchange = exchange;
@@ -263,7 +265,7 @@ static void receive_gone(struct exchange *exchange)
 {
     struct receiving *receiving = exchange->state;
 
-    if (!receiving->is_storing) { /* else its answer comes, for nobody */
+    if (!receiving->is_storing) { /* otherwise the pending callback ends the exchange */
         free_receiving(receiving);
         exchange_answer(exchange, 400);
     }
@@ -273,7 +275,7 @@ static void receive_rejected(struct exchange *exchange, const struct exchange_re
 {
     struct receiving *receiving = exchange->state;
 
-    CHECK(!receiving->is_storing); /* that begins only when the body is whole */
+    CHECK(!receiving->is_storing); /* storing starts only when the body is complete */
     free_receiving(receiving);
     exchange_answer_refusal(exchange, refusal);
 }

@@ -1,4 +1,4 @@
-/* Answers in JSON (rest.h), with the names that the command line uses. */
+/* Builds JSON responses (see rest.h). Member names are the same as on the command line. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,5 @@
-/* /v1/kv/KEY: one key's value as it is, its version as the entity tag. */
+/* /v1/kv/KEY: reads, writes and deletes one key. The body is the raw value, and the entity tag is
+ * the key's version. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -69,7 +70,7 @@ void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *r
 
 /* --- Conditions */
 
-/* The key in the path, or in the query. False: it is answered. */
+/* Decodes the key from the path or the query. Returns false after sending an error. */
 static bool take_key(struct exchange *exchange, struct buf *key)
 {
     size_t skipped = sizeof kv_path - 1;
@@ -86,7 +87,7 @@ static bool take_key(struct exchange *exchange, struct buf *key)
     return true;
 }
 
-/* A write's condition, from If-Match or If-None-Match. False: it is answered. */
+/* Sets a write's condition from If-Match or If-None-Match. Returns false after sending an error. */
 static bool take_condition(struct exchange *exchange, struct cairn_request *request)
 {
     struct span match = exchange_field(exchange, "if-match");
@@ -115,7 +116,8 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
     return false;
 }
 
-/* The date of If-Unmodified-Since. False: there is none, or it is to be ignored (RFC 9110, 13.1.4). */
+/* Reads If-Unmodified-Since. Returns false if it is absent or must be ignored (RFC 9110,
+ * 13.1.4). */
 static bool find_date_condition(const struct exchange *exchange, int64_t *seconds)
 {
     return http_text_parse_date(exchange_field(exchange, "if-unmodified-since"), seconds) &&
@@ -168,7 +170,7 @@ static void tell_version(struct exchange *exchange, uint64_t version)
 
 /* --- Reading */
 
-/* What the value's attributes and the request's conditions make of it. 0: the value is to be sent. */
+/* Evaluates a read's conditional headers. Returns 412, 304, or 0 if the value is to be sent. */
 static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
 {
     struct span match = exchange_field(exchange, "if-match");
@@ -186,13 +188,14 @@ static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
     char date[HTTP_DATE_BYTES];
     uint64_t now_us = env_wall_us(exchange->door->env);
 
-    /* Never later than Date, even if the primary's clock is ahead (RFC 9110, 8.8.2.1). */
+    /* Last-Modified must not be later than Date, even if the primary's clock is ahead (RFC 9110,
+     * 8.8.2.1). */
     http_text_date((meta->time_us < now_us ? meta->time_us : now_us) / 1000000, date);
     tell_version(exchange, meta->version);
     exchange_head(exchange, "last-modified", "%s", date);
 }
 
-/* Sends the value, or the part that was asked for. */
+/* Sends the value, or the requested range of it. */
 static void answer_value(struct exchange *exchange, struct cairn_result *result)
 {
     bool is_large = result->meta.attributes.form == CAIRN_LARGE;
@@ -233,7 +236,7 @@ static void read_done(void *arg, struct cairn_result *result)
     struct rest_reading reading;
 
     if (!rest_reading_of(exchange, &reading)) {
-        return; /* can't be: it was right before */
+        return; /* unreachable: read_run has parsed the same query */
     }
     rest_tell_staleness(exchange, &reading, result->staleness_ms);
     if (result->status) {
@@ -303,7 +306,7 @@ void rest_write_done(void *arg, struct cairn_result *result)
     bool was_refused = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
 
     if (was_refused && result->meta.version) {
-        tell_version(exchange, result->meta.version); /* the present one */
+        tell_version(exchange, result->meta.version); /* the key's current version */
     }
     if (result->status == CAIRN_NOT_FOUND &&
         (!is_delete || exchange_field(exchange, "if-match").data)) {
@@ -333,7 +336,8 @@ static bool take_ack(struct exchange *exchange, struct cairn_request *request)
     return true;
 }
 
-/* Cairn-Ttl: a duration, Cairn-Fence: a lock's number. False: it is answered. */
+/* Parses the headers Cairn-Ttl (a duration) and Cairn-Fence (a lock's fencing token). Returns false
+ * after sending an error. */
 static bool take_life(struct exchange *exchange, struct cairn_request *request)
 {
     struct span ttl = exchange_field(exchange, "cairn-ttl");
@@ -377,7 +381,8 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
 
 static void date_fetched(void *arg, struct cairn_result *found);
 
-/* found: the result of rest_fetch_date; NULL before that. */
+/* Submits a PUT or DELETE. With If-Unmodified-Since this runs twice: first with `found` NULL, then
+ * with the result of rest_fetch_date. */
 static void submit_write(struct exchange *exchange, const struct cairn_result *found)
 {
     struct buf key = { 0 };

@@ -1,7 +1,10 @@
-/* /v1/kv: keys in byte order, page by page. With delimiter=/ the keys that go on behind the next slash are one entry, their common
- * beginning: so a folder of a million keys is a page of what lies in it.
+/* GET /v1/kv: lists keys in byte order, one page at a time.
  *
- * A page ends by its limit, or when it has looked at enough: its `next` is the path of the one that follows, as long as there is one. */
+ * With delimiter=/, all keys that have another slash after the prefix are folded into one entry for
+ * each directory. A directory with a million keys below it is thus listed by its direct children.
+ *
+ * A page ends at its limit or at the last key. If more entries follow, its `next` member is the
+ * path of the next page. */
 #include <string.h>
 
 #include "base/check.h"
@@ -13,19 +16,19 @@
 
 enum {
     LIMIT_DEFAULT = 1000,
-    LIMIT_MOST = 1000,    /* an entry costs some µs, and all who ask wait meanwhile */
-    FOLD_STEPS_MAX = 512, /* keys of a folder that are read before a new scan jumps over the rest */
+    LIMIT_MOST = 1000,    /* an entry takes a few µs, during which all other requests wait */
+    FOLD_STEPS_MAX = 512, /* keys of a directory to read before a new scan skips the rest */
 };
 
 struct listing {
     struct exchange *exchange;
     struct cairn_scan *scan;
     struct rest_reading reading;
-    struct buf prefix, from; /* from: the first key that the next scan may find */
-    struct buf last;         /* the last entry of the page: a key, or a folder */
+    struct buf prefix, from; /* `from` is the first key that the next scan may return */
+    struct buf last;         /* the page's last entry: a key or a directory */
     bool is_folded, last_is_folder;
     uint64_t limit;
-    size_t skipped; /* keys of the last folder, one after another */
+    size_t skipped; /* consecutive keys skipped in the last directory */
     json_t *entries;
 };
 
@@ -47,7 +50,8 @@ static void buf_set(struct buf *buf, struct span bytes)
     buf_append_span(buf, bytes);
 }
 
-/* The first key that may follow the entry: behind a folder all that begins with its name is left out ('0' follows '/'). */
+/* Sets *from to the first key that may follow the entry. For a directory, that is the first key
+ * after all keys in it ('0' follows '/'). */
 static void set_from(struct buf *from, struct span entry, bool is_folder)
 {
     buf_set(from, entry);
@@ -80,7 +84,8 @@ static int scan_begin(struct listing *listing)
     return cairn_scan_open(listing->exchange->principal->cairn, &options, &listing->scan);
 }
 
-/* The folder that a key lies in, seen from the prefix; size 0: in none. */
+/* Returns the directory directly below the prefix that contains the key. Returns an empty span if
+ * there is none or the listing has no delimiter. */
 static struct span folder_of(const struct listing *listing, struct span key)
 {
     size_t before = listing->prefix.size;
@@ -90,7 +95,8 @@ static struct span folder_of(const struct listing *listing, struct span key)
     return span_of(key.data, slash ? (size_t)(slash - key.data) + 1 : 0);
 }
 
-/* False: the page is full, and this belongs to the next one. */
+/* Adds an entry to the page. Returns false if the page is full, so the entry starts the next
+ * one. */
 static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
 {
     struct span key = span_of(entry->key, entry->key_size), folder = folder_of(listing, key);
@@ -116,7 +122,7 @@ static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
     return true;
 }
 
-/* The path of the next page. */
+/* Returns the path of the next page as a new JSON string. */
 static json_t *next_of(const struct listing *listing)
 {
     struct buf text = { 0 };
@@ -176,7 +182,7 @@ static void list_on(void *arg, int status)
     finish(listing, status);
 }
 
-/* Nobody waits for the page: the scan needn't go on. */
+/* The client has disconnected, so stop the scan. */
 static void list_gone(struct exchange *exchange)
 {
     struct listing *listing = exchange->state;
@@ -185,7 +191,7 @@ static void list_gone(struct exchange *exchange)
     listing_free(listing);
 }
 
-/* False: it is answered. */
+/* Parses the query. Returns false after sending an error. */
 static bool take_options(struct listing *listing)
 {
     struct exchange *exchange = listing->exchange;

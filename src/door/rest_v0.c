@@ -1,4 +1,5 @@
-/* The paths of the stores that Cairn descends from: keys and values as base64 in JSON. */
+/* The /v0 endpoints, for clients of the stores that Cairn descends from. Keys and values are base64
+ * strings in JSON. */
 #include <jansson.h>
 
 #include "base/err.h"
@@ -22,7 +23,7 @@ static void put_done(void *arg, struct cairn_result *result)
                      json_pack("{s:I}", "version", (json_int_t)result->meta.version));
 }
 
-/* False: it is answered. */
+/* Decodes a base64 member of the object. Returns false after sending an error. */
 static bool take_bytes(struct exchange *exchange, const json_t *object, const char *name,
                        struct buf *out)
 {
@@ -70,7 +71,7 @@ const struct exchange_handler rest_v0_put = { .run = put_run,
                                               .describe_limit = put_describe_limit,
                                               .body_max = LIMIT_HTTP_JSON_BYTES };
 
-/* --- GET, the key in the path */
+/* --- GET, with the key in the path */
 
 static void get_done(void *arg, struct cairn_result *result)
 {
@@ -84,7 +85,8 @@ static void get_done(void *arg, struct cairn_result *result)
         exchange_fail(exchange, status, detail);
         return;
     }
-    /* Without jansson: base64 needs no escapes, and a value may have MiB. The key as it was asked for. */
+    /* The JSON is built without jansson, because base64 needs no escaping and a value can be many
+     * MiB. The key is echoed as the client spelled it. */
     struct span key = span_of(exchange->path.data + sizeof key_path - 1,
                               exchange->path.size - (sizeof key_path - 1));
     if (http_text_decode(key, &text)) {

@@ -1,8 +1,10 @@
-/* GET /v1/watch: what changes, as server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). Each event's id is a token, so that a
- * browser that has lost the connection goes on from there, at whatever node.
+/* GET /v1/watch: streams changes as server-sent events
+ * (https://html.spec.whatwg.org/multipage/server-sent-events.html). Each event's id is a resume
+ * token, so a browser that loses its connection can continue from there at any node.
  *
- * The answer begins when the watch has: what is wrong until then is told by a status. Changes are taken from the library only when the reader has taken those
- * before, so one who doesn't read costs one piece of an answer. */
+ * The response header is sent once the watch has started. An error before then is reported by the
+ * HTTP status. Changes are taken from the client library only after the client has read the
+ * previous ones, so a client that does not read costs one piece of buffered output. */
 #include <stdlib.h>
 
 #include "base/mem.h"
@@ -14,9 +16,11 @@
 enum {
     PIECE_BYTES = 64 << 10,
     TICK_US = 1000 * 1000,
-    RETRY_MS = 1000, /* until a browser reconnects after an error */
+    RETRY_MS = 1000, /* delay before a browser reconnects after an error */
     MARK_TICKS =
-        15, /* proxies and clients give up connections on which nothing comes; the id has moved on, too */
+        /* Keepalive interval: proxies and clients drop silent connections. It also sends the
+         * current token. */
+        15,
 };
 
 struct stream {
@@ -52,8 +56,8 @@ static void add_error(struct exchange *exchange, const struct exchange_refusal *
     buf_printf(&exchange->built, "\n\n");
 }
 
-/* An EventSource reconnects after a stream that ended, but never after a status other than 200. So it
- * gets a temporary error as an event. */
+/* An EventSource reconnects after a stream that ended, but never after a status other than 200. So
+ * it gets a temporary error as an event. */
 static bool watch_answer_refusal(struct exchange *exchange, const struct exchange_refusal *refusal)
 {
     static const char type[] = "text/event-stream";
@@ -69,7 +73,8 @@ static bool watch_answer_refusal(struct exchange *exchange, const struct exchang
     return true;
 }
 
-/* status: an error; a watch has no other end. detail may be NULL. */
+/* Ends the watch with an error, which is the only way that the node ends one. `detail` may be
+ * NULL. */
 static void stream_end(struct stream *stream, int status, const char *detail)
 {
     struct exchange *exchange = stream->exchange;
@@ -151,7 +156,7 @@ static void on_more(void *arg, int status)
     }
 }
 
-/* Adds what there is; asks for more, or waits for the reader. */
+/* Sends the available changes, then fetches more or waits for the client to read. */
 static void go_on(struct stream *stream)
 {
     struct buf *built = &stream->exchange->built;
@@ -167,7 +172,7 @@ static void go_on(struct stream *stream)
         stream_end(stream, status, NULL);
         return;
     }
-    door_wake(stream->exchange->door); /* the library may ask the nodes on */
+    door_wake(stream->exchange->door); /* the library may have requests to send */
     if (!stream->is_sending && built->size > 0) {
         send_piece(stream);
     } else if (!stream->is_sending && !stream->is_fetching) {
@@ -221,7 +226,8 @@ static void watch_gone(struct exchange *exchange)
     }
 }
 
-/* The token as text: from the query, or from a browser that comes back. */
+/* Reads the resume token from Last-Event-ID, which a reconnecting browser sends, or else from the
+ * query. Returns false after sending an error. */
 static bool take_since(struct exchange *exchange, struct buf *out)
 {
     struct span last = exchange_field(exchange, "last-event-id");
@@ -245,7 +251,7 @@ static void watch_run(struct exchange *exchange)
     exchange->state = stream;
     if (!rest_parameter(exchange, "prefix", &prefix) || !rest_parameter(exchange, "key", &key) ||
         !take_since(exchange, &since)) {
-        mem_free(stream); /* it is answered */
+        mem_free(stream); /* an error has been sent */
     } else {
         bool has_since = since.size > 1;
         struct cairn_watch_options options = {
@@ -254,7 +260,7 @@ static void watch_run(struct exchange *exchange)
             .key = key.data,
             .key_size = key.size,
             .since = has_since ? (const char *)since.data : NULL,
-            /* a browser that comes back asks for the same once more */
+            /* A reconnecting browser repeats the original URL, so ignore `initial` then. */
             .initial = !has_since && http_text_parameter(exchange->query, "initial").data,
         };
         int status = cairn_watch_open(exchange->principal->cairn, &options, &stream->watch);

@@ -1,4 +1,4 @@
-/* See serve.h. */
+/* The routing table and the admission checks for requests. See serve.h. */
 #include "door/serve.h"
 
 #include <stdio.h>
@@ -16,11 +16,11 @@
 
 struct route {
     const char *path;
-    const char *parameter; /* the query must have it; NULL: none */
-    bool has_rest;         /* what follows the path belongs to it, a key for example */
+    const char *parameter; /* a query parameter that the route requires, or NULL */
+    bool has_rest;         /* the path is a prefix, followed for example by a key */
     unsigned methods;
     const struct exchange_handler *handler;
-    const char *known; /* the parameters that its query may have; NULL: any, they mean nothing */
+    const char *known; /* the allowed query parameters; if NULL, all are ignored */
 };
 
 #define READ_PARAMETERS "consistency, max_staleness_ms"
@@ -45,7 +45,7 @@ static const struct route routes[] = {
     { "/v0/kv/key/", NULL, true, EXCHANGE_GET, &rest_v0_get, NULL },
 };
 
-/* Cuts the target in path and query. Clients of a proxy write "http://HOST" before the path. */
+/* Splits the target into path and query. Skips the "http://HOST" that a proxy's clients send. */
 static void cut_target(struct exchange *exchange)
 {
     struct span target = exchange_target(exchange);
@@ -72,7 +72,7 @@ static bool route_fits(const struct route *route, const struct exchange *exchang
            (!route->parameter || http_text_parameter(exchange->query, route->parameter).data);
 }
 
-/* Whether the list, whose items stand between ", ", has this one. */
+/* Returns true if the comma-separated list contains the item. */
 static bool list_has(const char *list, struct span item)
 {
     while (*list) {
@@ -86,7 +86,8 @@ static bool list_has(const char *list, struct span item)
     return false;
 }
 
-/* A parameter that was mistyped would change what is asked for: all keys instead of those below a prefix. */
+/* Returns true if the route allows all parameters of the query. Ignoring a mistyped one would
+ * change the request: for example, it would list all keys instead of those below a prefix. */
 static bool knows_all(const struct route *route, struct span query)
 {
     struct span name, value;
@@ -99,7 +100,7 @@ static bool knows_all(const struct route *route, struct span query)
     return true;
 }
 
-/* NULL: it is answered. */
+/* Returns the handler for the request, or NULL after sending an error. */
 static const struct exchange_handler *find_handler(struct exchange *exchange)
 {
     unsigned allowed = 0;
@@ -144,7 +145,7 @@ void serve_reject(struct exchange *exchange, int status, const char *detail)
 {
     struct exchange_refusal refusal = { .status = status, .detail = detail };
 
-    if (exchange->is_running) { /* before the body is whole, only handlers with `take` run */
+    if (exchange->is_running) { /* only handlers with `take` run before the body is complete */
         CHECK(!exchange->is_whole && exchange->carrier);
         exchange->handler->on_rejected(exchange, &refusal);
         CHECK(!exchange->is_running);
@@ -180,7 +181,7 @@ static void reject_large_body(struct exchange *exchange)
     buf_fini(&detail);
 }
 
-/* Health probes are served to anyone. They do not use the cluster, so they get no party. */
+/* Health probes need no credentials. They do not use the cluster, so they get no principal. */
 static bool is_probe(const struct exchange *exchange)
 {
     if (exchange->handler) {
@@ -195,7 +196,8 @@ void serve_head(struct exchange *exchange, uint64_t length)
     struct door *door = exchange->door;
 
     cut_target(exchange);
-    exchange->handler = grpc_handler_of(exchange); /* first: gRPC has its own form of refusal */
+    /* first, because gRPC has its own error format */
+    exchange->handler = grpc_handler_of(exchange);
     bool is_public = is_probe(exchange);
     if (!is_public && guard_lacks_certificate(exchange)) {
         exchange_fail(
@@ -215,7 +217,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
     if (length > handler->body_max && length <= door->config.value_bytes && handler->larger &&
         exchange->method == EXCHANGE_PUT) {
         handler = handler->larger;
-        length = 0; /* never here at once */
+        length = 0; /* the body is never buffered as a whole */
     }
     exchange->handler = handler;
     if (length > handler->body_max) {

@@ -1,19 +1,21 @@
-/* Who serves an exchange: the table of paths, and the limits that hold for all of them. */
+/* Routes an exchange to its handler and enforces the limits that apply to all requests. The
+ * carriers (http1.c, http2.c) call these functions as a request arrives. */
 #ifndef DOOR_SERVE_H
 #define DOOR_SERVE_H
 
 #include "door/http_exchange.h"
 
-/* The header is there. Chooses the handler, or answers why not. length: of the body, as it was announced; 0: none or not known. */
+/* Call when the header is complete. Chooses the handler or sends an error. `length` is the
+ * Content-Length, or 0 if there is no body or its length is unknown. */
 void serve_head(struct exchange *exchange, uint64_t length);
-/* More of the body has come. It is discarded if the request has been answered. */
+/* Passes on a part of the body. The part is discarded if the request has been answered. */
 void serve_body(struct exchange *exchange, struct span part);
-/* The request is malformed or cannot be received to its end. It is answered with this HTTP status, by
- * its handler if that is running. Does nothing if the answer is complete. */
+/* Call when the request is malformed or cannot be received to its end. Responds with this HTTP
+ * status, through the handler if one is running. Does nothing if the response is complete. */
 void serve_reject(struct exchange *exchange, int status, const char *detail);
-/* The same, for a header beyond LIMIT_HTTP_HEADER_BYTES or LIMIT_HTTP_FIELDS. */
+/* Like serve_reject, for a header that exceeds LIMIT_HTTP_HEADER_BYTES or LIMIT_HTTP_FIELDS. */
 void serve_reject_large_header(struct exchange *exchange);
-/* The body is complete. */
+/* Call when the body is complete. Runs the handler, or notifies it if it is already running. */
 void serve_whole(struct exchange *exchange);
 
 #endif

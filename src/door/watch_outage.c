@@ -3,8 +3,9 @@
 
 enum {
     SILENCE_MS = 5000, /* longer than an election, so a failover ends no watch */
-    /* A slow reader causes silence too: the library asks a node again only when its last changes
-     * were taken. Once the reader has caught up, every node answers within this many ticks. */
+    /* A slow reader also causes silence, because the library polls a node again only after that
+     * node's last changes were consumed. Once the reader has caught up, every node replies within
+     * this many ticks. */
     SILENT_TICKS = 3,
 };
 

@@ -1,9 +1,12 @@
-/* Writes go through several handles of the client library, when one doesn't do.
+/* Spreads a principal's writes over several client library handles when one handle is blocked.
  *
- * A handle's writes are numbered, so that a retry never applies twice, and the cluster remembers a bounded window of numbers: behind a
- * write that isn't answered only some more may begin. One client's handle waits there. But here all clients share handles, and a single
- * partition without a majority would hold up everybody's writes. So a handle whose window is nearly used up rests until its oldest write has
- * ended, and the next one takes over. In a cluster that is well all writes stay with the first, and share frames. */
+ * A handle numbers its writes so that a retry is never applied twice. The cluster remembers only a
+ * bounded window of these numbers, so only a limited number of writes can start after one that is
+ * still unanswered. An ordinary client waits at that point. But HTTP clients share handles, so one
+ * partition without a majority would block the writes of all of them.
+ *
+ * Therefore a handle whose window is nearly full "rests" until its oldest write completes, and the
+ * next handle takes over. In a healthy cluster all writes use the first handle and share frames. */
 #include "base/limits.h"
 #include "base/mem.h"
 #include "door/door_private.h"
@@ -11,7 +14,7 @@
 enum { WINDOW_USED_MAX = LIMIT_SESSION_RESULTS * 3 / 4 };
 
 struct write {
-    struct list link; /* writer->unanswered, in the order of their numbers */
+    struct list link; /* in writer->unanswered, ordered by number */
     uint64_t number;
     cairn_done done;
     void *arg;
@@ -24,7 +27,8 @@ static bool is_resting(const struct writer *writer)
                WINDOW_USED_MAX;
 }
 
-/* The first that doesn't rest, opened if need be. When all do, they wait within the library. */
+/* Returns the first writer that is not resting, and opens its handle if necessary. If all are
+ * resting, returns the first one, and the write waits inside the library. */
 static struct writer *choose_writer(struct door_principal *principal)
 {
     for (size_t i = 0; i < DOOR_WRITERS; i++) {
