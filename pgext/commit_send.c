@@ -1,23 +1,24 @@
-/* commit_send.c: sends writes each on its own: the one of a commit that has no other, and those that the
- * cluster can't take as one transaction.
+/* commit_send.c: sends writes as individual requests. This is used for a commit with only one
+ * write, and for writes that the cluster cannot take as one transaction.
  *
- * Several are checked first, so that conflicts and duplicates show while nothing is written; then they are
- * sent, each with its own condition. What another client changes between the two, or a cluster that
- * fails, can leave a part applied: 40003. */
+ * With several writes, all conditions are checked first, so that conflicts and duplicates are found
+ * before anything is written. Then each write is sent with its own condition. A concurrent change
+ * between the two steps, or a cluster failure, can leave the commit partly applied. That is
+ * reported as SQLSTATE 40003. */
 #include "commit.h"
 
 #include "utils/memutils.h"
 
 enum { CHUNK_WRITES = 8192, CHUNK_BYTES = 8 << 20 };
 
-/* The chunk on its way; its results hold the library's memory and are freed by the context's
- * callback. */
+/* A batch of requests in progress. Its results hold memory of the client library, which the memory
+ * context's callback frees. */
 struct chunk {
     struct cairn_request *requests;
     struct cairn_result *results;
     struct write_key **keys;
     size_t count, bytes;
-    MemoryContext values; /* that were in a file */
+    MemoryContext values; /* values read back from the temporary file */
     MemoryContextCallback callback;
 };
 
@@ -38,8 +39,8 @@ static void chunk_next(struct chunk *chunk)
     MemoryContextReset(chunk->values);
 }
 
-/* No larger than needed: most commits write one key, and clearing memory for a thousand would cost
- * more than that. */
+/* Allocates a chunk in a new memory context, with room for no more than `writes` requests. Most
+ * commits write one key, and zeroing a full-size chunk would cost more than that write. */
 static struct chunk *chunk_new(size_t writes, MemoryContext *context)
 {
     size_t capacity = Min(writes, CHUNK_WRITES);
@@ -178,14 +179,16 @@ void send_writes(struct connection *connection, struct commit *commit)
     MemoryContextDelete(context);
 }
 
-/* A write of a statement that did not look at its row: that there is none is no failure. */
+/* Returns true for a blind write, which did not read its row first. A missing row is no failure
+ * then. */
 static bool is_blind(const struct cairn_request *request)
 {
     return request->verb == CAIRN_DELETE ? request->condition == CAIRN_ALWAYS
                                          : request->condition == CAIRN_IF_PRESENT;
 }
 
-/* The failure to tell is an unknown outcome before a condition that did not hold. */
+/* Counts the chunk's results and returns the failure to report. An unknown outcome takes precedence
+ * over a failed condition. */
 static struct failure judge(const struct chunk *chunk, int call_status, struct commit *commit)
 {
     struct failure failure = { .status = call_status, .key = chunk->keys[0] };
@@ -212,13 +215,14 @@ static struct failure judge(const struct chunk *chunk, int call_status, struct c
         }
     }
     if (!is_found && commit->applied == commit->total) {
-        failure.status = 0; /* whatever the call says, all is done */
+        failure.status = 0; /* every write was applied, so the call's status is irrelevant */
     }
     failure_classify(&failure);
     return failure;
 }
 
-/* False: a row has changed and nothing is applied (commit->conflict). Raises all other failures. */
+/* Sends a chunk. Returns false if a row has changed and nothing was applied; commit->conflict is
+ * set then. Raises an error for all other failures. */
 static bool send_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit)
 {
     bool is_large = chunk->count == 1 && write_is_large(chunk->keys[0]->newest);
@@ -230,7 +234,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
     char *detail = NULL;
 
     if (failure.status == 0 && commit->applied == commit->total) {
-        connection->pending = NULL; /* a cancel that came too late: all is done */
+        connection->pending = NULL; /* ignore a cancel that came after the commit */
     }
     if (commit->total > 1) {
         detail = psprintf("%zu of %zu writes were applied and stay, %zu may have been.",
@@ -245,7 +249,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
         chunk_next(chunk);
         return true;
     }
-    if (connection->pending == NULL) { /* else the client has cancelled, and is told so */
+    if (connection->pending == NULL) { /* otherwise the client's cancel is reported */
         if (commit->total > 1 && commit->applied + commit->unknown > 0) {
             refuse_part(connection, &failure, commit, detail);
         }

@@ -1,23 +1,24 @@
-/* commit_txn.c: a server's writes as one transaction of the cluster.
+/* commit_txn.c: sends a server's writes as one Cairn transaction.
  *
- *   transact ──answer──▶ done, a conflict, an error: all of it or nothing was applied
- *      ▲ └──no answer, or a cancel──▶ ask for the outcome ──it was committed──▶ done
- *      │                                   │ └─nobody says──▶ 08007, with the id to ask by
- *      └───it was not, and time is left────┘
+ *   transact ──reply──▶ success, conflict or error: all or nothing was applied
+ *      ▲ └──no reply, or a cancel──▶ query the outcome ──committed──▶ success
+ *      │                                 │ └─no reply──▶ error 08007 with the transaction id
+ *      └──not committed, time remains────┘
  *
- * Who asks before there is an outcome aborts the transaction, so a cancel is told the truth: either nothing
- * was done, or all was and the cancel came too late. */
+ * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
+ * accurate result: either nothing was applied, or everything was and the cancel came too late. */
 #include "commit.h"
 
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 enum {
-    CANCELLED_WAIT_MS = 1000, /* how long a client that has cancelled waits for the outcome */
-    STEP_BYTES = 8 << 20,     /* commit_timeout is for each so many */
+    CANCELLED_WAIT_MS = 1000, /* how long to wait for the outcome after a cancel */
+    STEP_BYTES = 8 << 20,     /* commit_timeout is granted once per this many bytes */
 };
 
-/* 0: it was committed. CAIRN_UNKNOWN_OUTCOME. All others: it was not, and never will be. */
+/* Returns 0 if the transaction was committed, or CAIRN_UNKNOWN_OUTCOME. Any other status means that
+ * it was not committed and never will be. */
 static int ask_outcome(struct connection *connection, const char *id, TimestampTz until)
 {
     int status = CAIRN_UNKNOWN_OUTCOME;
@@ -35,7 +36,7 @@ static int ask_outcome(struct connection *connection, const char *id, TimestampT
                : CAIRN_UNKNOWN_OUTCOME;
 }
 
-/* Once, in one piece or many. */
+/* Makes one attempt, as a single request or as a bulk load. */
 static int transact_once(struct connection *connection, struct cairn_transaction *transaction,
                          struct cairn_outcome *outcome)
 {
@@ -45,7 +46,7 @@ static int transact_once(struct connection *connection, struct cairn_transaction
                : connection_transact(connection, transaction, outcome);
 }
 
-/* Until the outcome is known, or time is up. */
+/* Retries the transaction until its outcome is known or the timeout expires. */
 static int transact(struct connection *connection, struct cairn_transaction *transaction,
                     struct cairn_outcome *outcome)
 {
@@ -73,7 +74,7 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
     }
 }
 
-/* Whatever is not done: a conflict, or an error. */
+/* Handles a failed transaction: sets commit->conflict or raises an error. */
 static void judge(struct connection *connection, struct failure *failure, const char *id,
                   struct commit *commit)
 {
@@ -106,7 +107,7 @@ static void judge(struct connection *connection, struct failure *failure, const 
     }
 }
 
-/* The writes, for one that goes in one piece. */
+/* Lists the writes of a transaction that is sent as a single request. */
 static void name_writes(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
@@ -144,7 +145,8 @@ static void name_checks(struct connection *connection, struct cairn_transaction 
     transaction->checks = checks;
 }
 
-/* Whose condition failed: a write's, or a mere check. Of what goes in one piece checks are counted first, of a load last. */
+/* Finds the write or check with index `failed`. A single request numbers its checks before its
+ * writes; a bulk load numbers them after. */
 static void find_failed(struct write_buffer *buffer, const struct cairn_transaction *transaction,
                         size_t failed, struct failure *failure)
 {
@@ -181,7 +183,7 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
     }
     failure.status = transact(connection, &transaction, &outcome);
     if (failure.status == 0) {
-        connection->pending = NULL; /* a cancel that came too late: all is done */
+        connection->pending = NULL; /* ignore a cancel that came after the commit */
         connection->writes += count;
         commit->applied += count;
     } else if (connection->pending != NULL ||

@@ -1,14 +1,16 @@
-/* conflict.c: INSERT … ON CONFLICT (key): what an inserted row meets, and what becomes of that.
+/* conflict.c: executes INSERT … ON CONFLICT (key). upsert.c has the planner's part.
  *
- * Core makes the expressions of SET and WHERE; that there is a row under the same key is found out here, by a look at the transaction's own writes and at
- * the cluster. COMMIT checks that it was so. Rows come in batches where nobody wants them back, and their keys are looked up together. */
+ * PostgreSQL builds the SET and WHERE expressions. This file finds the existing row with the same
+ * key, first among the transaction's own writes and then in the cluster. COMMIT verifies that the
+ * result of the lookup still holds. If no RETURNING clause or trigger needs the rows one by one,
+ * they come in batches and their keys are looked up together. */
 #include "modify_state.h"
 
 #include "executor/executor.h"
 #include "executor/nodeModifyTable.h"
 #include "utils/memutils.h"
 
-/* Rows with ON CONFLICT that are looked up together. */
+/* The number of rows whose keys are looked up together. */
 enum { BATCH_ROWS = 256 };
 
 /* Which of a view's checks applies to the existing row. Older minor releases of PostgreSQL have no
@@ -19,7 +21,7 @@ enum { BATCH_ROWS = 256 };
 #define CONFLICT_CHECK WCO_VIEW_CHECK
 #endif
 
-/* A copy of what the library has allocated, and frees it. */
+/* Copies the result's value into the current memory context and frees the result. */
 static char *take_value(struct cairn_result *result)
 {
     char *copy = MemoryContextAllocExtended(CurrentMemoryContext, result->value_size + 1,
@@ -45,7 +47,6 @@ static struct cairn_request lookup_request(const struct modify_state *state, con
                                    .key_size = size };
 }
 
-/* The row that an INSERT meets: the transaction's own, or the cluster's. False: none. */
 bool conflict_find(struct modify_state *state, const StringInfo key, struct read_row *row,
                    struct cairn_meta *meta)
 {
@@ -87,7 +88,6 @@ bool conflict_find(struct modify_state *state, const StringInfo key, struct read
     return true;
 }
 
-/* DO UPDATE, if its WHERE holds: the changed row. NULL: nothing is done. */
 TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTableSlot *excluded,
                                 struct read_row *row, const struct cairn_meta *meta)
 {
@@ -113,7 +113,7 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     memset(wanted, true, sizeof *wanted * (state->table->column_count + 1));
     if (!row_store(state->table, &stored, wanted, &filter, action->oc_Existing, &oddities)) {
         modify_raise_duplicate(state, row->key,
-                               row->key_size); /* of a row that the table doesn't show */
+                               row->key_size); /* the table hides the existing row */
     }
     row->refused = oddities.refused;
     action->oc_Existing->tts_tableOid = state->table->relid;
@@ -134,14 +134,15 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     return action->oc_ProjSlot;
 }
 
-/* --- Many rows at once */
+/* --- Batches */
 
 int conflict_batch_size(ResultRelInfo *target)
 {
     const struct modify_state *state = target->ri_FdwState;
     const TriggerDesc *triggers = target->ri_TrigDesc;
 
-    /* Without ON CONFLICT a row costs no round trip. Core doesn't show a batch's rows to RETURNING. */
+    /* Without ON CONFLICT a row costs no round trip, so a batch gains nothing. PostgreSQL does not
+     * pass a batch's rows to RETURNING. */
     return state != NULL && state->upsert != NULL && target->ri_projectReturning == NULL &&
                    target->ri_WithCheckOptions == NIL &&
                    (triggers == NULL ||
@@ -165,7 +166,8 @@ static void free_met(void *arg)
     }
 }
 
-/* Asks for what the rows' keys hold, in the context that is reset with the next batch. */
+/* Looks up the keys of a batch. The results are freed when the current memory context is reset for
+ * the next batch. */
 static struct met *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots, int count)
 {
     struct modify_state *state = target->ri_FdwState;
@@ -176,7 +178,7 @@ static struct met *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot
         StringInfoData key;
 
         modify_check_constraints(estate, target, slots[i],
-                                 false); /* before what is wrong with later rows */
+                                 false); /* report errors in row order */
         initStringInfo(&key);
         row_key(state->table, slots[i], &key);
         requests[i] = lookup_request(state, key.data, key.len);

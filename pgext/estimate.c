@@ -1,14 +1,15 @@
-/* estimate.c: how many rows there are, without reading them; and ANALYZE.
+/* estimate.c: row count estimates for the planner, and ANALYZE.
  *
- * Keys are spread over the partitions by a hash, so what one partition has of a range is a fair sample
- * of the range. A few partitions are asked first; where they have little, all are, which is exact and
- * cheap then; where they have much, one is counted further. Any replica answers at once: an estimate
- * needs no majority.
+ * Keys are spread over the partitions by a hash, so one partition's share of a key range is a fair
+ * sample of the range. A few partitions are counted first. If they hold few keys, all partitions
+ * are counted, which is then exact and cheap. If they hold many, one partition is counted further.
+ * The counts are stale reads, so any replica can answer without a majority.
  *
- * Estimates are kept by range for a while, and until this session has written a good part of as many
- * rows. A cluster that does not answer costs one short wait, then the planner does without.
+ * An estimate is cached per range for 30 seconds, or until this session has written more than an
+ * eighth as many rows. If the cluster does not reply within a short timeout, the planner continues
+ * without an estimate.
  *
- * ANALYZE reads whole partitions, as many as give the rows that it wants. */
+ * ANALYZE reads whole partitions, as many as it needs for its sample size. */
 #include "cairn_fdw.h"
 
 #include <math.h>
@@ -24,10 +25,10 @@
 enum {
     TIMEOUT_MS = 500,
     KEPT_MS = 30 * 1000,
-    FIRST_KEYS = 1024,    /* asked for first, */
-    FIRST_PARTITIONS = 8, /* of so many partitions; */
-    SAMPLE_KEYS_MIN = 64, /* fewer say too little */
-    SAMPLE_KEYS = 200000, /* the most that are looked at */
+    FIRST_KEYS = 1024,    /* key limit of the first count */
+    FIRST_PARTITIONS = 8, /* partitions in the first count */
+    SAMPLE_KEYS_MIN = 64, /* a smaller sample is too imprecise */
+    SAMPLE_KEYS = 200000, /* key limit of the second count */
     ESTIMATES_MAX = 1000,
 };
 
@@ -39,16 +40,16 @@ struct estimate {
     double keys;
     bool is_known;
     TimestampTz time;
-    uint64 writes; /* connection->writes then */
+    uint64 writes; /* connection->writes at `time` */
 };
 
 static HTAB *estimates;
 
-/* A walk over a sample. */
+/* The result of scanning a sample. */
 struct tally {
     uint64 keys, bytes;
     uint32 partitions, partitions_all;
-    bool is_whole; /* the end was seen */
+    bool is_whole; /* the scan ended before its limit */
 };
 
 static struct cairn_scan_options options_of(const struct key_range *range)
@@ -59,8 +60,8 @@ static struct cairn_scan_options options_of(const struct key_range *range)
                                         .to_size = Min(range->to.len, CAIRN_KEY_BYTES_MAX) };
 }
 
-/* Looks at so many keys at most, about. has_bytes: one by one, for their sizes. False: the cluster does
- * not say. */
+/* Counts up to about `limit` keys in this many partitions (0 for all). With has_bytes, fetches each
+ * entry to add up the sizes. Returns false if the cluster gives no count. */
 static bool tally(struct connection *connection, const struct key_range *range, uint32 partitions,
                   uint64 limit, bool has_bytes, struct tally *out)
 {
@@ -120,7 +121,7 @@ static bool count_keys(struct connection *connection, const struct key_range *ra
     return true;
 }
 
-/* --- Kept estimates */
+/* --- The cache of estimates */
 
 static struct estimate *find_kept(const struct connection *connection,
                                   const struct key_range *range, bool *is_found)
@@ -165,7 +166,7 @@ bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, do
         kept->writes = connection->writes;
         kept->time = GetCurrentTimestamp();
         is_known = count_keys(connection, range, &keys);
-        kept = find_kept(connection, range, &is_found); /* the walk may have run other code */
+        kept = find_kept(connection, range, &is_found); /* the scan may have changed the cache */
         kept->is_known = is_known;
         kept->keys = keys;
         kept->writes = connection->writes;
@@ -183,10 +184,10 @@ struct sample {
     int wanted, count;
     double seen;
     ReservoirStateData reservoir;
-    double skip; /* rows to pass over before the next that replaces one; negative: not yet known */
+    double skip; /* rows to skip before the next replacement; negative if not yet drawn */
 };
 
-/* Vitter's reservoir: each row that was seen is in the sample with the same chance. */
+/* Vitter's reservoir sampling: every row seen has the same chance to be in the sample. */
 static void keep_row(struct sample *sample, TupleTableSlot *slot)
 {
     int at = sample->count;
@@ -277,7 +278,7 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *rows, int want
                         errdetail("Server \"%s\" does not answer.", connection->server_name)));
     }
     reservoir_init_selection_state(&sample.reservoir, wanted);
-    /* A tenth more than wanted, for the sample's own chance. */
+    /* Aim for 10% more rows than wanted, because partition sizes vary. */
     part = keys > 0 ? Min(1.1 * wanted / keys, 1) : 1;
     part = ceil(part * all.partitions_all) / all.partitions_all;
     read_sample(connection, &set.ranges[0], (uint32)rint(part * all.partitions_all), &sample, slot);
@@ -304,7 +305,7 @@ static bool analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber 
     if (count_keys(connection, &set.ranges[0], &keys) &&
         tally(connection, &set.ranges[0], 0, FIRST_KEYS, true, &first) && first.keys > 0) {
         bytes = keys * first.bytes / first.keys;
-    } /* else acquire_rows tells of the trouble */
+    } /* otherwise acquire_rows reports the error */
     *total_pages = (BlockNumber)Max(Min(bytes / BLCKSZ, MaxBlockNumber), 1);
     *func = acquire_rows;
     return true;

@@ -1,15 +1,16 @@
-/* fdw_direct.c: DELETE and UPDATE of one key without a look at its row.
+/* fdw_direct.c: DELETE and UPDATE of one key without reading its row first (a "blind" write).
  *
  *   DELETE FROM t WHERE id = 7
- *   UPDATE kv SET value = 'x' WHERE key = 'a'     raw tables, the whole value
+ *   UPDATE kv SET value = 'x' WHERE key = 'a'     raw tables only, the whole value
  *
- * The scan itself makes the write. A statement that is a transaction is committed before the client
- * hears how many rows it changed (repeat.c), so the cluster may say that: one round trip. In blocks
- * and functions the number is wanted at once: there the row's version is read first, and checked at
- * commit as ever.
+ * The scan node makes the write itself (direct modify). An autocommit statement is committed before
+ * the client receives its row count (repeat.c). The count can therefore come from the cluster's
+ * reply, and the statement takes one round trip. In transaction blocks and functions the count is
+ * needed immediately, so the row's version is read first and checked at commit as usual.
  *
- * I1: only where nothing else wants the row: no RETURNING, no triggers (core sees to that), no CHECK,
- *     no other condition, no column but the key in what is set. */
+ * I1: This is used only if nothing else needs the row: no RETURNING, no triggers (PostgreSQL checks
+ *     that), no CHECK constraint, no other condition, and no column except the key in the SET
+ *     expression. */
 #include "scan_state.h"
 
 #include "access/sysattr.h"
@@ -20,8 +21,8 @@
 
 /* --- Planning */
 
-/* Does the statement set the raw value alone, to something that needs no more of the row than its
- * key? */
+/* Returns true if the statement sets only the raw value, to an expression that uses no column
+ * except the key. */
 static bool sets_value_alone(PlannerInfo *root, const ModifyTable *plan, const ForeignScan *scan)
 {
     RangeTblEntry *rte = planner_rt_fetch(scan->scan.scanrelid, root);
@@ -54,7 +55,7 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
         (plan->operation == CMD_UPDATE && !sets_value_alone(root, plan, scan))) {
         return false;
     }
-    if (plan->operation == CMD_UPDATE) { /* behind the arguments: what the value is set to */
+    if (plan->operation == CMD_UPDATE) { /* append the new value after the key arguments */
         TargetEntry *target = linitial(scan->scan.plan.targetlist);
 
         scan->fdw_exprs = lappend(scan->fdw_exprs, target->expr);
@@ -75,12 +76,12 @@ static void begin_direct(ForeignScanState *node, int eflags)
     state = node->fdw_state;
     if (state->connection != NULL) {
         modify_check_allowed(state->table);
-        write_buffer_get(state->connection); /* from here on the handle must stay */
+        write_buffer_get(state->connection); /* keeps the handle open from here on */
         repeat_note_modify(node->ss.ps.state);
     }
 }
 
-/* The new value; the slot has the row's key. */
+/* For an UPDATE, evaluates the new value. state->row_slot must hold the row's key. */
 static void set_value(ForeignScanState *node, struct write_request *request)
 {
     struct scan_state *state = node->fdw_state;
@@ -95,8 +96,9 @@ static void set_value(ForeignScanState *node, struct write_request *request)
     }
 }
 
-/* Writes to the one key unseen, if the commit may say whether there was something. Directories'
- * markers are no rows, and end with a slash. */
+/* Buffers a blind write to the single key, if the row count can wait for the commit. Returns false
+ * if the row must be read first. That includes keys that end with a slash, because they may be
+ * directory markers, which are not rows. */
 static bool write_blindly(ForeignScanState *node, struct write_request *request)
 {
     struct scan_state *state = node->fdw_state;

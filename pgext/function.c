@@ -1,5 +1,5 @@
-/* function.c: SQL functions for people: this session's connections, and what a cluster says of itself.
- * sql/cairn_fdw--1.0--1.1.sql declares them, and the views over them. */
+/* function.c: SQL functions that show and close this session's connections and report a cluster's
+ * status. sql/cairn_fdw--1.0--1.1.sql declares them and the views on them. */
 #include "cairn_fdw.h"
 
 #include "catalog/pg_foreign_server.h"
@@ -28,7 +28,7 @@ static void put_connection(struct connection *connection, void *arg)
         return;
     }
     cairn_stats(connection->handle, &stats);
-    nulls[1] = user == NULL; /* dropped meanwhile */
+    nulls[1] = user == NULL; /* the role has been dropped */
     values[0] = CStringGetTextDatum(connection->server_name);
     values[1] = user != NULL ? CStringGetTextDatum(user) : (Datum)0;
     values[2] = BoolGetDatum(!connection_is_idle(connection));
@@ -49,7 +49,7 @@ Datum cairn_fdw_connections(PG_FUNCTION_ARGS)
 }
 
 struct closing {
-    const char *server; /* NULL: all */
+    const char *server; /* NULL for all servers */
     int closed;
 };
 
@@ -64,7 +64,7 @@ static void close_connection(struct connection *connection, void *arg)
     }
 }
 
-/* Closes what nothing uses; the next statement opens it again. */
+/* Closes idle connections and returns their number. A later statement reopens them as needed. */
 Datum cairn_fdw_disconnect(PG_FUNCTION_ARGS)
 {
     struct closing closing = { .server =
@@ -74,7 +74,8 @@ Datum cairn_fdw_disconnect(PG_FUNCTION_ARGS)
     PG_RETURN_INT32(closing.closed);
 }
 
-/* The cluster's topology and its nodes' state, as `cairn status -o json` prints it. */
+/* Returns the cluster's topology and the state of its nodes, as `cairn status -o json` prints
+ * it. */
 Datum cairn_fdw_status(PG_FUNCTION_ARGS)
 {
     ForeignServer *server = GetForeignServerByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false);

@@ -1,17 +1,18 @@
-/* import.c: IMPORT FOREIGN SCHEMA looks at keys and values below a folder and proposes tables.
+/* import.c: IMPORT FOREIGN SCHEMA. It samples the keys and values below a directory and derives
+ * table definitions from them.
  *
  *   IMPORT FOREIGN SCHEMA "shop" FROM SERVER cairn INTO public;
  *
- *   shop/orders/17, shop/customers/ann     a table for each folder: orders, customers
- *   shop/17, shop/ann                      one table: shop
- *   shop/2026-01-02/17                     one table whose key has two columns: folders that are numbers,
- *                                          dates or UUIDs are values, not names
+ *   shop/orders/17, shop/customers/ann   one table per subdirectory: orders, customers
+ *   shop/17, shop/ann                    one table: shop
+ *   shop/2026-01-02/17                   one table with two key columns, because subdirectories
+ *                                        named by numbers, dates or UUIDs count as key values
  *
- * Options: tables 'one' or 'each' where that guess is wrong. The schema "/" is the whole cluster.
+ * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
- * A table's columns are guessed from its first rows: the narrowest type that all of them fit. What does
- * not look like JSON objects becomes a raw table. Who knows better alters the table, or writes his
- * own. */
+ * Each column gets the narrowest type that fits the table's first rows. If most values are not JSON
+ * objects, the table is a raw table. If a guess is wrong, the user can alter the table or define it
+ * by hand. */
 #include "cairn_fdw.h"
 
 #include "catalog/pg_type.h"
@@ -23,7 +24,7 @@
 
 enum { FOLDERS_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
 
-/* Types that text may be, narrowest first; the last takes all. */
+/* Candidate types for a string, narrowest first. The last one accepts anything. */
 static const struct text_type {
     Oid type;
     const char *name;
@@ -35,22 +36,22 @@ static const struct text_type {
 
 struct member_guess {
     char *name;       /* in the database's encoding */
-    const char *type; /* NULL: only nulls were seen */
+    const char *type; /* NULL if only nulls were seen */
 };
 
-/* What was seen below one prefix. */
+/* What the sample below one prefix has shown so far. */
 struct guess {
     const char *prefix;
     int rows, objects;
-    bool has_bytes; /* a value that is no text */
-    int parts;      /* segments of the first key; keys with others are left out */
+    bool has_bytes; /* some value is not valid text */
+    int parts;      /* segments in the first key; keys with another count are ignored */
     size_t part_types[KEY_COLUMNS_MAX]; /* index into text_types */
     List *members;                      /* struct member_guess * */
 };
 
 /* --- Types */
 
-/* Is the text one that a key column of the type would have? */
+/* Returns true if the text is a valid key segment for a column of this type. */
 static bool text_has_type(const char *text, int size, Oid type)
 {
     struct column column = { .role = ROLE_KEY, .name = "", .type = type, .declared = type };
@@ -67,7 +68,7 @@ static bool text_has_type(const char *text, int size, Oid type)
     return key_decode(&table, text, size, &value, &problem);
 }
 
-/* The narrowest type, from `from` on, that has the text. */
+/* Returns the index of the narrowest type that accepts the text, starting at index `from`. */
 static size_t type_of_text(const char *text, int size, size_t from)
 {
     while (from < lengthof(text_types) - 1 && !text_has_type(text, size, text_types[from].type)) {
@@ -76,7 +77,8 @@ static size_t type_of_text(const char *text, int size, size_t from)
     return from;
 }
 
-/* Of a member's value: what column shows it and writes it back as it was. */
+/* Returns the column type that reads this JSON value and writes it back unchanged, or NULL for
+ * null. */
 static const char *type_of_member(const char *json, int size)
 {
     const char *text;
@@ -89,7 +91,7 @@ static const char *type_of_member(const char *json, int size)
         return "boolean";
     case '"':
         text = text_types[type_of_text(json + 1, size - 2, 1)].name;
-        return size > 2 && text[0] != 't' ? text : "text"; /* times have many forms in JSON */
+        return size > 2 && text[0] != 't' ? text : "text"; /* timestamp formats vary in JSON */
     case '[':
     case '{':
         return "jsonb";
@@ -113,7 +115,7 @@ static const char *join_types(const char *a, const char *b)
                                                          : "jsonb";
 }
 
-/* --- Looking */
+/* --- Sampling */
 
 static void see_member(void *arg, const char *name, int name_size, const char *value, int size)
 {
@@ -178,7 +180,7 @@ static void see_row(struct guess *guess, const struct cairn_entry *entry)
     guess->has_bytes |= text_from_cluster(entry->value, entry->value_size, &size, &problem) == NULL;
 }
 
-/* Calls `see` for keys that begin with the prefix, from `from` on, until it returns false. */
+/* Runs a scan and calls the callback for each entry, until it returns false. */
 static void look(struct connection *connection, struct cairn_scan_options options,
                  bool (*see)(void *arg, const struct cairn_entry *entry), void *arg)
 {
@@ -220,8 +222,9 @@ static bool see_first(void *arg, const struct cairn_entry *entry)
     return false;
 }
 
-/* Names of the folders below the prefix; NIL: a row lies there, or a folder that is a value, or there are
- * too many: it is one table. */
+/* Returns the names of the subdirectories of the prefix. Returns NIL if the prefix should be one
+ * table: a row lies directly in it, a subdirectory's name looks like a key value (unless any_name),
+ * or there are too many subdirectories. */
 static List *find_folders(struct connection *connection, const char *prefix, bool any_name)
 {
     int prefix_size = strlen(prefix), size;
@@ -246,7 +249,7 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
             return folders;
         }
         resetStringInfo(&from);
-        if (key.len == prefix_size) { /* the folder's own marker */
+        if (key.len == prefix_size) { /* the directory's own marker */
             appendBinaryStringInfo(&from, key.data, key.len);
             appendStringInfoChar(&from, '\0');
             continue;
@@ -270,7 +273,7 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
     return NIL;
 }
 
-/* --- Proposing */
+/* --- Table definitions */
 
 static bool name_is_taken(const List *names, const char *name)
 {
@@ -284,7 +287,7 @@ static bool name_is_taken(const List *names, const char *name)
     return false;
 }
 
-/* The name, or with a number behind it; added to the names. */
+/* Returns the quoted name, with a numeric suffix if it is already taken, and adds it to *names. */
 static const char *free_name(List **names, const char *name)
 {
     char *found = pstrdup(name);
@@ -312,7 +315,8 @@ static void append_keys(StringInfo out, const struct guess *guess, List **names)
     }
 }
 
-/* Members keep their names, so keys take what is left. */
+/* Appends the columns of a json table. Members are named first, so only key columns get a suffix
+ * when the two collide. */
 static void append_json(StringInfo out, const struct guess *guess)
 {
     StringInfoData members;
@@ -364,7 +368,7 @@ static char *propose(struct connection *connection, const char *server, const ch
     return out.data;
 }
 
-/* 0: as it looks; 'o': one, 'e': each. */
+/* Returns the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set. */
 static char read_options(List *options)
 {
     char tables = 0;

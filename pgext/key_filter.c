@@ -1,11 +1,12 @@
-/* key_filter.c: conditions on key columns, judged before the value is looked at.
+/* key_filter.c: evaluates conditions on key columns before the value is decoded.
  *
- * The executor judges a row when all its columns are there. By then a member that fits no column has
- * raised its error, although `WHERE id < 19` never asked for that record. So the conditions that need
- * the key alone are judged first; the executor judges them again with the rest.
+ * The executor evaluates conditions only when the row is complete. By then a JSON member that does
+ * not fit its column has already raised an error, even if `WHERE id < 19` excludes that record. So
+ * conditions that need only the key are evaluated first. The executor evaluates them again with the
+ * others.
  *
- * I1: the order of conditions guards what a security barrier hides, so only leakproof functions come
- *     first. */
+ * I1: A security barrier relies on the order of conditions, so only leakproof ones are evaluated
+ *     early. */
 #include "cairn_fdw.h"
 
 #include "access/sysattr.h"

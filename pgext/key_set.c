@@ -1,27 +1,30 @@
-/* key_set.c: what a scan reads: single keys, or ranges of keys, from the present values of its
+/* key_set.c: computes the keys or key ranges that a scan reads, from the current values of its
  * arguments.
  *
- * The arguments come in branches, one for each arm of an OR, else one; what the branches give is
- * united. Within a branch, json tables go through the key columns in order:
+ * The arguments are grouped in branches: one for each arm of an OR, otherwise just one. The result
+ * is the union of all branches. Within a branch, a json table's key columns are processed in order,
+ * and key prefixes are built up:
  *
- *   =, IN, = ANY    every value lengthens every beginning so far
- *   < <= >= >, …    the first other column narrows what follows them (column_ranges), and ends it
+ *   =, IN, = ANY      each value extends each prefix built so far
+ *   < <= >= >, …      the first column without an equality narrows the keys after each prefix
+ *                     (column_ranges), and later columns are ignored
  *
- * If all columns had values the beginnings are keys, else each is a range.
+ * If every column has an equality, the prefixes are complete keys. Otherwise each gives ranges. The
+ * ranges depend on how the column's type is written in a key segment (segment.c):
  *
- * Which ranges a typed column gives, by the text that its segments have (segment.c):
+ *   uuid, timestamptz,   The text sorts like the values: one range.
+ *   bytea, boolean
+ *   date                 The text sorts like the values for the years 1 to 9999: one range. If
+ *                        there is only one bound, a "sparse" range covers the other side of it.
+ *                        There, dates such as "10000-01-01" or "0044-03-15 BC" may match,
+ *                        although ordinary dates do not.
+ *   integers             Numbers of equal length sort like their text: one range for each
+ *                        number of digits, or single keys if there are few.
+ *   text                 Only the fixed prefix of a pattern narrows the range.
  *
- *   uuid, timestamptz, bytea, boolean   text sorts as the values do: one range
- *   date                                so do the years 1 to 9999: one range, and if it has one end, a
- *                                       sparse one beyond that, where "10000-01-01" or "0044-03-15 BC" may
- *                                       stand among dates that don't match
- *   integers                            so do numbers with equally many digits: a range for each
- *                                       number of digits, or single keys where they are few
- *   text                                only what begins alike
- *
- * I1: every key that can match is in the set. It may have others: who needs it to be exact says so
- *     at planning (pushdown.c, I1).
- * I2: keys and ranges are ascending, and no key is in two. */
+ * I1: Every key that can match is in the set. The set may contain others. The planner decides for
+ *     which clauses it is exact (pushdown.c, I1).
+ * I2: Keys and ranges are in ascending order and do not overlap. */
 #include "cairn_fdw.h"
 
 #include "catalog/pg_collation.h"
@@ -34,9 +37,9 @@
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
 
-/* More ranges than this become one that covers them all: each costs a request. */
+/* Each range costs a request, so more ranges than this are merged into one that covers them all. */
 enum { RANGES_MAX = 256 };
-/* A range of integers becomes single keys up to so many. */
+/* A range of at most this many integers is read as single keys. */
 enum { SPAN_KEYS_MAX = 128 };
 
 struct beginnings {
@@ -72,7 +75,7 @@ static void *grow(void *items, int *capacity, int count, size_t size)
     return items == NULL ? palloc(size * *capacity) : repalloc_huge(items, size * *capacity);
 }
 
-/* --- Adding */
+/* --- Adding keys and ranges */
 
 static void add_range(struct key_set *set, const struct key_range *range)
 {
@@ -83,7 +86,7 @@ static void add_range(struct key_set *set, const struct key_range *range)
     }
 }
 
-/* Keys that cannot exist (empty, too long) are left out: nothing is stored under them. */
+/* Adds a key, unless it is empty or too long and therefore cannot exist. */
 static void add_key(struct key_set *set, const StringInfoData *key)
 {
     if (key->len > 0 && key->len <= CAIRN_KEY_BYTES_MAX) {
@@ -106,7 +109,7 @@ static void raise_from(struct key_range *range, StringInfo from)
     }
 }
 
-/* An empty bound is no bound. */
+/* Lowers the range's upper bound to `to`. An empty bound means no bound. */
 static void lower_to(struct key_range *range, StringInfo to)
 {
     if (to->len > 0 &&
@@ -123,7 +126,7 @@ static void narrow_to_prefix(struct key_range *range, StringInfo prefix)
     lower_to(range, prefix);
 }
 
-/* Everything that begins so. */
+/* Initializes the range to all keys with this prefix. */
 static void range_of_prefix(struct key_range *range, const char *prefix, int size)
 {
     StringInfoData begin;
@@ -137,8 +140,8 @@ static void range_of_prefix(struct key_range *range, const char *prefix, int siz
 
 /* --- Patterns */
 
-/* The fixed beginning of a LIKE pattern; *is_whole: the pattern is nothing else. Without wildcards
- * the text itself. */
+/* Appends the fixed prefix of a LIKE pattern. Sets *is_whole if the pattern has no wildcards, in
+ * which case the prefix is the whole text. */
 static void like_prefix(StringInfo out, const char *pattern, int size, bool *is_whole)
 {
     *is_whole = true;
@@ -154,7 +157,8 @@ static void like_prefix(StringInfo out, const char *pattern, int size, bool *is_
     }
 }
 
-/* What texts that match must begin with, as UTF-8; nothing: no one can tell. */
+/* Appends, in UTF-8, the prefix that every match of the pattern must have. Appends nothing if there
+ * is no fixed prefix. */
 static void pattern_prefix(StringInfo out, const struct key_argument *argument, bool *is_whole)
 {
     struct varlena *bytes = PG_DETOAST_DATUM_PACKED(argument->value);
@@ -165,7 +169,7 @@ static void pattern_prefix(StringInfo out, const struct key_argument *argument, 
     if (argument->kind == CLAUSE_REGEX) {
         char *fixed = regexp_fixed_prefix((text *)bytes, false, C_COLLATION_OID, is_whole);
 
-        *is_whole = false; /* '^abc$' is served as '^abc' */
+        *is_whole = false; /* '^abc$' is treated as '^abc' */
         pattern = fixed != NULL ? fixed : "";
         size = strlen(pattern);
     }
@@ -184,7 +188,7 @@ static bool is_pattern(enum clause_kind kind)
     return kind == CLAUSE_PREFIX || kind == CLAUSE_LIKE || kind == CLAUSE_REGEX;
 }
 
-/* --- Raw tables: one column, whose bytes are the key's */
+/* --- Raw tables: one key column, whose bytes are the key */
 
 static void apply_raw(const struct table *table, const struct key_argument *argument,
                       struct key_range *range)
@@ -224,7 +228,7 @@ static void apply_raw(const struct table *table, const struct key_argument *argu
         appendStringInfoChar(&bound, '\0');
         lower_to(range, &bound);
         break;
-    default: /* from the key to just above it */
+    default: /* equality: a range that holds only this key */
         raise_from(range, &bound);
         appendStringInfoChar(&bound, '\0');
         lower_to(range, &bound);
@@ -245,9 +249,9 @@ static void add_raw(const struct table *table, const struct key_argument *argume
 
 /* --- Typed columns */
 
-/* What is asked of one key column beside equality. */
+/* The conditions on one key column other than equality. */
 struct bounds {
-    const struct key_argument *low, *high; /* the last of each; others stay filters */
+    const struct key_argument *low, *high; /* the last of each kind; others remain filters */
     const struct key_argument *pattern;
 };
 
@@ -258,7 +262,8 @@ static int64 integer_of(const struct key_argument *argument)
                                        : DatumGetInt64(argument->value);
 }
 
-/* From `prefix low` to what follows `prefix high`, alone or with a '/' behind. */
+/* Adds the range from prefix + low to prefix + high, including keys that continue with '/' after
+ * `high`. A NULL bound leaves that side open within the prefix. */
 static void add_between(struct key_set *set, const StringInfoData *prefix, const char *low,
                         const char *high)
 {
@@ -276,8 +281,8 @@ static void add_between(struct key_set *set, const StringInfoData *prefix, const
     add_range(set, &range);
 }
 
-/* Numbers from low to high, both of the same sign: their digits as unsigned numbers, in groups of equal
- * length. */
+/* Adds the numbers with this sign whose magnitudes are from low to high, as one range for each
+ * number of digits. */
 static void add_magnitudes(struct key_set *set, const StringInfoData *prefix, const char *sign,
                            uint64 low, uint64 high)
 {
@@ -308,7 +313,8 @@ static void add_integers(struct key_set *set, const StringInfoData *prefix, int6
     }
 }
 
-/* Beside the values of this type that keys can have: -1 below them, 1 above, 0 among them. */
+/* Compares a bound with the values that a key can hold. Returns -1 if it is below them, 1 if it is
+ * above them, and otherwise 0. Only timestamps can be out of range. */
 static int time_side(const struct key_argument *argument)
 {
     StringInfoData text;
@@ -344,7 +350,7 @@ static void add_ordered(struct key_set *set, const StringInfoData *prefix,
     add_between(set, prefix, low_side == 0 ? low.data : NULL, high_side == 0 ? high.data : NULL);
 }
 
-/* Of the years 1 to 9999, whose text has one length? */
+/* Returns true for a "plain" date: one in the years 1 to 9999, whose text has a fixed length. */
 static bool date_is_plain(const struct key_argument *argument)
 {
     DateADT date = DatumGetDateADT(argument->value);
@@ -353,7 +359,8 @@ static bool date_is_plain(const struct key_argument *argument)
            date <= date2j(9999, 12, 31) - POSTGRES_EPOCH_JDATE;
 }
 
-/* Bounds of plain dates. What lies beyond the one bound there is may hold other dates that match. */
+/* Adds the ranges for bounds that are plain dates. With only one bound, the keys on its other side
+ * may include matching dates that are not plain, so they are added as a sparse range. */
 static void add_dates(struct key_set *set, const StringInfoData *prefix,
                       const struct bounds *bounds)
 {
@@ -390,7 +397,7 @@ static void add_beginning(struct key_set *set, const StringInfoData *prefix,
     add_range(set, &range);
 }
 
-/* The ranges below one beginning that the column's bounds leave. */
+/* Adds the ranges below one prefix that satisfy the column's bounds. */
 static void column_ranges(struct key_set *set, const struct column *column,
                           const StringInfoData *prefix, const struct bounds *bounds)
 {
@@ -434,7 +441,7 @@ static struct bounds bounds_of(const struct key_argument *arguments, int count, 
 
 /* --- Equality */
 
-/* One column's values, NULLs left out. */
+/* The values that one column must equal, without NULLs. */
 struct values {
     Oid type;
     Datum *items;
@@ -469,7 +476,8 @@ static struct values values_of(const struct key_argument *argument)
     return values;
 }
 
-/* A few integers: their keys cost less than a walk over what lies between. */
+/* Lists the integers between the bounds if there are few, because looking up their keys is cheaper
+ * than a scan. Returns false otherwise. */
 static bool integers_of_span(const struct column *column, const struct bounds *bounds,
                              struct values *out)
 {
@@ -503,7 +511,8 @@ static const struct key_argument *equality_of(const struct key_argument *argumen
     return NULL;
 }
 
-/* Every beginning with every value behind it; a value that no key can have gives nothing. */
+/* Replaces the prefixes with every combination of a prefix and a value. Values that no key can hold
+ * are skipped. */
 static void lengthen(struct beginnings *begin, enum table_format format,
                      const struct values *values, bool is_last)
 {
@@ -563,7 +572,7 @@ static void add_branch(const struct table *table, const struct key_argument *arg
     }
 }
 
-/* --- The whole */
+/* --- Combining the branches */
 
 static int item_compare(const void *a, const void *b)
 {
@@ -647,7 +656,7 @@ static void unite_ranges(struct key_set *set)
     set->range_count = kept;
 }
 
-/* Single keys among ranges are ranges, too. */
+/* Converts the single keys to ranges, because a set holds either keys or ranges. */
 static void turn_keys_to_ranges(struct key_set *set)
 {
     for (int i = 0; i < set->key_count; i++) {

@@ -1,14 +1,17 @@
-/* load.c: the writes of a bulk load leave while its rows are still read, as a transaction of the cluster that is written item by item
- * (cairn_load_open). COMMIT then only has to wait for the rest, and no copy of everything is ever made.
+/* load.c: streams the writes of a bulk load to the cluster while the statement is still producing
+ * rows. They form one Cairn transaction that is built item by item (cairn_load_open). COMMIT then
+ * waits only for the remainder, and the writes are never copied as a whole.
  *
- *   few writes ──LOAD_BYTES──▶ followed: each new write is sent ──COMMIT──▶ committed
- *                                 │ a key is written again, a write is rolled back, the nodes don't take it
- *                                 └─────▶ given up ──COMMIT──▶ made anew from the buffer, committed
+ *   few writes ──LOAD_BYTES──▶ streaming: each new write is sent ──COMMIT──▶ committed
+ *                                 │ a key is written twice, a write is rolled back,
+ *                                 │ or the nodes refuse an item
+ *                                 └──▶ abandoned ──COMMIT──▶ rebuilt from the buffer, committed
  *
- * I1: what is followed is what the buffer holds: each key once.
- *     A large value is no part of a transaction (fdw_commit.c), so nothing is followed that has one.
- *     Nor is anything that changes a key: what goes with that is only known at the commit (move.c).
- * I2: the buffer keeps everything: later statements read it there, and whatever is given up can be made again. */
+ * I1: While streaming, the load holds exactly the buffer's writes, and each key once. It holds no
+ *     large value, because those cannot be part of a transaction (fdw_commit.c). It holds no row
+ *     whose key was changed, because that row's attributes are known only at commit (move.c).
+ * I2: The write buffer still keeps every write. Later statements read from it, and an abandoned
+ *     load is rebuilt from it. */
 #include "commit.h"
 
 #include "utils/memutils.h"
@@ -16,10 +19,10 @@
 enum { LOAD_BYTES = 8 << 20 };
 
 struct load {
-    struct cairn_load *handle; /* NULL: given up */
+    struct cairn_load *handle; /* NULL if the load was abandoned */
     uint32 count;
-    bool is_spoiled; /* a write of it was rolled back */
-    int status;      /* why the nodes didn't take it; 0: another reason */
+    bool is_spoiled; /* one of its writes was rolled back */
+    int status;      /* why the nodes refused it; 0 if abandoned for another reason */
 };
 
 bool load_is_large(const struct write_buffer *buffer)
@@ -43,10 +46,10 @@ static void give_up(struct connection *connection, struct load *load, int status
         connection_load_abandon(connection, load->handle);
         load->handle = NULL;
     }
-    connection_rethrow(connection, NULL); /* a cancel */
+    connection_rethrow(connection, NULL); /* raises a pending cancel */
 }
 
-/* False: it is given up. */
+/* Sends one write. Returns false if that failed and the load was abandoned. */
 static bool give(struct connection *connection, struct load *load, struct write *write,
                  const struct cairn_request *request)
 {
@@ -71,7 +74,7 @@ static struct load *begin(struct connection *connection)
     return load;
 }
 
-/* All that the buffer holds, newest first. */
+/* Starts streaming: sends the writes that are already in the buffer, newest first. */
 static void catch_up(struct connection *connection, struct load *load)
 {
     struct write *write = write_buffer_top(connection->buffer);
@@ -124,7 +127,7 @@ void load_spoil(struct load *load)
 
 /* --- The commit */
 
-/* All that is to be sent, in key order. False: the nodes don't take it. */
+/* Sends the final write of every key, in key order. Returns false if the nodes refuse one. */
 static bool make_anew(struct connection *connection, struct load *load)
 {
     MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw written value",
@@ -159,7 +162,7 @@ static int commit(struct connection *connection, struct load *load,
             return status;
         }
     }
-    load->handle = NULL; /* it ends, come what may */
+    load->handle = NULL; /* the commit frees the handle, whatever its result */
     return connection_load_commit(connection, handle, timeout_ms, outcome);
 }
 
@@ -176,7 +179,8 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
     if (load != NULL && load->handle != NULL && !load->is_spoiled) {
         status = commit(connection, load, checks, check_count, timeout_ms, outcome);
     }
-    /* Never tried: there was none, or the nodes have forgotten its beginning. */
+    /* No commit was attempted: there was no usable load, or the nodes have discarded its first
+     * items. Rebuild it. */
     if (status == CAIRN_ABORTED && outcome->id[0] == '\0') {
         load_abandon(connection, place);
         load = begin(connection);

@@ -1,21 +1,22 @@
-/* lookahead.c: joins that look keys up by hundreds.
+/* lookahead.c: batches the key lookups of a nested loop join.
  *
- * A nested loop asks its inner side anew for each outer row: one round trip each. So a node is put between
- * the loop and its outer side. It takes many outer rows at once, has the inner scan ask for all their keys
- * together, and then gives the rows on one by one; the loop's lookups find their answers there.
+ * A nested loop scans its inner side once for each outer row, which costs one round trip per row.
+ * So a custom node is placed between the loop and its outer side. It reads many outer rows at once
+ * and has the inner scan prefetch all their keys together. Then it returns the rows one by one, and
+ * the loop's lookups find their results already there.
  *
  *   Nested Loop
- *     -> Custom Scan (Cairn Lookahead)     reads rows ahead, names their keys
- *          -> whatever the outer side is
- *     -> Foreign Scan                      Point Get, answered from what was asked ahead
+ *     -> Custom Scan (Cairn Lookahead)     reads rows ahead and computes their keys
+ *          -> the original outer side
+ *     -> Foreign Scan                      Point Get, served from the prefetched results
  *
- * The loop itself is PostgreSQL's, with all that it can do: outer, semi and anti joins, further
- * conditions, UPDATE … FROM.
+ * The loop is PostgreSQL's own, so outer, semi and anti joins, extra conditions and UPDATE … FROM
+ * all work.
  *
- * I1: what is asked ahead is only a hint: a key that the loop then wants and that is not there is asked
- *     for as ever. So both sides need not agree on anything but on each other, by a number that the
- *     plan gives both.
- * I2: few rows are read ahead at first, for a LIMIT may want no more. */
+ * I1: Prefetching is only a hint. If the loop needs a key that was not prefetched, the scan fetches
+ *     it as usual. The two nodes therefore share only a number, assigned in the plan, by which one
+ *     finds the other.
+ * I2: The first batch is small, because a LIMIT may need no more. */
 #include "scan_state.h"
 
 #include "commands/explain.h"
@@ -31,7 +32,7 @@
 
 enum { ROWS_FIRST = 16, ROWS_MAX = 1024, BYTES_AHEAD = 4 << 20 };
 
-/* custom_private of path and plan. */
+/* The items of custom_private, in both the path and the plan. */
 enum { AHEAD_NUMBER, AHEAD_KINDS, AHEAD_KEY_NUMBERS, AHEAD_BRANCHES, AHEAD_EXPRESSIONS };
 
 struct lookahead {
@@ -40,7 +41,7 @@ struct lookahead {
     int argument_count;
     List *expressions; /* ExprState * */
     MemoryContext context;
-    TupleTableSlot *kept; /* shows one of */
+    TupleTableSlot *kept; /* holds the current element of `rows` */
     MinimalTuple *rows;
     int count, at, wanted;
     bool is_over;
@@ -49,7 +50,7 @@ struct lookahead {
 
 static set_join_pathlist_hook_type next_hook;
 
-/* Scans that have a number. */
+/* The running inner scans that have a lookahead number. */
 static dlist_head numbered_scans = DLIST_STATIC_INIT(numbered_scans);
 
 static Plan *plan_lookahead(PlannerInfo *root, RelOptInfo *rel, CustomPath *path, List *tlist,
@@ -99,7 +100,7 @@ static Path *make_lookahead(RelOptInfo *outer, Path *child, const struct access 
 static void add_loop(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer, Path *inner,
                      JoinType type, JoinPathExtraData *extra, const struct access *access)
 {
-    static int last_number; /* unique in a plan is enough */
+    static int last_number; /* need only be unique within a plan */
     ForeignPath *looked_up = makeNode(ForeignPath);
     Path *ahead;
     JoinCostWorkspace workspace;
@@ -182,7 +183,7 @@ void ahead_forget(struct scan_state *state)
     }
 }
 
-/* The scan of this statement that has the number; NULL: none has. */
+/* Returns this statement's scan with the given number, or NULL. */
 static struct scan_state *find_inner(const EState *estate, int number)
 {
     dlist_iter walk;
@@ -198,7 +199,7 @@ static struct scan_state *find_inner(const EState *estate, int number)
     return NULL;
 }
 
-/* When ahead_context is reset or deleted. */
+/* Frees the prefetched results. Called when ahead_context is reset or deleted. */
 static void free_ahead(void *arg)
 {
     struct scan_state *state = arg;
@@ -209,7 +210,8 @@ static void free_ahead(void *arg)
     state->ahead = (struct key_set){ 0 };
 }
 
-/* Asks for keys that the scan will want, and forgets those of before. Returns the size of the answers. */
+/* Prefetches keys for the scan, replacing the previous batch. Returns the total size of the
+ * values. */
 static Size ask_ahead(struct scan_state *state, const struct key_set *keys)
 {
     struct cairn_request *requests;
@@ -286,7 +288,7 @@ static void begin(CustomScanState *node, EState *estate, int eflags)
         AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw rows ahead", ALLOCSET_DEFAULT_SIZES);
 }
 
-/* The keys that the inner side will want for the row. */
+/* Adds to *all the keys that the inner scan will look up for this outer row. */
 static void name_keys(struct lookahead *state, const struct table *table, TupleTableSlot *slot,
                       struct key_set *all)
 {
@@ -308,7 +310,7 @@ static void name_keys(struct lookahead *state, const struct table *table, TupleT
     key_set_add(all, &set);
 }
 
-/* Takes the next rows of the outer side, and has their keys asked for. */
+/* Reads the next batch of outer rows and prefetches their keys. */
 static void read_ahead(struct lookahead *state)
 {
     PlanState *child = linitial(state->custom.custom_ps);
@@ -339,7 +341,7 @@ static void read_ahead(struct lookahead *state)
         state->rows[state->count++] = row;
     }
     if (keys.key_count < 2) {
-        return; /* the loop asks as soon */
+        return; /* prefetching would save no round trip */
     }
     state->batches++;
     answered = ask_ahead(inner, &keys);

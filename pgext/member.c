@@ -1,13 +1,14 @@
-/* member.c: one column's value as JSON text, and back.
+/* member.c: converts one column's value to a JSON member's text, and back.
  *
- *   boolean, numbers        JSON's own
+ *   boolean, numbers        JSON booleans and numbers
  *   text and most others    a string with the type's text; times in ISO 8601, timestamptz in UTC
- *   json, jsonb             themselves; null is a value there, an absent member is the column's NULL
- *   arrays, composites      arrays and objects, unless they hold what these can't say (is_literal)
+ *   json, jsonb             unchanged; JSON null is a value, and an absent member is SQL NULL
+ *   arrays, composites      JSON arrays and objects, or a string if those would lose information
+ *                           (is_literal)
  *
- * The writer does not look at the session's settings. Numbers never pass through floating point.
+ * The output does not depend on the session's settings. Numbers never pass through floating point.
  *
- * I1: what member_append writes member_decode reads as the same value. */
+ * I1: member_decode reads whatever member_append writes as the same value. */
 #include "cairn_fdw.h"
 
 #include "access/htup_details.h"
@@ -32,19 +33,20 @@
 #include "utils/timestamp.h"
 #include "utils/typcache.h"
 
-/* Conversions of one column, made at first use. */
+/* A column's conversion functions, looked up on first use. */
 struct conversion {
     FmgrInfo input, output, to_json, populate;
     Oid input_param;
-    bool is_structure; /* array or composite: members are converted by jsonb_populate_record */
-    bool is_literal;   /* written as the type's own text, in a string */
-    TupleDesc wrapper; /* one column of this type, for that */
-    Datum empty;       /* a row of it */
+    bool is_structure; /* array or composite: decoded by jsonb_populate_record */
+    bool is_literal;   /* written as a string that holds the type's text form */
+    TupleDesc wrapper; /* for jsonb_populate_record: a row type with one column of this type */
+    Datum empty;       /* an all-null row of `wrapper` */
 };
 
-/* Would the type's JSON not read back? PostgreSQL writes a type with a cast to json by that cast
- * (hstore), but has no way back; and an array of arrays in disguise of a domain reads as one array
- * of more dimensions. */
+/* Returns true if the type's JSON form could not be read back. There are two cases. PostgreSQL
+ * writes a type that has a cast to json (such as hstore) with that cast, but has no reverse
+ * conversion. And an array of a domain over an array reads back as one array with more
+ * dimensions. */
 static bool type_is_literal(Oid declared)
 {
     Oid type = getBaseType(declared), element = get_element_type(type), cast;
@@ -87,7 +89,7 @@ static struct conversion *conversion_of(const struct table *table, struct column
     fmgr_info_cxt(input, &conversion->input, context);
     getTypeOutputInfo(column->declared, &output, &is_varlena);
     fmgr_info_cxt(output, &conversion->output, context);
-    /* to_json(anyelement) learns its argument's type from the call expression, so it gets one. */
+    /* to_json(anyelement) takes its argument's type from the call expression, so supply one. */
     fmgr_info_cxt(F_TO_JSON, &conversion->to_json, context);
     args = list_make1(makeNullConst(column->declared, -1, InvalidOid));
     fmgr_info_set_expr((Node *)makeFuncExpr(F_TO_JSON, JSONOID, args, InvalidOid, InvalidOid,
@@ -128,7 +130,7 @@ static int read_hex(const char *digits)
     return value;
 }
 
-/* The lexer has seen to it that escapes are complete. */
+/* The JSON lexer has already verified that all escapes are complete. */
 const char *json_unescape(const char *text, int size, int *out_size, const char **problem)
 {
     static const char plain[] = "\"\\/bfnrt", meant[] = "\"\\/\b\f\n\r\t";
@@ -171,7 +173,7 @@ const char *json_unescape(const char *text, int size, int *out_size, const char 
     return out;
 }
 
-/* A whole number may be written as 5, 5.0 or 5e0. */
+/* Parses a whole number, which JSON may write as 5, 5.0 or 5e0. Raises an error for a fraction. */
 static int64 read_integer(const char *number)
 {
     Datum numeric;
@@ -207,7 +209,7 @@ static Datum parse_jsonb(const char *json)
     return DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
 }
 
-/* Arrays and composites: {"member": …} as a row of one column. */
+/* Decodes an array or a composite, by reading {"member": …} as a row with one column. */
 static Datum decode_structure(struct conversion *conversion, const char *json, bool *isnull)
 {
     Datum row = FunctionCall2(&conversion->populate, conversion->empty,
@@ -219,7 +221,7 @@ static Datum decode_structure(struct conversion *conversion, const char *json, b
     return heap_getattr(&tuple, 1, conversion->wrapper, isnull);
 }
 
-/* What the type's input function is given for a JSON value that is no string. */
+/* Returns the text to pass to the type's input function for a JSON value that is not a string. */
 static const char *literal_of(const struct column *column, const char *json)
 {
     if (column->type == JSONOID || column->type == JSONBOID || json[0] == 't' || json[0] == 'f') {
@@ -289,8 +291,9 @@ static Datum decode(const struct table *table, struct column *column, const char
                              conversion->input_param, column->typmod);
 }
 
-/* Input functions of built-in scalar types hold nothing when they raise, so their errors can be
- * caught without a subtransaction, which a parallel plan would not allow. */
+/* Returns true if a conversion error should be caught and handled according to on_invalid. That is
+ * possible only for built-in scalar types. Their input functions hold no resources when they raise
+ * an error, so it can be caught without a subtransaction, which a parallel plan would not allow. */
 static bool errors_are_caught(const struct table *table, const struct column *column)
 {
     bool is_wanted = table->on_invalid == INVALID_IS_NULL ||
@@ -335,8 +338,8 @@ Datum member_decode(const struct table *table, struct column *column, const char
 
 /* --- Writing */
 
-/* Settings that output functions look at; only when some column's type may look. 0: nothing to
- * leave. */
+/* Sets the configuration parameters that affect output functions, if any column's type may depend
+ * on them. Returns the nesting level for member_modes_leave, or 0 if nothing was set. */
 int member_modes_enter(const struct table *table)
 {
     static const char *const modes[][2] = {
@@ -387,7 +390,8 @@ void member_modes_leave(int nest_level)
     }
 }
 
-/* JSON's arrays begin at 1 and have no zero characters that jsonb could read. */
+/* Returns true if this array or composite must be written as a string. A JSON array cannot record a
+ * lower bound other than 1, and jsonb cannot read \u0000. */
 static bool value_is_literal(const struct column *column, Datum value, const char *json)
 {
     ArrayType *array;

@@ -1,15 +1,20 @@
-/* move.c: a row whose key was changed takes along what no column shows, as a file does that is renamed: type, mode, owner, time, extended attributes.
+/* move.c: when an UPDATE changes a row's key, preserves the attributes that no column shows, as
+ * renaming a file does: type, mode, owner, modification time and extended attributes.
  *
- * In the buffer such a change is a delete and a put, and the put knows its origin. The commit asks what stands at the origins, all at once, and
- * completes the writes. Not the scan that read the rows: it is given what a name means, and can't tell that the key is one.
+ * In the write buffer such a change is a delete and a put, and the put records the old key as its
+ * "origin". At commit, all origins are looked up together and the writes are completed. The scan
+ * that read the rows cannot do this: it receives the file that a hard link refers to, and cannot
+ * see that the key is a link.
  *
- *   a plain record      its attributes go with the put
- *   a large value       what names its bytes moves instead of them, which a transaction has no room for
- *   one of many names   the name's own record moves; the file and the number of its names stay
+ *   a plain record   its attributes are sent with the put
+ *   a large value    the reference to its chunks moves; the data would not fit in a transaction
+ *   a hard link      the link's own record moves; the linked inode and its link count stay
  *
- * I1: what is taken along is of the version that the statement read: the origin's write has that condition, or for a name a check of its content.
- * I2: a put keeps attributes of the record that it replaces. So where a row arrives at a stored key, or is made at one that another has left, type and
- *     extended attributes are set anew: else two files would share them. */
+ * I1: The attributes that move belong to the version that the statement read. The origin's write is
+ *     conditional on that version. For a hard link, a check on the linked inode does the same.
+ * I2: A put keeps the attributes of the record that it replaces. So if a row moves to a key that is
+ *     stored, or is inserted at a key that another row has left, its type and extended attributes
+ *     are set explicitly. Otherwise two files would share them. */
 #include "commit.h"
 
 #include "utils/memutils.h"
@@ -17,14 +22,14 @@
 enum {
     LOOKUP_KEYS = 1024,
     FILE_MODE =
-        0644, /* what a mount shows of a record without a mode, unless it is told otherwise */
+        0644, /* the mode that a mount shows by default for a record without one */
 };
 
-/* Of a key that a row leaves, or arrives at. */
+/* The state of a key that a row moves from or to. */
 struct move {
-    struct cairn_meta stored;           /* the key's own record; version 0: there is none */
-    struct cairn_attributes attributes; /* for its put, but for the end */
-    const char *reference; /* NULL, or what is sent in place of the value: for a name nothing */
+    struct cairn_meta stored;           /* the key's own record; version 0 if there is none */
+    struct cairn_attributes attributes; /* for the key's put, except for the expiry */
+    const char *reference; /* if not NULL, sent instead of the value; empty for a hard link */
     size_t reference_size;
     bool is_left_by_name, is_left_by_large;
 };
@@ -49,7 +54,7 @@ static void pg_attribute_noreturn() refuse(const struct write_key *key, const ch
                             "nothing else.")));
 }
 
-/* --- What is stored */
+/* --- Reading the stored records */
 
 static void involve(struct write_key *key)
 {
@@ -94,7 +99,8 @@ static void look_up(struct connection *connection)
     pfree(moves);
 }
 
-/* What names the bytes of a large value. The version that comes with it is the one that counts. */
+/* Fetches the reference to a large value's chunks. The metadata that comes with it replaces that of
+ * the earlier lookup, so the version check covers the reference. */
 static void fetch_reference(struct connection *connection, struct write_key *origin)
 {
     struct cairn_request request = own_record(CAIRN_GET, origin);
@@ -119,7 +125,7 @@ static void fetch_reference(struct connection *connection, struct write_key *ori
     }
 }
 
-/* --- What is written */
+/* --- Completing the writes */
 
 static void take_name(struct connection *connection, struct write_key *key)
 {
@@ -185,7 +191,8 @@ static void arrive(struct connection *connection, struct write_key *key, struct 
     }
 }
 
-/* I2. An owner can't be taken back: the place's stays where the row has none. */
+/* Resets the mode and flags that the put would inherit from the stored record (I2). An owner cannot
+ * be removed, so the stored one stays if the row has none. */
 static void cover_stored(struct write_key *key)
 {
     struct cairn_attributes *to = &key->move->attributes;
@@ -248,7 +255,7 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
         request->attributes.form = CAIRN_LARGE;
     }
     if (move->is_left_by_name) {
-        request->version = move->stored.version; /* which means the name, not the file */
+        request->version = move->stored.version; /* the version of the link, not of the file */
     }
 }
 

@@ -1,8 +1,9 @@
-/* read_set.c: what a statement's scans read of the rows that it will change.
+/* read_set.c: remembers the rows that a statement has read in order to change them.
  *
- * UPDATE and DELETE know their row by a handle in its ctid: its place in the statement's read set, which
- * has the key, the version and, for UPDATE, what was stored. So the version that is checked at commit is
- * that of the very row that the plan worked on, whatever shape the plan has. */
+ * UPDATE and DELETE identify a row by a handle in its ctid column. The handle is an index into the
+ * statement's read set, which holds the key, the version and, for UPDATE, the stored value. The
+ * version that is checked at commit is therefore that of exactly the row that the plan processed,
+ * whatever the shape of the plan. */
 #include "cairn_fdw.h"
 
 #include "lib/ilist.h"
@@ -17,7 +18,8 @@ struct read_set {
     int64 count, capacity;
 };
 
-/* The read sets of running statements; few, and each is gone with its statement's memory. */
+/* The read sets of running statements. There are few, and each is freed with its statement's
+ * memory. */
 static dlist_head read_sets = DLIST_STATIC_INIT(read_sets);
 
 enum { HANDLES_PER_BLOCK = 60000 };

@@ -1,13 +1,16 @@
-/* reading.c: what a statement reads is of one moment.
+/* reading.c: chooses the read snapshot for a statement, according to the isolation level.
  *
- *   READ COMMITTED             a snapshot of the cluster for each statement
- *   REPEATABLE READ and above  one for the transaction, taken when it first reads
- *   SERIALIZABLE               besides, COMMIT checks what was read by key, unless nothing is written
+ *   READ COMMITTED             one snapshot of the cluster per statement
+ *   REPEATABLE READ and above  one per transaction, taken at its first read
+ *   SERIALIZABLE               also, if the transaction writes, COMMIT checks the keys it read
  *
- * Taking one costs a round trip, and some between the nodes. So who reads a single key has none: a get is of one moment by itself.
+ * Taking a snapshot costs a round trip, plus several between the nodes. So a READ COMMITTED
+ * statement that reads a single key takes none: a single get is already consistent.
  *
- * I1: which it is, is known before the first scan of the statement reads: all have joined by then (ExecutorStart).
- * I2: writes are no matter of snapshots: they have conditions on the versions that were read, and COMMIT judges them by what is there. */
+ * I1: Whether a statement reads a single key is known before its first read, because all its scans
+ *     have called reading_join by then (ExecutorStart).
+ * I2: Writes do not use snapshots. They are conditional on the versions that were read, and COMMIT
+ *     checks them against the current data. */
 #include "cairn_fdw.h"
 
 #include "access/xact.h"
@@ -16,17 +19,18 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-/* After so long a cluster that had no snapshots is asked again: it may have been upgraded. */
+/* A cluster without snapshots is probed again after this time, because it may have been
+ * upgraded. */
 enum { OLD_CLUSTER_MS = 10 * 1000 };
 
-/* What a running statement reads over one connection. */
+/* The read state of one running statement on one connection. */
 struct reading {
     dlist_node node;
     EState *estate;
     struct connection *connection;
-    struct cairn_snapshot *snapshot; /* of the statement; NULL: none yet, or the transaction's */
+    struct cairn_snapshot *snapshot; /* the statement's; NULL if not taken or per transaction */
     int scans;
-    bool is_single; /* the only scan reads one key, once */
+    bool is_single; /* the statement has one scan, which reads one key once */
     MemoryContextCallback callback;
 };
 
@@ -86,7 +90,7 @@ static void refuse_level(const struct connection *connection, const char *detail
              errdetail("%s", detail), errhint("%s", hint)));
 }
 
-/* NULL: the cluster has none. */
+/* Takes a snapshot. Returns NULL if the cluster does not support snapshots. */
 static struct cairn_snapshot *take(struct connection *connection)
 {
     struct cairn_snapshot *snapshot = NULL;

@@ -1,26 +1,26 @@
-/* repeat.c: an UPDATE or DELETE that another client's change got in the way of is done again.
+/* repeat.c: reruns an UPDATE or DELETE that conflicted with another client's write.
  *
- * Local tables make the second of two UPDATEs wait, and then look at the row again. Here both go on,
- * and the commit of the later one finds that its row has changed. Nothing was written then, so the
- * statement can run again: all of it, on the rows as they are now, with its triggers. Two ways:
+ * On a local table, the second of two concurrent UPDATEs waits and then rechecks the row. On a
+ * Cairn table both proceed, and the later commit finds that its row has changed. It has written
+ * nothing at that point, so the whole statement can run again on the current rows, including its
+ * triggers. There are two cases:
  *
- *   a statement that is a transaction   executor_run: the writes are committed at the end of the run,
- *                                       before its rows and their number go to the client: whatever
- *                                       the last run says is the answer
- *   alone in a transaction block        note_end keeps plan and parameters; COMMIT runs it again
+ * - An autocommit statement. executor_run commits the writes at the end of the run, before the rows
+ *   and the row count go to the client. The client sees only the result of the last run.
+ * - The only Cairn statement in a transaction block. repeat_note_end saves the plan and the
+ *   parameters, and COMMIT runs it again. The client already has the first result, so the rerun
+ *   must match it.
  *
- * In a block the client has its answer already, so the second run must fit it:
+ * A statement is rerun only under these conditions:
  *
- * I1: the statement is the only one of the transaction that reads or writes Cairn, a trigger's and a
- *     function's statements included. (For both ways.)
- * I2: it returned no rows, and the second run changes as many as were reported.
- *
- * And for both, what is repeated must have no effect but the writes that are taken back:
- *
- * I3: the first run wrote nothing but rows of one foreign table of ours.
- * I4: the level is READ COMMITTED: the others promise to fail.
- *
- * I5: a run during COMMIT uses no table of another wrapper. That wrapper may have ended its remote
+ * I1: It is the only statement of the transaction that reads or writes Cairn, counting the
+ *     statements of triggers and functions.
+ * I2: In a transaction block, it returned no rows, and the rerun changes as many rows as were
+ *     reported.
+ * I3: The first run wrote only rows of one Cairn table, so discarding its buffered writes undoes
+ *     all of its effects.
+ * I4: The isolation level is READ COMMITTED. The higher levels must report a serialization failure.
+ * I5: A run during COMMIT uses no table of another wrapper. That wrapper may have ended its remote
  *     transaction already, or may miss the pre-commit callback; postgres_fdw then raises an error
  *     after the local commit, which is a PANIC. */
 #include "cairn_fdw.h"
@@ -38,26 +38,27 @@
 #include "utils/snapmgr.h"
 #include "utils/tuplestore.h"
 
-/* The transaction's only statement so far. */
+/* The state of the transaction's statement that uses Cairn. */
 static struct {
-    EState *running;    /* NULL: it has ended */
-    bool is_used;       /* there was a statement */
-    bool is_alone;      /* and no other */
-    bool is_candidate;  /* it could run again */
-    bool is_repeating;  /* it does just now */
-    bool is_unanswered; /* the client knows nothing of it yet */
-    bool is_blind;      /* it has written without a look at the row: the commit knows the number */
-    bool commits_first; /* it will be committed before the client is answered */
-    PlannedStmt *plan;  /* NULL: not a candidate, or not ended */
+    EState *running;    /* NULL after the statement has ended */
+    bool is_used;       /* a statement has used Cairn */
+    bool is_alone;      /* no other statement has */
+    bool is_candidate;  /* the statement qualifies for a rerun */
+    bool is_repeating;  /* a rerun is in progress */
+    bool is_unanswered; /* no result has been sent to the client yet */
+    bool is_blind;      /* it wrote without reading the row; the commit gives the row count */
+    bool commits_first; /* it will be committed before its result is sent */
+    PlannedStmt *plan;  /* NULL unless it is a candidate and has ended */
     ParamListInfo params;
     const char *source;
-    Tuplestorestate *rows; /* what it returns, while unanswered */
+    Tuplestorestate *rows; /* its result rows, held back until the commit */
     uint64 processed;
     Oid user_id;
     int security_context;
 } statement;
 
-/* Of libpq/libpq.h, which wants the headers of GSSAPI: what the client has sent beyond this message. */
+/* These show whether the client has sent more after the current message. They are declared here
+ * because libpq/libpq.h needs the GSSAPI headers. */
 extern bool pq_buffer_has_data(void);
 extern int pq_peekbyte(void);
 
@@ -65,7 +66,7 @@ static ExecutorStart_hook_type next_start;
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
 
-/* --- What a transaction does */
+/* --- Tracking the transaction's statements */
 
 static void note_gone(void *arg)
 {
@@ -114,7 +115,7 @@ static bool is_repeatable(EState *estate)
 
 static bool returns_rows(const PlannedStmt *plan)
 {
-    return plan->hasReturning || plan->commandType == CMD_SELECT; /* (of a WITH that writes) */
+    return plan->hasReturning || plan->commandType == CMD_SELECT; /* a data-modifying WITH */
 }
 
 static void keep_statement(PlannedStmt *plan, ParamListInfo params, const char *source,
@@ -147,7 +148,7 @@ void repeat_transaction_end(void)
     memset(&statement, 0, sizeof statement);
 }
 
-/* --- Running it again */
+/* --- Rerunning */
 
 static DestReceiver *rows_receiver(void)
 {
@@ -178,7 +179,7 @@ static uint64 run(void)
     FreeQueryDesc(query);
     PopActiveSnapshot();
     if (!statement.is_unanswered) {
-        AfterTriggerFireDeferred(); /* COMMIT has done so already */
+        AfterTriggerFireDeferred(); /* COMMIT fired only those of the first run */
     }
     return processed;
 }
@@ -202,7 +203,7 @@ bool repeat_statement(void)
     context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw repeat", ALLOCSET_DEFAULT_SIZES);
     old = MemoryContextSwitchTo(context);
-    statement.is_repeating = true; /* until the transaction's end, if it fails */
+    statement.is_repeating = true; /* after an error, stays set until the transaction ends */
     processed = run();
     statement.is_repeating = false;
     MemoryContextSwitchTo(old);
@@ -213,7 +214,7 @@ bool repeat_statement(void)
     return processed == statement.processed;
 }
 
-/* I5. Checked for each executor, so that it covers triggers and functions, too. */
+/* Enforces I5. It is called at every executor start, so it also covers triggers and functions. */
 static void refuse_other_wrappers(const PlannedStmt *plan)
 {
     ListCell *cell;
@@ -245,11 +246,13 @@ static void executor_start(QueryDesc *query, int flags)
     }
 }
 
-/* --- Statements that are transactions */
+/* --- Autocommit statements */
 
-/* Does the transaction end with this statement, come what may? A simple query message of several has a
- * transaction block, and its portals are invisible to pg_cursors (so are those of EXECUTE, with another
- * text). In the extended protocol Sync must follow at once: a pipeline is one transaction. */
+/* Returns true if the transaction is certain to end with this statement.
+ *
+ * A simple query message with several statements has an implicit transaction block. Simple query
+ * portals are invisible to pg_cursors. So are those of EXECUTE, but their source text differs. In
+ * the extended protocol, a Sync must follow immediately, because a pipeline is one transaction. */
 static bool is_whole_transaction(QueryDesc *query)
 {
     Portal portal = ActivePortal;
@@ -307,7 +310,8 @@ static void executor_run(QueryDesc *query, ScanDirection direction, uint64 count
         statement.rows = tuplestore_begin_heap(false, false, work_mem);
         query->dest = rows_receiver();
     }
-    /* A row count may wait for the commit only if nothing but this statement's own end can come first. */
+    /* The row count may be left to the commit only if nothing else can run before this statement
+     * ends. */
     statement.commits_first = (query->plannedstmt->commandType == CMD_DELETE ||
                                query->plannedstmt->commandType == CMD_UPDATE) &&
                               query->plannedstmt->subplans == NIL &&
@@ -332,7 +336,7 @@ static void executor_run(QueryDesc *query, ScanDirection direction, uint64 count
     MemoryContextSwitchTo(old);
 }
 
-/* executor_run may have done it. */
+/* Finishes the query, unless executor_run has already done so. */
 static void executor_finish(QueryDesc *query)
 {
     if (query->estate->es_finished) {

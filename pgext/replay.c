@@ -1,20 +1,22 @@
-/* replay.c: a scan that runs again and again reads once.
+/* replay.c: caches the rows of a scan that is run repeatedly.
  *
- * In `SELECT (SELECT max(x) FROM t WHERE t.a = o.a) FROM o` the inner scan runs for each row of o, and unless `a` is a key it reads all of t each time. Local
- * tables have that at hand; here each run would cost the network. So from the second run on the rows are kept, in memory up to work_mem, then in a
- * file. A run that stops early leaves the scan open, and a later one that wants more goes on with it. All runs of a statement see the same rows anyway:
- * reading.c.
+ * In `SELECT (SELECT max(x) FROM t WHERE t.a = o.a) FROM o` the inner scan runs for each row of o.
+ * Unless `a` is a key column, it reads all of t each time. That is cheap for a local table, but
+ * here every run would use the network. So from the second run on, the rows are stored: in memory
+ * up to work_mem, then in a file. A run that stops early leaves the scan open, and a later run that
+ * needs more rows continues it. All runs in a statement see the same rows in any case (reading.c).
  *
- * I1: only where every run reads the same: no key and no filter of the scan depends on the rest of the plan. */
+ * I1: The cache is used only if every run reads the same rows: no key and no filter of the scan
+ *     depends on the rest of the plan. */
 #include "scan_state.h"
 
 #include "miscadmin.h"
 #include "utils/tuplestore.h"
 
 struct replay {
-    Tuplestorestate *rows; /* read so far */
-    TupleTableSlot *kept;  /* shows one of */
-    bool is_over;          /* there are no others */
+    Tuplestorestate *rows; /* the rows read so far */
+    TupleTableSlot *kept;  /* holds the current row from `rows` */
+    bool is_over;          /* `rows` is complete */
 };
 
 static void begin(ForeignScanState *node)
@@ -66,7 +68,8 @@ bool replay_next(struct scan_state *state, TupleTableSlot *slot)
         return false;
     }
     ExecClearTuple(slot);
-    /* A row that comes from the file belongs to the slot, and must last until the slot frees it. */
+    /* A row read from the file belongs to the slot, and must stay allocated until the slot frees
+     * it. */
     old = MemoryContextSwitchTo(state->estate->es_query_cxt);
     is_there = tuplestore_gettupleslot(replay->rows, true, false, replay->kept);
     MemoryContextSwitchTo(old);

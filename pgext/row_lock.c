@@ -1,19 +1,20 @@
-/* row_lock.c: SELECT … FOR UPDATE, FOR SHARE and their kin.
+/* row_lock.c: SELECT … FOR UPDATE, FOR SHARE and the other locking clauses.
  *
- * Nobody waits: the row's version goes into the transaction, and COMMIT fails with 40001 if another client has
- * changed the row since. The scan gives each row a handle into the read set (read_set.c) as its ctid, as for
- * UPDATE; core's LockRows brings it here for the rows that are returned. */
+ * The locks are optimistic, so no session waits. The transaction records the row's version, and
+ * COMMIT fails with SQLSTATE 40001 if another client has changed the row since. As for UPDATE, the
+ * scan gives each row a read set handle (read_set.c) as its ctid. PostgreSQL's LockRows node passes
+ * that handle to lock_row for each row that is returned. */
 #include "cairn_fdw.h"
 
 #include "executor/executor.h"
 #include "miscadmin.h"
 
-/* Of one table in a running statement. */
+/* The state for one locked table in a running statement. */
 struct lock_state {
     struct table *table;
     struct connection *connection;
     bool *wanted;
-    MemoryContext context; /* of the row in the slot */
+    MemoryContext context; /* holds the row in the slot */
 };
 
 static RowMarkType mark_type(RangeTblEntry *rte, LockClauseStrength strength)
@@ -57,7 +58,8 @@ static struct lock_state *begin(EState *estate, const ExecRowMark *mark)
     return state;
 }
 
-/* The slot gets the row as it was read, for joins whose other rows have changed. */
+/* Records the lock, and stores the row in the slot as it was read. PostgreSQL needs it to recheck a
+ * join in which a row of another table has changed. */
 static void lock_row(EState *estate, ExecRowMark *mark, Datum handle, TupleTableSlot *slot,
                      bool *updated)
 {
@@ -69,7 +71,7 @@ static void lock_row(EState *estate, ExecRowMark *mark, Datum handle, TupleTable
                                  .size = row->value_size,
                                  .expires_at_us = row->expires_at_us };
     struct cairn_meta meta = { .version = row->version, .size = row->value_size };
-    struct oddities oddities = { 0 }; /* the scan has told them */
+    struct oddities oddities = { 0 }; /* ignored: the scan has reported them */
     struct key_filter filter = { 0 };
     struct lock_state *state;
     MemoryContext old;
@@ -78,7 +80,7 @@ static void lock_row(EState *estate, ExecRowMark *mark, Datum handle, TupleTable
         mark->ermExtra = begin(estate, mark);
     }
     state = mark->ermExtra;
-    if (row->version != 0) { /* else it is the transaction's own */
+    if (row->version != 0) { /* version 0 is a row that this transaction wrote */
         write_buffer_lock(state->connection, row->key, row->key_size, row->version, false);
         stored.meta = &meta;
     }

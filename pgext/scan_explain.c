@@ -1,5 +1,5 @@
-/* scan_explain.c: what EXPLAIN says of a scan: the strategy, its keys or ranges, and after ANALYZE what they
- * cost. */
+/* scan_explain.c: EXPLAIN output for a scan: its strategy, its keys or ranges and, with ANALYZE,
+ * its round trips and the number of keys read. */
 #include "scan_state.h"
 
 #include "commands/explain.h"
@@ -33,7 +33,7 @@ static void explain_filter(ForeignScanState *node, ExplainState *es)
     }
 }
 
-/* The first few, and that there are more. */
+/* The number of keys or ranges shown. Any others appear as "...". */
 enum { EXPLAINED = 3 };
 
 static void explain_keys(struct scan_state *state, ExplainState *es, bool is_known)

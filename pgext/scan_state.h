@@ -1,5 +1,5 @@
-/* scan_state.h: a running scan, for the files that work on one: fdw_scan.c reads, lookahead.c asks ahead for
- * it, fdw_direct.c changes what it finds, scan_explain.c tells of it. */
+/* scan_state.h: the state of a running scan. fdw_scan.c reads the rows, lookahead.c prefetches
+ * keys, fdw_direct.c modifies the rows found, and scan_explain.c describes the scan. */
 #ifndef SCAN_STATE_H
 #define SCAN_STATE_H
 
@@ -8,34 +8,35 @@
 #include "commands/explain.h"
 #include "lib/ilist.h"
 
-/* Walks that are asked at the same time. */
+/* The number of ranges that are scanned concurrently. */
 enum { RANGES_AHEAD = 8 };
 
 struct scan_state {
-    dlist_node node; /* in numbered_scans, if it has a number */
+    dlist_node node; /* in lookahead.c's numbered_scans, if `number` is not 0 */
     int number;
     EState *estate;
-    /* What was asked for ahead, in memory of its own. */
+    /* The prefetched keys and their results, in their own memory context. */
     struct key_set ahead;
     struct cairn_result *ahead_results;
     MemoryContext ahead_context;
     MemoryContextCallback ahead_callback;
 
     struct table *table;
-    struct connection *connection; /* NULL: only explained */
+    struct connection *connection; /* NULL for EXPLAIN without ANALYZE */
     struct reading *reading;
     enum strategy strategy;
     bool is_reverse;
     int limit_hint;
-    int expected; /* entries, 0: nobody knows */
-    int handle;   /* 0: none, 1: rows are deleted, 2: rows are updated */
-    bool is_checked; /* COMMIT looks whether the row is still what was read, and nothing else depends on that */
+    int expected; /* expected number of entries; 0 if unknown */
+    int handle;   /* rows need read set handles: 0 no, 1 for DELETE, 2 for UPDATE */
+    /* COMMIT verifies that the row is unchanged, and nothing else depends on the read. */
+    bool is_checked;
     bool *wanted;
     bool needs_value;
-    List *totals;                      /* one row with these: enum total; NIL: the table's rows */
-    char shape[KEY_SHAPE_SIZE];        /* of keys that need not be delivered; "": all must be */
-    char sparse_shape[KEY_SHAPE_SIZE]; /* of keys that sparse ranges pass over */
-    TupleTableSlot *row_slot;          /* of the table's rows */
+    List *totals; /* aggregates (enum total) to return as one row; NIL for a plain scan */
+    char shape[KEY_SHAPE_SIZE];        /* keys of this shape are only counted; empty for none */
+    char sparse_shape[KEY_SHAPE_SIZE]; /* sparse ranges skip keys of this shape */
+    TupleTableSlot *row_slot;          /* a slot of the table's row type */
     struct key_filter key_filter;
     int argument_count;
     struct key_argument *arguments;
@@ -43,31 +44,33 @@ struct scan_state {
     MemoryContext run_context, row_context;
     struct oddities oddities;
     MemoryContextCallback callback;
-    bool is_counted; /* in connection->scans */
+    bool is_counted; /* counted in connection->scans */
 
-    /* One run, from first row to rescan. */
-    bool is_started, is_told; /* is_told: count(*) has given its row */
+    /* The state of one run, from its first row to the next rescan. */
+    bool is_started, is_told; /* the second flag: the aggregate row has been returned */
     CommandId curcid;
     struct key_set set;
 
-    /* Single keys: a chunk of them, answered by own writes or results. */
+    /* Single keys are read in chunks. Each is served from an own write or from a result. */
     int next_key, chunk_at, chunk_count, chunk_capacity, chunk_size;
     struct cairn_request *requests;
     struct cairn_result *results;
     struct write **chunk_writes;
-    struct cairn_result **chunk_result; /* of results, or asked ahead; NULL: own write */
+    /* into `results` or `ahead_results`; NULL for an own write */
+    struct cairn_result **chunk_result;
     int result_count;
 
-    /* Ranges: the present one with the heads of both streams, and walks that are open ahead. */
+    /* Ranges. The current range merges two streams: the cluster's entries (`entry`) and the
+     * transaction's own writes (`own`). Scans of the following ranges are opened in advance. */
     int next_range;
-    const struct key_range *range; /* NULL: none is left */
+    const struct key_range *range; /* NULL after the last range */
     struct cairn_scan *scans[RANGES_AHEAD];
-    int scan_count; /* the first is the present range's */
+    int scan_count; /* scans[0] belongs to the current range */
     struct cairn_entry entry;
-    struct cairn_result sparse; /* the row of a sparse range */
+    struct cairn_result sparse; /* the current row of a sparse range */
     bool has_entry, is_scan_over;
     struct write_key *own;
-    uint64 counted; /* rows that were counted in this range and not yet shown */
+    uint64 counted; /* rows counted in this range and not yet returned */
     uint64 counted_bytes;
 
     bool is_repeatable; /* every run reads the same rows */
@@ -79,26 +82,29 @@ struct scan_state {
 
 extern void scan_begin(ForeignScanState *node, int eflags);
 extern void scan_end(ForeignScanState *node);
-/* Evaluates the arguments, and opens what is to be read. */
+/* Evaluates the arguments and starts reading. */
 extern void scan_start(ForeignScanState *node);
-/* The arguments alone: sets state->set. */
+/* Only evaluates the arguments, which sets state->set. */
 extern void scan_evaluate(ForeignScanState *node);
-/* The next row, in state->row_slot, and as it is stored. False: there is none. *counted: so many rows of
- * which nothing is known. */
+/* Stores the next row in state->row_slot, and its stored form in *row. Returns false at the end.
+ * *counted receives the number of rows that the nodes counted without sending them. */
 extern bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted);
 
-/* lookahead.c: the scan begins and may be asked ahead for, if the plan gave it a number; it ends. */
+/* In lookahead.c. ahead_announce registers a scan for prefetching if the plan gave it a number.
+ * ahead_forget unregisters it. */
 extern void ahead_announce(struct scan_state *state, EState *estate, int number);
 extern void ahead_forget(struct scan_state *state);
 
-/* The request for a key of this scan. */
+/* Returns the request that reads one key for this scan. */
 extern struct cairn_request scan_request(struct scan_state *state, const struct key_item *item);
 
-/* replay.c. The scan will run again; true: what it reads is at hand. */
+/* In replay.c. Call on a rescan. Returns true if the cached rows will be replayed, so that the scan
+ * must not restart. */
 extern bool replay_rescan(ForeignScanState *node);
-/* The present run gives this row; an empty slot: it has ended. */
+/* Adds a row of the current run to the cache. An empty slot marks the end of the rows. */
 extern void replay_note(struct scan_state *state, TupleTableSlot *slot);
-/* Stores the next row in the slot, or leaves it empty. False: the scan has to read. */
+/* Stores the next cached row in the slot, or leaves it empty at the end of the rows. Returns false
+ * if the scan has to read the next row itself. */
 extern bool replay_next(struct scan_state *state, TupleTableSlot *slot);
 extern void replay_end(struct scan_state *state);
 

@@ -1,13 +1,14 @@
-/* tell_changes.c: cairn_changes, what has changed in a table since a token.
+/* changes.c: the SQL function cairn_changes, which returns a table's changes since a token.
  *
- *   a watch since the token ──▶ rows, until it has reached `now` ──there were some, or the time is over──▶ a mark
- *                                     ▲                         └─▶ wait for one ─┐
- *                                     └───────────────────────────────────────────┘
+ * 1. Open a watch at the token.
+ * 2. Return its changes as rows until it has reached "now". A watch cannot know where the existing
+ *    changes end, so a second watch, opened at the present, supplies that position.
+ * 3. If there were no rows and the caller wants to wait, wait for one, then repeat step 2 once.
+ * 4. Return a "mark": a last row with only a token, so that the caller can continue even if nothing
+ *    has changed.
  *
- * A watch alone can't know where "all that there is" ends: it would wait for more. So a second one, from now on, says where that is.
- *
- * What is told is committed in the cluster; the transaction's own writes are not, and no snapshot of it counts here. The last row is
- * a mark: a token and nothing else, because a call without changes must be followed by another, too. */
+ * Only changes committed in the cluster are returned. The transaction's own writes are not, and its
+ * snapshot is ignored. */
 #include "cairn_fdw.h"
 
 #include "access/relation.h"
@@ -27,22 +28,22 @@ PG_FUNCTION_INFO_V1(cairn_fdw_changes);
 
 enum { ARGUMENT_TABLE, ARGUMENT_SINCE, ARGUMENT_WAIT, ARGUMENT_PREFIX };
 enum { COLUMN_KIND, COLUMN_DATA, COLUMN_VERSION, COLUMN_CHANGED_AT, COLUMN_TOKEN, COLUMN_EXPIRED, COLUMNS };
-enum { LOOK_MS = 1000 }; /* how often it is looked whether the cluster still speaks */
+enum { LOOK_MS = 1000 }; /* interval between checks that the cluster still responds */
 
 struct telling {
     ReturnSetInfo *result;
     struct connection *connection;
     struct table *table;
     TupleTableSlot *slot;
-    TupleDesc keys_only; /* what is known of a row that is gone */
+    TupleDesc keys_only; /* the row type for a deleted row */
     struct oddities oddities;
-    MemoryContext context; /* of one change */
+    MemoryContext context; /* reset after each change */
     uint64 told;
 };
 
 /* --- Rows */
 
-/* The same words as `cairn watch` uses. */
+/* Returns the same names as `cairn watch` prints. */
 static const char *kind_name(enum cairn_change_kind kind)
 {
     return kind == CAIRN_CHANGE_DELETE       ? "delete"
@@ -68,7 +69,7 @@ static Datum row_json(TupleDesc row, Datum *values, bool *isnull)
     return DirectFunctionCall1(jsonb_in, CStringGetDatum(TextDatumGetCString(json)));
 }
 
-/* The whole row, or its key columns if there is no value. */
+/* Returns the row as jsonb: all columns, or only the key columns if the change has no value. */
 static Datum slot_json(const struct telling *telling, bool has_value)
 {
     const struct table *table = telling->table;
@@ -149,12 +150,12 @@ static struct cairn_watch *open_watch(struct connection *connection,
                                       const struct cairn_watch_options *options)
 {
     struct cairn_watch *watch;
-    int status = cairn_watch_open(connection->handle, options, &watch); /* asks nothing yet */
+    int status = cairn_watch_open(connection->handle, options, &watch); /* sends no request yet */
 
     if (status < 0) {
         refuse(connection, status);
     }
-    connection->scans++; /* the handle must stay */
+    connection->scans++; /* keeps the handle open */
     return watch;
 }
 
@@ -164,7 +165,8 @@ static void close_watch(struct connection *connection, struct cairn_watch *watch
     connection_watch_close(connection, watch);
 }
 
-/* Takes the next change, if one comes in time. Raises if the cluster has been silent for longer than the server's timeout. */
+/* Waits for the next change and returns false on timeout. Raises an error if the cluster has been
+ * silent for longer than the server's timeout. */
 static bool next_change(struct connection *connection, struct cairn_watch *watch,
                         struct cairn_change *change, int timeout_ms)
 {
@@ -180,8 +182,10 @@ static bool next_change(struct connection *connection, struct cairn_watch *watch
     return status == 1;
 }
 
-/* A transaction is acknowledged when it is decided; some partitions write their part a moment later. Whoever reads a range waits for that: so one key is
- * read, to have all that was acknowledged before behind the places that are found next. */
+/* Waits until all acknowledged transactions have been applied to the watched keys. A transaction is
+ * acknowledged when it is decided, and some partitions apply their part slightly later. A range
+ * read waits for that, so this scans for one key. Watch positions obtained afterwards follow
+ * everything acknowledged before. */
 static void settle(struct connection *connection, const struct cairn_watch_options *options)
 {
     struct cairn_scan_options first = { .prefix = options->prefix,
@@ -205,7 +209,7 @@ static void settle(struct connection *connection, const struct cairn_watch_optio
     PG_END_TRY();
 }
 
-/* A token that stands behind all that was acknowledged before this call. */
+/* Returns a token that follows all writes acknowledged before this call. */
 static char *find_now(struct connection *connection, const struct cairn_watch_options *options)
 {
     struct cairn_watch_options from_now = *options;
@@ -220,7 +224,7 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
     {
         while (!next_change(connection, watch, &change, LOOK_MS)) {
         }
-        token = pstrdup(cairn_watch_token(watch)); /* what comes first is that it is ready */
+        token = pstrdup(cairn_watch_token(watch)); /* the first event is CAIRN_CHANGE_READY */
     }
     PG_FINALLY();
     {
@@ -230,7 +234,7 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
     return token;
 }
 
-/* False: nothing came. */
+/* Adds the next change to the result. Returns false on timeout. */
 static bool tell_next(struct telling *telling, struct cairn_watch *watch, int timeout_ms)
 {
     struct cairn_change change;
@@ -249,7 +253,7 @@ static bool tell_next(struct telling *telling, struct cairn_watch *watch, int ti
     return true;
 }
 
-/* Until something has changed that is a row. False: nothing has, and the time is over. */
+/* Waits for a change to a row of the table. Returns false if there was none by the deadline. */
 static bool wait_for_row(struct telling *telling, struct cairn_watch *watch, TimestampTz until)
 {
     while (telling->told == 0) {
@@ -280,7 +284,7 @@ static void tell_since(struct telling *telling, const struct cairn_watch_options
             if (telling->told > 0 || has_waited) {
                 break;
             }
-            has_waited = true; /* what changed together with the first comes along */
+            has_waited = true; /* one more pass collects changes made with the first */
         } while (wait_for_row(telling, watch, until));
         put_mark(telling, cairn_watch_token(watch));
     }
@@ -291,7 +295,7 @@ static void tell_since(struct telling *telling, const struct cairn_watch_options
     PG_END_TRY();
 }
 
-/* --- The call */
+/* --- The SQL function */
 
 static Relation open_table(Oid relid)
 {

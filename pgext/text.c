@@ -1,10 +1,12 @@
-/* text.c: the cluster's text is UTF-8; a database's may be another encoding.
+/* text.c: converts between the cluster's text, which is UTF-8, and the database's encoding.
  *
- * Names, keys, texts and JSON are converted where they leave the database and where they enter it.
- * What a database writes must be convertible: core raises 22P05 and names the character. What it
- * reads need not be text at all, so that is an answer, not an error: whoever asks decides.
+ * Names, keys, text and JSON are converted when they leave or enter the database. Outgoing text
+ * must be convertible; otherwise PostgreSQL raises 22P05 and names the character. Incoming bytes
+ * need not be text at all, so a failed conversion is returned to the caller, which decides what to
+ * do.
  *
- * SQL_ASCII databases have no encoding: their bytes pass as they are, but only UTF-8 goes out. */
+ * SQL_ASCII databases have no encoding. Their bytes are not converted, but only valid UTF-8 may be
+ * written. */
 #include "cairn_fdw.h"
 
 #include "catalog/namespace.h"
@@ -85,7 +87,7 @@ const char *text_from_cluster(const char *bytes, int size, int *out_size, const 
     return out;
 }
 
-/* In these the characters' numbers grow as Unicode's do, so the order of bytes is the cluster's. */
+/* These encodings order their characters as Unicode does, so their byte order is the cluster's. */
 bool text_order_is_cluster_order(void)
 {
     int encoding = GetDatabaseEncoding();

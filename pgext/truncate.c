@@ -1,15 +1,15 @@
-/* truncate.c: TRUNCATE deletes the table's rows: those that DELETE without WHERE would, without their
- * values and whatever others do to them meanwhile.
+/* truncate.c: TRUNCATE. It deletes the same rows as DELETE without WHERE, but reads no values and
+ * does not conflict with concurrent changes.
  *
- * Below the prefix may be keys that are no rows of the table; they stay. The deletes wait in the
- * transaction's buffer like all writes, so ROLLBACK brings everything back. */
+ * Keys below the table's prefix that are not rows of the table are left alone. The deletes wait in
+ * the transaction's write buffer like all other writes, so ROLLBACK undoes them. */
 #include "cairn_fdw.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
-/* One table's rows. */
+/* The state for truncating one table. */
 struct truncation {
     struct table *table;
     struct connection *connection;
@@ -33,7 +33,7 @@ static void delete_row(struct truncation *truncation, const char *key, int size)
     MemoryContextReset(truncation->context);
 }
 
-/* What the transaction has written itself. */
+/* Deletes the rows that the transaction itself has written. */
 static void delete_own(struct truncation *truncation, const struct key_range *range)
 {
     struct write_buffer *buffer = write_buffer_get(truncation->connection);

@@ -1,12 +1,12 @@
-/* unique.c: tells the planner that keys are unique.
+/* unique.c: informs the planner that a table's key is unique.
  *
- * Core knows that of indexes alone, and foreign tables have none. So each table gets a hypothetical unique
- * index over its key columns: a join of ten rows by key is expected to give ten, DISTINCT over keys costs
- * nothing, and an outer join of which no column is used is left out. Nobody reads the index: core makes
- * index paths for local tables only.
+ * PostgreSQL derives uniqueness only from indexes, and foreign tables have none. So each table gets
+ * a hypothetical unique index on its key columns. The planner then expects ten rows from joining
+ * ten rows by key, treats DISTINCT on keys as free, and removes outer joins whose columns are
+ * unused. The index is never scanned, because PostgreSQL builds index paths only for local tables.
  *
- * I1: equal keys are equal bytes; where a collation takes different texts for equal, there is no such
- *     index. */
+ * I1: Keys are equal only if their bytes are. A nondeterministic collation can treat different
+ *     strings as equal, so a table with such a key column gets no index. */
 #include "cairn_fdw.h"
 
 #include "catalog/pg_type.h"
@@ -47,7 +47,7 @@ static void relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOptIn
     if (next_hook != NULL) {
         next_hook(root, relid, is_parent, rel);
     }
-    if (!is_parent && plan_is_ours(rel)) { /* children may have the same keys */
+    if (!is_parent && plan_is_ours(rel)) { /* child tables may repeat a key */
         IndexOptInfo *index = make_index(plan_table(rel, relid), rel);
 
         rel->indexlist = index != NULL ? lappend(rel->indexlist, index) : rel->indexlist;

@@ -1,11 +1,12 @@
-/* upsert.c: lets INSERT … ON CONFLICT (key) reach foreign tables.
+/* upsert.c: lets INSERT … ON CONFLICT (key) pass the planner.
  *
- * The planner looks for a unique index on the columns behind ON CONFLICT, and foreign tables have none
- * (42P10). Where those columns are the table's key columns the cluster itself is that index: so they are taken out
- * of the query before it is planned, and fdw_modify.c does what is to be done.
+ * The planner requires a unique index on the ON CONFLICT columns, and foreign tables have none
+ * (error 42P10). If those columns are the table's key columns, the cluster itself enforces
+ * uniqueness. So this hook removes them from the query before planning, and fdw_modify.c and
+ * conflict.c execute the clause.
  *
- * The library must be loaded before such a statement is planned: any earlier use of a table of ours does
- * that, or session_preload_libraries. */
+ * The library must be loaded before such a statement is planned. Any earlier use of a Cairn table
+ * loads it, and so does session_preload_libraries. */
 #include "cairn_fdw.h"
 
 #include "access/relation.h"
@@ -16,7 +17,8 @@
 
 static planner_hook_type next_planner;
 
-/* Are these the key columns, each once, and nothing but their names? */
+/* Returns true if the conflict target is exactly the key columns, with no expression, collation,
+ * operator class or WHERE clause. */
 static bool names_key(const OnConflictExpr *conflict, const struct table *table)
 {
     Bitmapset *named = NULL, *keys = NULL;

@@ -1,4 +1,4 @@
--- What has changed in a table since a token.
+-- cairn_changes returns a table's changes since a token.
 CREATE FOREIGN TABLE fruit (id int OPTIONS (key '1') NOT NULL, name text, price numeric) SERVER cairn OPTIONS (prefix 'changes/fruit/', format 'json');
 CREATE FOREIGN TABLE pairs (key text COLLATE "C", value text, version bigint) SERVER cairn OPTIONS (prefix 'changes/');
 SELECT kind, data, version, changed_at, token <> '' AS has_token FROM cairn_changes('fruit');
@@ -9,33 +9,33 @@ UPDATE fruit SET price = 2 WHERE id = 1;
 INSERT INTO fruit VALUES (2, 'pear', NULL);
 DELETE FROM fruit WHERE id = 1;
 INSERT INTO pairs VALUES ('other/a', 'x');
--- Each row's changes come in order, those of different rows in any.
+-- Each row's changes come in order. Changes of different rows may come in any order.
 SELECT kind, data, version > 0 AS has_version, changed_at > now() - interval '1 hour' AS is_new FROM cairn_changes('fruit', :'token') WHERE data ->> 'id' = '1';
 SELECT kind, data FROM cairn_changes('fruit', :'token') WHERE data ->> 'id' IS DISTINCT FROM '1';
--- As rows of the table.
+-- The changes can be converted to rows of the table.
 SELECT row.* FROM cairn_changes('fruit', :'token') c, jsonb_populate_record(NULL::fruit, c.data) AS row WHERE c.kind = 'put' ORDER BY id, price;
--- Below a prefix of the table's keys.
+-- Only changes below a key prefix.
 SELECT kind, data - 'version' AS data FROM cairn_changes('pairs', :'token', prefix => 'other/');
--- Go on where one was; the last row says where all were.
+-- Resume after any change. The last row has the token that follows all of them.
 SELECT token AS after FROM cairn_changes('fruit', :'token') WHERE kind = 'mark' \gset
 SELECT kind, data FROM cairn_changes('fruit', :'after');
 INSERT INTO fruit VALUES (3, 'fig', 4);
 SELECT kind, data FROM cairn_changes('fruit', :'after', '30s');
--- Waits at most so long.
+-- The wait argument limits how long the call waits.
 SELECT token AS after FROM cairn_changes('fruit', :'after') WHERE kind = 'mark' \gset
 SELECT clock_timestamp() AS begin \gset
 SELECT kind FROM cairn_changes('fruit', :'after', '0.2s');
 SELECT clock_timestamp() - :'begin'::timestamptz BETWEEN '0.2s' AND '5s' AS has_waited;
--- Own writes are told when they are committed.
+-- The transaction's own writes appear only after COMMIT.
 BEGIN;
 INSERT INTO fruit VALUES (4, 'plum', 5);
 SELECT kind FROM cairn_changes('fruit', :'after');
 COMMIT;
 SELECT kind, data FROM cairn_changes('fruit', :'after', '30s');
--- What is no row of the table is none here.
+-- Keys that are not rows of the table are omitted.
 INSERT INTO pairs VALUES ('fruit/no/row', '{}');
 SELECT kind, data FROM cairn_changes('fruit', :'after');
--- Refusals.
+-- Errors.
 DO $$
 DECLARE
     call text;

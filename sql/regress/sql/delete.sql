@@ -1,4 +1,4 @@
--- DELETE by key, and UPDATE of a raw value: the commit itself says whether there was a row.
+-- DELETE by key, and UPDATE of a raw value: the row count comes from the commit.
 CREATE FOREIGN TABLE kv (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'de/');
 CREATE FOREIGN TABLE t (id int OPTIONS (key '1'), v int) SERVER cairn OPTIONS (prefix 'de/t/', format 'json');
 SET client_min_messages = warning;

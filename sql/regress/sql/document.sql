@@ -1,4 +1,4 @@
--- What an UPDATE writes of a JSON object: the members that it sets, and no other byte.
+-- An UPDATE of a JSON object changes the members that it sets and no other byte.
 CREATE FOREIGN TABLE files (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'd/');
 CREATE FOREIGN TABLE rw (id int OPTIONS (key '1') NOT NULL, tags text, addr text, at timestamptz(0), price numeric(10,2), seen int, j jsonb, "ü" text)
     SERVER cairn OPTIONS (prefix 'd/rw/', format 'json');
@@ -54,7 +54,7 @@ SELECT * FROM files ORDER BY key;
 ALTER FOREIGN TABLE jn ALTER COLUMN j SET NOT NULL;
 INSERT INTO jn VALUES (4, 'null');
 INSERT INTO jn VALUES (5, NULL);
--- A member that does not fit its column is an error with its place.
+-- A member that does not fit its column raises an error that names the key and column.
 CREATE FOREIGN TABLE num (id int OPTIONS (key '1') NOT NULL, s smallint, i int, b bigint, n numeric, t text, d date) SERVER cairn
     OPTIONS (prefix 'd/num/', format 'json');
 INSERT INTO files VALUES ('num/1', '{"s":5.0,"i":1e3,"b":-9223372036854775808,"n":1.50,"t":1e2}'), ('num/2', '{"i":1.5,"b":2}'), ('num/3', '{"s":70000}'),

@@ -1,4 +1,4 @@
--- How many rows the planner expects: counted by the cluster, told by the option, or as ANALYZE found.
+-- Row estimates come from the cluster's counts, the option "rows", or ANALYZE.
 CREATE FOREIGN TABLE few (id int OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 'e/few/', format 'json');
 CREATE FOREIGN TABLE many (id int OPTIONS (key '1'), n int, note text) SERVER cairn OPTIONS (prefix 'e/many/', format 'json');
 CREATE TABLE local (id int PRIMARY KEY, pad text);
@@ -18,14 +18,14 @@ RESET client_min_messages;
 SELECT expected('SELECT * FROM few');
 SELECT expected('SELECT * FROM many') BETWEEN 10000 AND 40000 AS is_near;
 SELECT plan($$ SELECT * FROM local JOIN few USING (id) $$);
--- What is read for each row lies in a file where work_mem is small.
+-- The cached rows of a repeated scan spill to a file if work_mem is small.
 SET work_mem = '64kB';
 SELECT g, (SELECT sum(id) FROM many WHERE n = g) FROM generate_series(0, 4) g;
 SELECT g, (SELECT string_agg(id::text, ' ') FROM (SELECT id FROM many WHERE n = g % 4 LIMIT 3 + g) m) IS NOT NULL AS is_there FROM generate_series(0, 6) g;
 RESET work_mem;
--- A range is counted where its rows decide how tables are joined.
+-- A key range is counted if its size affects the join plan.
 SELECT expected($$ SELECT * FROM few a, many b WHERE b.id BETWEEN 1 AND 30 $$);
--- Keys are unique: a join by key has no more rows than there are on the other side, and may be needless.
+-- Keys are unique: a join by key has no more rows than its other side, and may be removed.
 SELECT expected('SELECT * FROM few JOIN many USING (id)');
 SELECT plan('SELECT few.* FROM few LEFT JOIN many USING (id)');
 SELECT plan('SELECT few.* FROM few LEFT JOIN many ON few.id = many.n');

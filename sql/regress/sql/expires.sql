@@ -1,4 +1,4 @@
--- When rows end: the column expires_at.
+-- Row expiry: the column expires_at.
 CREATE FOREIGN TABLE kv (key text COLLATE "C" NOT NULL, value text, expires_at timestamptz) SERVER cairn OPTIONS (prefix 'expires/');
 CREATE FOREIGN TABLE kb (k bytea OPTIONS (role 'key'), v bytea OPTIONS (role 'value'), n bigint OPTIONS (role 'size')) SERVER cairn OPTIONS (prefix 'expires/');
 CREATE FOREIGN TABLE keys_only (key text) SERVER cairn OPTIONS (prefix 'expires/');

@@ -1,4 +1,4 @@
--- What people ask of a session and a cluster.
+-- Functions that describe the session's connections and the cluster.
 SELECT cairn_disconnect() >= 0;
 SELECT * FROM cairn_connections;
 CREATE FOREIGN TABLE kv (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'fn/');

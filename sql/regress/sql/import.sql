@@ -1,4 +1,4 @@
--- IMPORT FOREIGN SCHEMA proposes tables for what lies below a folder.
+-- IMPORT FOREIGN SCHEMA derives tables from the keys below a directory.
 CREATE FOREIGN TABLE files (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'im/');
 SET client_min_messages = warning;
 INSERT INTO files SELECT 'shop/orders/' || i, format('{"total":%s.5,"items":[%s],"paid":%s,"at":"2026-01-0%s","n":%s,"ref":"a%s","id":1}', i, i, (i % 2 = 0)::text, i, i, i)
@@ -17,7 +17,7 @@ SELECT * FROM im.orders WHERE id_2 = 3;
 SELECT * FROM im.stock ORDER BY 1, 2 LIMIT 2;
 SELECT * FROM im."Odd ""name""";
 SELECT key, value FROM im.notes;
--- Some of them, or one for all.
+-- Import only some tables, or one table for all keys.
 CREATE SCHEMA im2;
 IMPORT FOREIGN SCHEMA "im/shop" LIMIT TO (notes) FROM SERVER cairn INTO im2;
 IMPORT FOREIGN SCHEMA "im/shop/stock" FROM SERVER cairn INTO im2 OPTIONS (tables 'one');

@@ -1,4 +1,4 @@
--- One odd record among others: what shows, what is told, what can still be written.
+-- Invalid records among valid ones: results, warnings, and which writes still work.
 CREATE FOREIGN TABLE kv (key text COLLATE "C" NOT NULL, value text) SERVER cairn OPTIONS (prefix 'i/');
 CREATE FOREIGN TABLE kb (key bytea, value bytea) SERVER cairn OPTIONS (prefix 'i/');
 CREATE FOREIGN TABLE js (id int OPTIONS (key '1') NOT NULL, a int, t text) SERVER cairn OPTIONS (prefix 'i/js/', format 'json');
@@ -42,7 +42,7 @@ UPDATE kv SET value = '{"a":"unknown","t":"seven"}' WHERE key = 'js/5';
 SELECT * FROM js ORDER BY id;
 ALTER FOREIGN TABLE js OPTIONS (DROP on_invalid);
 SELECT sum(a) FROM js;
--- Records that the key rules out are not looked into.
+-- Records that a key condition excludes are not decoded.
 SELECT id, a FROM js WHERE id < 5 AND a IS NOT NULL ORDER BY id;
 SELECT n, (SELECT sum(a) FROM js WHERE id <= n AND id > n - 2) FROM generate_series(2, 4) n;
 SELECT id, a FROM js WHERE id < (SELECT max(n) FROM generate_series(1, 3) n) ORDER BY id;
@@ -51,7 +51,7 @@ ALTER SERVER cairn OPTIONS (ADD on_invalid 'skip');
 SELECT sum(a) FROM js;
 ALTER SERVER cairn OPTIONS (DROP on_invalid);
 ALTER FOREIGN TABLE js OPTIONS (ADD on_invalid 'ignore');
--- jsonb holds less than JSON can say.
+-- Some valid JSON cannot be stored as jsonb.
 CREATE FOREIGN TABLE jb (key text, value jsonb) SERVER cairn OPTIONS (prefix 'i/js/');
 SELECT * FROM jb;
 CREATE FOREIGN TABLE jt (key text, value json) SERVER cairn OPTIONS (prefix 'i/js/');

@@ -1,4 +1,4 @@
--- Members within members, and the document as a whole.
+-- Nested members, and a column for the whole document.
 CREATE FOREIGN TABLE files (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'n/');
 CREATE FOREIGN TABLE person (id int OPTIONS (key '1'), name text, city text OPTIONS (field 'addr.city'), zip int OPTIONS (field 'addr.zip'),
     street text OPTIONS (field 'addr.at.street'), doc jsonb OPTIONS (role 'document')) SERVER cairn OPTIONS (prefix 'n/p/', format 'json');
@@ -16,7 +16,7 @@ UPDATE person SET city = NULL WHERE id IN (1, 2);
 UPDATE person SET zip = NULL, street = NULL WHERE id = 1;
 SELECT * FROM files WHERE key < 'p/3';
 UPDATE person SET city = 'Oslo' WHERE id = 4;
--- The document is what the other columns are set in.
+-- The other columns are applied on top of the document column.
 INSERT INTO person (id, doc) VALUES (6, '{"name": "Cy", "tags": ["a"]}') RETURNING id, name, city, doc;
 INSERT INTO person (id, name, city, doc) VALUES (7, 'Di', 'Bern', '{"name": "old", "n": 1}') RETURNING name, city, doc;
 INSERT INTO person (id, city, zip, street) VALUES (8, 'Kyiv', 1001, 'Long') RETURNING doc;
@@ -25,7 +25,7 @@ UPDATE person SET doc = '{"n": 3}', name = 'new' WHERE id = 7 RETURNING name, ci
 UPDATE person SET doc = '[1]' WHERE id = 7;
 UPDATE person SET doc = NULL WHERE id = 7;
 SELECT * FROM files WHERE key > 'p/5';
--- As text it has every byte.
+-- A document column of type text preserves every byte.
 CREATE FOREIGN TABLE plain (id int OPTIONS (key '1'), doc text OPTIONS (role 'document')) SERVER cairn OPTIONS (prefix 'n/p/', format 'json');
 INSERT INTO plain VALUES (9, '{ "a" : 1.50 }');
 SELECT doc FROM plain WHERE id = 9;

@@ -1,4 +1,4 @@
--- Typed key columns: ranges, lists and order that the keys' text gives.
+-- Typed key columns: the ranges, lists and sort orders that follow from the keys' text.
 CREATE FOREIGN TABLE event (tenant int OPTIONS (key '1'), at timestamptz OPTIONS (key '2'), n int) SERVER cairn OPTIONS (prefix 'y/event/', format 'json');
 CREATE FOREIGN TABLE day (day date OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 'y/day/', format 'json');
 CREATE FOREIGN TABLE num (id int OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 'y/num/', format 'json');
@@ -11,7 +11,7 @@ INSERT INTO day VALUES ('10000-01-01', -1), ('infinity', -2), ('0044-03-15 BC', 
 INSERT INTO num SELECT i, i FROM generate_series(-20, 3000) i;
 INSERT INTO item SELECT lpad(to_hex(i), 32, '0')::uuid, i FROM generate_series(0, 99) i;
 RESET client_min_messages;
--- A column behind others that are given; both ways.
+-- A key column that follows columns with equality conditions, in both directions.
 SELECT plan($$ SELECT * FROM event WHERE tenant = 2 AND at >= '2026-01-02' ORDER BY at DESC LIMIT 3 $$);
 SELECT at, n FROM event WHERE tenant = 2 AND at >= '2026-01-02' ORDER BY at DESC LIMIT 3;
 SELECT plan($$ SELECT * FROM event WHERE tenant = 2 AND at >= '-infinity' AND at < 'infinity' $$);
@@ -22,7 +22,7 @@ SELECT plan($$ SELECT * FROM event WHERE tenant IN (1, 3) $$);
 SELECT plan($$ SELECT * FROM event WHERE (tenant, at) IN ((1, '2026-01-02'), (2, '2026-01-03'), (3, '2026-01-01')) $$);
 SELECT * FROM event WHERE (tenant, at) IN ((1, '2026-01-02'), (2, '2026-01-03'), (3, '2026-01-01')) ORDER BY tenant;
 SELECT count(*) FROM event WHERE tenant IN (1, 3) AND at BETWEEN '2026-01-01 10:00Z' AND '2026-01-01 12:00Z';
--- Dates: beyond the year 9999 and before Christ text has another order, so of what has no end odd keys are looked for.
+-- Dates BC or after the year 9999 sort differently as text, so an open range also searches for them.
 SELECT plan($$ SELECT * FROM day WHERE day BETWEEN '2026-01-10' AND '2026-01-12' $$);
 SELECT plan($$ SELECT * FROM day WHERE day >= '2026-03-30' $$);
 SELECT plan($$ SELECT * FROM day WHERE day < '2026-01-03' $$);
@@ -38,7 +38,7 @@ SELECT plan($$ SELECT * FROM day ORDER BY day LIMIT 2 $$);
 SELECT * FROM day WHERE day BETWEEN '2026-01-10' AND '2026-01-12' ORDER BY day;
 SELECT * FROM day WHERE day >= '2026-03-30' ORDER BY day;
 SELECT * FROM day ORDER BY day LIMIT 2;
--- Integers: few are looked up, many are walked over by their number of digits.
+-- Integers: a short span is looked up by key, a long one is scanned by number of digits.
 SELECT plan($$ SELECT * FROM num WHERE id BETWEEN 8 AND 11 $$);
 SELECT plan($$ SELECT * FROM num WHERE id BETWEEN 1000 AND 2999 $$);
 SELECT plan($$ SELECT * FROM num WHERE id BETWEEN -3000 AND -1000 $$);

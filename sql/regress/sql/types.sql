@@ -1,4 +1,5 @@
--- What a table accepts it can read again: every type as a member, those of keys as keys. Rows are values that came back otherwise.
+-- Round trips: every type as a member, and every key type as a key. Any row in the output is a
+-- value that came back changed.
 CREATE EXTENSION hstore;
 CREATE EXTENSION citext;
 CREATE DOMAIN ints AS int[];
@@ -172,7 +173,7 @@ SELECT type, literal, key_trip(type, literal) FROM (VALUES
     ('timestamptz', '2026-01-02 03:04:05.000001+00'), ('timestamptz', '0001-01-01 00:00:00+00'), ('timestamptz', '9999-12-31 23:59:59.999999+00'),
     ('timestamptz', 'infinity'), ('timestamptz', '0044-03-15 BC'), ('bytea', ''), ('bytea', '\x00ff')) t (type, literal)
     WHERE key_trip(type, literal) IS NOT NULL;
--- A time that no key can have is found nowhere.
+-- A timestamp that no key can hold matches no row.
 CREATE FOREIGN TABLE at (t timestamptz OPTIONS (key '1') NOT NULL, n int OPTIONS (key '2') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'ty/', format 'json');
 INSERT INTO at VALUES ('2026-01-01', 1, 1);
 SELECT * FROM at WHERE t = 'infinity' AND n = 1;

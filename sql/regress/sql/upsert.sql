@@ -7,7 +7,7 @@ INSERT INTO kv VALUES ('a', '2'), ('b', '1') ON CONFLICT (key) DO UPDATE SET val
 INSERT INTO kv VALUES ('a', 'x'), ('c', '1') ON CONFLICT (key) DO NOTHING RETURNING key, value;
 INSERT INTO kv VALUES ('a', 'x'), ('d', '1'), ('d', '2') ON CONFLICT DO NOTHING;
 SELECT key, value FROM kv;
--- WHERE sees both rows; a row that it doesn't hold for is left alone and not returned.
+-- WHERE sees both rows; a row that fails it is neither changed nor returned.
 INSERT INTO kv AS k VALUES ('a', 'w'), ('b', 'w') ON CONFLICT (key) DO UPDATE SET value = excluded.value WHERE k.value = '12' AND k.version > 0 RETURNING *;
 SELECT key, value FROM kv WHERE key IN ('a', 'b');
 -- Members that are not set stay; generated columns and constraints hold.
@@ -16,7 +16,7 @@ INSERT INTO stock VALUES (1, 'pen', 7, 'red') ON CONFLICT (item, shop) DO UPDATE
 INSERT INTO stock VALUES (1, 'pen', 1) ON CONFLICT (shop, item) DO UPDATE SET n = -1;
 INSERT INTO stock VALUES (1, 'pen', 1) ON CONFLICT (shop, item) DO UPDATE SET item = 'pencil' RETURNING shop, item, n;
 SELECT * FROM stock;
--- Own writes, savepoints, and a row that one command meets twice.
+-- Own writes, savepoints, and a row that one command affects twice.
 BEGIN;
 INSERT INTO kv VALUES ('own', '1');
 INSERT INTO kv VALUES ('own', '2') ON CONFLICT (key) DO UPDATE SET value = kv.value || excluded.value RETURNING value, version;
@@ -39,7 +39,7 @@ WITH u AS (INSERT INTO kv VALUES ('q1', 'with') ON CONFLICT (key) DO UPDATE SET 
 DO $$ BEGIN FOR i IN 1..10 LOOP INSERT INTO kv VALUES ('n', '1') ON CONFLICT (key) DO UPDATE SET value = kv.value::int + 1; END LOOP; END $$;
 SELECT key, value FROM kv WHERE key >= 'n';
 EXPLAIN (COSTS OFF) INSERT INTO kv VALUES ('a', '1') ON CONFLICT (key) DO UPDATE SET value = 'x' WHERE kv.value <> 'x';
--- What is refused.
+-- Errors.
 INSERT INTO kv VALUES ('a', '1') ON CONFLICT (value) DO UPDATE SET value = 'x';
 INSERT INTO stock VALUES (1, 'pen', 1) ON CONFLICT (shop) DO NOTHING;
 INSERT INTO kv VALUES ('a', '1') ON CONFLICT (key) DO UPDATE SET version = 1;
@@ -51,7 +51,7 @@ DELETE FROM kv;
 DELETE FROM stock;
 DROP FOREIGN TABLE kv, stock;
 DROP FUNCTION touch;
--- Many rows are looked up together: more than a batch, rows that are there, not there, and there since an earlier row.
+-- Batched lookups: more than one batch, with keys that exist, are new, or were just inserted.
 CREATE FOREIGN TABLE bulk (id int OPTIONS (key '1') NOT NULL, n int CHECK (n < 1000), note text) SERVER cairn OPTIONS (prefix 'u/bulk/', format 'json');
 INSERT INTO bulk SELECT i, i, 'old' FROM generate_series(1, 400) i;
 INSERT INTO bulk AS b SELECT i, 0, 'new' FROM generate_series(201, 900) i ON CONFLICT (id) DO UPDATE SET n = b.n + 1, note = b.note || excluded.note WHERE b.id % 2 = 0;

@@ -1,5 +1,6 @@
-// The status page. What people have stored is only ever put into the page as text (textContent), never as markup.
-// Keys are bytes: here they are percent-encoded byte by byte, so that a folder's name is a beginning of its keys' also in that form.
+// The status page. Stored data is inserted only as text (textContent), never as markup.
+// Keys are bytes. This script percent-encodes them byte by byte, so that an encoded directory name
+// is still a prefix of its encoded keys.
 'use strict';
 
 const PAGE_ENTRIES = 100;
@@ -46,13 +47,13 @@ function fromBase64(text) {
   return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 }
 
-// An entry of a listing: its key, or its prefix, encoded.
+// Returns the percent-encoded key or prefix of a listing entry.
 function nameOf(entry) {
   const text = entry.key ?? entry.prefix;
   return encode(text !== undefined ? new TextEncoder().encode(text) : fromBase64(entry.key_b64 ?? entry.prefix_b64));
 }
 
-// Characters that move the cursor, or nothing, as signs that can be seen.
+// Replaces control characters with visible symbols.
 const visible = (text) => text.replace(/[\x00-\x1f]/g, (char) => String.fromCharCode(0x2400 + char.charCodeAt(0))).replace(/\x7f/g, '\u2421');
 
 function textOf(bytes) {
@@ -97,7 +98,7 @@ function duration(ms) {
   return Math.floor(seconds / 86400) + ' days';
 }
 
-// In the time of whoever looks, and of one width.
+// Formats a timestamp in the browser's time zone, with a fixed width.
 function when(text) {
   const two = (number) => String(number).padStart(2, '0');
   const time = new Date(text);
@@ -116,7 +117,7 @@ async function ask(path, options) {
 // --- The cluster
 
 const STATES = { ok: 'all is well', degraded: 'serves every key; something wants attention', down: 'some keys can’t be read or written' };
-let before = null; // the last answer and its time: load is what was added since
+let before = null; // the previous response and its time, for computing rates
 
 function rate(node, names, now) {
   const old = before?.cluster.nodes.find((one) => one.name === node.name);
@@ -190,11 +191,11 @@ async function poll() {
   setTimeout(poll, Math.max(0, POLL_MS - (performance.now() - begun)));
 }
 
-// --- Keys. The folder stands in the address behind '#', so that the browser's way back works.
+// --- Keys. The current directory is in the URL fragment, so that the back button works.
 
 let folder = '';
 let nextPage = null;
-let asked = 0; // the newest question: answers to older ones come too late
+let asked = 0; // the number of the latest listing request; older responses are ignored
 
 const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + folder;
 
@@ -257,7 +258,7 @@ async function showValue(name, entry) {
     const answer = await ask(path, { headers });
     const bytes = new Uint8Array(await answer.arrayBuffer());
     const isPart = answer.status === 206 && entry.size > SHOWN_BYTES;
-    // The end of a part may cut a character in two.
+    // A partial value may end in the middle of a UTF-8 character.
     const text = textOf(bytes) ?? (isPart ? [1, 2, 3].map((cut) => textOf(bytes.slice(0, -cut))).find((one) => one !== null) : null) ?? null;
     const isText = text !== null && !/[\x00-\x08\x0e-\x1f]/.test(text);
     at('value-text').textContent = (isText ? text : dump(bytes)) + (isPart ? '\n… ' + size(entry.size) + ' in all' : '');
