@@ -237,10 +237,11 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
         connection->pending = NULL; /* ignore a cancel that came after the commit */
     }
     if (commit->total > 1) {
-        detail = psprintf("%zu of %zu writes were applied and stay, %zu may have been.",
+        detail = psprintf("%zu of %zu writes were applied and cannot be rolled back; %zu more may "
+                          "have been applied.",
                           commit->applied, commit->total, commit->unknown);
     } else if (commit->unknown > 0) {
-        detail = psprintf("Key %s: it may have been applied.",
+        detail = psprintf("The write to key %s may have been applied.",
                           key_quote(failure.key->bytes, failure.key->size));
     }
     connection->writes += chunk->count;

@@ -82,13 +82,14 @@ static void judge(struct connection *connection, struct failure *failure, const 
     char *detail = NULL;
 
     if (is_unknown) {
-        detail = psprintf("All of it may have been applied, or nothing. \"cairn txn --outcome %s\" "
-                          "tells, for ten minutes.",
+        detail = psprintf("The transaction was applied either completely or not at all. To find "
+                          "out which, run \"cairn txn --outcome %s\" within ten minutes.",
                           id);
     }
     if (commit->applied > 0) { /* on another server */
-        detail =
-            psprintf("%zu of %zu writes were applied and stay.", commit->applied, commit->total);
+        detail = psprintf("%zu of %zu writes were applied and cannot be rolled "
+                          "back.",
+                          commit->applied, commit->total);
         if (connection->pending == NULL) {
             refuse_part(connection, failure, commit, detail);
         }
@@ -101,7 +102,8 @@ static void judge(struct connection *connection, struct failure *failure, const 
         commit->conflict = describe_failure(failure);
     } else if (failure->status == CAIRN_ABORTED) {
         commit->conflict = MemoryContextStrdup(
-            TopTransactionContext, "Other transactions on the same keys were faster each time.");
+            TopTransactionContext, "Every attempt conflicted with other transactions on the same "
+                                   "keys.");
     } else {
         connection_raise(connection, failure->status, detail);
     }

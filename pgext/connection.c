@@ -301,8 +301,8 @@ void connection_raise(struct connection *connection, int status, const char *det
                     detail != NULL ? errdetail("%s", detail)
                     : last[0]      ? errdetail("%s (%s)", last, info->name)
                                    : errdetail("%s", info->name),
-                    is_unreachable ? errhint("Check that the cluster runs and that the server's "
-                                             "option endpoints names its nodes.")
+                    is_unreachable ? errhint("Check that the cluster is running and that the "
+                                             "server option \"endpoints\" lists its nodes.")
                                    : 0));
 }
 

@@ -460,10 +460,10 @@ static char *set_path(const struct column *column, const char *path, const char 
     *out_size = size;
     if (outline_read(&outline, text, size) != NULL) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-                        errmsg("column \"%s\" cannot be set: what should hold its member is no "
-                               "JSON object",
+                        errmsg("cannot set column \"%s\" because its parent member is not a JSON "
+                               "object",
                                column->name),
-                        errdetail("Its field is \"%s\".", column->field)));
+                        errdetail("The column maps to field \"%s\".", column->field)));
     }
     member = find_member(&outline, path, name_size);
     if (member != NULL && (member->value[0] != 'n' || is_last)) {
@@ -539,7 +539,7 @@ static char *new_document(const struct table *table, const Datum *values, const 
         ereport(ERROR, (errcode(ERRCODE_NOT_NULL_VIOLATION),
                         errmsg("null value in document column \"%s\" of foreign table \"%s\"",
                                table->columns[at].name, table->name),
-                        errhint("An empty document is {}; DELETE removes the key.")));
+                        errhint("Use {} for an empty document, or DELETE to remove the key.")));
     }
     initStringInfo(&out);
     if (table->columns[at].type == TEXTOID) {
@@ -665,10 +665,10 @@ char *document_update(const struct table *table, const Datum *values, const bool
             if (table->columns[i].role == ROLE_FIELD && !is_set[i]) {
                 ereport(ERROR,
                         (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-                         errmsg("the stored value is no row of foreign table \"%s\": %s",
+                         errmsg("stored value is not a valid row of foreign table \"%s\": %s",
                                 table->name, problem),
-                         errhint("DELETE the row, or replace it by an UPDATE that sets all columns "
-                                 "but the key.")));
+                         errhint("Delete the row, or replace it with an UPDATE that sets all "
+                                 "non-key columns.")));
             }
         }
         return document_new(table, values, isnull, size);

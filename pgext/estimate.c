@@ -275,7 +275,7 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *rows, int want
         !tally(connection, &set.ranges[0], 1, 1, false, &all)) {
         ereport(ERROR, (errcode(ERRCODE_FDW_UNABLE_TO_CREATE_EXECUTION),
                         errmsg("could not analyze foreign table \"%s\"", sample.table->name),
-                        errdetail("Server \"%s\" does not answer.", connection->server_name)));
+                        errdetail("Server \"%s\" did not respond.", connection->server_name)));
     }
     reservoir_init_selection_state(&sample.reservoir, wanted);
     /* Aim for 10% more rows than wanted, because partition sizes vary. */
@@ -286,7 +286,7 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *rows, int want
     *total_rows = rint(sample.seen / part);
     *total_dead_rows = 0;
     ereport(elevel,
-            (errmsg("\"%s\": read %.0f rows of %u in %u partitions; %d rows in sample, %.0f "
+            (errmsg("\"%s\": read %.0f rows from %u of %u partitions; %d rows in sample, %.0f "
                     "estimated total rows",
                     sample.table->name, sample.seen, (uint32)rint(part * all.partitions_all),
                     all.partitions_all, sample.count, *total_rows)));

@@ -237,18 +237,18 @@ static void longest_timeout(struct connection *connection, void *arg)
 static void tell_piecemeal(const struct connection *connection, enum piecemeal why)
 {
     static const char *const reasons[] = {
-        [PIECEMEAL_SERVERS] = "It writes to several servers.",
+        [PIECEMEAL_SERVERS] = "The transaction writes to several servers.",
         [PIECEMEAL_OLD] = "Not all of the cluster's nodes run a version that has transactions.",
-        [PIECEMEAL_LARGE] = "It is larger than the cluster's transactions can be.",
+        [PIECEMEAL_LARGE] = "The transaction exceeds the cluster's size limit.",
     };
 
     if (!is_told[why]) {
         is_told[why] = true;
-        ereport(NOTICE, (errmsg("a transaction over several keys of server \"%s\" is not applied "
+        ereport(NOTICE, (errmsg("transaction over several keys of server \"%s\" is not applied "
                                 "atomically",
                                 connection->server_name),
-                         errdetail("%s Its conditions are checked first; then its writes go "
-                                   "partition by partition.",
+                         errdetail("%s Conflicts are checked first, and then the writes are "
+                                   "applied one partition at a time.",
                                    reasons[why])));
     }
 }
@@ -272,13 +272,13 @@ static void refuse_large(const struct connection *connection)
             ereport(
                 ERROR,
                 (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("a value of more than %d bytes cannot be written together with others",
+                 errmsg("cannot write a value of more than %d bytes together with other writes",
                         CAIRN_VALUE_BYTES_MAX),
                  errdetail("The value of key %s has %d bytes.",
                            key_quote(write->key->bytes, write->key->size), write->value_size),
                  errhint(
-                     "Write it by a statement that changes neither its key nor another row, in a "
-                     "transaction of its own.")));
+                     "Write it in a separate transaction that changes neither its key nor any "
+                     "other row.")));
         }
     }
 }
@@ -421,8 +421,8 @@ void refuse_part(const struct connection *connection, const struct failure *fail
                                                      cairn_error(failure->status)->text);
 
     ereport(ERROR, (errcode(ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN),
-                    commit->applied > 0 ? errmsg("the transaction was applied in part")
-                                        : errmsg("the transaction may have been applied in part"),
+                    commit->applied > 0 ? errmsg("transaction was partially applied")
+                                        : errmsg("transaction may have been partially applied"),
                     errdetail("%s %s", counts, reason),
-                    errhint("Look at what it wrote before you repeat it.")));
+                    errhint("Check which writes were applied before retrying the transaction.")));
 }

@@ -67,7 +67,7 @@ static void check_upsert(Relation relation)
     if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
                              triggers->trig_insert_after_row)) {
         refuse_on_conflict(ONCONFLICT_UPDATE, RelationGetRelationName(relation),
-                           "It has row triggers for UPDATE, or after INSERT.");
+                           "The table has row-level UPDATE or AFTER INSERT triggers.");
     }
 }
 
@@ -78,11 +78,11 @@ static void refuse_attribute(const struct table *table, const struct column *col
         return;
     }
     ereport(ERROR, (errcode(ERRCODE_GENERATED_ALWAYS),
-                    errmsg("column \"%s\" of foreign table \"%s\" can only be read", column->name,
+                    errmsg("column \"%s\" of foreign table \"%s\" is read-only", column->name,
                            table->name),
                     errdetail("The cluster sets it when the row is written."),
-                    errhint("To load a dump that has it, set the table's or the server's option "
-                            "on_read_only to 'ignore'.")));
+                    errhint("To load a dump that includes this column, set the table or server "
+                            "option \"on_read_only\" to 'ignore'.")));
 }
 
 static bool is_attribute(const struct column *column)
@@ -216,7 +216,8 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
 
     if (plan != NULL) {
         refuse_on_conflict(plan->onConflictAction, RelationGetRelationName(target->ri_RelationDesc),
-                           "It is a partition; name it instead of the partitioned table.");
+                           "The table is a partition. ON CONFLICT works only when inserting into "
+                           "it directly.");
     }
     if (target->ri_FdwState == NULL) {
         begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
@@ -422,11 +423,11 @@ static void refuse_unread(struct modify_state *state, const struct read_row *row
         if (state->is_set[at - 1]) {
             ereport(ERROR,
                     (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-                     errmsg("the old value of column \"%s\" of foreign table \"%s\" cannot be read",
+                     errmsg("cannot read the old value of column \"%s\" of foreign table \"%s\"",
                             table_column(state->table, at)->name, state->table->name),
                      errdetail("Key %s.", key_quote(row->key, row->key_size)),
-                     errhint("To replace it, name the row by its key, and the column only behind "
-                             "SET.")));
+                     errhint("To replace it, select the row by its key and use the column only as "
+                             "a target of SET.")));
         }
     }
 }

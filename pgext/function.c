@@ -88,7 +88,9 @@ Datum cairn_fdw_status(PG_FUNCTION_ARGS)
     if (GetForeignDataWrapper(server->fdwid)->fdwhandler !=
         GetForeignDataWrapperByName("cairn_fdw", false)->fdwhandler) {
         ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-                        errmsg("server \"%s\" is no Cairn cluster", server->servername)));
+                        errmsg("server \"%s\" does not use foreign-data wrapper "
+                               "cairn_fdw",
+                               server->servername)));
     }
     json = connection_status(connection_get(server->serverid, GetUserId()));
     PG_RETURN_DATUM(DirectFunctionCall1(jsonb_in, CStringGetDatum(json)));

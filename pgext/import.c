@@ -386,7 +386,8 @@ static char read_options(List *options)
         if (strcmp(value, "one") != 0 && strcmp(value, "each") != 0) {
             ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                             errmsg("invalid value for option \"tables\": \"%s\"", value),
-                            errhint("Valid values are \"one\" and \"each\" (folder).")));
+                            errhint("Valid values are \"one\" (a single table) and \"each\" (a "
+                                    "table per subdirectory).")));
         }
         tables = value[0];
     }

@@ -161,8 +161,8 @@ const char *json_unescape(const char *text, int size, int *out_size, const char 
             }
         }
         if (code == 0 || (code >= 0xD800 && code <= 0xDFFF)) {
-            *problem = code == 0 ? "it holds a zero byte, which text cannot"
-                                 : "it holds half of a surrogate pair";
+            *problem = code == 0 ? "it contains a zero byte, which is not allowed in text"
+                                 : "it contains an unpaired Unicode surrogate";
             return NULL;
         }
         unicode_to_utf8(code, (unsigned char *)out + used);
@@ -190,7 +190,7 @@ static int64 read_integer(const char *number)
     if (!DatumGetBool(DirectFunctionCall2(
             numeric_eq, numeric, DirectFunctionCall2(numeric_trunc, numeric, Int32GetDatum(0))))) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-                        errmsg("the number %s is not a whole number", number)));
+                        errmsg("number %s is not an integer", number)));
     }
     return DatumGetInt64(DirectFunctionCall1(numeric_int8, numeric));
 }

@@ -47,11 +47,11 @@ static bool is_name(const struct write_key *key)
 static void pg_attribute_noreturn() refuse(const struct write_key *key, const char *why)
 {
     ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                    errmsg("key %s cannot be changed together with the transaction's other writes",
+                    errmsg("cannot change key %s together with the transaction's other writes",
                            key_quote(key->bytes, key->size)),
                     errdetail("%s", why),
-                    errhint("Change the key in a transaction of its own, by an UPDATE that sets "
-                            "nothing else.")));
+                    errhint("Change the key in a separate transaction, with an UPDATE that sets no "
+                            "other column.")));
 }
 
 /* --- Reading the stored records */
@@ -133,7 +133,8 @@ static void take_name(struct connection *connection, struct write_key *key)
     char content[CAIRN_CONTENT_KEY_BYTES];
 
     if (!key->newest->is_intact || key->newest->expires_at_us != 0) {
-        refuse(origin, "It is one of several names of a file, whose value or end changes, too.");
+        refuse(origin, "The key is a hard link, and the transaction also changes its value or "
+                       "expiry.");
     }
     cairn_content_key(&origin->move->stored, content);
     write_buffer_lock(connection, content, (int)strlen(content), write_oldest(origin)->version,
@@ -147,10 +148,12 @@ static void take_large(struct connection *connection, struct write_key *key)
     struct write_key *origin = key->newest->origin;
 
     if (origin->newest->kind == WRITE_PUT) {
-        refuse(origin, "Its value is large, and another row takes its place.");
+        refuse(origin, "The key has a large value, and the transaction writes another row to the "
+                       "same key.");
     }
     if (load_is_large(connection->buffer)) {
-        refuse(origin, "Its value is large, and so is the transaction.");
+        refuse(origin, "The key has a large value, and the transaction is large enough to be sent "
+                       "as a bulk load.");
     }
     origin->move->is_left_by_large = true;
     key->move->reference = origin->move->reference;
@@ -200,10 +203,11 @@ static void cover_stored(struct write_key *key)
 
     if (is_name(key)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                        errmsg("key %s cannot be given to another row in this transaction",
+                        errmsg("cannot reuse key %s for another row in this transaction",
                                key_quote(key->bytes, key->size)),
-                        errdetail("It is one of several names of a file."),
-                        errhint("Delete its row, or change its key, and commit that first.")));
+                        errdetail("The key is a hard link."),
+                        errhint("Delete the existing row or change its key, and commit that "
+                                "first.")));
     }
     to->mode = left & CAIRN_ATTR_MODE ? FILE_MODE : to->mode;
     to->flags = left & CAIRN_ATTR_FLAGS ? 0 : to->flags;
@@ -269,8 +273,8 @@ void move_refuse_piecemeal(const struct connection *connection)
     for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
          key = key->next[0]) {
         if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_name)) {
-            refuse(key, "Its value is large or has several names, and the transaction is too large "
-                        "to be applied in one step.");
+            refuse(key, "The key has a large value or is a hard link, and the transaction is too "
+                        "large to be applied atomically.");
         }
     }
 }

@@ -159,7 +159,8 @@ static void validate_file(const char *name, const char *value)
     if (value[0] != '/') {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
-                        errhint("The absolute path of a file that the server can read.")));
+                        errhint("Specify the absolute path of a file that the PostgreSQL server "
+                                "can read.")));
     }
 }
 
@@ -178,7 +179,7 @@ static void validate_value(DefElem *option)
             ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                             errmsg("invalid value for option \"endpoints\": \"%s\"", value),
                             text[0] ? errdetail("%s", text) : 0,
-                            errhint("Write HOST:PORT, several separated by commas.")));
+                            errhint("Specify a comma-separated list of HOST:PORT addresses.")));
         }
         cairn_close(handle);
     } else if (strcmp(name, "timeout") == 0 || strcmp(name, "command_timeout") == 0 ||
@@ -222,8 +223,8 @@ static int parse_timeout(const char *name, const char *value)
     if (!parse_int(value, &ms, GUC_UNIT_MS, &hint) || ms < 1 || ms > TIMEOUT_MS_MAX) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
-                        errhint("A time from 1ms to 1h with its unit, such as '500ms' or '5s'; a "
-                                "bare number is in milliseconds.")));
+                        errhint("Specify a time from 1ms to 1h, such as '500ms' or '5s'. A number "
+                                "without a unit is in milliseconds.")));
     }
     return ms;
 }
@@ -235,7 +236,7 @@ static int parse_bounded(const char *name, const char *value, int max)
     if (!parse_int(value, &number, 0, NULL) || number < 1 || number > max) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
-                        errhint("A whole number from 1 to %d.", max)));
+                        errhint("Specify an integer from 1 to %d.", max)));
     }
     return number;
 }
@@ -247,7 +248,7 @@ static int64 parse_bytes(const char *name, const char *value)
     if (!parse_int(value, &kilobytes, GUC_UNIT_KB, NULL) || kilobytes < 64) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
-                        errhint("At least '64kB', with a unit, such as '256MB'.")));
+                        errhint("Specify a size of at least '64kB', such as '256MB'.")));
     }
     return (int64)kilobytes * 1024;
 }
@@ -259,8 +260,8 @@ static double parse_rows(const char *value)
     if (!parse_real(value, &rows, 0, NULL) || !(rows >= 0 && rows <= 1e15)) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"rows\": \"%s\"", value),
-                        errhint("The number of rows that the planner should expect, such as "
-                                "'1000000'.")));
+                        errhint("Specify the number of rows that the planner should expect, such "
+                                "as '1000000'.")));
     }
     return rows;
 }
@@ -513,7 +514,8 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
         if (!has_role) {
             ereport(ERROR,
                     (errcode(ERRCODE_FDW_INVALID_COLUMN_NAME),
-                     errmsg("column \"%s\" of foreign table \"%s\" has no meaning", column->name,
+                     errmsg("could not determine the role of column \"%s\" of foreign table "
+                            "\"%s\"", column->name,
                             table->name),
                      errhint("Name it key, value, version, modified_at, expires_at, size or type, "
                              "give it the option \"role\", or give the "
@@ -526,7 +528,8 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
         ereport(
             ERROR,
             (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
-             errmsg("role \"%s\" of column \"%s\" does not fit format '%s' of foreign table \"%s\"",
+             errmsg("role \"%s\" of column \"%s\" is not allowed with format '%s' of foreign table "
+                    "\"%s\"",
                     column->role == ROLE_VALUE   ? "value"
                     : column->role == ROLE_FIELD ? "field"
                                                  : "document",
@@ -655,8 +658,8 @@ static void check_fields(const struct table *table)
                 strcmp(table->columns[i].field, table->columns[k].field) == 0) {
                 ereport(ERROR,
                         (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
-                         errmsg("columns \"%s\" and \"%s\" of foreign table \"%s\" are both "
-                                "the member %s",
+                         errmsg("columns \"%s\" and \"%s\" of foreign table \"%s\" both map to "
+                                "JSON member %s",
                                 table->columns[k].name, table->columns[i].name, table->name,
                                 key_quote(table->columns[i].field, table->columns[i].field_size))));
             }

@@ -42,7 +42,7 @@ static struct read_set *read_set_of(EState *estate, bool make)
         }
     }
     if (!make) {
-        elog(ERROR, "a row to be modified was read by no scan of this statement");
+        elog(ERROR, "row to be modified was not read by any scan of this statement");
     }
     set = MemoryContextAllocZero(estate->es_query_cxt, sizeof *set);
     set->estate = estate;
@@ -91,7 +91,7 @@ struct read_row *read_set_get(EState *estate, ItemPointer handle)
                ItemPointerGetOffsetNumberNoCheck(handle) - 1;
 
     if (at < 0 || at >= set->count) {
-        elog(ERROR, "a row to be modified was not read by this statement");
+        elog(ERROR, "row to be modified was not read by this statement");
     }
     return &set->rows[at];
 }

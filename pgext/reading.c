@@ -85,7 +85,7 @@ static void refuse_level(const struct connection *connection, const char *detail
 {
     ereport(ERROR,
             (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-             errmsg("server \"%s\" cannot be read with isolation level %s", connection->server_name,
+             errmsg("cannot read from server \"%s\" at isolation level %s", connection->server_name,
                     IsolationIsSerializable() ? "SERIALIZABLE" : "REPEATABLE READ"),
              errdetail("%s", detail), errhint("%s", hint)));
 }
@@ -138,9 +138,10 @@ void reading_check_range(const struct connection *connection)
 {
     if (IsolationIsSerializable() && !XactReadOnly && !connection->options.isolation_downgrade) {
         refuse_level(connection,
-                     "A range of keys was to be read, and COMMIT can only check single ones.",
-                     "Name the rows by their keys, use REPEATABLE READ, or make the transaction "
-                     "READ ONLY.");
+                     "The statement reads a range of keys, but COMMIT can check only single keys "
+                     "for conflicts.",
+                     "Select the rows by key, use REPEATABLE READ, or make the transaction READ "
+                     "ONLY.");
     }
 }
 

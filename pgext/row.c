@@ -51,7 +51,7 @@ static void note_oddity(const struct table *table, const struct stored_row *row,
 {
     if (table->on_invalid == INVALID_IS_ERROR) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-                        errmsg("key %s is no row of foreign table \"%s\"",
+                        errmsg("key %s is not a valid row of foreign table \"%s\"",
                                key_quote(row->key, row->key_size), table->name),
                         errdetail("%c%s.", toupper((unsigned char)reason[0]), reason + 1),
                         errhint("Read it through columns of type bytea, or set the table's option "
@@ -72,20 +72,23 @@ void oddities_warn(const struct table *table, struct oddities *oddities)
     if (nulls > 0) {
         ereport(WARNING,
                 (errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
-                 errmsg_plural("%lu value of foreign table \"%s\" cannot be shown and is NULL",
-                               "%lu values of foreign table \"%s\" cannot be shown and are NULL",
+                 errmsg_plural("%lu invalid value in foreign table \"%s\" was read as NULL",
+                               "%lu invalid values in foreign table \"%s\" were read as NULL",
                                nulls, nulls, table->name),
-                 errdetail("The first is of key %s: %s.", oddities->key[0], oddities->reason[0]),
-                 errhint("A table with a value column of type bytea shows all bytes. The option "
-                         "on_invalid can be 'skip' or 'error' instead.")));
+                 errdetail("The first one is at key %s: "
+                           "%s.", oddities->key[0], oddities->reason[0]),
+                 errhint("Use a value column of type bytea to read the raw bytes, or set the "
+                         "option \"on_invalid\" to 'skip' or 'error'.")));
     }
     if (left_out > 0) {
         ereport(WARNING,
                 (errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
-                 errmsg_plural("%lu record is no row of foreign table \"%s\" and is left out",
-                               "%lu records are no rows of foreign table \"%s\" and are left out",
+                 errmsg_plural("skipped %lu record that is not a valid row of foreign table \"%s\"",
+                               "skipped %lu records that are not valid rows of foreign table "
+                               "\"%s\"",
                                left_out, left_out, table->name),
-                 errdetail("The first is key %s: %s.", oddities->key[1], oddities->reason[1]),
+                 errdetail("The first one is at key %s: "
+                           "%s.", oddities->key[1], oddities->reason[1]),
                  errhint("Give the table a prefix of its own, or read the record through a table "
                          "with key and value columns of type bytea.")));
     }
@@ -138,10 +141,10 @@ static void refuse_oversized(const struct stored_row *row)
 {
     if (!AllocSizeIsValid((Size)row->value_size + VARHDRSZ)) {
         ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                        errmsg("a value of " UINT64_FORMAT " bytes is too large for PostgreSQL",
+                        errmsg("value of " UINT64_FORMAT " bytes is too large for PostgreSQL",
                                row->size),
-                        errhint("Read it by \"cairn get\" or on a mount. A query that does not "
-                                "name the value's column does not fetch it.")));
+                        errhint("Read it with \"cairn get\" or through a mount, or leave the value "
+                                "column out of the query.")));
     }
 }
 
@@ -308,18 +311,19 @@ void row_key(const struct table *table, TupleTableSlot *slot, StringInfo out)
     }
     if (!key_append(out, table, values, types, table->key_count)) {
         ereport(ERROR, (errcode(ERRCODE_DATETIME_VALUE_OUT_OF_RANGE),
-                        errmsg("timestamp cannot stand in a key"),
-                        errdetail("Keys take the years 1 to 9999.")));
+                        errmsg("timestamp out of range for a key column"),
+                        errdetail("Timestamps in keys must be in the years 1 to 9999.")));
     }
     if (out->len == 0) {
         ereport(ERROR,
-                (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the key is empty"),
+                (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("key must not be empty"),
                  errdetail("A key of foreign table \"%s\" needs at least one byte.", table->name)));
     }
     if (out->len > CAIRN_KEY_BYTES_MAX) {
         ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                        errmsg("the key is longer than %d bytes", CAIRN_KEY_BYTES_MAX),
-                        errdetail("With the table's prefix it has %d bytes.", out->len)));
+                        errmsg("key is longer than %d bytes", CAIRN_KEY_BYTES_MAX),
+                        errdetail("The key has %d bytes, including the table's "
+                                  "prefix.", out->len)));
     }
 }
 
@@ -336,7 +340,7 @@ char *raw_value(const struct table *table, Datum value, bool isnull, int *size)
             (errcode(ERRCODE_NOT_NULL_VIOLATION),
              errmsg("null value in value column \"%s\" of foreign table \"%s\"", column->name,
                     table->name),
-             errhint("A key's value can be empty, but it is never null; DELETE removes the key.")));
+             errhint("Use an empty value instead, or DELETE to remove the key.")));
     }
     if (column->type == JSONBOID) {
         char *text;

@@ -43,9 +43,10 @@ static struct lock_state *begin(EState *estate, const ExecRowMark *mark)
     if (mark->waitPolicy == LockWaitSkip) {
         ereport(ERROR,
                 (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("foreign table \"%s\" cannot skip locked rows",
+                 errmsg("SKIP LOCKED is not supported for foreign table \"%s\"",
                         RelationGetRelationName(mark->relation)),
-                 errdetail("Its locks are checked at COMMIT: nobody sees those of others.")));
+                 errdetail("Row locks are checked only at COMMIT, so a session cannot see the "
+                           "locks of other sessions.")));
     }
     state->table = table_describe(mark->relation);
     state->connection =

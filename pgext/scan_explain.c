@@ -57,7 +57,7 @@ static void explain_keys(struct scan_state *state, ExplainState *es, bool is_kno
         } else {
             const struct key_range *range = &set->ranges[i];
 
-            appendStringInfo(&text, "%s[%s, %s)", range->is_sparse ? "odd ones of " : "",
+            appendStringInfo(&text, "%s[%s, %s)", range->is_sparse ? "irregular keys in " : "",
                              key_quote(range->from.data, range->from.len),
                              range->to.len > 0 ? key_quote(range->to.data, range->to.len) : "");
         }

@@ -174,7 +174,7 @@ bool segment_append(StringInfo out, enum table_format format, Oid type, Datum va
     case TIMESTAMPTZOID:
         return append_timestamp(out, DatumGetTimestampTz(value));
     default:
-        elog(ERROR, "type %u in a key", type);
+        elog(ERROR, "unsupported key column type %u", type);
     }
     return true;
 }
@@ -420,7 +420,7 @@ static Datum decode_typed(Oid type, const char *text, bool *is_valid)
                    : DirectFunctionCall3(timestamptz_in, CStringGetDatum(text),
                                          ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
     default:
-        elog(ERROR, "type %u in a key", type);
+        elog(ERROR, "unsupported key column type %u", type);
     }
 }
 
@@ -449,7 +449,7 @@ static Datum segment_decode(const struct table *table, const struct column *colu
     } else if (column->type == TEXTOID || column->type == VARCHAROID) {
         text = text_from_cluster(text, text_size, &text_size, problem);
         if (text == NULL) {
-            *problem = psprintf("the key is no text (%s)", *problem);
+            *problem = psprintf("the key is not valid text (%s)", *problem);
             return (Datum)0;
         }
         value = bytes_datum(text, text_size);
@@ -468,7 +468,7 @@ static Datum segment_decode(const struct table *table, const struct column *colu
         pfree(again.data);
     }
     if (!is_valid) {
-        *problem = psprintf("its part for column \"%s\" is no %s as this table writes it",
+        *problem = psprintf("the key segment for column \"%s\" is not a valid %s in canonical form",
                             column->name, format_type_be(column->declared));
     }
     return value;

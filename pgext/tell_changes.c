@@ -133,7 +133,7 @@ static void refuse(struct connection *connection, int status)
 
     if (status == CAIRN_USAGE) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("this is no token of changes in this table"),
+                        errmsg("invalid change token for this table"),
                         reason[0] ? errdetail("%s", reason) : 0));
     }
     if (status == CAIRN_TOO_OLD) {
@@ -141,7 +141,8 @@ static void refuse(struct connection *connection, int status)
                 (errcode(connection_sqlstate(status)),
                  errmsg("server \"%s\": %s", connection->server_name, cairn_error(status)->text),
                  errdetail("%s (%s)", reason, cairn_error(status)->name),
-                 errhint("Take a new token, by a call without one, then read the whole table.")));
+                 errhint("Call cairn_changes() without a token to get a new one, then read the "
+                         "whole table again.")));
     }
     connection_raise(connection, status, NULL);
 }
@@ -307,12 +308,12 @@ static Relation open_table(Oid relid)
                        RelationGetRelationName(relation));
     }
     if (relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE || !modify_is_ours(relid)) {
-        ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-                        errmsg("\"%s\" is no foreign table of a Cairn cluster",
-                               RelationGetRelationName(relation)),
-                        relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
-                            ? errhint("Ask for each of its partitions.")
-                            : 0));
+        ereport(ERROR,
+                (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                 errmsg("\"%s\" is not a Cairn foreign table", RelationGetRelationName(relation)),
+                 relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
+                     ? errhint("Call cairn_changes() for each of its partitions.")
+                     : 0));
     }
     return relation;
 }
@@ -326,7 +327,7 @@ static TimestampTz wait_until(Interval *wait)
 
     if (until < now) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("the time to wait is negative")));
+                        errmsg("wait time must not be negative")));
     }
     return until;
 }
@@ -340,7 +341,8 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
     Relation relation;
 
     if (PG_ARGISNULL(ARGUMENT_TABLE)) {
-        ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("no table is named")));
+        ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+                        errmsg("table argument must not be null")));
     }
     InitMaterializedSRF(fcinfo, 0);
     telling.result = (ReturnSetInfo *)fcinfo->resultinfo;

@@ -56,7 +56,7 @@ const char *text_from_cluster(const char *bytes, int size, int *out_size, const 
 
     *out_size = size;
     if (memchr(bytes, '\0', size) != NULL) {
-        *problem = "it holds a zero byte, which text cannot";
+        *problem = "it contains a zero byte, which is not allowed in text";
         return NULL;
     }
     if (encoding == PG_SQL_ASCII) {

@@ -280,7 +280,7 @@ static void check_room(const struct connection *connection, const struct write *
         (uint64)connection->options.write_bytes_max) {
         ereport(ERROR,
                 (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("the transaction writes more than server \"%s\" allows",
+                 errmsg("transaction exceeds the write size limit of server \"%s\"",
                         connection->server_name),
                  errdetail("The option write_bytes_max is " INT64_FORMAT " bytes.",
                            connection->options.write_bytes_max),

@@ -294,7 +294,9 @@ static void grpc_run(struct exchange *exchange)
         exchange_refuse(exchange, 505, "gRPC needs HTTP/2");
     } else if (!http_text_equal(type, "application/grpc") &&
                !http_text_equal(type, "application/grpc+proto")) {
-        grpc_end(call, GRPC_UNIMPLEMENTED, "messages are protobuf: application/grpc+proto");
+        grpc_end(call, GRPC_UNIMPLEMENTED,
+                 "unsupported content type: use application/grpc or "
+                 "application/grpc+proto");
     } else if (!call->method) {
         grpc_end(call, GRPC_UNIMPLEMENTED, "no such service or method");
     } else {
@@ -307,7 +309,7 @@ static bool take_message(struct grpc_call *call, struct span message)
 {
     if (call->request) {
         if (!call->method->takes_many) {
-            grpc_end(call, GRPC_INVALID_ARGUMENT, "this method takes one request");
+            grpc_end(call, GRPC_INVALID_ARGUMENT, "this method takes only one request message");
             return false;
         }
         protobuf_c_message_free_unpacked(call->request, NULL);
@@ -370,7 +372,7 @@ static void grpc_take(struct exchange *exchange)
         return;
     }
     if (rest.size || (!call->request && !call->method->takes_many)) {
-        grpc_end(call, GRPC_INVALID_ARGUMENT, "the request ends before its message does");
+        grpc_end(call, GRPC_INVALID_ARGUMENT, "the request ended without a complete message");
     } else if (call->method->takes_many) {
         grpc_end(call, GRPC_OK, NULL);
     } else {

@@ -147,7 +147,7 @@ static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *pac
     if (found < count) {
         tell_file(call, answer, &packed->file[found]);
     } else {
-        tell_error(call, answer, GRPC_NOT_FOUND, "there is no such file or symbol");
+        tell_error(call, answer, GRPC_NOT_FOUND, "no such file or symbol");
     }
 }
 

@@ -32,7 +32,9 @@ static void get_done(void *arg, struct cairn_result *result)
     if (status) {
         grpc_fail(call, status, detail);
     } else if (!is_text(span_of(result->value, result->value_size))) {
-        grpc_end(call, GRPC_FAILED_PRECONDITION, "the value is no text: ask cairn.v1.KV for it");
+        grpc_end(call, GRPC_FAILED_PRECONDITION,
+                 "the value is not valid UTF-8; read it with "
+                 "cairn.v1.KV/Get");
     } else {
         entry.key = asked->key;
         entry.value =
@@ -69,7 +71,9 @@ static void set_run(struct grpc_call *call)
     const Cairn__Grpc__TextEntry *entry = ((const Cairn__Grpc__TextEntryIn *)call->request)->entry;
 
     if (!entry) {
-        grpc_end(call, GRPC_INVALID_ARGUMENT, "there is no entry in the request");
+        grpc_end(call, GRPC_INVALID_ARGUMENT,
+                 "the request has no entry: set entry.key and "
+                 "entry.value");
         return;
     }
     struct cairn_request request = { .verb = CAIRN_PUT,

@@ -96,13 +96,17 @@ bool guard_admit(struct exchange *exchange)
     size_t hosts = exchange_field_count(exchange, "host");
 
     if (hosts > 1) {
-        exchange_refuse(exchange, 400, "there are %zu Host headers", hosts);
+        exchange_refuse(exchange, 400,
+                        "the request has %zu Host headers; only one is "
+                        "allowed",
+                        hosts);
         return false;
     }
     /* Browsers always send Host, so a request without it needs no check. */
     if (hosts && !guard_knows_host(host, config->listen, config->names)) {
         exchange_refuse(exchange, 403,
-                        "this node doesn't know itself as %.*s; --http-names lists further names",
+                        "host name %.*s is not allowed on this node; to allow it, add it to "
+                        "cairnd's --http-names",
                         (int)(host.size < 256 ? host.size : 256), (const char *)host.data);
         return false;
     }
@@ -113,7 +117,9 @@ bool guard_admit(struct exchange *exchange)
     bool is_own = hosts && from.size == host.size &&
                   strncasecmp((const char *)from.data, (const char *)host.data, host.size) == 0;
     if (!is_own && !is_listed(host_of(from), config->names)) {
-        exchange_refuse(exchange, 403, "pages of %.*s may not ask here; --http-names allows them",
+        exchange_refuse(exchange, 403,
+                        "cross-site request from %.*s is not allowed; to allow it, "
+                        "add its host name to cairnd's --http-names",
                         (int)(origin.size < 256 ? origin.size : 256), (const char *)origin.data);
         return false;
     }

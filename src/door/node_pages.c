@@ -105,7 +105,8 @@ static void write_latency(struct buf *out, const char *name, const char *labels,
 static void write_latencies(struct buf *out, const struct latencies *latencies)
 {
     write_head(out, "request_duration_seconds", "histogram",
-               "requests of clients and other nodes, from their arrival to the answer");
+               "time from the arrival of a request, from a client or another node, to its "
+               "response");
 #define VERB_none(name, number)
 #define VERB_kv(name, number)                                                                      \
     write_latency(out, "request_duration_seconds", "verb=\"" #name "\",",                          \
@@ -131,12 +132,15 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #include "tbl/verbs.def"
 #undef VERB
     write_head(out, "replication_duration_seconds", "histogram",
-               "writes at their primary, until a majority has them durably and they are applied");
+               "time that a write takes at its primary, until it is durable on a majority and "
+               "applied");
     write_latency(out, "replication_duration_seconds", "", &latencies->replication);
     write_head(out, "log_sync_duration_seconds", "histogram",
-               "batches of the log, written and synced");
+               "time to write and sync one batch of log entries");
     write_latency(out, "log_sync_duration_seconds", "", &latencies->log_sync);
-    write_head(out, "flush_duration_seconds", "histogram", "flushes of the overlay into the store");
+    write_head(out, "flush_duration_seconds", "histogram",
+               "time to flush the in-memory overlay to "
+               "the store");
     write_latency(out, "flush_duration_seconds", "", &latencies->flush);
 }
 
@@ -145,15 +149,17 @@ static void write_own(struct buf *out, const struct door *door)
     write_head(out, "http_connections", "gauge", "open HTTP connections");
     buf_printf(out, "cairn_http_connections %zu\n", door->conn_count);
     write_head(out, "http_connections_refused_total", "counter",
-               "HTTP connections turned away because there are too many");
+               "HTTP connections refused because the connection limit was reached");
     buf_printf(out, "cairn_http_connections_refused_total %llu\n",
                (unsigned long long)door->counters.connections_refused);
-    write_head(out, "http_requests_in_flight", "gauge", "HTTP requests that wait for the cluster");
+    write_head(out, "http_requests_in_flight", "gauge", "HTTP requests in progress");
     buf_printf(out, "cairn_http_requests_in_flight %zu\n", door->in_flight);
-    write_head(out, "http_held_bytes", "gauge", "bytes of HTTP requests and answers in memory");
+    write_head(out, "http_held_bytes", "gauge",
+               "bytes of HTTP requests and responses buffered in "
+               "memory");
     buf_printf(out, "cairn_http_held_bytes %zu\n", door->held_bytes);
     write_head(out, "http_answers_total", "counter",
-               "HTTP answers by the first digit of their status");
+               "HTTP responses, by the first digit of their status");
     for (int i = 2; i < 6; i++) {
         buf_printf(out, "cairn_http_answers_total{code=\"%dxx\"} %llu\n", i,
                    (unsigned long long)door->counters.answers[i]);
@@ -169,12 +175,12 @@ static void metrics_run(struct exchange *exchange)
     struct node_facts *facts = MEM_NEW(struct node_facts);
 
     node_report_read(door->config.report, facts);
-    write_head(out, "build_info", "gauge", "always 1; its labels tell the node and its version");
+    write_head(out, "build_info", "gauge", "always 1; the labels give the node's name and version");
     buf_printf(out, "cairn_build_info{node=\"%s\",version=\"%s\"} 1\n", facts->name, CAIRN_VERSION);
-    write_head(out, "uptime_seconds", "gauge", "since the node's start");
+    write_head(out, "uptime_seconds", "gauge", "time since the node started");
     buf_printf(out, "cairn_uptime_seconds %.3f\n", (double)facts->uptime_us / 1e6);
     write_head(out, "ready", "gauge",
-               "1: the node is in its cluster, and its partitions have primaries");
+               "1 if the node is in its cluster and all its partitions have primaries, else 0");
     buf_printf(out, "cairn_ready %d\n", facts->is_ready);
     for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++) {
         uint64_t value;
@@ -229,12 +235,14 @@ const char *node_trouble(const struct door *door, bool wants_ready)
 
     node_report_read(door->config.report, facts);
     bool is_silent = env_now_us(door->env) - facts->told_us > SILENT_US;
-    const char *trouble = is_silent && facts->told_us ? "the node's loop stands still"
+    const char *trouble = is_silent && facts->told_us ? "the node's main thread has been stalled "
+                                                        "for over 5 seconds"
                           : !wants_ready              ? NULL
                           : facts->is_ready           ? NULL
                           : facts->counters.groups_without_majority
                               ? "partitions on this node have no majority or no primary"
-                              : "the node waits for its cluster, or for primaries";
+                              : "the node is waiting to join its cluster or for primaries to be "
+                                "elected";
     mem_free(facts);
     return trouble;
 }

@@ -223,12 +223,16 @@ bool principal_enter(struct exchange *exchange)
     if (has_users || (is_shown && (shown.token[0] || strcmp(shown.user, anonymous) != 0))) {
         if (!is_shown) {
             exchange_fail(exchange, ERR_UNAUTHENTICATED,
-                          "Authorization is Bearer TOKEN, or Basic with the token as password");
+                          "malformed Authorization header: use Bearer TOKEN, or Basic with the "
+                          "token as password");
             return false;
         }
         principal = find(door, &shown);
         if (!principal && door->principal_count >= PRINCIPALS_MAX && !make_room(door)) {
-            exchange_refuse(exchange, 503, "%d users ask at once", PRINCIPALS_MAX);
+            exchange_refuse(exchange, 503,
+                            "this node is at its limit of %d users with requests in "
+                            "progress; retry later",
+                            PRINCIPALS_MAX);
             return false;
         }
         if (!principal && (principal = principal_new(door, &shown, text, &status))) {

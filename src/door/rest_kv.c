@@ -28,7 +28,9 @@ bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out
     if (http_text_decode_query(http_text_parameter(exchange->query, name), out)) {
         return true;
     }
-    exchange_refuse(exchange, 400, "%s: '%%' stands before two hexadecimal digits, itself as %%25",
+    exchange_refuse(exchange, 400,
+                    "invalid percent-encoding in parameter %s: '%%' must be "
+                    "followed by two hexadecimal digits; write a literal '%%' as %%25",
                     name);
     return false;
 }
@@ -44,12 +46,14 @@ bool rest_reading_of(struct exchange *exchange, struct rest_reading *out)
     } else if (http_text_equal(consistency, "stale")) {
         out->consistency = CAIRN_STALE;
     } else if (consistency.data && !http_text_equal(consistency, "linearizable")) {
-        exchange_refuse(exchange, 400, "consistency is linearizable, lease or stale");
+        exchange_refuse(exchange, 400, "consistency must be linearizable, lease or stale");
         return false;
     }
     if (most.data &&
         (out->consistency != CAIRN_STALE || !http_text_number(most, &out->max_staleness_ms))) {
-        exchange_refuse(exchange, 400, "max_staleness_ms is a number, with consistency=stale");
+        exchange_refuse(exchange, 400,
+                        "max_staleness_ms must be a number and requires "
+                        "consistency=stale");
         return false;
     }
     return true;
@@ -81,7 +85,8 @@ static bool take_key(struct exchange *exchange, struct buf *key)
     struct span text = span_of(exchange->path.data + skipped, exchange->path.size - skipped);
     if (!http_text_decode(text, key)) {
         exchange_refuse(exchange, 400,
-                        "the key: '%%' stands before two hexadecimal digits, itself as %%25");
+                        "invalid percent-encoding in the key: '%%' must be followed by two "
+                        "hexadecimal digits; write a literal '%%' as %%25");
         return false;
     }
     return true;
@@ -96,15 +101,21 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
 
     if ((match.data && !http_text_tags(match, &tags)) ||
         (none.data && !http_text_tags(none, &tags))) {
-        exchange_refuse(exchange, 400, "a condition is * or a version in quotes: \"42\"");
+        exchange_refuse(exchange, 400,
+                        "If-Match and If-None-Match must be * or a version in "
+                        "quotes, such as \"42\"");
     } else if (match.data && none.data) {
-        exchange_refuse(exchange, 400, "one condition at a time");
+        exchange_refuse(exchange, 400, "a write cannot have both If-Match and If-None-Match");
     } else if (none.data && !tags.is_any) {
-        exchange_refuse(exchange, 501, "If-None-Match of a write is *: the key must not exist");
+        exchange_refuse(exchange, 501,
+                        "a write supports only If-None-Match: *, which requires "
+                        "that the key does not exist");
     } else if (match.data && tags.count > 1) {
-        exchange_refuse(exchange, 501, "If-Match of a write has one version");
+        exchange_refuse(exchange, 501, "a write supports only one version in If-Match");
     } else if (match.data && !tags.is_any && !tags.version) {
-        exchange_fail(exchange, ERR_CONDITION_FAILED, "no version of a key has this tag");
+        exchange_fail(exchange, ERR_CONDITION_FAILED,
+                      "the tag in If-Match can never match: it is "
+                      "weak or is not a version");
     } else {
         request->condition = none.data     ? CAIRN_IF_ABSENT
                              : !match.data ? CAIRN_ALWAYS
@@ -209,7 +220,10 @@ static void answer_value(struct exchange *exchange, struct cairn_result *result)
 
     if (status == 416) {
         exchange_head(exchange, "content-range", "bytes */%llu", (unsigned long long)all);
-        exchange_refuse(exchange, 416, "the value has %llu bytes", (unsigned long long)all);
+        exchange_refuse(exchange, 416,
+                        "the range is outside the value, which has %llu "
+                        "bytes",
+                        (unsigned long long)all);
         return;
     }
     exchange_head(exchange, "content-type", "application/octet-stream");
@@ -310,7 +324,7 @@ void rest_write_done(void *arg, struct cairn_result *result)
     }
     if (result->status == CAIRN_NOT_FOUND &&
         (!is_delete || exchange_field(exchange, "if-match").data)) {
-        exchange_fail(exchange, ERR_CONDITION_FAILED, "there is no such key");
+        exchange_fail(exchange, ERR_CONDITION_FAILED, "the key does not exist");
     } else if (result->status) {
         rest_fail_write(exchange, result->status);
     } else if (is_delete && !result->existed) {
@@ -330,7 +344,7 @@ static bool take_ack(struct exchange *exchange, struct cairn_request *request)
 
     request->ack = http_text_equal(ack, "all") ? CAIRN_ACK_ALL : CAIRN_ACK_MAJORITY;
     if (ack.data && request->ack != CAIRN_ACK_ALL && !http_text_equal(ack, "majority")) {
-        exchange_refuse(exchange, 400, "ack is majority or all");
+        exchange_refuse(exchange, 400, "ack must be majority or all");
         return false;
     }
     return true;
@@ -350,11 +364,13 @@ static bool take_life(struct exchange *exchange, struct cairn_request *request)
     }
     if (ttl.data && (request->verb != CAIRN_PUT || !units_parse_ms(text, 1000, &ms) || ms == 0 ||
                      ms > UINT64_MAX / 1000)) {
-        exchange_refuse(exchange, 400, "Cairn-Ttl is a duration (30s, 12h), of a PUT");
+        exchange_refuse(exchange, 400,
+                        "Cairn-Ttl must be a positive duration, such as 30s or 12h, "
+                        "and is allowed only with PUT");
         return false;
     }
     if (fence.data && !http_text_number(fence, &request->fence)) {
-        exchange_refuse(exchange, 400, "Cairn-Fence is a number");
+        exchange_refuse(exchange, 400, "Cairn-Fence must be a number: the fencing token of a lock");
         return false;
     }
     if (ms > 0) {
@@ -367,7 +383,9 @@ static bool take_life(struct exchange *exchange, struct cairn_request *request)
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key)
 {
     if (exchange_field(exchange, "content-range").data) {
-        exchange_refuse(exchange, 400, "a value is stored whole, not a Content-Range of it");
+        exchange_refuse(exchange, 400,
+                        "Content-Range is not supported for writes: send the whole "
+                        "value");
         return false;
     }
     if (!take_key(exchange, key) || !take_condition(exchange, request) ||

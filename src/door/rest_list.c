@@ -201,14 +201,16 @@ static bool take_options(struct listing *listing)
 
     listing->limit = LIMIT_DEFAULT;
     if (limit.data && (!http_text_number(limit, &listing->limit) || !listing->limit)) {
-        exchange_refuse(exchange, 400, "limit is a number from 1 on; a page has %d entries at most",
+        exchange_refuse(exchange, 400,
+                        "limit must be a positive number; a page has at most %d "
+                        "entries",
                         LIMIT_MOST);
         return false;
     }
     listing->limit = listing->limit < LIMIT_MOST ? listing->limit : LIMIT_MOST;
     listing->is_folded = delimiter.size > 0;
     if (delimiter.size && !http_text_equal(delimiter, "/") && !http_text_equal(delimiter, "%2f")) {
-        exchange_refuse(exchange, 400, "delimiter is /");
+        exchange_refuse(exchange, 400, "the only supported delimiter is /");
         return false;
     }
     if (!rest_reading_of(exchange, &listing->reading) ||

@@ -46,7 +46,7 @@ static void put_run(struct exchange *exchange)
 
     if (!json_is_object(object)) {
         exchange_refuse(exchange, 400, "the body must be {\"key\": base64, \"value\": base64}: %s",
-                        object ? "this is no object" : error.text);
+                        object ? "it is not a JSON object" : error.text);
     } else if (take_bytes(exchange, object, "key", &key) &&
                take_bytes(exchange, object, "value", &value)) {
         struct cairn_request request = { .verb = CAIRN_PUT,

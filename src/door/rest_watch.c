@@ -82,7 +82,9 @@ static void stream_end(struct stream *stream, int status, const char *detail)
 
     stream_free(stream);
     if (!has_begun && status == CAIRN_USAGE) {
-        exchange_refuse(exchange, 400, "since is the id of an event; not with key and prefix both");
+        exchange_refuse(exchange, 400,
+                        "invalid watch: since must be the id of an earlier event, "
+                        "and key and prefix cannot be combined");
         return;
     }
     if (!has_begun) {

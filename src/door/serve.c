@@ -108,7 +108,7 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
     for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
         if (route_fits(&routes[i], exchange)) {
             if (routes[i].methods & exchange->method && !knows_all(&routes[i], exchange->query)) {
-                exchange_refuse(exchange, 400, "the query has another parameter than %s",
+                exchange_refuse(exchange, 400, "unknown query parameter; the allowed ones are: %s",
                                 routes[i].known);
                 return NULL;
             }
@@ -119,14 +119,16 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
         }
     }
     if (!allowed) {
-        exchange_refuse(exchange, 404, "there is nothing at this path");
+        exchange_refuse(exchange, 404, "no such endpoint; keys are under /v1/kv/");
         return NULL;
     }
     exchange_head(exchange, "allow", "%s%s%s%s%s", allowed & EXCHANGE_GET ? "GET" : "",
                   allowed & EXCHANGE_HEAD ? ", HEAD" : "", allowed & EXCHANGE_PUT ? ", PUT" : "",
                   allowed & EXCHANGE_DELETE ? ", DELETE" : "",
                   allowed & EXCHANGE_POST ? "POST" : "");
-    exchange_refuse(exchange, 405, "this path has other methods");
+    exchange_refuse(exchange, 405,
+                    "this path does not support the method; the Allow header lists "
+                    "those it does");
     return NULL;
 }
 

@@ -10,9 +10,8 @@ enum {
 };
 
 const char watch_outage_text[] =
-    "this node has heard nothing about some of the watched keys for over 5 seconds, probably "
-    "because "
-    "it cannot reach a majority; resume from the last token, at another node if possible";
+    "this node has received no updates for some of the watched keys for over 5 seconds, probably "
+    "because it cannot reach a majority; resume from the last token, at another node if possible";
 
 bool watch_outage_tick(struct watch_outage *outage, const struct cairn_watch *watch,
                        bool is_fetching)

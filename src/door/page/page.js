@@ -116,7 +116,11 @@ async function ask(path, options) {
 
 // --- The cluster
 
-const STATES = { ok: 'all is well', degraded: 'serves every key; something wants attention', down: 'some keys can’t be read or written' };
+const STATES = {
+  ok: 'healthy',
+  degraded: 'degraded: all keys are available, but the cluster needs attention',
+  down: 'down: some keys cannot be read or written',
+};
 let before = null; // the previous response and its time, for computing rates
 
 function rate(node, names, now) {
@@ -138,7 +142,7 @@ function drawNode(node, color, primaries, now) {
   const facts = [['Address', node.address]];
   if (node.up) {
     facts.push(['Primaries', primaries], ['Reads', perSecond(rate(node, ['gets', 'scans'], now))], ['Writes', perSecond(rate(node, ['puts', 'deletes'], now))],
-      ['Keys here', node.store_keys.toLocaleString()], ['Store', size(node.store_used_bytes) + ' of ' + size(node.store_size_bytes)],
+      ['Keys stored', node.store_keys.toLocaleString()], ['Store', size(node.store_used_bytes) + ' of ' + size(node.store_size_bytes)],
       ['Log sync', (node.log_latency_us / 1000).toFixed(1) + ' ms'], ['Version', node.version]);
   }
   const list = element('dl');
@@ -167,10 +171,10 @@ function drawCluster(cluster, now) {
   drawTroubles(cluster);
   at('nodes').replaceChildren(...cluster.nodes.map((node) => drawNode(node, color.get(node.name), led.get(node.name) ?? 0, now)));
   at('partitions-text').textContent = cluster.partitions.length + ' partitions, each in the colour of its primary' +
-    (cluster.partitions.length > PARTITIONS_DRAWN ? '; the first ' + PARTITIONS_DRAWN : '') + '.';
+    (cluster.partitions.length > PARTITIONS_DRAWN ? '; only the first ' + PARTITIONS_DRAWN + ' are shown' : '') + '.';
   at('partitions').replaceChildren(...cluster.partitions.slice(0, PARTITIONS_DRAWN).map(([group, primary, ...replicas]) => {
     const cell = element('i', undefined, primary === null ? 'none' : color.get(primary));
-    cell.title = 'partition ' + group + ': ' + (primary === null ? 'no primary' : 'primary ' + primary) + ', on ' + replicas.join(', ');
+    cell.title = 'partition ' + group + ': ' + (primary === null ? 'no primary' : 'primary ' + primary) + ', replicas on ' + replicas.join(', ');
     return cell;
   }));
 }
@@ -184,7 +188,7 @@ async function poll() {
       drawCluster(cluster, now);
       before = { cluster, time: now };
     } catch (error) {
-      at('state').textContent = 'this node doesn’t answer: ' + error.message;
+      at('state').textContent = 'cannot get the status from this node: ' + error.message;
       at('state').className = 'state down';
     }
   }
@@ -218,7 +222,7 @@ function drawEntry(entry) {
   const cell = element('td');
   const button = element('button', undefined, isFolder ? 'folder' : 'key');
   button.type = 'button';
-  button.append(element('bdi', label(name.slice(folder.length)) || '(the folder’s own name)'));
+  button.append(element('bdi', label(name.slice(folder.length)) || '(the directory’s own key)'));
   button.addEventListener('click', () => (isFolder ? (location.hash = name) : showValue(name, entry)));
   cell.append(button);
   row.append(cell, element('td', isFolder ? '' : size(entry.size), 'number'), element('td', isFolder ? '' : when(entry.modified_at), 'when'));
@@ -237,7 +241,7 @@ async function loadPage(path) {
     if (question !== asked) return;
     nextPage = null;
     at('entries').replaceChildren();
-    at('keys-text').textContent = 'The keys can’t be listed: ' + error.message;
+    at('keys-text').textContent = 'Cannot list the keys: ' + error.message;
   }
   at('next').disabled = !nextPage;
   at('first').disabled = path === firstPage();
@@ -248,7 +252,7 @@ async function showValue(name, entry) {
   const path = '/v1/kv?key=' + name;
   at('value').hidden = false;
   at('value-key').replaceChildren(element('bdi', label(name)));
-  at('value-meta').textContent = size(entry.size) + ', version ' + entry.version + ', changed ' + when(entry.modified_at);
+  at('value-meta').textContent = size(entry.size) + ', version ' + entry.version + ', modified ' + when(entry.modified_at);
   at('value-text').textContent = '…';
   at('value-get').href = path;
   at('value-get').download = label(name.split('/').pop()) || 'value';
@@ -261,9 +265,9 @@ async function showValue(name, entry) {
     // A partial value may end in the middle of a UTF-8 character.
     const text = textOf(bytes) ?? (isPart ? [1, 2, 3].map((cut) => textOf(bytes.slice(0, -cut))).find((one) => one !== null) : null) ?? null;
     const isText = text !== null && !/[\x00-\x08\x0e-\x1f]/.test(text);
-    at('value-text').textContent = (isText ? text : dump(bytes)) + (isPart ? '\n… ' + size(entry.size) + ' in all' : '');
+    at('value-text').textContent = (isText ? text : dump(bytes)) + (isPart ? '\n… ' + size(entry.size) + ' in total' : '');
   } catch (error) {
-    at('value-text').textContent = 'It can’t be read: ' + error.message;
+    at('value-text').textContent = 'Cannot read the value: ' + error.message;
   }
 }
 
