@@ -173,7 +173,7 @@ subtest 'a paused cluster' => sub {
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     like($session->receive, qr/57014.*user request.*\n(?s:.*)may have been applied/, 'a cancelled commit says that it may have been applied');
     $start = time;
-    like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)"late": it may have been applied/,
+    like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)write to key "late" may have been applied/,
          'statement_timeout holds for the commit of a statement');
     cmp_ok(time - $start, '<', 3, 'in time');
     $session->ask('SET statement_timeout = 0');

@@ -22,7 +22,7 @@ sub regress {
     local $ENV{PG_REGRESS_WITHOUT} = $program ? 'changes expires' : '';    # it tells nobody of changes, and none of its keys ends
     my ($exit, $out, $err) = run_command(['t/lib/pg-regress', $output, "$build/pgext"], timeout => 300);
     if ($program) {    # it has no transactions, and a notice says so; nor snapshots, which would cost a round trip
-        my @others = grep { !/^[-+]\s+Round Trips: \d+$/ } grep { !/^\+(NOTICE:  a transaction over several keys of .* is not applied atomically|DETAIL:  Not all of the cluster's nodes run .*)$/ }
+        my @others = grep { !/^[-+]\s+Round Trips: \d+$/ } grep { !/^\+(NOTICE:  transaction over several keys of .* is not applied atomically|DETAIL:  Not all of the cluster's nodes run .*)$/ }
             grep { /^[-+](?!--|\+\+)/ } split /\n/, $out;
         is(join("\n", @others), '', 'pg_regress passes, but for that notice') or diag $out, $err;
         like($out, qr/^test function +\.\.\. /m, 'all tests were run') or diag $out;

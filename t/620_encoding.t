@@ -55,7 +55,7 @@ SQL
         $cluster->cairn('put', 'latin1/€', 'x');
         my ($exit, $out, $err) = $postgres->run("SELECT count(*), count(value) FROM kv WHERE key > 'k'");
         is($out, "3|2\n", 'a value that the encoding lacks is NULL, such a key is no row') or diag $err;
-        like($err, qr/WARNING.*1 value(?s:.*)latin1\/price.*LATIN1 has no character for the UTF-8 bytes 0xe2 0x82 0xac(?s:.*)1 record is no row/, 'both are told');
+        like($err, qr/WARNING.*1 invalid value(?s:.*)latin1\/price.*LATIN1 has no character for the UTF-8 bytes 0xe2 0x82 0xac(?s:.*)skipped 1 record that is not a valid row/, 'both are told');
         like($postgres->value("ALTER SERVER cairn OPTIONS (ADD on_invalid 'error'); SELECT value FROM kv WHERE key = 'price'"),
              qr/ERROR:  22P02.*latin1\/price(?s:.*)0xe2 0x82 0xac/, 'or an error');
     });

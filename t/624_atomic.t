@@ -83,7 +83,7 @@ subtest 'a cancelled COMMIT' => sub {
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     my $text = $session->receive;
     cmp_ok(time - $start, '<', 3, 'ends soon, though nobody answers');
-    my ($id) = $text =~ /ERROR:  57014(?s:.*)DETAIL:  All of it may have been applied, or nothing\. "cairn txn --outcome (\S+)" tells/;
+    my ($id) = $text =~ /ERROR:  57014(?s:.*)DETAIL:  The transaction was applied either completely or not at all\. To find out which, run "cairn txn --outcome (\S+)" within/;
     ok($id, 'says how to ask for the outcome') or diag $text;
     $cluster->resume($_) for $cluster->nodes;
     $cluster->wait_ready;

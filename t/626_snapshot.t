@@ -99,7 +99,7 @@ SQL
     my $rows = 'SELECT string_agg(concat(key, value), $$ $$ ORDER BY key) FROM dumped';
     my ($before, $text) = (value($rows), (run_command([@dump], timeout => 60))[1]);
     value('DELETE FROM dumped');
-    like(($postgres->run($text))[2], qr/column "version" .* can only be read.*on_read_only/s, 'is refused, and says why');
+    like(($postgres->run($text))[2], qr/column "version" .* is read-only.*on_read_only/s, 'is refused, and says why');
     value("ALTER SERVER cairn OPTIONS (ADD on_read_only 'ignore')");
     is(($postgres->run($text))[2], '', 'is restored with the option');
     is(value($rows), $before, 'as it was');

@@ -83,7 +83,7 @@ subtest 'what was committed just now' => sub {
 
 subtest 'too old' => sub {
     is($postgres->value("INSERT INTO kv SELECT 'other/' || g, repeat('x', 200) FROM generate_series(1, 30000) g"), '', 'much else has changed since');
-    like($postgres->value($round), qr/^ERROR:  55C01: .*no node remembers all changes since then.*HINT:  Take a new token/s, 'an error that programs can tell from others');
+    like($postgres->value($round), qr/^ERROR:  55C01: .*no node remembers all changes since then.*HINT:  Call cairn_changes\(\) without a token to get a new one/s, 'an error that programs can tell from others');
     is($postgres->value(<<'SQL'), 1, 'and a new beginning');
 UPDATE place SET token = (SELECT token FROM cairn_changes('t'));
 UPDATE t SET v = 7 WHERE id = (SELECT min(id) FROM t);

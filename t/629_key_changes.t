@@ -49,7 +49,7 @@ make(map { { key => "names/$_", %private, link => '00000000000000aa' } } qw(a b 
 my $named = file('names/a');
 is(sql("UPDATE t SET key = key || '2' WHERE key IN ('names/a', 'names/b')"), '', 'two of three names change');
 is_deeply([map { file("names/$_") } qw(a2 b2 c a)], [$named, $named, $named, undef], 'all are names of that file');
-like(sql("UPDATE t SET key = 'names/d', value = 'x' WHERE key = 'names/c'"), qr/0A000.*several names.*HINT: +Change the key in a transaction of its own/s, 'not with its value');
+like(sql("UPDATE t SET key = 'names/d', value = 'x' WHERE key = 'names/c'"), qr/0A000.*is a hard link.*HINT: +Change the key in a separate transaction/s, 'not with its value');
 like(sql("BEGIN; DELETE FROM t WHERE key = 'names/c';" . rename_sql('old', 'names/c') . 'COMMIT'), qr/0A000.*commit that first/s, 'nor does a row take the place of one');
 $session->ask($_) for 'BEGIN', rename_sql('names/c', 'late'), 'SELECT count(*) FROM t';
 $cluster->cairn('put', 'names/a2', 'of another');
@@ -65,7 +65,7 @@ is(sql("UPDATE t SET key = 'big' || substr(key, 6) WHERE key LIKE 'large/%'"), '
 is(md5_hex(($cluster->cairn('get', "big/$_"))[1]), md5_hex($large), "$_ holds what it held") for qw(a b);
 like(($cluster->cairn('get', '--meta', 'big/a'))[1], qr/^mode +0600$/m, 'with its mode');
 is(($cluster->cairn('ls', 'large/'))[1], '', 'the old keys are gone');
-like(sql('BEGIN;' . rename_sql('big/a', 'big/c') . "INSERT INTO t VALUES ('big/a', ''); COMMIT"), qr/0A000.*takes its place/s, 'no other row gets the key at once');
+like(sql('BEGIN;' . rename_sql('big/a', 'big/c') . "INSERT INTO t VALUES ('big/a', ''); COMMIT"), qr/0A000.*writes another row to the same key/s, 'no other row gets the key at once');
 like(sql("UPDATE t SET key = 'big/c', value = value || 'z' WHERE key = 'big/a'"), qr/54000.*neither its key/s, 'a new large value is written alone');
 make(map { { key => "many/$_", value => '', mode => '0600' } } 1 .. 1100);
 sql("UPDATE t SET key = 'load' || substr(key, 5), value = repeat('x', 8000) WHERE key LIKE 'many/%'");

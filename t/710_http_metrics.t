@@ -26,7 +26,7 @@ start(1);
 wait_until('the door', sub { ((get(1, '/healthz'))[0] // 0) == 200 });
 my ($status, $body) = get(1, '/readyz');
 is($status, 503, 'a node that waits for others lives and is not ready');
-like($body, qr/waits for its cluster/, 'and says why');
+like($body, qr/waiting to join its cluster/, 'and says why');
 start(2, 3);
 $cluster->wait_ready;
 wait_until('readiness without a warning', sub { join(' ', get(1, '/readyz')) eq "200 ok\n" });

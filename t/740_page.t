@@ -28,7 +28,7 @@ sub click { $browser->js("[...document.querySelectorAll('button, a')].find((one)
 sub rows  { $browser->js('[...document.querySelectorAll("#entries tr td:first-child")].map((cell) => cell.textContent)') }
 
 $browser->open("$at/");
-$browser->wait_for('the state', 'document.getElementById("state").textContent === "all is well"');
+$browser->wait_for('the state', 'document.getElementById("state").textContent === "healthy"');
 is($browser->js('document.querySelectorAll(".node").length'), 3, 'three nodes');
 is($browser->js('document.querySelectorAll("#partitions i").length'), 128, '128 partitions');
 is($browser->js('document.querySelectorAll("#partitions .none").length'), 0, 'each with a primary');
