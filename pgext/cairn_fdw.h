@@ -16,7 +16,7 @@
  *   move.c          what a row takes along when its key changes
  *   repeat.c        runs a statement again whose rows have changed meanwhile
  *   function.c      SQL functions for people
- *   tell_changes.c  cairn_changes
+ *   fdw_changes.c   cairn_changes
  *   truncate.c      TRUNCATE
  *   row_lock.c      SELECT … FOR UPDATE
  *   conflict.c      ON CONFLICT (key): what an inserted row meets

@@ -189,7 +189,8 @@ static bool is_blind(const struct cairn_request *request)
 
 /* Counts the chunk's results and returns the failure to report. An unknown outcome takes precedence
  * over a failed condition. */
-static struct failure judge(const struct chunk *chunk, int call_status, struct commit *commit)
+static struct failure count_results(const struct chunk *chunk, int call_status,
+                                    struct commit *commit)
 {
     struct failure failure = { .status = call_status, .key = chunk->keys[0] };
     bool is_found = false;
@@ -230,7 +231,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
         is_large
             ? connection_put_large(connection, &chunk->requests[0], &chunk->results[0])
             : connection_call_many(connection, chunk->requests, chunk->count, chunk->results, true);
-    struct failure failure = judge(chunk, call_status, commit);
+    struct failure failure = count_results(chunk, call_status, commit);
     char *detail = NULL;
 
     if (failure.status == 0 && commit->applied == commit->total) {

@@ -19,7 +19,7 @@ enum {
 
 /* Returns 0 if the transaction was committed, or CAIRN_UNKNOWN_OUTCOME. Any other status means that
  * it was not committed and never will be. */
-static int ask_outcome(struct connection *connection, const char *id, TimestampTz until)
+static int query_outcome(struct connection *connection, const char *id, TimestampTz until)
 {
     int status = CAIRN_UNKNOWN_OUTCOME;
 
@@ -63,10 +63,10 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
         if (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL) {
             return status;
         }
-        status = ask_outcome(connection, outcome->id,
-                             TimestampTzPlusMilliseconds(
-                                 GetCurrentTimestamp(),
-                                 connection->pending != NULL ? CANCELLED_WAIT_MS : timeout_ms));
+        status = query_outcome(connection, outcome->id,
+                               TimestampTzPlusMilliseconds(
+                                   GetCurrentTimestamp(),
+                                   connection->pending != NULL ? CANCELLED_WAIT_MS : timeout_ms));
         if (status == 0 || status == CAIRN_UNKNOWN_OUTCOME || connection->pending != NULL ||
             GetCurrentTimestamp() >= end) {
             return status == 0 || status == CAIRN_UNKNOWN_OUTCOME ? status : CAIRN_ABORTED;
@@ -75,8 +75,8 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
 }
 
 /* Handles a failed transaction: sets commit->conflict or raises an error. */
-static void judge(struct connection *connection, struct failure *failure, const char *id,
-                  struct commit *commit)
+static void report_failure(struct connection *connection, struct failure *failure, const char *id,
+                           struct commit *commit)
 {
     bool is_unknown = failure->status == CAIRN_UNKNOWN_OUTCOME;
     char *detail = NULL;
@@ -110,7 +110,7 @@ static void judge(struct connection *connection, struct failure *failure, const 
 }
 
 /* Lists the writes of a transaction that is sent as a single request. */
-static void name_writes(struct connection *connection, struct cairn_transaction *transaction,
+static void list_writes(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
     struct cairn_request *writes = MemoryContextAllocHuge(context, sizeof *writes * (count + 1));
@@ -128,7 +128,7 @@ static void name_writes(struct connection *connection, struct cairn_transaction 
     transaction->writes = writes;
 }
 
-static void name_checks(struct connection *connection, struct cairn_transaction *transaction,
+static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
     struct cairn_check *checks = MemoryContextAllocHuge(context, sizeof *checks * (count + 1));
@@ -179,9 +179,9 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
     struct failure failure = { .actual = VERSION_UNKNOWN };
     struct cairn_outcome outcome;
 
-    name_checks(connection, &transaction, locks, context);
+    list_checks(connection, &transaction, locks, context);
     if (!load_is_large(connection->buffer)) {
-        name_writes(connection, &transaction, count, context);
+        list_writes(connection, &transaction, count, context);
     }
     failure.status = transact(connection, &transaction, &outcome);
     if (failure.status == 0) {
@@ -194,7 +194,7 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
             failure.status == CAIRN_NOT_FOUND) {
             find_failed(connection->buffer, &transaction, outcome.failed, &failure);
         }
-        judge(connection, &failure, outcome.id, commit);
+        report_failure(connection, &failure, outcome.id, commit);
         failure.status = 0;
     }
     MemoryContextDelete(context);

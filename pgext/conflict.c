@@ -68,9 +68,9 @@ bool conflict_find(struct modify_state *state, const StringInfo key, struct read
         row->expires_at_us = newest->expires_at_us;
         return newest->kind == WRITE_PUT;
     }
-    if (state->met != NULL) {
-        result = *state->met;
-        *state->met = (struct cairn_result){ .status = CAIRN_NOT_FOUND };
+    if (state->existing != NULL) {
+        result = *state->existing;
+        *state->existing = (struct cairn_result){ .status = CAIRN_NOT_FOUND };
     } else {
         connection_call(state->connection, &request, &result);
     }
@@ -151,28 +151,29 @@ int conflict_batch_size(ResultRelInfo *target)
                : 1;
 }
 
-struct met {
+struct existing {
     struct cairn_result *results;
     int count;
     MemoryContextCallback callback;
 };
 
-static void free_met(void *arg)
+static void free_existing(void *arg)
 {
-    struct met *met = arg;
+    struct existing *existing = arg;
 
-    for (int i = 0; i < met->count; i++) {
-        cairn_result_free(&met->results[i]);
+    for (int i = 0; i < existing->count; i++) {
+        cairn_result_free(&existing->results[i]);
     }
 }
 
 /* Looks up the keys of a batch. The results are freed when the current memory context is reset for
  * the next batch. */
-static struct met *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots, int count)
+static struct existing *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots,
+                                int count)
 {
     struct modify_state *state = target->ri_FdwState;
     struct cairn_request *requests = palloc(sizeof *requests * count);
-    struct met *met = palloc0(sizeof *met);
+    struct existing *existing = palloc0(sizeof *existing);
 
     for (int i = 0; i < count; i++) {
         StringInfoData key;
@@ -183,17 +184,17 @@ static struct met *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot
         row_key(state->table, slots[i], &key);
         requests[i] = lookup_request(state, key.data, key.len);
     }
-    met->results = palloc0(sizeof *met->results * count);
-    met->count = count;
-    met->callback = (MemoryContextCallback){ .func = free_met, .arg = met };
-    MemoryContextRegisterResetCallback(CurrentMemoryContext, &met->callback);
-    connection_call_many(state->connection, requests, count, met->results, false);
+    existing->results = palloc0(sizeof *existing->results * count);
+    existing->count = count;
+    existing->callback = (MemoryContextCallback){ .func = free_existing, .arg = existing };
+    MemoryContextRegisterResetCallback(CurrentMemoryContext, &existing->callback);
+    connection_call_many(state->connection, requests, count, existing->results, false);
     for (int i = 0; i < count; i++) {
-        if (met->results[i].status != 0 && met->results[i].status != CAIRN_NOT_FOUND) {
-            connection_raise(state->connection, met->results[i].status, NULL);
+        if (existing->results[i].status != 0 && existing->results[i].status != CAIRN_NOT_FOUND) {
+            connection_raise(state->connection, existing->results[i].status, NULL);
         }
     }
-    return met;
+    return existing;
 }
 
 TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
@@ -203,24 +204,24 @@ TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
     struct modify_state *state = target->ri_FdwState;
     int inserted = 0;
     MemoryContext old;
-    struct met *met;
+    struct existing *existing;
 
-    if (state->met_context == NULL) {
-        state->met_context = AllocSetContextCreate(
+    if (state->existing_context == NULL) {
+        state->existing_context = AllocSetContextCreate(
             estate->es_query_cxt, "cairn_fdw rows in conflict", ALLOCSET_DEFAULT_SIZES);
         state->inserted =
             MemoryContextAlloc(estate->es_query_cxt, sizeof *state->inserted * BATCH_ROWS);
     }
-    MemoryContextReset(state->met_context);
-    old = MemoryContextSwitchTo(state->met_context);
-    met = look_up(estate, target, slots, *count);
+    MemoryContextReset(state->existing_context);
+    old = MemoryContextSwitchTo(state->existing_context);
+    existing = look_up(estate, target, slots, *count);
     MemoryContextSwitchTo(old);
     for (int i = 0; i < *count; i++) {
-        state->met = &met->results[i];
+        state->existing = &existing->results[i];
         state->inserted[inserted] = modify_insert(estate, target, slots[i], plan_slots[i]);
         inserted += state->inserted[inserted] != NULL;
     }
-    state->met = NULL;
+    state->existing = NULL;
     *count = inserted;
     return state->inserted;
 }

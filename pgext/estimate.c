@@ -24,7 +24,7 @@
 
 enum {
     TIMEOUT_MS = 500,
-    KEPT_MS = 30 * 1000,
+    CACHE_MS = 30 * 1000,
     FIRST_KEYS = 1024,    /* key limit of the first count */
     FIRST_PARTITIONS = 8, /* partitions in the first count */
     SAMPLE_KEYS_MIN = 64, /* a smaller sample is too imprecise */
@@ -123,8 +123,8 @@ static bool count_keys(struct connection *connection, const struct key_range *ra
 
 /* --- The cache of estimates */
 
-static struct estimate *find_kept(const struct connection *connection,
-                                  const struct key_range *range, bool *is_found)
+static struct estimate *find_cached(const struct connection *connection,
+                                    const struct key_range *range, bool *is_found)
 {
     struct estimate_key key;
 
@@ -148,32 +148,33 @@ static struct estimate *find_kept(const struct connection *connection,
 
 static bool is_fresh(const struct estimate *estimate, const struct connection *connection)
 {
-    return !TimestampDifferenceExceeds(estimate->time, GetCurrentTimestamp(), KEPT_MS) &&
+    return !TimestampDifferenceExceeds(estimate->time, GetCurrentTimestamp(), CACHE_MS) &&
            (connection->writes - estimate->writes) <= estimate->keys / 8;
 }
 
 bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out)
 {
     struct connection *connection = connection_get(server_id, user_id);
-    struct estimate *kept;
+    struct estimate *cached;
     double keys = 0;
     bool is_found, is_known;
 
-    kept = find_kept(connection, range, &is_found);
-    if (!is_found || !is_fresh(kept, connection)) {
-        kept->is_known = false;
-        kept->keys = 0;
-        kept->writes = connection->writes;
-        kept->time = GetCurrentTimestamp();
+    cached = find_cached(connection, range, &is_found);
+    if (!is_found || !is_fresh(cached, connection)) {
+        cached->is_known = false;
+        cached->keys = 0;
+        cached->writes = connection->writes;
+        cached->time = GetCurrentTimestamp();
         is_known = count_keys(connection, range, &keys);
-        kept = find_kept(connection, range, &is_found); /* the scan may have changed the cache */
-        kept->is_known = is_known;
-        kept->keys = keys;
-        kept->writes = connection->writes;
-        kept->time = GetCurrentTimestamp();
+        cached =
+            find_cached(connection, range, &is_found); /* the scan may have changed the cache */
+        cached->is_known = is_known;
+        cached->keys = keys;
+        cached->writes = connection->writes;
+        cached->time = GetCurrentTimestamp();
     }
-    *out = kept->keys;
-    return kept->is_known;
+    *out = cached->keys;
+    return cached->is_known;
 }
 
 /* --- ANALYZE */

@@ -22,7 +22,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
-enum { FOLDERS_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
+enum { DIRECTORIES_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
 
 /* Candidate types for a string, narrowest first. The last one accepts anything. */
 static const struct text_type {
@@ -117,7 +117,7 @@ static const char *join_types(const char *a, const char *b)
 
 /* --- Sampling */
 
-static void see_member(void *arg, const char *name, int name_size, const char *value, int size)
+static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
 {
     struct guess *guess = arg;
     const char *problem, *type = type_of_member(value, size);
@@ -154,7 +154,7 @@ static int count_parts(const char *key, int size)
     return parts;
 }
 
-static void see_row(struct guess *guess, const struct cairn_entry *entry)
+static void visit_row(struct guess *guess, const struct cairn_entry *entry)
 {
     const char *at = (const char *)entry->key + strlen(guess->prefix), *problem;
     const char *end = (const char *)entry->key + entry->key_size;
@@ -176,13 +176,13 @@ static void see_row(struct guess *guess, const struct cairn_entry *entry)
         at += size + 1;
     }
     guess->objects +=
-        document_each(entry->value, entry->value_size, see_member, guess) == NULL ? 1 : 0;
+        document_each(entry->value, entry->value_size, visit_member, guess) == NULL ? 1 : 0;
     guess->has_bytes |= text_from_cluster(entry->value, entry->value_size, &size, &problem) == NULL;
 }
 
 /* Runs a scan and calls the callback for each entry, until it returns false. */
-static void look(struct connection *connection, struct cairn_scan_options options,
-                 bool (*see)(void *arg, const struct cairn_entry *entry), void *arg)
+static void scan_entries(struct connection *connection, struct cairn_scan_options options,
+                         bool (*visit)(void *arg, const struct cairn_entry *entry), void *arg)
 {
     struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
     struct cairn_entry entry;
@@ -190,7 +190,7 @@ static void look(struct connection *connection, struct cairn_scan_options option
     connection->scans++;
     PG_TRY();
     {
-        while (connection_scan_next(connection, scan, &entry) == 1 && see(arg, &entry)) {
+        while (connection_scan_next(connection, scan, &entry) == 1 && visit(arg, &entry)) {
             CHECK_FOR_INTERRUPTS();
         }
     }
@@ -207,16 +207,16 @@ struct sampling {
     uint64 seen, bytes;
 };
 
-static bool see_sampled(void *arg, const struct cairn_entry *entry)
+static bool visit_sampled(void *arg, const struct cairn_entry *entry)
 {
     struct sampling *sampling = arg;
 
-    see_row(sampling->guess, entry);
+    visit_row(sampling->guess, entry);
     sampling->bytes += entry->value_size;
     return ++sampling->seen < ROWS_SAMPLED && sampling->bytes < BYTES_SAMPLED;
 }
 
-static bool see_first(void *arg, const struct cairn_entry *entry)
+static bool visit_first(void *arg, const struct cairn_entry *entry)
 {
     appendBinaryStringInfo(arg, entry->key, entry->key_size);
     return false;
@@ -225,15 +225,15 @@ static bool see_first(void *arg, const struct cairn_entry *entry)
 /* Returns the names of the subdirectories of the prefix. Returns NIL if the prefix should be one
  * table: a row lies directly in it, a subdirectory's name looks like a key value (unless any_name),
  * or there are too many subdirectories. */
-static List *find_folders(struct connection *connection, const char *prefix, bool any_name)
+static List *find_directories(struct connection *connection, const char *prefix, bool any_name)
 {
     int prefix_size = strlen(prefix), size;
-    List *folders = NIL;
+    List *directories = NIL;
     StringInfoData from;
     const char *problem;
 
     initStringInfo(&from);
-    while (list_length(folders) < FOLDERS_MAX) {
+    while (list_length(directories) < DIRECTORIES_MAX) {
         struct cairn_scan_options options = { .prefix = prefix,
                                               .prefix_size = prefix_size,
                                               .from = from.data,
@@ -244,9 +244,9 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
         const char *name, *slash;
 
         initStringInfo(&key);
-        look(connection, options, see_first, &key);
+        scan_entries(connection, options, visit_first, &key);
         if (key.len == 0) {
-            return folders;
+            return directories;
         }
         resetStringInfo(&from);
         if (key.len == prefix_size) { /* the directory's own marker */
@@ -267,7 +267,7 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
         appendStringInfoChar(&from, '/' + 1);
         name = text_from_cluster(name, size, &size, &problem);
         if (name != NULL && size > 0) {
-            folders = lappend(folders, pnstrdup(name, size));
+            directories = lappend(directories, pnstrdup(name, size));
         }
     }
     return NIL;
@@ -288,7 +288,7 @@ static bool name_is_taken(const List *names, const char *name)
 }
 
 /* Returns the quoted name, with a numeric suffix if it is already taken, and adds it to *names. */
-static const char *free_name(List **names, const char *name)
+static const char *unique_name(List **names, const char *name)
 {
     char *found = pstrdup(name);
 
@@ -310,7 +310,7 @@ static void append_keys(StringInfo out, const struct guess *guess, List **names)
                                              : "id";
 
         appendStringInfo(out, "%s\n    %s %s OPTIONS (key '%d')%s NOT NULL", i > 0 ? "," : "",
-                         free_name(names, name), text_types[guess->part_types[i]].name, i + 1,
+                         unique_name(names, name), text_types[guess->part_types[i]].name, i + 1,
                          type == TEXTOID ? " COLLATE \"C\"" : "");
     }
 }
@@ -328,15 +328,15 @@ static void append_json(StringInfo out, const struct guess *guess)
         const struct member_guess *member = lfirst(cell);
 
         appendStringInfo(
-            &members, ",\n    %s %s OPTIONS (field %s)", free_name(&names, member->name),
+            &members, ",\n    %s %s OPTIONS (field %s)", unique_name(&names, member->name),
             member->type != NULL ? member->type : "text", quote_literal_cstr(member->name));
     }
     append_keys(out, guess, &names);
     appendStringInfoString(out, members.data);
 }
 
-static char *propose(struct connection *connection, const char *server, const char *prefix,
-                     const char *name)
+static char *define_table(struct connection *connection, const char *server, const char *prefix,
+                          const char *name)
 {
     struct guess guess = { .prefix = prefix };
     struct sampling sampling = { .guess = &guess };
@@ -346,7 +346,7 @@ static char *propose(struct connection *connection, const char *server, const ch
     bool is_json;
     int size;
 
-    look(connection, options, see_sampled, &sampling);
+    scan_entries(connection, options, visit_sampled, &sampling);
     if (guess.rows == 0) {
         return NULL;
     }
@@ -398,36 +398,36 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
 {
     struct connection *connection = connection_get(server_id, GetUserId());
     char tables = read_options(statement->options);
-    char *folder = pstrdup(statement->remote_schema), *command, *name;
-    List *folders = NIL, *commands = NIL;
+    char *directory = pstrdup(statement->remote_schema), *command, *name;
+    List *directories = NIL, *commands = NIL;
     const char *prefix;
     ListCell *cell;
-    int size = strlen(folder);
+    int size = strlen(directory);
 
-    while (size > 0 && folder[size - 1] == '/') {
-        folder[--size] = '\0';
+    while (size > 0 && directory[size - 1] == '/') {
+        directory[--size] = '\0';
     }
-    prefix = size > 0 ? psprintf("%s/", folder) : "";
+    prefix = size > 0 ? psprintf("%s/", directory) : "";
     prefix = text_to_cluster(prefix, strlen(prefix), &size);
     if (tables != 'o') {
-        folders = find_folders(connection, prefix, tables == 'e');
+        directories = find_directories(connection, prefix, tables == 'e');
     }
-    foreach (cell, folders) {
+    foreach (cell, directories) {
         name = lfirst(cell);
         if (!IsImportableForeignTable(name, statement)) {
             continue;
         }
-        command =
-            propose(connection, statement->server_name,
-                    psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), name);
+        command = define_table(
+            connection, statement->server_name,
+            psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), name);
         commands = command != NULL ? lappend(commands, command) : commands;
     }
-    if (folders == NIL) {
-        name = strrchr(folder, '/') != NULL ? strrchr(folder, '/') + 1 : folder;
-        command = propose(connection, statement->server_name, prefix, name[0] ? name : "kv");
+    if (directories == NIL) {
+        name = strrchr(directory, '/') != NULL ? strrchr(directory, '/') + 1 : directory;
+        command = define_table(connection, statement->server_name, prefix, name[0] ? name : "kv");
         commands = command != NULL ? lappend(commands, command) : commands;
     }
-    if (commands == NIL && folders == NIL) {
+    if (commands == NIL && directories == NIL) {
         ereport(ERROR, (errcode(ERRCODE_FDW_SCHEMA_NOT_FOUND),
                         errmsg("server \"%s\" has no keys below %s", statement->server_name,
                                key_quote(prefix, strlen(prefix)))));

@@ -42,7 +42,7 @@ enum { RANGES_MAX = 256 };
 /* A range of at most this many integers is read as single keys. */
 enum { SPAN_KEYS_MAX = 128 };
 
-struct beginnings {
+struct prefixes {
     StringInfoData *items;
     int count;
 };
@@ -382,8 +382,8 @@ static void add_dates(struct key_set *set, const StringInfoData *prefix,
     add_range(set, &rest);
 }
 
-static void add_beginning(struct key_set *set, const StringInfoData *prefix,
-                          const struct key_argument *pattern)
+static void add_pattern_prefix(struct key_set *set, const StringInfoData *prefix,
+                               const struct key_argument *pattern)
 {
     StringInfoData fixed, begin;
     struct key_range range;
@@ -404,7 +404,7 @@ static void column_ranges(struct key_set *set, const struct column *column,
     bool has_both = bounds->low != NULL && bounds->high != NULL;
 
     if (bounds->pattern != NULL) {
-        add_beginning(set, prefix, bounds->pattern);
+        add_pattern_prefix(set, prefix, bounds->pattern);
     } else if (has_both && segment_type_is_integer(column->type)) {
         add_integers(set, prefix, integer_of(bounds->low), integer_of(bounds->high));
     } else if (segment_type_is_ordered(column->type)) {
@@ -513,8 +513,8 @@ static const struct key_argument *equality_of(const struct key_argument *argumen
 
 /* Replaces the prefixes with every combination of a prefix and a value. Values that no key can hold
  * are skipped. */
-static void lengthen(struct beginnings *begin, enum table_format format,
-                     const struct values *values, bool is_last)
+static void extend_prefixes(struct prefixes *begin, enum table_format format,
+                            const struct values *values, bool is_last)
 {
     StringInfoData *next = MemoryContextAllocHuge(
         CurrentMemoryContext, sizeof *next * Max((Size)begin->count * values->count, 1));
@@ -532,14 +532,14 @@ static void lengthen(struct beginnings *begin, enum table_format format,
             count++;
         }
     }
-    *begin = (struct beginnings){ next, count };
+    *begin = (struct prefixes){ next, count };
 }
 
 static void add_branch(const struct table *table, const struct key_argument *arguments, int count,
                        struct key_set *set)
 {
     StringInfoData prefix;
-    struct beginnings begin = { &prefix, 1 };
+    struct prefixes begin = { &prefix, 1 };
 
     for (int i = 0; i < count; i++) {
         if (arguments[i].is_null) {
@@ -565,7 +565,7 @@ static void add_branch(const struct table *table, const struct key_argument *arg
             }
             return;
         }
-        lengthen(&begin, table->format, &values, is_last);
+        extend_prefixes(&begin, table->format, &values, is_last);
     }
     for (int i = 0; i < begin.count; i++) {
         add_key(set, &begin.items[i]);

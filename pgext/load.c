@@ -39,7 +39,7 @@ void load_abandon(struct connection *connection, struct load **load)
     *load = NULL;
 }
 
-static void give_up(struct connection *connection, struct load *load, int status)
+static void abandon_stream(struct connection *connection, struct load *load, int status)
 {
     load->status = status;
     if (load->handle != NULL) {
@@ -50,14 +50,14 @@ static void give_up(struct connection *connection, struct load *load, int status
 }
 
 /* Sends one write. Returns false if that failed and the load was abandoned. */
-static bool give(struct connection *connection, struct load *load, struct write *write,
-                 const struct cairn_request *request)
+static bool send_write(struct connection *connection, struct load *load, struct write *write,
+                       const struct cairn_request *request)
 {
     int status = connection_load_add(connection, load->handle, request, NULL);
 
     write->number = load->count++;
     if (status != 0) {
-        give_up(connection, load, status);
+        abandon_stream(connection, load, status);
     }
     return status == 0;
 }
@@ -81,14 +81,14 @@ static void catch_up(struct connection *connection, struct load *load)
 
     for (struct write *each = write; each != NULL; each = each->below) {
         if (each->older != NULL || write_is_large(each) || write_is_moved(each)) { /* I1 */
-            give_up(connection, load, 0);
+            abandon_stream(connection, load, 0);
             return;
         }
     }
     while (write != NULL && load->handle != NULL) {
         struct cairn_request request = commit_request(connection, write->key);
 
-        if (!give(connection, load, write, &request)) {
+        if (!send_write(connection, load, write, &request)) {
             return;
         }
         write = write->below;
@@ -111,11 +111,11 @@ void load_follow(struct connection *connection, struct write *write, const char 
     }
     if (write->older != NULL || load->is_spoiled || write_is_large(write) ||
         write_is_moved(write)) {
-        give_up(connection, load, 0);
+        abandon_stream(connection, load, 0);
         return;
     }
     request = commit_request_of(connection, write->key, value);
-    give(connection, load, write, &request);
+    send_write(connection, load, write, &request);
 }
 
 void load_spoil(struct load *load)
@@ -128,7 +128,7 @@ void load_spoil(struct load *load)
 /* --- The commit */
 
 /* Sends the final write of every key, in key order. Returns false if the nodes refuse one. */
-static bool make_anew(struct connection *connection, struct load *load)
+static bool rebuild(struct connection *connection, struct load *load)
 {
     MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw written value",
                                               ALLOCSET_DEFAULT_SIZES);
@@ -139,7 +139,7 @@ static bool make_anew(struct connection *connection, struct load *load)
         if (commit_sends(key)) {
             struct cairn_request request = commit_request(connection, key);
 
-            give(connection, load, key->newest, &request);
+            send_write(connection, load, key->newest, &request);
             MemoryContextReset(row);
         }
     }
@@ -158,7 +158,7 @@ static int commit(struct connection *connection, struct load *load,
         int status = connection_load_add(connection, handle, NULL, &checks[i]);
 
         if (status != 0) {
-            give_up(connection, load, status);
+            abandon_stream(connection, load, status);
             return status;
         }
     }
@@ -184,7 +184,7 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
     if (status == CAIRN_ABORTED && outcome->id[0] == '\0') {
         load_abandon(connection, place);
         load = begin(connection);
-        status = make_anew(connection, load)
+        status = rebuild(connection, load)
                      ? commit(connection, load, checks, check_count, timeout_ms, outcome)
                      : load->status;
     }

@@ -41,7 +41,7 @@ struct lookahead {
     int argument_count;
     List *expressions; /* ExprState * */
     MemoryContext context;
-    TupleTableSlot *kept; /* holds the current element of `rows` */
+    TupleTableSlot *stored_slot; /* holds the current element of `rows` */
     MinimalTuple *rows;
     int count, at, wanted;
     bool is_over;
@@ -212,7 +212,7 @@ static void free_ahead(void *arg)
 
 /* Prefetches keys for the scan, replacing the previous batch. Returns the total size of the
  * values. */
-static Size ask_ahead(struct scan_state *state, const struct key_set *keys)
+static Size prefetch(struct scan_state *state, const struct key_set *keys)
 {
     struct cairn_request *requests;
     struct key_set ahead = { 0 };
@@ -282,15 +282,15 @@ static void begin(CustomScanState *node, EState *estate, int eflags)
     }
     state->wanted = ROWS_FIRST;
     state->rows = palloc(sizeof *state->rows * ROWS_MAX);
-    state->kept = ExecInitExtraTupleSlot(estate, node->ss.ss_ScanTupleSlot->tts_tupleDescriptor,
-                                         &TTSOpsMinimalTuple);
+    state->stored_slot = ExecInitExtraTupleSlot(
+        estate, node->ss.ss_ScanTupleSlot->tts_tupleDescriptor, &TTSOpsMinimalTuple);
     state->context =
         AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw rows ahead", ALLOCSET_DEFAULT_SIZES);
 }
 
 /* Adds to *all the keys that the inner scan will look up for this outer row. */
-static void name_keys(struct lookahead *state, const struct table *table, TupleTableSlot *slot,
-                      struct key_set *all)
+static void collect_keys(struct lookahead *state, const struct table *table, TupleTableSlot *slot,
+                         struct key_set *all)
 {
     ExprContext *context = state->custom.ss.ps.ps_ExprContext;
     struct key_set set;
@@ -334,7 +334,7 @@ static void read_ahead(struct lookahead *state)
         old = MemoryContextSwitchTo(state->context);
         row = ExecCopySlotMinimalTuple(slot);
         if (inner != NULL) {
-            name_keys(state, inner->table, slot, &keys);
+            collect_keys(state, inner->table, slot, &keys);
         }
         MemoryContextSwitchTo(old);
         bytes += row->t_len;
@@ -344,7 +344,7 @@ static void read_ahead(struct lookahead *state)
         return; /* prefetching would save no round trip */
     }
     state->batches++;
-    answered = ask_ahead(inner, &keys);
+    answered = prefetch(inner, &keys);
     if (answered < BYTES_AHEAD / 4) {
         state->wanted = Min(state->wanted * 4, ROWS_MAX);
     } else if (answered > BYTES_AHEAD) {
@@ -365,10 +365,10 @@ static TupleTableSlot *next(CustomScanState *node)
             return slot;
         }
     }
-    ExecStoreMinimalTuple(state->rows[state->at++], state->kept, false);
-    slot_getallattrs(state->kept);
-    memcpy(slot->tts_values, state->kept->tts_values, sizeof *slot->tts_values * natts);
-    memcpy(slot->tts_isnull, state->kept->tts_isnull, sizeof *slot->tts_isnull * natts);
+    ExecStoreMinimalTuple(state->rows[state->at++], state->stored_slot, false);
+    slot_getallattrs(state->stored_slot);
+    memcpy(slot->tts_values, state->stored_slot->tts_values, sizeof *slot->tts_values * natts);
+    memcpy(slot->tts_isnull, state->stored_slot->tts_isnull, sizeof *slot->tts_isnull * natts);
     ExecStoreVirtualTuple(slot);
     if (node->ss.ps.ps_ProjInfo == NULL) {
         return slot;

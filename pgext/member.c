@@ -133,7 +133,7 @@ static int read_hex(const char *digits)
 /* The JSON lexer has already verified that all escapes are complete. */
 const char *json_unescape(const char *text, int size, int *out_size, const char **problem)
 {
-    static const char plain[] = "\"\\/bfnrt", meant[] = "\"\\/\b\f\n\r\t";
+    static const char plain[] = "\"\\/bfnrt", unescaped[] = "\"\\/\b\f\n\r\t";
     char *out = palloc(size + 1);
     int used = 0;
 
@@ -146,7 +146,7 @@ const char *json_unescape(const char *text, int size, int *out_size, const char 
         }
         i++;
         if (text[i] != 'u') {
-            out[used++] = meant[strchr(plain, text[i]) - plain];
+            out[used++] = unescaped[strchr(plain, text[i]) - plain];
             continue;
         }
         code = read_hex(text + i + 1);

@@ -19,8 +19,9 @@ struct modify_state {
     struct cairn_result *results;
     int pending_count, pending_capacity;
     bool has_results;
-    struct cairn_result *met; /* ON CONFLICT: the prefetched lookup for the next row, or NULL */
-    MemoryContext met_context;
+    /* ON CONFLICT: the prefetched lookup for the next row, or NULL */
+    struct cairn_result *existing;
+    MemoryContext existing_context;
     TupleTableSlot **inserted; /* the rows of a batch that were inserted or updated */
 };
 

@@ -31,7 +31,7 @@ struct move {
     struct cairn_attributes attributes; /* for the key's put, except for the expiry */
     const char *reference; /* if not NULL, sent instead of the value; empty for a hard link */
     size_t reference_size;
-    bool is_left_by_name, is_left_by_large;
+    bool is_left_by_link, is_left_by_large;
 };
 
 static bool is_arrival(const struct write_key *key)
@@ -39,7 +39,7 @@ static bool is_arrival(const struct write_key *key)
     return key->newest != NULL && write_is_moved(key->newest);
 }
 
-static bool is_name(const struct write_key *key)
+static bool is_hard_link(const struct write_key *key)
 {
     return key->move->stored.attributes.form == CAIRN_NAME;
 }
@@ -127,7 +127,7 @@ static void fetch_reference(struct connection *connection, struct write_key *ori
 
 /* --- Completing the writes */
 
-static void take_name(struct connection *connection, struct write_key *key)
+static void take_hard_link(struct connection *connection, struct write_key *key)
 {
     struct write_key *origin = key->newest->origin;
     char content[CAIRN_CONTENT_KEY_BYTES];
@@ -139,7 +139,7 @@ static void take_name(struct connection *connection, struct write_key *key)
     cairn_content_key(&origin->move->stored, content);
     write_buffer_lock(connection, content, (int)strlen(content), write_oldest(origin)->version,
                       false); /* I1 */
-    origin->move->is_left_by_name = true;
+    origin->move->is_left_by_link = true;
     key->move->reference = "";
 }
 
@@ -180,12 +180,12 @@ static void arrive(struct connection *connection, struct write_key *key, struct 
     struct write_key *origin = key->newest->origin;
     uint64 read = write_oldest(origin)->version;
 
-    if (write_is_carried(key->newest) && !is_name(origin)) {
+    if (write_is_carried(key->newest) && !is_hard_link(origin)) {
         fetch_reference(connection, origin);
     }
     take_attributes(key);
-    if (is_name(origin)) {
-        take_name(connection, key);
+    if (is_hard_link(origin)) {
+        take_hard_link(connection, key);
     } else if (origin->move->stored.version != read) {
         commit->conflict =
             describe_conflict(origin->bytes, origin->size, read, origin->move->stored.version);
@@ -201,7 +201,7 @@ static void cover_stored(struct write_key *key)
     struct cairn_attributes *to = &key->move->attributes;
     uint32_t left = key->move->stored.attributes.mask & ~to->mask;
 
-    if (is_name(key)) {
+    if (is_hard_link(key)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("cannot reuse key %s for another row in this transaction",
                                key_quote(key->bytes, key->size)),
@@ -258,7 +258,7 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
     if (move->is_left_by_large) {
         request->attributes.form = CAIRN_LARGE;
     }
-    if (move->is_left_by_name) {
+    if (move->is_left_by_link) {
         request->version = move->stored.version; /* the version of the link, not of the file */
     }
 }
@@ -272,7 +272,7 @@ void move_refuse_piecemeal(const struct connection *connection)
 {
     for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
          key = key->next[0]) {
-        if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_name)) {
+        if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_link)) {
             refuse(key, "The key has a large value or is a hard link, and the transaction is too "
                         "large to be applied atomically.");
         }

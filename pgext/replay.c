@@ -15,7 +15,7 @@
 
 struct replay {
     Tuplestorestate *rows; /* the rows read so far */
-    TupleTableSlot *kept;  /* holds the current row from `rows` */
+    TupleTableSlot *stored_slot; /* holds the current row from `rows` */
     bool is_over;          /* `rows` is complete */
 };
 
@@ -25,7 +25,7 @@ static void begin(ForeignScanState *node)
     MemoryContext old = MemoryContextSwitchTo(node->ss.ps.state->es_query_cxt);
 
     state->replay = palloc0(sizeof *state->replay);
-    state->replay->kept = ExecInitExtraTupleSlot(
+    state->replay->stored_slot = ExecInitExtraTupleSlot(
         node->ss.ps.state, state->row_slot->tts_tupleDescriptor, &TTSOpsMinimalTuple);
     state->replay->rows = tuplestore_begin_heap(false, false, work_mem);
     MemoryContextSwitchTo(old);
@@ -71,14 +71,14 @@ bool replay_next(struct scan_state *state, TupleTableSlot *slot)
     /* A row read from the file belongs to the slot, and must stay allocated until the slot frees
      * it. */
     old = MemoryContextSwitchTo(state->estate->es_query_cxt);
-    is_there = tuplestore_gettupleslot(replay->rows, true, false, replay->kept);
+    is_there = tuplestore_gettupleslot(replay->rows, true, false, replay->stored_slot);
     MemoryContextSwitchTo(old);
     if (!is_there) {
         return replay->is_over;
     }
-    slot_getallattrs(replay->kept);
-    memcpy(slot->tts_values, replay->kept->tts_values, sizeof *slot->tts_values * count);
-    memcpy(slot->tts_isnull, replay->kept->tts_isnull, sizeof *slot->tts_isnull * count);
+    slot_getallattrs(replay->stored_slot);
+    memcpy(slot->tts_values, replay->stored_slot->tts_values, sizeof *slot->tts_values * count);
+    memcpy(slot->tts_isnull, replay->stored_slot->tts_isnull, sizeof *slot->tts_isnull * count);
     ExecStoreVirtualTuple(slot);
     return true;
 }

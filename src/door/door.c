@@ -77,11 +77,11 @@ static void on_accept(void *ctx, struct env_conn *raw)
 
 static int open_library(struct door *door, struct err *err)
 {
-    door->nobody = principal_new_nobody(door, err);
-    if (!door->nobody) {
+    door->anonymous = principal_new_anonymous(door, err);
+    if (!door->anonymous) {
         return err_prefix(err, "http");
     }
-    door->cairn = door->nobody->cairn;
+    door->cairn = door->anonymous->cairn;
     door->config.tls = NULL;
     int status = env_uv_watch(door->config.loop, cairn_fd(door->cairn), library_ready, door, err);
     if (status) {

@@ -52,7 +52,7 @@ struct door {
     struct door_config config; /* the gateway owns its strings */
     struct env_listener *listener;
     struct cairn *cairn; /* the anonymous principal's handle; all others are opened `beside` it */
-    struct door_principal *nobody;
+    struct door_principal *anonymous;
     struct list principals; /* all but the anonymous one */
     size_t principal_count;
     struct env_task step; /* runs the client library after all input has been processed */
@@ -61,7 +61,7 @@ struct door {
     struct list watchers; /* open calls of grpc.health.v1.Health/Watch */
     struct cluster_page {
         struct list waiting; /* /v1/status requests that wait for the nodes' replies */
-        bool is_asking;
+        bool is_fetching;
         char *text;          /* the cached response */
         size_t size;
         uint64_t made_us;    /* when `text` was built */
@@ -107,7 +107,7 @@ void principal_leave(struct exchange *exchange);
 void principal_check(struct exchange *exchange);
 /* Creates the anonymous principal, whose handle is door->cairn. Returns NULL and sets err on
  * failure. */
-struct door_principal *principal_new_nobody(struct door *door, struct err *err);
+struct door_principal *principal_new_anonymous(struct door *door, struct err *err);
 /* Opens a handle that authenticates as this principal. The caller closes it. */
 int principal_open_handle(const struct door_principal *principal, struct cairn **out, char *error_text);
 /* Closes principals that have been idle for 30 seconds. */

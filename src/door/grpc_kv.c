@@ -87,13 +87,13 @@ static void get_done(void *arg, struct cairn_result *result)
 
 static void get_run(struct grpc_call *call)
 {
-    const Cairn__V1__GetRequest *asked = (const Cairn__V1__GetRequest *)call->request;
+    const Cairn__V1__GetRequest *params = (const Cairn__V1__GetRequest *)call->request;
     struct cairn_request request = {
-        .verb = asked->meta_only ? CAIRN_GET_META : CAIRN_GET,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .consistency = (enum cairn_consistency)asked->consistency,
-        .max_staleness_ms = asked->max_staleness_ms,
+        .verb = params->meta_only ? CAIRN_GET_META : CAIRN_GET,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
     };
     grpc_submit(call, &request, get_done);
 }
@@ -125,18 +125,18 @@ static void put_done(void *arg, struct cairn_result *result)
 
 static void put_run(struct grpc_call *call)
 {
-    const Cairn__V1__PutRequest *asked = (const Cairn__V1__PutRequest *)call->request;
+    const Cairn__V1__PutRequest *params = (const Cairn__V1__PutRequest *)call->request;
     struct cairn_request request = {
         .verb = CAIRN_PUT,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .value = asked->value.data,
-        .value_size = asked->value.len,
-        .condition = (enum cairn_condition)asked->condition,
-        .version = asked->version,
-        .attributes = attributes_of(asked->attributes),
-        .ack = (enum cairn_ack)asked->ack,
-        .fence = asked->fence,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .value = params->value.data,
+        .value_size = params->value.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .attributes = attributes_of(params->attributes),
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
     };
     grpc_submit(call, &request, put_done);
 }
@@ -156,15 +156,15 @@ static void delete_done(void *arg, struct cairn_result *result)
 
 static void delete_run(struct grpc_call *call)
 {
-    const Cairn__V1__DeleteRequest *asked = (const Cairn__V1__DeleteRequest *)call->request;
+    const Cairn__V1__DeleteRequest *params = (const Cairn__V1__DeleteRequest *)call->request;
     struct cairn_request request = {
         .verb = CAIRN_DELETE,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .condition = (enum cairn_condition)asked->condition,
-        .version = asked->version,
-        .ack = (enum cairn_ack)asked->ack,
-        .fence = asked->fence,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
     };
     grpc_submit(call, &request, delete_done);
 }
@@ -258,20 +258,20 @@ static void scan_gone(struct grpc_call *call)
 
 static void scan_run(struct grpc_call *call)
 {
-    const Cairn__V1__KeyRange *asked = (const Cairn__V1__KeyRange *)call->request;
+    const Cairn__V1__KeyRange *params = (const Cairn__V1__KeyRange *)call->request;
     struct cairn_scan_options options = {
-        .prefix = asked->prefix.data,
-        .prefix_size = asked->prefix.len,
-        .from = asked->from.data,
-        .from_size = asked->from.len,
-        .to = asked->to.data,
-        .to_size = asked->to.len,
-        .reverse = asked->reverse,
-        .limit = asked->limit,
-        .keys_only = asked->keys_only,
-        .meta_only = asked->meta_only,
-        .consistency = (enum cairn_consistency)asked->consistency,
-        .max_staleness_ms = asked->max_staleness_ms,
+        .prefix = params->prefix.data,
+        .prefix_size = params->prefix.len,
+        .from = params->from.data,
+        .from_size = params->from.len,
+        .to = params->to.data,
+        .to_size = params->to.len,
+        .reverse = params->reverse,
+        .limit = params->limit,
+        .keys_only = params->keys_only,
+        .meta_only = params->meta_only,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
         .timeout_ms = call->timeout_ms,
     };
     struct scan *scan = MEM_NEW(struct scan);

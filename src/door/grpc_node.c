@@ -102,11 +102,11 @@ static int serving_status(const struct door *door)
 
 static void check_run(struct grpc_call *call)
 {
-    const Grpc__Health__V1__HealthCheckRequest *asked =
+    const Grpc__Health__V1__HealthCheckRequest *params =
         (const Grpc__Health__V1__HealthCheckRequest *)call->request;
     Grpc__Health__V1__HealthCheckResponse answer = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
 
-    if (!is_service(asked->service)) {
+    if (!is_service(params->service)) {
         grpc_end(call, GRPC_NOT_FOUND, "no such service");
         return;
     }
@@ -114,7 +114,7 @@ static void check_run(struct grpc_call *call)
     grpc_answer(call, &answer.base);
 }
 
-static void watcher_tell(struct watcher *watcher, int status)
+static void watcher_notify(struct watcher *watcher, int status)
 {
     Grpc__Health__V1__HealthCheckResponse answer = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
 
@@ -138,7 +138,7 @@ void grpc_node_tick(struct door *door)
             mem_free(watcher);
             grpc_end(call, GRPC_UNAVAILABLE, "the node is shutting down");
         } else {
-            watcher_tell(watcher, status);
+            watcher_notify(watcher, status);
         }
     }
 }
@@ -154,7 +154,7 @@ static void watch_gone(struct grpc_call *call)
 
 static void watch_run(struct grpc_call *call)
 {
-    const Grpc__Health__V1__HealthCheckRequest *asked =
+    const Grpc__Health__V1__HealthCheckRequest *params =
         (const Grpc__Health__V1__HealthCheckRequest *)call->request;
     struct door *door = call->exchange->door;
     struct watcher *watcher = MEM_NEW(struct watcher);
@@ -162,12 +162,12 @@ static void watch_run(struct grpc_call *call)
     watcher->call = call;
     watcher->status = -1;
     call->state = watcher;
-    if (is_service(asked->service)) {
+    if (is_service(params->service)) {
         list_append(&door->watchers, &watcher->link);
-        watcher_tell(watcher, serving_status(door));
+        watcher_notify(watcher, serving_status(door));
     } else { /* the protocol keeps the call open, because the service may appear later */
-        watcher_tell(watcher,
-                     GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN);
+        watcher_notify(watcher,
+                       GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN);
     }
 }
 
@@ -184,7 +184,7 @@ static uint64_t number_of(const json_t *object, const char *name)
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
-static void fill_node(const json_t *told, const json_t *member, Cairn__V1__NodeStatus *out)
+static void fill_node(const json_t *reported, const json_t *member, Cairn__V1__NodeStatus *out)
 {
     const json_t *group;
     size_t at;
@@ -192,10 +192,10 @@ static void fill_node(const json_t *told, const json_t *member, Cairn__V1__NodeS
     cairn__v1__node_status__init(out);
     out->name = (char *)(uintptr_t)text_of(member, "name");
     out->address = (char *)(uintptr_t)text_of(member, "address");
-    out->error = (char *)(uintptr_t)text_of(told, "error");
-    out->version = (char *)(uintptr_t)text_of(told, "version");
-    out->uptime_ms = number_of(told, "uptime_ms");
-    json_array_foreach(json_object_get(told, "groups"), at, group)
+    out->error = (char *)(uintptr_t)text_of(reported, "error");
+    out->version = (char *)(uintptr_t)text_of(reported, "version");
+    out->uptime_ms = number_of(reported, "uptime_ms");
+    json_array_foreach(json_object_get(reported, "groups"), at, group)
     {
         out->primaries +=
             number_of(group, "group") && strcmp(text_of(group, "role"), "leader") == 0;
@@ -234,7 +234,7 @@ static void answer_cluster(struct grpc_call *call, const json_t *cluster)
     mem_free(pointers);
 }
 
-static void cluster_told(void *arg, int status, char *text)
+static void cluster_fetched(void *arg, int status, char *text)
 {
     struct grpc_call *call = arg;
     json_t *cluster = status ? NULL : json_loads(text, 0, NULL);
@@ -251,7 +251,8 @@ static void cluster_told(void *arg, int status, char *text)
 static void cluster_run(struct grpc_call *call)
 {
     struct door *door = call->exchange->door;
-    int status = cairn_status_fetch(call->exchange->principal->cairn, NODE_MS, cluster_told, call);
+    int status =
+        cairn_status_fetch(call->exchange->principal->cairn, NODE_MS, cluster_fetched, call);
 
     if (status) {
         grpc_fail(call, status, NULL);

@@ -71,7 +71,7 @@ static size_t find_symbol(Cairn__Grpc__File *const *files, size_t count, const c
 
 /* --- Responses */
 
-static void tell_services(struct grpc_call *call, Response answer, Cairn__Grpc__File *const *files,
+static void send_services(struct grpc_call *call, Response answer, Cairn__Grpc__File *const *files,
                           size_t count)
 {
     enum { SERVICES_MAX = 32, NAME_BYTES = 128 };
@@ -96,7 +96,7 @@ static void tell_services(struct grpc_call *call, Response answer, Cairn__Grpc__
     grpc_send(call, &answer.base);
 }
 
-static void tell_error(struct grpc_call *call, Response answer, enum grpc_status status,
+static void send_error(struct grpc_call *call, Response answer, enum grpc_status status,
                        const char *text)
 {
     Grpc__Reflection__V1__ErrorResponse error = GRPC__REFLECTION__V1__ERROR_RESPONSE__INIT;
@@ -109,7 +109,7 @@ static void tell_error(struct grpc_call *call, Response answer, enum grpc_status
     grpc_send(call, &answer.base);
 }
 
-static void tell_file(struct grpc_call *call, Response answer, ProtobufCBinaryData *file)
+static void send_file(struct grpc_call *call, Response answer, ProtobufCBinaryData *file)
 {
     Grpc__Reflection__V1__FileDescriptorResponse found =
         GRPC__REFLECTION__V1__FILE_DESCRIPTOR_RESPONSE__INIT;
@@ -125,29 +125,29 @@ static void tell_file(struct grpc_call *call, Response answer, ProtobufCBinaryDa
 static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *packed,
                            Cairn__Grpc__File *const *files)
 {
-    Request *asked = (Request *)call->request;
+    Request *params = (Request *)call->request;
     Response answer = GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__INIT;
     size_t count = packed->n_file, found = count;
 
-    answer.valid_host = asked->host;
-    answer.original_request = asked;
-    switch (asked->message_request_case) {
+    answer.valid_host = params->host;
+    answer.original_request = params;
+    switch (params->message_request_case) {
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_LIST_SERVICES:
-        tell_services(call, answer, files, count);
+        send_services(call, answer, files, count);
         return;
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_BY_FILENAME:
-        found = find_file(files, count, asked->file_by_filename);
+        found = find_file(files, count, params->file_by_filename);
         break;
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_CONTAINING_SYMBOL:
-        found = find_symbol(files, count, asked->file_containing_symbol);
+        found = find_symbol(files, count, params->file_containing_symbol);
         break;
     default: /* requests for extensions; proto3 has none */
         break;
     }
     if (found < count) {
-        tell_file(call, answer, &packed->file[found]);
+        send_file(call, answer, &packed->file[found]);
     } else {
-        tell_error(call, answer, GRPC_NOT_FOUND, "no such file or symbol");
+        send_error(call, answer, GRPC_NOT_FOUND, "no such file or symbol");
     }
 }
 

@@ -22,7 +22,7 @@ static bool is_text(struct span bytes)
 static void get_done(void *arg, struct cairn_result *result)
 {
     struct grpc_call *call = arg;
-    const Cairn__Grpc__TextKey *asked = (const Cairn__Grpc__TextKey *)call->request;
+    const Cairn__Grpc__TextKey *params = (const Cairn__Grpc__TextKey *)call->request;
     Cairn__Grpc__TextEntryIn answer = CAIRN__GRPC__TEXT_ENTRY_IN__INIT;
     Cairn__Grpc__TextEntry entry = CAIRN__GRPC__TEXT_ENTRY__INIT;
 
@@ -36,7 +36,7 @@ static void get_done(void *arg, struct cairn_result *result)
                  "the value is not valid UTF-8; read it with "
                  "cairn.v1.KV/Get");
     } else {
-        entry.key = asked->key;
+        entry.key = params->key;
         entry.value =
             (ProtobufCBinaryData){ result->value_size, (uint8_t *)(uintptr_t)result->value };
         answer.entry = &entry;
@@ -46,10 +46,10 @@ static void get_done(void *arg, struct cairn_result *result)
 
 static void get_run(struct grpc_call *call)
 {
-    const Cairn__Grpc__TextKey *asked = (const Cairn__Grpc__TextKey *)call->request;
+    const Cairn__Grpc__TextKey *params = (const Cairn__Grpc__TextKey *)call->request;
     struct cairn_request request = { .verb = CAIRN_GET,
-                                     .key = asked->key.data,
-                                     .key_size = asked->key.len };
+                                     .key = params->key.data,
+                                     .key_size = params->key.len };
 
     grpc_submit(call, &request, get_done);
 }

@@ -113,15 +113,15 @@ static void watch_gone(struct grpc_call *call)
 
 static void watch_run(struct grpc_call *call)
 {
-    const Cairn__V1__WatchFilter *asked = (const Cairn__V1__WatchFilter *)call->request;
+    const Cairn__V1__WatchFilter *params = (const Cairn__V1__WatchFilter *)call->request;
     struct cairn_watch_options options = {
-        .prefix = asked->prefix.data,
-        .prefix_size = asked->prefix.len,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .since = asked->since[0] ? asked->since : NULL,
-        .initial = asked->initial,
-        .meta_only = asked->meta_only,
+        .prefix = params->prefix.data,
+        .prefix_size = params->prefix.len,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .since = params->since[0] ? params->since : NULL,
+        .initial = params->initial,
+        .meta_only = params->meta_only,
     };
     struct stream *stream = MEM_NEW(struct stream);
     int status = cairn_watch_open(call->exchange->principal->cairn, &options, &stream->watch);

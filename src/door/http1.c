@@ -280,7 +280,7 @@ static void reject_large_header(struct http1 *http)
 }
 
 /* Sends "100 Continue" if the client is waiting for it before it sends the body. */
-static void tell_continue(struct http1 *http)
+static void send_continue(struct http1 *http)
 {
     static const char text[] = "HTTP/1.1 100 Continue\r\n\r\n";
     struct span part = span_of(text, sizeof text - 1);
@@ -373,7 +373,7 @@ static void begin_request(struct http1 *http)
     if (!http->is_in_body) {
         end_request(http);
     } else if (!exchange->is_answered) {
-        tell_continue(http);
+        send_continue(http);
     }
 }
 
@@ -415,7 +415,7 @@ static void read_body(struct http1 *http, struct span *data)
     }
 }
 
-static void keep(struct http1 *http, struct span data)
+static void buffer_input(struct http1 *http, struct span data)
 {
     buf_append_span(&http->pending, data);
     pace_reading(http);
@@ -434,7 +434,7 @@ static void read_on(struct http1 *http, struct span data)
         }
     }
     if (data.size && !http->is_last) {
-        keep(http, data);
+        buffer_input(http, data);
     }
 }
 
@@ -446,7 +446,7 @@ static void http1_on_data(struct door_conn *conn, struct span data)
         return;
     }
     if (http->is_busy) {
-        keep(http, data);
+        buffer_input(http, data);
     } else {
         read_on(http, data);
     }

@@ -11,7 +11,7 @@
 #include "door/guard.h"
 #include "door/http_text.h"
 
-enum { KEPT_BYTES = 16 << 10 }; /* larger buffers are freed between requests */
+enum { REUSED_BYTES = 16 << 10 }; /* larger buffers are freed between requests */
 
 /* --- Memory */
 
@@ -45,7 +45,7 @@ void exchange_count_built(struct exchange *exchange)
 
 static void buf_keep_small(struct buf *buf)
 {
-    if (buf->capacity > KEPT_BYTES) {
+    if (buf->capacity > REUSED_BYTES) {
         buf_fini(buf);
         *buf = (struct buf){ 0 };
     } else {

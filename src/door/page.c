@@ -144,7 +144,7 @@ static void answer_cluster(struct exchange *exchange)
     exchange_answer(exchange, 200);
 }
 
-static void keep(struct door *door, const char *text)
+static void cache_status(struct door *door, const char *text)
 {
     struct cluster_page *page = &door->cluster;
     json_t *cluster = json_loads(text, 0, NULL);
@@ -159,14 +159,14 @@ static void keep(struct door *door, const char *text)
     json_decref(cluster);
 }
 
-static void cluster_told(void *arg, int status, char *text)
+static void cluster_fetched(void *arg, int status, char *text)
 {
     struct door *door = arg;
     struct list *link;
 
-    door->cluster.is_asking = false;
+    door->cluster.is_fetching = false;
     if (!status) {
-        keep(door, text);
+        cache_status(door, text);
     }
     free(text);
     while ((link = list_take_first(&door->cluster.waiting))) {
@@ -188,14 +188,14 @@ static void cluster_run(struct exchange *exchange)
         answer_cluster(exchange);
         return;
     }
-    int status = page->is_asking
-                     ? 0
-                     : cairn_status_fetch(exchange->principal->cairn, NODE_MS, cluster_told, door);
+    int status = page->is_fetching ? 0
+                                   : cairn_status_fetch(exchange->principal->cairn, NODE_MS,
+                                                        cluster_fetched, door);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;
     }
-    page->is_asking = true;
+    page->is_fetching = true;
     list_append(&page->waiting, &exchange->waiting);
     door_wake(door);
 }

@@ -29,7 +29,7 @@ enum {
 
 static const char anonymous[] = "anonymous";
 
-struct shown {
+struct credentials {
     char token[TOKEN_BYTES], user[USER_BYTES]; /* empty if not given */
 };
 
@@ -47,7 +47,7 @@ static bool copy(struct span text, char *out, size_t room)
 }
 
 /* Parses Basic credentials, which are "NAME:TOKEN" in base64. Returns false if malformed. */
-static bool take_basic(struct span text, struct shown *out)
+static bool take_basic(struct span text, struct credentials *out)
 {
     struct buf plain = { 0 };
     bool is_good = http_text_base64_decode(text, &plain);
@@ -62,7 +62,7 @@ static bool take_basic(struct span text, struct shown *out)
     return is_good && colon && out->token[0];
 }
 
-static void take_certificate(const struct exchange *exchange, struct shown *out)
+static void take_certificate(const struct exchange *exchange, struct credentials *out)
 {
     struct env_identity identity;
     bool is_known = env_conn_identity(exchange->door->env, exchange->raw, &identity);
@@ -75,12 +75,12 @@ static void take_certificate(const struct exchange *exchange, struct shown *out)
 }
 
 /* Reads the request's credentials. Returns false if the Authorization header is malformed. */
-static bool take_shown(const struct exchange *exchange, struct shown *out)
+static bool read_credentials(const struct exchange *exchange, struct credentials *out)
 {
     struct span text = exchange_field(exchange, "authorization");
     const uint8_t *blank = text.size ? memchr(text.data, ' ', text.size) : NULL;
 
-    *out = (struct shown){ 0 };
+    *out = (struct credentials){ 0 };
     if (!text.data) {
         take_certificate(exchange, out);
         return true;
@@ -140,14 +140,15 @@ static void principal_close(struct door_principal *principal)
 
 /* Creates a principal and opens its main handle. On failure, returns NULL and sets *status and
  * error_text. */
-static struct door_principal *principal_new(struct door *door, const struct shown *shown,
-                                                 char *error_text, int *status)
+static struct door_principal *principal_new(struct door *door,
+                                            const struct credentials *credentials, char *error_text,
+                                            int *status)
 {
     struct door_principal *principal = MEM_NEW(struct door_principal);
 
     principal->door = door;
-    principal->token = shown->token[0] ? mem_strdup(shown->token) : NULL;
-    principal->user = shown->user[0] ? mem_strdup(shown->user) : NULL;
+    principal->token = credentials->token[0] ? mem_strdup(credentials->token) : NULL;
+    principal->user = credentials->user[0] ? mem_strdup(credentials->user) : NULL;
     list_init(&principal->waiting);
     *status = principal_open_handle(principal, &principal->cairn, error_text);
     if (*status) {
@@ -157,17 +158,17 @@ static struct door_principal *principal_new(struct door *door, const struct show
     return principal;
 }
 
-struct door_principal *principal_new_nobody(struct door *door, struct err *err)
+struct door_principal *principal_new_anonymous(struct door *door, struct err *err)
 {
-    struct shown shown = { 0 };
+    struct credentials credentials = { 0 };
 
-    strcpy(shown.user, anonymous);
-    return principal_new(door, &shown, err->text, &err->code);
+    strcpy(credentials.user, anonymous);
+    return principal_new(door, &credentials, err->text, &err->code);
 }
 
-static bool is_same(const char *text, const char *shown)
+static bool is_same(const char *text, const char *credentials)
 {
-    return strcmp(text ? text : "", shown) == 0;
+    return strcmp(text ? text : "", credentials) == 0;
 }
 
 static bool is_idle(const struct door_principal *principal)
@@ -193,15 +194,16 @@ static bool make_room(struct door *door)
     return oldest != NULL;
 }
 
-static struct door_principal *find(struct door *door, const struct shown *shown)
+static struct door_principal *find(struct door *door, const struct credentials *credentials)
 {
-    if (!shown->token[0] && strcmp(shown->user, anonymous) == 0) {
-        return door->nobody;
+    if (!credentials->token[0] && strcmp(credentials->user, anonymous) == 0) {
+        return door->anonymous;
     }
     LIST_FOR(at, &door->principals)
     {
         struct door_principal *principal = container_of(at, struct door_principal, link);
-        if (is_same(principal->token, shown->token) && is_same(principal->user, shown->user)) {
+        if (is_same(principal->token, credentials->token) &&
+            is_same(principal->user, credentials->user)) {
             return principal;
         }
     }
@@ -211,23 +213,24 @@ static struct door_principal *find(struct door *door, const struct shown *shown)
 bool principal_enter(struct exchange *exchange)
 {
     struct door *door = exchange->door;
-    struct door_principal *principal = door->nobody;
+    struct door_principal *principal = door->anonymous;
     char text[256] = "";
     int status = 0;
     /* Pass on a token or a certificate even if no users are known: a node that has just started may
      * not know yet that the cluster has users. */
     bool has_users = node_report_has_users(door->config.report);
-    struct shown shown;
-    bool is_shown = take_shown(exchange, &shown);
+    struct credentials credentials;
+    bool is_well_formed = read_credentials(exchange, &credentials);
 
-    if (has_users || (is_shown && (shown.token[0] || strcmp(shown.user, anonymous) != 0))) {
-        if (!is_shown) {
+    if (has_users ||
+        (is_well_formed && (credentials.token[0] || strcmp(credentials.user, anonymous) != 0))) {
+        if (!is_well_formed) {
             exchange_fail(exchange, ERR_UNAUTHENTICATED,
                           "malformed Authorization header: use Bearer TOKEN, or Basic with the "
                           "token as password");
             return false;
         }
-        principal = find(door, &shown);
+        principal = find(door, &credentials);
         if (!principal && door->principal_count >= PRINCIPALS_MAX && !make_room(door)) {
             exchange_refuse(exchange, 503,
                             "this node is at its limit of %d users with requests in "
@@ -235,13 +238,13 @@ bool principal_enter(struct exchange *exchange)
                             PRINCIPALS_MAX);
             return false;
         }
-        if (!principal && (principal = principal_new(door, &shown, text, &status))) {
+        if (!principal && (principal = principal_new(door, &credentials, text, &status))) {
             list_append(&door->principals, &principal->link);
             door->principal_count++;
         }
     }
-    principal =
-        principal || has_users ? principal : door->nobody; /* without users, ignore a bad token */
+    principal = principal || has_users ? principal
+                                       : door->anonymous; /* without users, ignore a bad token */
     if (!principal) {
         exchange_fail(exchange, status == ERR_USAGE ? ERR_UNAUTHENTICATED : status, text);
         return false;
@@ -278,10 +281,10 @@ void principals_close(struct door *door)
     {
         principal_close(container_of(at, struct door_principal, link));
     }
-    if (door->nobody) {
-        principal_close(door->nobody);
+    if (door->anonymous) {
+        principal_close(door->anonymous);
     }
-    door->nobody = NULL;
+    door->anonymous = NULL;
     door->cairn = NULL;
     door->principal_count = 0;
 }

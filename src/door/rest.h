@@ -21,7 +21,7 @@ struct rest_reading {
 };
 bool rest_reading_of(struct exchange *exchange, struct rest_reading *out);
 /* Adds the Cairn-Staleness-Ms header if the request asked for a stale read. */
-void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *reading, uint64_t staleness_ms);
+void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading, uint64_t staleness_ms);
 
 /* Streams a range of the large value that `result` refers to. The caller has set the response
  * headers, and its handler must use the next two functions as on_drained and on_gone. */

@@ -59,8 +59,8 @@ bool rest_reading_of(struct exchange *exchange, struct rest_reading *out)
     return true;
 }
 
-void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *reading,
-                         uint64_t staleness_ms)
+void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading,
+                        uint64_t staleness_ms)
 {
     if (reading->consistency != CAIRN_STALE) {
         return;
@@ -174,7 +174,7 @@ int rest_apply_date(const struct exchange *exchange, const struct cairn_result *
     return fails_date_condition(exchange, &found->meta) ? ERR_CONDITION_FAILED : 0;
 }
 
-static void tell_version(struct exchange *exchange, uint64_t version)
+static void add_etag(struct exchange *exchange, uint64_t version)
 {
     exchange_head(exchange, "etag", "\"%llu\"", (unsigned long long)version);
 }
@@ -182,7 +182,7 @@ static void tell_version(struct exchange *exchange, uint64_t version)
 /* --- Reading */
 
 /* Evaluates a read's conditional headers. Returns 412, 304, or 0 if the value is to be sent. */
-static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
+static int check_read_conditions(struct exchange *exchange, const struct cairn_meta *meta)
 {
     struct span match = exchange_field(exchange, "if-match");
     struct span none = exchange_field(exchange, "if-none-match");
@@ -194,7 +194,7 @@ static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
     return none.data && http_text_tags_have(none, meta->version, HTTP_WEAK) ? 304 : 0;
 }
 
-static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
+static void add_validators(struct exchange *exchange, const struct cairn_meta *meta)
 {
     char date[HTTP_DATE_BYTES];
     uint64_t now_us = env_wall_us(exchange->door->env);
@@ -202,7 +202,7 @@ static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
     /* Last-Modified must not be later than Date, even if the primary's clock is ahead (RFC 9110,
      * 8.8.2.1). */
     http_text_date((meta->time_us < now_us ? meta->time_us : now_us) / 1000000, date);
-    tell_version(exchange, meta->version);
+    add_etag(exchange, meta->version);
     exchange_head(exchange, "last-modified", "%s", date);
 }
 
@@ -252,7 +252,7 @@ static void read_done(void *arg, struct cairn_result *result)
     if (!rest_reading_of(exchange, &reading)) {
         return; /* unreachable: read_run has parsed the same query */
     }
-    rest_tell_staleness(exchange, &reading, result->staleness_ms);
+    rest_add_staleness(exchange, &reading, result->staleness_ms);
     if (result->status) {
         exchange_fail(exchange, result->status, NULL);
         return;
@@ -261,8 +261,8 @@ static void read_done(void *arg, struct cairn_result *result)
         exchange_fail(exchange, ERR_BUSY, exchange_no_room_text);
         return;
     }
-    tell_meta(exchange, &result->meta);
-    int status = judge_read(exchange, &result->meta);
+    add_validators(exchange, &result->meta);
+    int status = check_read_conditions(exchange, &result->meta);
     if (status == 412) {
         exchange_fail(exchange, ERR_CONDITION_FAILED, NULL);
     } else if (status) {
@@ -320,7 +320,7 @@ void rest_write_done(void *arg, struct cairn_result *result)
     bool was_refused = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
 
     if (was_refused && result->meta.version) {
-        tell_version(exchange, result->meta.version); /* the key's current version */
+        add_etag(exchange, result->meta.version); /* the key's current version */
     }
     if (result->status == CAIRN_NOT_FOUND &&
         (!is_delete || exchange_field(exchange, "if-match").data)) {
@@ -331,7 +331,7 @@ void rest_write_done(void *arg, struct cairn_result *result)
         exchange_fail(exchange, ERR_NOT_FOUND, NULL);
     } else {
         if (!is_delete) {
-            tell_version(exchange, result->meta.version);
+            add_etag(exchange, result->meta.version);
         }
         exchange_answer_size(exchange, exchange_field(exchange, "if-none-match").data ? 201 : 204,
                              0);
@@ -352,7 +352,7 @@ static bool take_ack(struct exchange *exchange, struct cairn_request *request)
 
 /* Parses the headers Cairn-Ttl (a duration) and Cairn-Fence (a lock's fencing token). Returns false
  * after sending an error. */
-static bool take_life(struct exchange *exchange, struct cairn_request *request)
+static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *request)
 {
     struct span ttl = exchange_field(exchange, "cairn-ttl");
     struct span fence = exchange_field(exchange, "cairn-fence");
@@ -389,7 +389,7 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
         return false;
     }
     if (!take_key(exchange, key) || !take_condition(exchange, request) ||
-        !take_ack(exchange, request) || !take_life(exchange, request)) {
+        !take_ack(exchange, request) || !take_ttl_and_fence(exchange, request)) {
         return false;
     }
     request->key = key->data;

@@ -26,7 +26,7 @@ struct listing {
     struct rest_reading reading;
     struct buf prefix, from; /* `from` is the first key that the next scan may return */
     struct buf last;         /* the page's last entry: a key or a directory */
-    bool is_folded, last_is_folder;
+    bool is_folded, last_is_directory;
     uint64_t limit;
     size_t skipped; /* consecutive keys skipped in the last directory */
     json_t *entries;
@@ -52,10 +52,10 @@ static void buf_set(struct buf *buf, struct span bytes)
 
 /* Sets *from to the first key that may follow the entry. For a directory, that is the first key
  * after all keys in it ('0' follows '/'). */
-static void set_from(struct buf *from, struct span entry, bool is_folder)
+static void set_from(struct buf *from, struct span entry, bool is_directory)
 {
     buf_set(from, entry);
-    if (is_folder) {
+    if (is_directory) {
         from->data[from->size - 1] = '/' + 1;
     } else {
         buf_append(from, "", 1);
@@ -86,7 +86,7 @@ static int scan_begin(struct listing *listing)
 
 /* Returns the directory directly below the prefix that contains the key. Returns an empty span if
  * there is none or the listing has no delimiter. */
-static struct span folder_of(const struct listing *listing, struct span key)
+static struct span directory_of(const struct listing *listing, struct span key)
 {
     size_t before = listing->prefix.size;
     const uint8_t *slash =
@@ -99,9 +99,9 @@ static struct span folder_of(const struct listing *listing, struct span key)
  * one. */
 static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
 {
-    struct span key = span_of(entry->key, entry->key_size), folder = folder_of(listing, key);
+    struct span key = span_of(entry->key, entry->key_size), directory = directory_of(listing, key);
 
-    if (listing->last_is_folder && span_has_prefix(key, buf_span(&listing->last))) {
+    if (listing->last_is_directory && span_has_prefix(key, buf_span(&listing->last))) {
         listing->skipped++;
         return true;
     }
@@ -109,15 +109,15 @@ static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
         return false;
     }
     json_t *object = json_object();
-    if (folder.size) {
-        rest_json_bytes(object, "prefix", folder);
+    if (directory.size) {
+        rest_json_bytes(object, "prefix", directory);
     } else {
         rest_json_bytes(object, "key", key);
         rest_json_meta(object, &entry->meta);
     }
     json_array_append_new(listing->entries, object);
-    buf_set(&listing->last, folder.size ? folder : key);
-    listing->last_is_folder = folder.size > 0;
+    buf_set(&listing->last, directory.size ? directory : key);
+    listing->last_is_directory = directory.size > 0;
     listing->skipped = 0;
     return true;
 }
@@ -151,7 +151,7 @@ static void finish(struct listing *listing, int status)
         json_t *page = json_object();
         json_object_set(page, "entries", listing->entries);
         json_object_set_new(page, "next", status ? next_of(listing) : json_null());
-        rest_tell_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(listing->scan));
+        rest_add_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(listing->scan));
         rest_answer_json(exchange, 200, page);
     }
     listing_free(listing);
@@ -220,9 +220,9 @@ static bool take_options(struct listing *listing)
         return false;
     }
     if (after.size) {
-        bool is_folder = listing->is_folded && after.size > listing->prefix.size &&
-                         after.data[after.size - 1] == '/';
-        set_from(&listing->from, buf_span(&after), is_folder);
+        bool is_directory = listing->is_folded && after.size > listing->prefix.size &&
+                            after.data[after.size - 1] == '/';
+        set_from(&listing->from, buf_span(&after), is_directory);
     }
     buf_fini(&after);
     return true;

@@ -105,7 +105,7 @@ function when(text) {
   return [time.getFullYear(), two(time.getMonth() + 1), two(time.getDate())].join('-') + ' ' + [time.getHours(), time.getMinutes(), time.getSeconds()].map(two).join(':');
 }
 
-async function ask(path, options) {
+async function fetchOk(path, options) {
   const answer = await fetch(path, options);
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
@@ -183,7 +183,7 @@ async function poll() {
   const begun = performance.now();
   if (!document.hidden) {
     try {
-      const cluster = await (await ask('/v1/status', { signal: AbortSignal.timeout(5000) })).json();
+      const cluster = await (await fetchOk('/v1/status', { signal: AbortSignal.timeout(5000) })).json();
       const now = performance.now();
       drawCluster(cluster, now);
       before = { cluster, time: now };
@@ -197,14 +197,14 @@ async function poll() {
 
 // --- Keys. The current directory is in the URL fragment, so that the back button works.
 
-let folder = '';
+let directory = '';
 let nextPage = null;
-let asked = 0; // the number of the latest listing request; older responses are ignored
+let latestRequest = 0; // the number of the latest listing request; older responses are ignored
 
-const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + folder;
+const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + directory;
 
 function drawPath() {
-  const parts = folder.split('/').slice(0, -1);
+  const parts = directory.split('/').slice(0, -1);
   const links = [['all keys', '']];
   parts.forEach((part, i) => links.push([label(part) + '/', parts.slice(0, i + 1).join('/') + '/']));
   at('path').replaceChildren(...links.flatMap(([text, target], i) => {
@@ -217,28 +217,28 @@ function drawPath() {
 
 function drawEntry(entry) {
   const name = nameOf(entry);
-  const isFolder = entry.version === undefined;
+  const isDirectory = entry.version === undefined;
   const row = element('tr');
   const cell = element('td');
-  const button = element('button', undefined, isFolder ? 'folder' : 'key');
+  const button = element('button', undefined, isDirectory ? 'directory' : 'key');
   button.type = 'button';
-  button.append(element('bdi', label(name.slice(folder.length)) || '(the directory’s own key)'));
-  button.addEventListener('click', () => (isFolder ? (location.hash = name) : showValue(name, entry)));
+  button.append(element('bdi', label(name.slice(directory.length)) || '(the directory’s own key)'));
+  button.addEventListener('click', () => (isDirectory ? (location.hash = name) : showValue(name, entry)));
   cell.append(button);
-  row.append(cell, element('td', isFolder ? '' : size(entry.size), 'number'), element('td', isFolder ? '' : when(entry.modified_at), 'when'));
+  row.append(cell, element('td', isDirectory ? '' : size(entry.size), 'number'), element('td', isDirectory ? '' : when(entry.modified_at), 'when'));
   return row;
 }
 
 async function loadPage(path) {
-  const question = ++asked;
+  const request = ++latestRequest;
   try {
-    const page = await (await ask(path)).json();
-    if (question !== asked) return;
+    const page = await (await fetchOk(path)).json();
+    if (request !== latestRequest) return;
     nextPage = page.next;
     at('entries').replaceChildren(...page.entries.map(drawEntry));
     at('keys-text').textContent = page.entries.length ? '' : 'There are no keys here.';
   } catch (error) {
-    if (question !== asked) return;
+    if (request !== latestRequest) return;
     nextPage = null;
     at('entries').replaceChildren();
     at('keys-text').textContent = 'Cannot list the keys: ' + error.message;
@@ -259,7 +259,7 @@ async function showValue(name, entry) {
   at('value').scrollIntoView({ block: 'nearest' });
   try {
     const headers = entry.size ? { Range: 'bytes=0-' + (SHOWN_BYTES - 1) } : {};
-    const answer = await ask(path, { headers });
+    const answer = await fetchOk(path, { headers });
     const bytes = new Uint8Array(await answer.arrayBuffer());
     const isPart = answer.status === 206 && entry.size > SHOWN_BYTES;
     // A partial value may end in the middle of a UTF-8 character.
@@ -271,11 +271,11 @@ async function showValue(name, entry) {
   }
 }
 
-function openFolder() {
+function openDirectory() {
   try {
-    folder = encode(bytesOf(location.hash.slice(1)));
+    directory = encode(bytesOf(location.hash.slice(1)));
   } catch {
-    folder = '';
+    directory = '';
   }
   at('value').hidden = true;
   drawPath();
@@ -285,6 +285,6 @@ function openFolder() {
 at('value-close').addEventListener('click', () => (at('value').hidden = true));
 at('next').addEventListener('click', () => loadPage(nextPage));
 at('first').addEventListener('click', () => loadPage(firstPage()));
-addEventListener('hashchange', openFolder);
-openFolder();
+addEventListener('hashchange', openDirectory);
+openDirectory();
 poll();

@@ -1,4 +1,4 @@
-/* changes.c: the SQL function cairn_changes, which returns a table's changes since a token.
+/* fdw_changes.c: the SQL function cairn_changes, which returns a table's changes since a token.
  *
  * 1. Open a watch at the token.
  * 2. Return its changes as rows until it has reached "now". A watch cannot know where the existing
@@ -27,10 +27,18 @@
 PG_FUNCTION_INFO_V1(cairn_fdw_changes);
 
 enum { ARGUMENT_TABLE, ARGUMENT_SINCE, ARGUMENT_WAIT, ARGUMENT_PREFIX };
-enum { COLUMN_KIND, COLUMN_DATA, COLUMN_VERSION, COLUMN_CHANGED_AT, COLUMN_TOKEN, COLUMN_EXPIRED, COLUMNS };
-enum { LOOK_MS = 1000 }; /* interval between checks that the cluster still responds */
+enum {
+    COLUMN_KIND,
+    COLUMN_DATA,
+    COLUMN_VERSION,
+    COLUMN_CHANGED_AT,
+    COLUMN_TOKEN,
+    COLUMN_EXPIRED,
+    COLUMNS
+};
+enum { POLL_MS = 1000 }; /* interval between checks that the cluster still responds */
 
-struct telling {
+struct reader {
     ReturnSetInfo *result;
     struct connection *connection;
     struct table *table;
@@ -38,7 +46,7 @@ struct telling {
     TupleDesc keys_only; /* the row type for a deleted row */
     struct oddities oddities;
     MemoryContext context; /* reset after each change */
-    uint64 told;
+    uint64 row_count;
 };
 
 /* --- Rows */
@@ -70,10 +78,10 @@ static Datum row_json(TupleDesc row, Datum *values, bool *isnull)
 }
 
 /* Returns the row as jsonb: all columns, or only the key columns if the change has no value. */
-static Datum slot_json(const struct telling *telling, bool has_value)
+static Datum slot_json(const struct reader *reader, bool has_value)
 {
-    const struct table *table = telling->table;
-    TupleTableSlot *slot = telling->slot;
+    const struct table *table = reader->table;
+    TupleTableSlot *slot = reader->slot;
     Datum *values;
     bool *isnull;
 
@@ -85,21 +93,20 @@ static Datum slot_json(const struct telling *telling, bool has_value)
     for (int i = 0; i < table->key_count; i++) {
         values[i] = slot->tts_values[table->key_attnums[i] - 1];
     }
-    return row_json(telling->keys_only, values, isnull);
+    return row_json(reader->keys_only, values, isnull);
 }
 
-static void put_mark(struct telling *telling, const char *token)
+static void put_mark(struct reader *reader, const char *token)
 {
     Datum values[COLUMNS] = { 0 };
     bool nulls[COLUMNS] = { false, true, true, true, false, true };
 
     values[COLUMN_KIND] = CStringGetTextDatum("mark");
     values[COLUMN_TOKEN] = CStringGetTextDatum(token);
-    tuplestore_putvalues(telling->result->setResult, telling->result->setDesc, values, nulls);
+    tuplestore_putvalues(reader->result->setResult, reader->result->setDesc, values, nulls);
 }
 
-static void put_change(struct telling *telling, const struct cairn_change *change,
-                       const char *token)
+static void put_change(struct reader *reader, const struct cairn_change *change, const char *token)
 {
     static const struct key_filter no_filter;
     struct stored_row row = { .key = change->key,
@@ -112,17 +119,17 @@ static void put_change(struct telling *telling, const struct cairn_change *chang
     bool nulls[COLUMNS] = { false };
 
     if ((change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) != 0 ||
-        !row_store(telling->table, &row, NULL, &no_filter, telling->slot, &telling->oddities)) {
+        !row_store(reader->table, &row, NULL, &no_filter, reader->slot, &reader->oddities)) {
         return;
     }
     values[COLUMN_KIND] = CStringGetTextDatum(kind_name(change->kind));
-    values[COLUMN_DATA] = slot_json(telling, change->value != NULL);
+    values[COLUMN_DATA] = slot_json(reader, change->value != NULL);
     values[COLUMN_VERSION] = Int64GetDatum((int64)change->meta.version);
     values[COLUMN_CHANGED_AT] = row_time(change->meta.time_us);
     values[COLUMN_TOKEN] = CStringGetTextDatum(token);
     values[COLUMN_EXPIRED] = BoolGetDatum(change->has_expired);
-    tuplestore_putvalues(telling->result->setResult, telling->result->setDesc, values, nulls);
-    telling->told++;
+    tuplestore_putvalues(reader->result->setResult, reader->result->setDesc, values, nulls);
+    reader->row_count++;
 }
 
 /* --- The cluster */
@@ -177,7 +184,7 @@ static bool next_change(struct connection *connection, struct cairn_watch *watch
         refuse(connection, status);
     }
     if (status == 0 &&
-        cairn_watch_silence_ms(watch) > (uint64_t)connection->options.timeout_ms + LOOK_MS) {
+        cairn_watch_silence_ms(watch) > (uint64_t)connection->options.timeout_ms + POLL_MS) {
         connection_raise(connection, CAIRN_UNAVAILABLE, NULL);
     }
     return status == 1;
@@ -223,7 +230,7 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
     watch = open_watch(connection, &from_now);
     PG_TRY();
     {
-        while (!next_change(connection, watch, &change, LOOK_MS)) {
+        while (!next_change(connection, watch, &change, POLL_MS)) {
         }
         token = pstrdup(cairn_watch_token(watch)); /* the first event is CAIRN_CHANGE_READY */
     }
@@ -236,41 +243,41 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
 }
 
 /* Adds the next change to the result. Returns false on timeout. */
-static bool tell_next(struct telling *telling, struct cairn_watch *watch, int timeout_ms)
+static bool read_next(struct reader *reader, struct cairn_watch *watch, int timeout_ms)
 {
     struct cairn_change change;
     MemoryContext old;
 
     CHECK_FOR_INTERRUPTS();
-    if (!next_change(telling->connection, watch, &change, timeout_ms)) {
+    if (!next_change(reader->connection, watch, &change, timeout_ms)) {
         return false;
     }
     if (change.kind != CAIRN_CHANGE_READY) {
-        old = MemoryContextSwitchTo(telling->context);
-        put_change(telling, &change, cairn_watch_token(watch));
+        old = MemoryContextSwitchTo(reader->context);
+        put_change(reader, &change, cairn_watch_token(watch));
         MemoryContextSwitchTo(old);
-        MemoryContextReset(telling->context);
+        MemoryContextReset(reader->context);
     }
     return true;
 }
 
 /* Waits for a change to a row of the table. Returns false if there was none by the deadline. */
-static bool wait_for_row(struct telling *telling, struct cairn_watch *watch, TimestampTz until)
+static bool wait_for_row(struct reader *reader, struct cairn_watch *watch, TimestampTz until)
 {
-    while (telling->told == 0) {
+    while (reader->row_count == 0) {
         long left_ms = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
 
-        if (!tell_next(telling, watch, (int)Min(left_ms, LOOK_MS)) && left_ms == 0) {
+        if (!read_next(reader, watch, (int)Min(left_ms, POLL_MS)) && left_ms == 0) {
             return false;
         }
     }
     return true;
 }
 
-static void tell_since(struct telling *telling, const struct cairn_watch_options *options,
+static void read_since(struct reader *reader, const struct cairn_watch_options *options,
                        TimestampTz until)
 {
-    struct connection *connection = telling->connection;
+    struct connection *connection = reader->connection;
     struct cairn_watch *watch = open_watch(connection, options);
     bool has_waited = false;
 
@@ -280,14 +287,14 @@ static void tell_since(struct telling *telling, const struct cairn_watch_options
             char *now = find_now(connection, options);
 
             while (cairn_watch_has_reached(watch, now) != 1) {
-                tell_next(telling, watch, LOOK_MS);
+                read_next(reader, watch, POLL_MS);
             }
-            if (telling->told > 0 || has_waited) {
+            if (reader->row_count > 0 || has_waited) {
                 break;
             }
             has_waited = true; /* one more pass collects changes made with the first */
-        } while (wait_for_row(telling, watch, until));
-        put_mark(telling, cairn_watch_token(watch));
+        } while (wait_for_row(reader, watch, until));
+        put_mark(reader, cairn_watch_token(watch));
     }
     PG_FINALLY();
     {
@@ -321,9 +328,8 @@ static Relation open_table(Oid relid)
 static TimestampTz wait_until(Interval *wait)
 {
     TimestampTz now = GetCurrentTimestamp();
-    TimestampTz until = DatumGetTimestampTz(
-        DirectFunctionCall2(timestamptz_pl_interval, TimestampTzGetDatum(now),
-                            IntervalPGetDatum(wait)));
+    TimestampTz until = DatumGetTimestampTz(DirectFunctionCall2(
+        timestamptz_pl_interval, TimestampTzGetDatum(now), IntervalPGetDatum(wait)));
 
     if (until < now) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -334,7 +340,7 @@ static TimestampTz wait_until(Interval *wait)
 
 Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
 {
-    struct telling telling = { .oddities = { .context = CurrentMemoryContext } };
+    struct reader reader = { .oddities = { .context = CurrentMemoryContext } };
     struct cairn_watch_options options = { 0 };
     StringInfoData prefix;
     TimestampTz until;
@@ -345,17 +351,17 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
                         errmsg("table argument must not be null")));
     }
     InitMaterializedSRF(fcinfo, 0);
-    telling.result = (ReturnSetInfo *)fcinfo->resultinfo;
+    reader.result = (ReturnSetInfo *)fcinfo->resultinfo;
     until = PG_ARGISNULL(ARGUMENT_WAIT) ? 0 : wait_until(PG_GETARG_INTERVAL_P(ARGUMENT_WAIT));
     relation = open_table(PG_GETARG_OID(ARGUMENT_TABLE));
-    telling.table = table_describe(relation);
-    telling.connection = connection_get(telling.table->server_id, GetUserId());
-    telling.slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
-    telling.keys_only = describe_keys(telling.table, RelationGetDescr(relation));
-    telling.context =
+    reader.table = table_describe(relation);
+    reader.connection = connection_get(reader.table->server_id, GetUserId());
+    reader.slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
+    reader.keys_only = describe_keys(reader.table, RelationGetDescr(relation));
+    reader.context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw change", ALLOCSET_DEFAULT_SIZES);
     initStringInfo(&prefix);
-    appendBinaryStringInfo(&prefix, telling.table->prefix, telling.table->prefix_size);
+    appendBinaryStringInfo(&prefix, reader.table->prefix, reader.table->prefix_size);
     if (!PG_ARGISNULL(ARGUMENT_PREFIX)) {
         int from = prefix.len;
 
@@ -368,12 +374,12 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
         options.since = text_to_cstring(PG_GETARG_TEXT_PP(ARGUMENT_SINCE));
     }
     if (options.since != NULL) {
-        tell_since(&telling, &options, until);
+        read_since(&reader, &options, until);
     } else {
-        put_mark(&telling, find_now(telling.connection, &options));
+        put_mark(&reader, find_now(reader.connection, &options));
     }
-    ExecDropSingleTupleTableSlot(telling.slot);
-    oddities_warn(telling.table, &telling.oddities);
+    ExecDropSingleTupleTableSlot(reader.slot);
+    oddities_warn(reader.table, &reader.oddities);
     relation_close(relation, AccessShareLock);
     return (Datum)0;
 }
