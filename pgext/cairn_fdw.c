@@ -1,6 +1,10 @@
 /* cairn_fdw.c: the entry points of the extension. See README.md for what the wrapper promises and
  * cairn_fdw.h for its parts. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "estimate.h"
+#include "fdw_commit.h"
+#include "repeat.h"
 
 PG_MODULE_MAGIC;
 

@@ -9,6 +9,8 @@
 #define COMMIT_H
 
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 /* The progress of one commit, across all foreign servers. */
 struct commit {

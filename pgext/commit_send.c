@@ -6,6 +6,9 @@
  * between the two steps, or a cluster failure, can leave the commit partly applied. That is
  * reported as SQLSTATE 40003. */
 #include "commit.h"
+#include "connection.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 

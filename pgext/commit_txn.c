@@ -8,6 +8,8 @@
  * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
  * accurate result: either nothing was applied, or everything was and the cancel came too late. */
 #include "commit.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 #include "utils/timestamp.h"

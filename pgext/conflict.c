@@ -5,6 +5,12 @@
  * result of the lookup still holds. If no RETURNING clause or trigger needs the rows one by one,
  * they come in batches and their keys are looked up together. */
 #include "modify_state.h"
+#include "connection.h"
+#include "key_filter.h"
+#include "read_set.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "executor/executor.h"
 #include "executor/nodeModifyTable.h"

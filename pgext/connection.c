@@ -11,6 +11,9 @@
  * says so after each transaction; not while scans or unsent writes depend on it, but then at the
  * transaction's end. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "option.h"
+#include "write_buffer.h"
 
 #include "access/xact.h"
 #include "foreign/foreign.h"

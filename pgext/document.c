@@ -14,6 +14,10 @@
  * I1: the object is UTF-8, whatever the database is; values are converted one by one (member.c).
  * I2: of members with the same name the last counts, for reading and for writing. */
 #include "cairn_fdw.h"
+#include "document.h"
+#include "member.h"
+#include "option.h"
+#include "text.h"
 
 #include <ctype.h>
 

@@ -11,6 +11,12 @@
  *
  * ANALYZE reads whole partitions, as many as it needs for its sample size. */
 #include "cairn_fdw.h"
+#include "estimate.h"
+#include "connection.h"
+#include "key_filter.h"
+#include "key_set.h"
+#include "option.h"
+#include "row.h"
 
 #include <math.h>
 

@@ -10,6 +10,12 @@
  * Only changes committed in the cluster are returned. The transaction's own writes are not, and its
  * snapshot is ignored. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "fdw_modify.h"
+#include "key_filter.h"
+#include "option.h"
+#include "row.h"
+#include "text.h"
 
 #include "access/relation.h"
 #include "catalog/pg_class.h"

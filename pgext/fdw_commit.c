@@ -17,6 +17,13 @@
  *   a part, or maybe    40003 statement_completion_unknown, only piece by piece. Not 08007, which Npgsql and
  *                       what builds on it repeat by themselves: the part would be applied twice */
 #include "commit.h"
+#include "fdw_commit.h"
+#include "connection.h"
+#include "option.h"
+#include "repeat.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "access/relation.h"
 #include "access/table.h"

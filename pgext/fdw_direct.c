@@ -12,6 +12,14 @@
  *     that), no CHECK constraint, no other condition, and no column except the key in the SET
  *     expression. */
 #include "scan_state.h"
+#include "fdw_modify.h"
+#include "fdw_plan.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "repeat.h"
+#include "row.h"
+#include "write_buffer.h"
 
 #include "access/sysattr.h"
 #include "executor/executor.h"

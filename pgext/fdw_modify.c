@@ -16,6 +16,15 @@
  *     command itself made under the key of a row that it still has to change is a duplicate.
  */
 #include "modify_state.h"
+#include "fdw_modify.h"
+#include "connection.h"
+#include "key_set.h"
+#include "option.h"
+#include "read_set.h"
+#include "repeat.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "access/sysattr.h"
 #include "access/xact.h"

@@ -5,6 +5,13 @@
  * carry pathkeys where that is the order of the key columns and the query can use it; ORDER BY key, LIMIT,
  * min(key) and merge joins then need nothing more. */
 #include "cairn_fdw.h"
+#include "fdw_plan.h"
+#include "estimate.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "segment.h"
+#include "text.h"
 
 #include "access/table.h"
 #include "access/sysattr.h"

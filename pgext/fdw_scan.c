@@ -15,6 +15,18 @@
  * I2: rows come in key order, descending if the plan says so.
  * I3: an error of the store is raised; it is never the end of the rows. */
 #include "scan_state.h"
+#include "connection.h"
+#include "fdw_plan.h"
+#include "key_filter.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "read_set.h"
+#include "reading.h"
+#include "repeat.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "access/table.h"
 #include "access/xact.h"

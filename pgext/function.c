@@ -1,6 +1,7 @@
 /* function.c: SQL functions that show and close this session's connections and report a cluster's
  * status. sql/cairn_fdw--1.0--1.1.sql declares them and the views on them. */
 #include "cairn_fdw.h"
+#include "connection.h"
 
 #include "catalog/pg_foreign_server.h"
 #include "foreign/foreign.h"

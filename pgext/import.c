@@ -14,6 +14,12 @@
  * objects, the table is a raw table. If a guess is wrong, the user can alter the table or define it
  * by hand. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "document.h"
+#include "member.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"

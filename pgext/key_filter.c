@@ -8,6 +8,8 @@
  * I1: A security barrier relies on the order of conditions, so only leakproof ones are evaluated
  *     early. */
 #include "cairn_fdw.h"
+#include "key_filter.h"
+#include "option.h"
 
 #include "access/sysattr.h"
 #include "executor/executor.h"

@@ -26,6 +26,11 @@
  *     which clauses it is exact (pushdown.c, I1).
  * I2: Keys and ranges are in ascending order and do not overlap. */
 #include "cairn_fdw.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "segment.h"
+#include "text.h"
 
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"

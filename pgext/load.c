@@ -13,6 +13,9 @@
  * I2: The write buffer still keeps every write. Later statements read from it, and an abandoned
  *     load is rebuilt from it. */
 #include "commit.h"
+#include "load.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 

@@ -18,6 +18,12 @@
  *     finds the other.
  * I2: The first batch is small, because a LIMIT may need no more. */
 #include "scan_state.h"
+#include "connection.h"
+#include "fdw_plan.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "reading.h"
 
 #include "commands/explain.h"
 #include "executor/executor.h"

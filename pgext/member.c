@@ -10,6 +10,10 @@
  *
  * I1: member_decode reads whatever member_append writes as the same value. */
 #include "cairn_fdw.h"
+#include "member.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include "access/htup_details.h"
 #include "catalog/pg_type.h"

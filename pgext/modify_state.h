@@ -4,6 +4,9 @@
 #define MODIFY_STATE_H
 
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "option.h"
+#include "read_set.h"
 
 struct modify_state {
     struct table *table;

@@ -16,6 +16,9 @@
  *     stored, or is inserted at a key that another row has left, its type and extended attributes
  *     are set explicitly. Otherwise two files would share them. */
 #include "commit.h"
+#include "connection.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 

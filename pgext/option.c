@@ -4,6 +4,9 @@
  * the nearest one. What only the columns together can tell (a key is missing, a type does not fit)
  * is checked when the table is first used: a validator does not see a table's columns. */
 #include "cairn_fdw.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include "access/htup_details.h"
 #include "access/reloptions.h"

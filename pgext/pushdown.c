@@ -21,6 +21,10 @@
  * I2: equality is bytewise, so it needs a deterministic collation; order is bytewise, so ranges
  *     need COLLATE "C", bytea, or the operators of text_pattern_ops. */
 #include "cairn_fdw.h"
+#include "pushdown.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include "access/stratnum.h"
 #include "catalog/pg_collation.h"

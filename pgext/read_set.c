@@ -5,6 +5,8 @@
  * version that is checked at commit is therefore that of exactly the row that the plan processed,
  * whatever the shape of the plan. */
 #include "cairn_fdw.h"
+#include "read_set.h"
+#include "row.h"
 
 #include "lib/ilist.h"
 #include "utils/memutils.h"

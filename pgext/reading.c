@@ -12,6 +12,9 @@
  * I2: Writes do not use snapshots. They are conditional on the versions that were read, and COMMIT
  *     checks them against the current data. */
 #include "cairn_fdw.h"
+#include "reading.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 #include "access/xact.h"
 #include "lib/ilist.h"

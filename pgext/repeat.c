@@ -24,6 +24,11 @@
  *     transaction already, or may miss the pre-commit callback; postgres_fdw then raises an error
  *     after the local commit, which is a PANIC. */
 #include "cairn_fdw.h"
+#include "repeat.h"
+#include "connection.h"
+#include "fdw_commit.h"
+#include "fdw_modify.h"
+#include "write_buffer.h"
 
 #include "access/xact.h"
 #include "commands/trigger.h"

@@ -8,6 +8,13 @@
  * them must not hide the others, nor count as something that it is not: by default it shows with
  * NULLs, and a warning at the end of the statement names the first (the option on_invalid). */
 #include "cairn_fdw.h"
+#include "row.h"
+#include "document.h"
+#include "key_filter.h"
+#include "member.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include <ctype.h>
 

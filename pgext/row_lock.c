@@ -5,6 +5,12 @@
  * scan gives each row a read set handle (read_set.c) as its ctid. PostgreSQL's LockRows node passes
  * that handle to lock_row for each row that is returned. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "key_filter.h"
+#include "option.h"
+#include "read_set.h"
+#include "row.h"
+#include "write_buffer.h"
 
 #include "executor/executor.h"
 #include "miscadmin.h"

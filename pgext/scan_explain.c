@@ -1,6 +1,10 @@
 /* scan_explain.c: EXPLAIN output for a scan: its strategy, its keys or ranges and, with ANALYZE,
  * its round trips and the number of keys read. */
 #include "scan_state.h"
+#include "fdw_plan.h"
+#include "key_set.h"
+#include "pushdown.h"
+#include "segment.h"
 
 #include "commands/explain.h"
 #include "nodes/makefuncs.h"

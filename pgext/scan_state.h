@@ -4,6 +4,15 @@
 #define SCAN_STATE_H
 
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "key_filter.h"
+#include "key_set.h"
+#include "option.h"
+#include "pushdown.h"
+#include "reading.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "commands/explain.h"
 #include "lib/ilist.h"

@@ -19,6 +19,9 @@
  * I2: '/' never stands inside a segment, so a key's number of segments is known without decoding it;
  *     keys with another number belong to someone else and are skipped. */
 #include "cairn_fdw.h"
+#include "segment.h"
+#include "option.h"
+#include "text.h"
 
 #include "catalog/pg_type.h"
 #include "mb/pg_wchar.h"

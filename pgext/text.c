@@ -8,6 +8,7 @@
  * SQL_ASCII databases have no encoding. Their bytes are not converted, but only valid UTF-8 may be
  * written. */
 #include "cairn_fdw.h"
+#include "text.h"
 
 #include "catalog/namespace.h"
 #include "mb/pg_wchar.h"

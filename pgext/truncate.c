@@ -4,6 +4,13 @@
  * Keys below the table's prefix that are not rows of the table are left alone. The deletes wait in
  * the transaction's write buffer like all other writes, so ROLLBACK undoes them. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "fdw_modify.h"
+#include "key_set.h"
+#include "option.h"
+#include "repeat.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"

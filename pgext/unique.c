@@ -8,6 +8,8 @@
  * I1: Keys are equal only if their bytes are. A nondeterministic collation can treat different
  *     strings as equal, so a table with such a key column gets no index. */
 #include "cairn_fdw.h"
+#include "fdw_plan.h"
+#include "option.h"
 
 #include "catalog/pg_type.h"
 #include "optimizer/plancat.h"

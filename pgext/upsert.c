@@ -8,6 +8,8 @@
  * The library must be loaded before such a statement is planned. Any earlier use of a Cairn table
  * loads it, and so does session_preload_libraries. */
 #include "cairn_fdw.h"
+#include "fdw_modify.h"
+#include "option.h"
 
 #include "access/relation.h"
 #include "access/table.h"

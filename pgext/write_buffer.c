@@ -13,6 +13,10 @@
  * Memory: a child of TopTransactionContext; it is gone with the transaction. Keys stay there. Of the values only the first VALUES_BYTES do; the
  * others go to a temporary file (I5: write_value reads them, nobody else looks). What a bulk load writes is sent while it goes on: load.c. */
 #include "cairn_fdw.h"
+#include "write_buffer.h"
+#include "connection.h"
+#include "key_set.h"
+#include "load.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"

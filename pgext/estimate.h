@@ -1,0 +1,12 @@
+/* estimate.h: row count estimates for the planner, and ANALYZE. */
+#ifndef PGEXT_ESTIMATE_H
+#define PGEXT_ESTIMATE_H
+
+#include "cairn_fdw.h"
+#include "key_set.h"
+
+/* How many keys the range has, about. False: the cluster does not say. */
+extern bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out);
+extern void estimate_init(FdwRoutine *routine);
+
+#endif

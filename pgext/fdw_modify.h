@@ -1,0 +1,13 @@
+/* fdw_modify.h: checks on a table that is to be written. modify_state.h has the state of a running
+ * statement. */
+#ifndef PGEXT_FDW_MODIFY_H
+#define PGEXT_FDW_MODIFY_H
+
+#include "cairn_fdw.h"
+#include "option.h"
+
+extern bool modify_is_ours(Oid relid);
+/* Raises 25006 in a read-only transaction. */
+extern void modify_check_allowed(const struct table *table);
+
+#endif
