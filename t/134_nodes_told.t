@@ -34,9 +34,9 @@ if ($pid == 0) {
     open STDERR, '>', $cluster->folder . '/other.log';
     exec bin('cairnd'), '--name', 'n3', '--data', $cluster->folder . '/other', '--listen', $cluster->address(3), '--bootstrap', $other;
 }
-ok(wait_for_line(1, 'another --bootstrap list'), 'a node with another list is refused');
+ok(wait_for_line(1, 'a different --bootstrap list'), 'a node with another list is refused');
 sleep 1.5;
-is(count_lines(1, 'another --bootstrap list'), 1, 'which is said once');
+is(count_lines(1, 'a different --bootstrap list'), 1, 'which is said once');
 kill 'KILL', $pid;
 waitpid $pid, 0;
 is(count_lines(1, $missing), 1, 'as is who is missing') or diag $cluster->log_text(1);
@@ -48,7 +48,7 @@ is(($cluster->cairn('put', 'a', '1'))[0], 0, 'with n3 it forms');
 my ($spare, $moved) = map { "127.0.0.1:$_" } free_ports(2);
 ($exit, $err) = run_node('n4', $cluster->folder . '/n4', $spare, $cluster->bootstrap . ",n4=$spare");
 is($exit, 1, 'a fourth node beside three ends');
-like($err, qr/n4: cluster 'cairn' has been formed without it/, 'and says why');
+like($err, qr/n4: cluster 'cairn' was formed without this node/, 'and says why');
 
 # --- Copies: of a node that calls the others, and of one that is called. The listings of data are taken while the original runs.
 for my $n (1, 3) {
@@ -78,7 +78,7 @@ $cluster->kill9($_) for 2, 3;
 ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2, n3'), 'the log says that the majority is gone, and who is missing');
 ok(wait_for_line(1, 'event=primaries now=0 before='), 'and that n1 leads nothing any more');
 ($exit, $out, $err) = $cluster->cairn('--timeout', '1s', 'put', 'a', '3');
-like($err, qr/no majority of this key's replicas is within reach: n[23], n[23] don't answer/, 'a client is told the same');
+like($err, qr/a majority of the partition's replicas is unreachable: n[23], n[23] do not respond/, 'a client is told the same');
 $cluster->start(2);
 ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') > $earlier }, 20) }, 'and when it is back');
 is(count_lines(1, 'majority_lost'), $earlier + 1, 'each once') or diag $cluster->log_text(1);

@@ -38,7 +38,7 @@ $cluster->wait_ready;
 wait_until('n3 to give an image up', sub { counter($cluster, 3, 'images_without_room') >= 1 });
 wait_until('those begun before it to become whole', sub { counter($cluster, 3, 'images_received') >= 1 });
 pass('others had room');
-like($cluster->log_text(3), qr/given up with \d+ bytes: the store has no room for it/, 'the log tells');
+like($cluster->log_text(3), qr/snapshot abandoned at \d+ bytes: the store has no room for it/, 'the log tells');
 my $flushes = counter($cluster, 3, 'store_flushes');
 $failed = 0;
 for my $n (1 .. 64) {
@@ -47,7 +47,7 @@ for my $n (1 .. 64) {
 }
 is($failed, 0, 'small writes to all partitions succeed meanwhile');
 wait_until('n3 to flush its part of them', sub { counter($cluster, 3, 'store_flushes') > $flushes });
-unlike($cluster->log_text(3), qr/no room for a flush/, 'flushes have room');
+unlike($cluster->log_text(3), qr/no space for a flush/, 'flushes have room');
 
 is($cluster->stop(3), 0, 'n3 stops');
 $cluster->start(3);

@@ -34,8 +34,7 @@ static int read_store(struct operation *operation, struct replica *replica, stru
     if (!kv_is_snapshot_read(operation)) {
         return store_get(store, operation->key, &operation->record, err);
     }
-    struct store_snapshot *moment =
-        snapshot_moment(operation->request, operation->max_staleness_ms);
+    struct store_snapshot *moment = snapshot_local(operation->request, operation->max_staleness_ms);
     return moment ? store_snapshot_get(moment, store, operation->key, &operation->record, err)
                   : ERR_SNAPSHOT_LOST;
 }
@@ -306,11 +305,11 @@ static void answer_multi(struct request *request)
     request_answer(request, 0, 0, &response.base, pieces, count);
 }
 
-const char request_large_text[] =
-    "the value is larger than 8 MiB: this program needs a newer version of Cairn to read it";
+const char request_large_text[] = "the value is larger than 8 MiB, which this client cannot read; "
+                                  "upgrade it to a newer version of Cairn";
 
-const char request_names_text[] =
-    "the file has several names: this program needs a newer version of Cairn for it";
+const char request_names_text[] = "the file has hard links, which this client does not support; "
+                                  "upgrade it to a newer version of Cairn";
 
 /* A client of before names would take one for an empty file, and doesn't know why it can't write to it. */
 static void refuse_names(struct request *request)

@@ -1,9 +1,14 @@
-/* The verb look: what stands under a name and whether anything lies below it, for all groups that are led here, in one answer.
+/* The verb look: a path lookup. One answer says which record has a given name, whether the
+ * directory marker "name/" exists, and whether there are keys below it. It covers all groups whose
+ * primary is on this node.
  *
- * A scan would ask each group for leave to read and open a cursor in each. Here one question to another node confirms all of them (read_index_all), and
- * the index of folders says which may have such keys at all: only those are looked into. So a name that isn't there costs the same with any number of
- * partitions. Groups for which this can't be said at once (they are just changing their primary, or keys there are locked, or at their end) are left out of
- * the answer: who asked looks for himself, by a scan. */
+ * A scan would confirm each group's primary separately and open a cursor in each group. A lookup
+ * confirms all of them with one request to another node (read_index_all). It then searches only the
+ * groups that may have such keys according to the directory index (store/directory_index.h). A
+ * missing name therefore costs the same with any number of partitions.
+ *
+ * The answer leaves out the groups that cannot answer at once, because their primary is changing or
+ * relevant keys are locked or expired. The client scans those groups itself. */
 #include "cluster/rights.h"
 #include "request/request_private.h"
 
@@ -12,7 +17,7 @@ enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
 struct looking {
     struct request *request;
     struct read_all read;
-    struct span key, folder, end; /* what is below: [folder, end) */
+    struct span key, directory, end; /* the keys below are [directory, end) */
     uint8_t groups[BITS_WORDS * 8];
     Cairn__V1__LookResponse response;
     struct request_meta key_meta, marker_meta;
@@ -23,7 +28,8 @@ static bool has_bit(const uint64_t *bits, size_t at)
     return bits[at / 64] >> at % 64 & 1;
 }
 
-/* A record that may be read without waiting for anybody; *meta stays NULL where there is none. False: it may not. */
+/* Reads a record's metadata into *meta, which stays NULL if the key does not exist. Returns false
+ * if the read failed or would have to wait. */
 static bool find(struct request *request, struct store_replica *store, struct span key,
                  struct request_meta *room, Cairn__V1__Meta **meta)
 {
@@ -40,20 +46,21 @@ static bool find(struct request *request, struct store_replica *store, struct sp
     return status == 0 || status == ERR_NOT_FOUND;
 }
 
-/* Looks for keys below, but for the marker. 1: there is one; 0: there is none; < 0: it can't be said. */
+/* Searches for a key in the directory other than its marker. Returns 1 if there is one, 0 if not,
+ * and a negative number if that cannot be determined now. */
 static int find_below(struct request *request, struct store_replica *store)
 {
     const struct looking *looking = request->looking;
     struct store_cursor *cursor;
     struct span key;
     struct err err;
-    if (store_range_is_due(store, looking->folder, looking->end, request->started_us) ||
-        store_cursor_open(store, looking->folder, looking->end, false, &cursor, &err) != 0) {
+    if (store_range_is_due(store, looking->directory, looking->end, request->started_us) ||
+        store_cursor_open(store, looking->directory, looking->end, false, &cursor, &err) != 0) {
         return -1;
     }
     store_cursor_keys_only(cursor);
     int status = store_cursor_next(cursor, &key, NULL, &err);
-    bool is_marker = status == 1 && key.size == looking->folder.size;
+    bool is_marker = status == 1 && key.size == looking->directory.size;
     if (is_marker) {
         status = store_cursor_next(cursor, &key, NULL, &err);
     } else if (status == 0) {
@@ -63,21 +70,21 @@ static int find_below(struct request *request, struct store_replica *store)
     return status;
 }
 
-/* Takes out of `groups` those in which a transaction is prepared that may write such keys. */
-static void leave_locked(struct request *request, uint64_t *groups)
+/* Clears the bits of the groups in which a prepared transaction may write keys in the directory. */
+static void exclude_locked(struct request *request, uint64_t *groups)
 {
     const struct looking *looking = request->looking;
     const struct groups *known = request->host->groups;
     for (size_t group = 1; group < known->count; group++) {
         if (has_bit(groups, group) &&
-            store_range_is_locked(replica_store(known->replicas[group]), looking->folder,
+            store_range_is_locked(replica_store(known->replicas[group]), looking->directory,
                                   looking->end, UINT64_MAX)) {
             groups[group / 64] &= ~((uint64_t)1 << group % 64);
         }
     }
 }
 
-/* NULL: there is no replica here. */
+/* Returns any local replica of a partition, or NULL if there is none. */
 static struct store_replica *any_store(const struct request *request)
 {
     const struct groups *groups = request->host->groups;
@@ -88,15 +95,16 @@ static struct store_replica *any_store(const struct request *request)
     return at < groups->count ? replica_store(groups->replicas[at]) : NULL;
 }
 
-/* Takes out of `groups` those of which it can't be said whether they have keys below. */
-static void look_below(struct request *request, const struct store_replica *store, uint64_t *groups,
-                       size_t words)
+/* Sets response.has_more if the directory has keys. Clears the bits of the groups for which that
+ * cannot be determined. */
+static void check_below(struct request *request, const struct store_replica *store,
+                        uint64_t *groups, size_t words)
 {
     struct looking *looking = request->looking;
     struct replica *const *replicas = request->host->groups->replicas;
     uint64_t possible[BITS_WORDS];
     memcpy(possible, groups, words * sizeof *possible);
-    store_find_directory(store, looking->folder, possible, words);
+    store_find_directory(store, looking->directory, possible, words);
     for (size_t i = 0; i < words; i++) {
         while (possible[i] != 0 && !looking->response.has_more) {
             size_t bit = (size_t)__builtin_ctzll(possible[i]);
@@ -108,7 +116,7 @@ static void look_below(struct request *request, const struct store_replica *stor
     }
 }
 
-static void look_at_records(struct request *request, uint64_t *groups)
+static void read_records(struct request *request, uint64_t *groups)
 {
     struct looking *looking = request->looking;
     const struct topology *topology = request->host->groups->topology;
@@ -118,7 +126,7 @@ static void look_at_records(struct request *request, uint64_t *groups)
         Cairn__V1__Meta **meta;
     } records[] = {
         { looking->key, &looking->key_meta, &looking->response.key },
-        { looking->folder, &looking->marker_meta, &looking->response.marker },
+        { looking->directory, &looking->marker_meta, &looking->response.marker },
     };
     for (size_t i = 0; i < 2; i++) {
         uint32_t group = topology->partitions[topology_locate(topology, records[i].key)].group;
@@ -136,24 +144,25 @@ static void on_read(struct read_all *read, const uint64_t *groups)
     struct looking *looking = container_of(read, struct looking, read);
     struct request *request = looking->request;
     size_t words = (request->host->groups->count + 63) / 64;
-    uint64_t said[BITS_WORDS] = { 0 };
+    uint64_t answered[BITS_WORDS] = { 0 };
     const struct store_replica *store = any_store(request);
     if (groups && store) {
-        memcpy(said, groups, words * sizeof *said);
+        memcpy(answered, groups, words * sizeof *answered);
         if (store_has_txns(store)) {
-            leave_locked(request, said);
+            exclude_locked(request, answered);
         }
-        look_below(request, store, said, words);
-        look_at_records(request, said);
+        check_below(request, store, answered, words);
+        read_records(request, answered);
     }
     for (size_t i = 0; i < words; i++) {
-        put_u64(looking->groups + 8 * i, said[i]);
+        put_u64(looking->groups + 8 * i, answered[i]);
     }
     looking->response.groups = (ProtobufCBinaryData){ words * 8, looking->groups };
     request_answer(request, 0, 0, &looking->response.base, NULL, 0);
 }
 
-/* The keys below, in the request's memory. False: there is none. */
+/* Builds the key and the directory's range in the request's memory. Returns false if out of
+ * memory. */
 static bool set_range(struct looking *looking, struct request *request, struct span key)
 {
     uint8_t *bytes = request_try_alloc(request, 2 * (key.size + 1));
@@ -166,23 +175,24 @@ static bool set_range(struct looking *looking, struct request *request, struct s
     bytes[key.size] = '/';
     end[key.size] = '/' + 1;
     looking->key = span_of(bytes, key.size);
-    looking->folder = span_of(bytes, key.size + 1);
+    looking->directory = span_of(bytes, key.size + 1);
     looking->end = span_of(end, key.size + 1);
     return true;
 }
 
-/* Who may not read all of it asks by the verbs that know what to show him. */
+/* Whether the user may read the key and the whole directory. Other users must use get and scan,
+ * which filter by grants. */
 static bool may_read_all(struct request *request)
 {
     const struct looking *looking = request->looking;
-    struct span from = looking->folder, to = looking->end, next;
+    struct span from = looking->directory, to = looking->end, next;
     if (!request_is_judged(request)) {
         return true;
     }
     const struct rights_user *user = request->origin->principal->user;
     return rights_allow(user, RIGHTS_READ, looking->key) &&
            rights_narrow(user, false, &from, &to, &next) && next.size == 0 &&
-           span_equal(from, looking->folder) && span_equal(to, looking->end);
+           span_equal(from, looking->directory) && span_equal(to, looking->end);
 }
 
 static void look_start(struct request *request, const struct frame *frame)
@@ -226,7 +236,7 @@ static void look_drop(struct request *request)
 
 static void look_expire(struct request *request)
 {
-    request_fail(request, ERR_UNAVAILABLE, "no other node has answered in time");
+    request_fail(request, ERR_UNAVAILABLE, "no other node responded in time to confirm the lookup");
 }
 
 const struct request_verb verb_look = {

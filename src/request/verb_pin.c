@@ -1,29 +1,33 @@
-/* The verb pin: what a node does for a snapshot (snapshot.h), and what it knows of those that were taken.
+/* The verb pin: a node's part in taking a read snapshot, and its list of the existing snapshots.
+ * snapshot.h describes the protocol and its terms.
  *
- * One hold at a time: it begins with HOLD and ends with KEEP or VOID, or when its time is over. A KEEP that finds it ended, for whatever reason, is
- * refused, so what was pinned under a hold that had a gap is never read. */
+ * A node has one hold at a time. The hold begins with HOLD, and ends with KEEP, VOID or a timeout.
+ * A KEEP is refused if the hold has already ended for any reason, so the pins of an interrupted
+ * hold are never read. */
 #include "base/check.h"
 #include "request/snapshot_private.h"
 
 enum {
-    /* A snapshot that was not read from for so long gives way when there are too many, or when a replica or a node is to go. */
+    /* A snapshot that has not been read for this long is idle. It may be dropped when there are too
+     * many, and does not delay the removal of a replica or a node. */
     IDLE_US = 10 * 1000 * 1000,
     HOLD_US_MAX = 200 * 1000,
     PREPARED_MAX =
-        16 * 1024, /* transactions under way in what a node leads: their ids fit a message */
+        /* limit on pending transactions in the held groups, so that their ids fit in a message */
+        16 * 1024,
 };
 
 struct snapshot {
     struct list link;
     uint64_t id, made_us, read_us;
-    struct store_snapshot *moment; /* NULL: nothing is held here */
+    struct store_snapshot *store_snapshot; /* NULL if this node holds no part of it */
     uint32_t readers, left;
     uint8_t has_ended[SNAPSHOT_READERS / 8];
     size_t group_count;
-    uint64_t holders[]; /* by group: node id, 0: none */
+    uint64_t holders[]; /* node id by group; 0 for none */
 };
 
-/* --- What was taken */
+/* --- Existing snapshots */
 
 static struct snapshot *find(const struct snapshots *snapshots, uint64_t id)
 {
@@ -41,7 +45,7 @@ static void forget(struct snapshots *snapshots, struct snapshot *snapshot)
 {
     list_remove(&snapshot->link);
     snapshots->count--;
-    store_snapshot_close(snapshot->moment);
+    store_snapshot_close(snapshot->store_snapshot);
     mem_free(snapshot);
 }
 
@@ -63,7 +67,7 @@ void snapshots_expire(struct snapshots *snapshots, uint64_t now_us)
     }
 }
 
-/* --- Who reads them */
+/* --- Tracking use */
 
 static void note_read(struct snapshots *snapshots, struct snapshot *snapshot, uint64_t at_us)
 {
@@ -81,8 +85,8 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
     LIST_FOR(link, &snapshots->known)
     {
         const struct snapshot *snapshot = container_of(link, struct snapshot, link);
-        if (snapshot->moment && is_read(snapshot, now_us) &&
-            store_snapshot_is_settled(snapshot->moment, replica_store(replica))) {
+        if (snapshot->store_snapshot && is_read(snapshot, now_us) &&
+            store_snapshot_is_settled(snapshot->store_snapshot, replica_store(replica))) {
             return true;
         }
     }
@@ -100,9 +104,9 @@ bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t
     return lately && snapshots->read_us != 0 && now_us < snapshots->read_us + IDLE_US;
 }
 
-/* --- */
+/* --- Eviction, readers and lookup */
 
-/* Room for one more. False: all are in use. */
+/* Makes room for one more snapshot by dropping an idle one. Returns false if all are in use. */
 static bool make_room(struct snapshots *snapshots, uint64_t now_us)
 {
     struct snapshot *idle = NULL;
@@ -152,14 +156,14 @@ uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t gr
     return 0;
 }
 
-struct store_snapshot *snapshot_moment(const struct request *request, uint64_t id)
+struct store_snapshot *snapshot_local(const struct request *request, uint64_t id)
 {
     struct snapshot *snapshot = find(snapshots_of(request), id);
     if (!snapshot) {
         return NULL;
     }
     note_read(snapshots_of(request), snapshot, env_now_us(request->host->env));
-    return snapshot->moment;
+    return snapshot->store_snapshot;
 }
 
 /* --- HOLD */
@@ -175,14 +179,14 @@ void snapshot_hold_end(struct snapshots *snapshots)
             replica_release(replica);
         }
     }
-    store_snapshot_close(hold->moment);
+    store_snapshot_close(hold->store_snapshot);
     mem_free(hold->held);
     hold->id = hold->count = 0;
-    hold->moment = NULL;
+    hold->store_snapshot = NULL;
     hold->held = NULL;
 }
 
-/* It comes to nothing. */
+/* Ends the hold without a snapshot, and fails its request if that is still unanswered. */
 static void give_up(struct snapshots *snapshots, int status)
 {
     struct request *request = snapshots->hold.request;
@@ -245,7 +249,8 @@ static void hold(struct request *request, const Cairn__V1__PinRequest *asked)
                     asked->hold_us < HOLD_US_MAX ? asked->hold_us : HOLD_US_MAX);
 }
 
-/* Ids of transactions that are under way in the store. False: there is no memory, or they are too many. */
+/* Adds the ids of the held groups' prepared and decided transactions to the response. Returns false
+ * if out of memory or if there are too many. */
 static bool list_txns(struct request *request, const struct snapshot_hold *hold,
                       Cairn__V1__PinResponse *response)
 {
@@ -282,7 +287,8 @@ static bool list_txns(struct request *request, const struct snapshot_hold *hold,
     return (response->prepared.len + response->decided.len) / TXN_ID_BYTES <= PREPARED_MAX;
 }
 
-/* All are level: remembers what they hold. */
+/* Opens the store snapshot and answers the HOLD. All held replicas have applied their committed
+ * entries. */
 static void pin(struct snapshots *snapshots)
 {
     struct snapshot_hold *hold = &snapshots->hold;
@@ -299,8 +305,8 @@ static void pin(struct snapshots *snapshots)
         replicas[i] = replica_store(replica);
         response.groups[response.n_groups++] = hold->held[i].group;
     }
-    hold->moment = store_snapshot_open(replicas, hold->count);
-    if (!hold->moment) {
+    hold->store_snapshot = store_snapshot_open(replicas, hold->count);
+    if (!hold->store_snapshot) {
         give_up(snapshots, ERR_NO_MEMORY);
         return;
     }
@@ -331,7 +337,7 @@ void requests_pin(struct requests *requests)
 struct snapshot_pin {
     uint64_t id;
     bool nobody_waited;         /* the hold delayed no write */
-    struct snapshot_held *held; /* each reads: is it still led here? */
+    struct snapshot_held *held; /* each confirms by a read that the primary is still here */
     size_t count, left;
 };
 
@@ -359,7 +365,7 @@ static uint64_t holder_at(const Cairn__V1__PinRequest *asked, size_t i)
     return get_u64(asked->nodes.data + i * sizeof(uint64_t));
 }
 
-/* NULL: there is no memory. */
+/* Adds the snapshot to this node's list. Returns NULL if out of memory. */
 static struct snapshot *remember(struct request *request, const Cairn__V1__PinRequest *asked)
 {
     struct snapshots *snapshots = snapshots_of(request);
@@ -398,16 +404,17 @@ static bool is_sound(const Cairn__V1__PinRequest *asked)
     return is_sound;
 }
 
-/* With the transactions that belong to it. False: there is no memory, or a group went on though it was held: under another primary. */
-static bool begin_moment(struct request *request, const Cairn__V1__PinRequest *asked,
-                         struct store_snapshot *moment)
+/* Begins the store snapshot with the transactions that belong to it. Returns false if out of
+ * memory, or if a held group has changed anyway, under another primary. */
+static bool begin_store_snapshot(struct request *request, const Cairn__V1__PinRequest *asked,
+                                 struct store_snapshot *store_snapshot)
 {
     size_t count = asked->decided.len / TXN_ID_BYTES;
     struct txn_id *ids = count ? request_try_alloc(request, count * sizeof *ids) : NULL;
     for (size_t i = 0; ids && i < count; i++) {
         ids[i] = txn_id_unpack(asked->decided.data + i * TXN_ID_BYTES);
     }
-    return (count == 0 || ids) && store_snapshot_begin(moment, ids, count);
+    return (count == 0 || ids) && store_snapshot_begin(store_snapshot, ids, count);
 }
 
 static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
@@ -415,18 +422,20 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_hold *hold = &snapshots->hold;
     struct snapshot_pin *pin = request_try_alloc(request, sizeof *pin);
-    bool is_held = hold->id == asked->id && hold->moment;
+    bool is_held = hold->id == asked->id && hold->store_snapshot;
     bool is_holder = false;
     for (size_t i = 0; i < asked->n_groups; i++) {
         is_holder = is_holder || holder_at(asked, i) == request->host->node_id;
     }
     if (is_holder && !is_held) {
-        request_fail(request, ERR_TIMEOUT, "the hold has ended");
+        request_fail(request, ERR_TIMEOUT,
+                     "the pause of commits for the read snapshot has already ended");
         return;
     }
-    struct snapshot *snapshot = pin && (!is_held || begin_moment(request, asked, hold->moment))
-                                    ? remember(request, asked)
-                                    : NULL;
+    struct snapshot *snapshot =
+        pin && (!is_held || begin_store_snapshot(request, asked, hold->store_snapshot))
+            ? remember(request, asked)
+            : NULL;
     if (!snapshot) {
         request_fail(request, ERR_BUSY, NULL);
         return;
@@ -439,8 +448,8 @@ static void keep(struct request *request, const Cairn__V1__PinRequest *asked)
     }
     *pin = (struct snapshot_pin){ asked->id, true, hold->held, hold->count, hold->count };
     request->pin = pin;
-    snapshot->moment = hold->moment;
-    hold->moment = NULL;
+    snapshot->store_snapshot = hold->store_snapshot;
+    hold->store_snapshot = NULL;
     for (size_t i = 0; i < pin->count; i++) {
         struct snapshot_held *held = &pin->held[i];
         held->replica = groups_find(request->host->groups, held->group);
@@ -471,7 +480,7 @@ static void pin_start(struct request *request, const struct frame *frame)
         message_unpack(&cairn__v1__pin_request__descriptor, &request->allocator, frame->message);
     struct snapshots *snapshots = snapshots_of(request);
     if (!request->origin->is_node) {
-        request_fail(request, ERR_UNKNOWN_VERB, "for nodes only");
+        request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
         return;
     }
     if (!asked || !is_sound(asked)) {

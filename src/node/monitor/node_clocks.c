@@ -1,18 +1,19 @@
-/* The wall clocks of the nodes (clock_health.h): what this one hears and says of them. */
+/* Exchanges wall clock readings with the other nodes, feeds them to clock_health.h, and logs its
+ * verdicts. */
 #include "node/node_private.h"
 
 #include <stdio.h>
 
 enum {
-    LOOK_TICKS = 10,
+    CHECK_TICKS = 10,
     NAMES_BYTES = 200,
 };
 
 void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t wall_us)
 {
     clock_health_hear(&node->clocks, link->slot, env_now_us(node->env), env_wall_us(node->env),
-                      wall_us);
-    /* At once, because the own clock may just have been put right. */
+                      wall_us, link->connected_us);
+    /* Update this at once, because the local clock may just have been corrected. */
     node->hlc.ahead_us = node->clocks.correct_us;
 }
 
@@ -22,7 +23,8 @@ void node_tell_clock(struct node *node)
     uint64_t wall_us = is_time ? env_wall_us(node->env) : 0;
     node->clock_told_ms = node->now_ms;
     for (size_t i = 0; i < node->links.count; i++) {
-        node->links.items[i]->peer.own_wall_us = wall_us;
+        struct peer *peer = &node->links.items[i]->peer;
+        peer->own_wall_us = peer->owes_clock ? env_wall_us(node->env) : wall_us;
     }
 }
 
@@ -45,7 +47,7 @@ bool node_is_clock_wrong(const struct node *node, uint64_t node_id)
                                : link && node->clocks.others[link->slot].is_wrong;
 }
 
-/* Against whom the own clock was judged. */
+/* Writes the names of the nodes against which the local clock was judged. */
 static void list_names(const struct node *node, char names[NAMES_BYTES])
 {
     size_t used = 0;
@@ -63,17 +65,17 @@ void node_check_clocks(struct node *node)
     static const struct {
         const char *event, *text;
     } words[] = {
-        [CLOCK_WRONG] = { "clock_wrong", "this machine's clock is off: its primaries are handed to "
-                                         "nodes whose clocks are right" },
+        [CLOCK_WRONG] = { "clock_wrong", "this machine's clock is wrong: its primaries move to "
+                                         "nodes with correct clocks; set the clock and run NTP" },
         [CLOCK_RIGHT] = { "clock_right", "primaries may return" },
-        [CLOCK_SPLIT] = { "clocks_differ",
-                          "no majority agrees which is right: check the machines' clocks" },
-        [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes shows the same time again" },
+        [CLOCK_SPLIT] = { "clocks_differ", "no majority of the nodes agrees on the time: check the "
+                                           "machines' clocks" },
+        [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes agrees on the time again" },
     };
-    if (node->ticks % LOOK_TICKS != 0) {
+    if (node->ticks % CHECK_TICKS != 0) {
         return;
     }
-    node_date(node); /* notices a jump of the own clock, also where no other node is heard */
+    node_date(node); /* detects a jump of the local clock even if no other node is heard */
     enum clock_news news =
         clock_health_update(&node->clocks, env_now_us(node->env), node->links.count);
     node->hlc.ahead_us = node->clocks.correct_us;

@@ -1,8 +1,10 @@
-/* `cairn restore`: what backups (backup_set.h) are good for.
+/* `cairn restore`: lists the backups in a directory (backup_set.h), or writes one into a cluster.
  *
- * A restored key gets a new version. So that none of them, and none to come, is one that somebody holds from the lost cluster, all versions are lifted first
- * (client/versions.h): above the present time in µs. No partition takes a million writes a second for long, so the versions of a cluster that began so stay
- * below the time, too; and whatever is restored later, from whichever backup, begins above them. */
+ * A restored key gets a new version. A version that a client obtained from the lost cluster must
+ * never match afterwards. The restore therefore first raises all future versions (versions_raise)
+ * above the current time in µs. No partition sustains a million writes per second, so the versions
+ * of a restored cluster stay below the clock. Any later restore, from any backup, again starts
+ * above them. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,9 +34,9 @@ static uint64_t now_us(void)
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
 }
 
-/* --- Moments */
+/* --- Listing and choosing backups */
 
-static int list_moments(const struct ctl *ctl, const struct backup_set *set)
+static int list_backups(const struct ctl *ctl, const struct backup_set *set)
 {
     bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
     json_t *list = json_array();
@@ -47,10 +49,10 @@ static int list_moments(const struct ctl *ctl, const struct backup_set *set)
         if (layer->err.code) {
             fprintf(stderr, "cairn: %s\n", layer->err.text);
         }
-        if (layer->err.code || !layer->end.is_moment) {
+        if (layer->err.code || !layer->end.is_complete) {
             continue;
         }
-        ctl_format_time((int64_t)layer->end.moment_us, when);
+        ctl_format_time((int64_t)layer->end.snapshot_us, when);
         if (is_json) {
             json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s}", "number",
                                                   (int)layer->number, "moment", when, "keys",
@@ -72,29 +74,29 @@ static int list_moments(const struct ctl *ctl, const struct backup_set *set)
     return ctl_finish_output(0);
 }
 
-/* The newest moment, or the one that --at names. 0 or an exit code. */
-static int choose_moment(const struct ctl *ctl, const struct backup_set *set, size_t *out)
+/* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
+static int choose_backup(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
     const char *at = ctl_option(ctl, "at");
     uint64_t number = 0;
     int64_t until = INT64_MAX;
     if (at && !units_parse_number(at, &number) && !iso_time_parse(at, &until)) {
-        return ctl_usage("--at: \"%s\" is neither a number of --list nor a time such as "
+        return ctl_usage("--at: \"%s\" is neither a backup number (see --list) nor a time such as "
                          "2026-01-31T12:34:56Z",
                          at);
     }
     for (size_t i = set->count; i-- > 0;) {
         const struct backup_layer *layer = &set->layers[i];
-        if (layer->err.code && !at) { /* an older one in its place would be a surprise */
+        if (layer->err.code && !at) { /* never fall back to an older backup silently */
             return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
         }
-        bool is_it = number ? layer->number == number : (int64_t)layer->end.moment_us <= until;
-        if (layer->err.code == 0 && layer->end.is_moment && is_it) {
+        bool is_it = number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until;
+        if (layer->err.code == 0 && layer->end.is_complete && is_it) {
             *out = i;
             return 0;
         }
     }
-    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->folder,
+    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
                     at ? " of " : "", at ? at : "");
 }
 
@@ -103,7 +105,7 @@ static int choose_moment(const struct ctl *ctl, const struct backup_set *set, si
 struct restore {
     struct ctl *ctl;
     struct backup_set set;
-    const struct backup_layer *moment;
+    const struct backup_layer *backup;
     struct span prefix;
     struct backup_walk walk;
     struct backup_links links;
@@ -111,10 +113,10 @@ struct restore {
     struct load load;
     struct progress progress;
     uint64_t seen, expired;
-    uint64_t damaged; /* with --skip-damaged: keys whose values can't be read */
+    uint64_t damaged; /* keys left out by --skip-damaged */
 };
 
-/* 0 or an exit code. */
+/* Without --merge, the cluster must be empty. Returns 0 or an exit code. */
 static int check_target(struct restore *restore)
 {
     struct cairn_scan_options options = { .limit = 1, .keys_only = true };
@@ -130,8 +132,8 @@ static int check_target(struct restore *restore)
     }
     return status < 0 ? ctl_fail_last(restore->ctl, status)
            : status == 1
-               ? ctl_fail(CAIRN_EXISTS, "the cluster holds keys already; --merge replaces "
-                                        "those that the backup has, and leaves the others")
+               ? ctl_fail(CAIRN_EXISTS, "the cluster is not empty; use --merge to overwrite the "
+                                        "keys that are in the backup and keep the others")
                : 0;
 }
 
@@ -151,15 +153,15 @@ static uint64_t include_fences(const struct fences *fences, uint64_t version)
     return greatest;
 }
 
-/* Within the cluster that was backed up versions go on rising by themselves. */
-static int lift_versions(const struct restore *restore)
+/* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
+static int raise_versions(const struct restore *restore)
 {
-    const struct backup_layer *moment = restore->moment;
+    const struct backup_layer *backup = restore->backup;
     uint64_t above = now_us();
-    char *text, id[2 * sizeof moment->head.cluster_id + 1];
+    char *text, id[2 * sizeof backup->head.cluster_id + 1];
     bool is_same = false;
-    for (size_t i = 0; i < sizeof moment->head.cluster_id; i++) {
-        snprintf(id + 2 * i, 3, "%02x", moment->head.cluster_id[i]);
+    for (size_t i = 0; i < sizeof backup->head.cluster_id; i++) {
+        snprintf(id + 2 * i, 3, "%02x", backup->head.cluster_id[i]);
     }
     int status = cairn_status_json(ctl_open(restore->ctl), NULL, &text);
     if (status == 0) {
@@ -172,14 +174,16 @@ static int lift_versions(const struct restore *restore)
     if (status || (is_same && ctl_flag(restore->ctl, "merge"))) {
         return status;
     }
-    above = above > moment->end.moment_us ? above : moment->end.moment_us; /* a clock that is off */
-    above = above > moment->end.version_max ? above : moment->end.version_max;
+    /* in case this clock is behind */
+    above = above > backup->end.snapshot_us ? above : backup->end.snapshot_us;
+    above = above > backup->end.version_max ? above : backup->end.version_max;
     return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
 }
 
-/* What a value that can't be read means: an exit code, or 0: the others are restored. */
-static int judge_damage(struct restore *restore, const struct layer_record *record, int code,
-                        const struct err *err)
+/* Handles a value that cannot be read. Returns an exit code, or 0 to continue with the other
+ * keys. */
+static int handle_damage(struct restore *restore, const struct layer_record *record, int code,
+                         const struct err *err)
 {
     char key[100];
     progress_end(&restore->progress);
@@ -192,8 +196,9 @@ static int judge_damage(struct restore *restore, const struct layer_record *reco
     return 0;
 }
 
-/* Extended attributes stand under keys of their own, by which files mean them (xattrs.h). All of a backup is restored with these, into nothing. Else the files get
- * new ones: those that they had may be another file's by now. */
+/* Extended attributes are stored under their own keys, which files refer to by id (xattrs.h). A
+ * complete restore into an empty cluster keeps these ids. Any other restore assigns new ones,
+ * because an old id may belong to another file by now. */
 static bool keeps_xattrs(const struct restore *restore)
 {
     return restore->load.over == LOAD_INTO_NOTHING && restore->prefix.size == 0;
@@ -217,14 +222,14 @@ static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta
         xattr_key(xattr_id(meta), key);
         found.key = span_of_string(key);
         buf_fini(&list);
-        return judge_damage(restore, &found, code, &err);
+        return handle_damage(restore, &found, code, &err);
     }
     int exit_code = xattrs_store_list(restore->ctl, buf_span(&list), put);
     buf_fini(&list);
     return exit_code;
 }
 
-/* Its modification time is the time that it was written at, if it had none. */
+/* A key without a modification time gets the time of its original write. */
 static struct cairn_request put_of(const struct layer_record *record, const struct buf *value)
 {
     struct cairn_request put = { .verb = CAIRN_PUT,
@@ -251,17 +256,18 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
     buf_clear(value);
     int code = backup_walk_value(&restore->walk, record, value, err);
     if (code != 0) {
-        return judge_damage(restore, record, code, err);
+        return handle_damage(restore, record, code, err);
     }
     if (attributes->mask & CAIRN_ATTR_EXPIRES && lock_is_value(value->data, value->size)) {
-        return 0; /* nobody would keep it alive, and others would wait for its end */
+        return 0; /* skip a lock: no client would renew it, and others would wait for its expiry */
     }
     struct cairn_request put = put_of(record, value);
     int exit_code = restore_xattrs(restore, &record->meta, &put);
     return exit_code ? exit_code : load_put(&restore->load, &put);
 }
 
-/* The content comes with the first of its names that are restored. If that is the only one, it is a file like others. */
+/* The linked inode is written with the first of its links. If only one link is restored, it becomes
+ * an ordinary file. */
 static int restore_name(struct restore *restore, const struct layer_record *record,
                         struct buf *value, struct err *err)
 {
@@ -273,7 +279,7 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
         buf_clear(value);
         int code = backup_links_read(&restore->links, content, &found, value, err);
         if (code != 0) {
-            return judge_damage(restore, record, code, err);
+            return handle_damage(restore, record, code, err);
         }
         put = put_of(&found, value);
         put.key = record->key.data;
@@ -291,7 +297,7 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
                      record->meta.attributes.mode << NAME_TYPE_SHIFT, is_first ? &put : NULL);
 }
 
-/* What names have in common comes with them. */
+/* Skips the records that other keys refer to; they are restored together with those keys. */
 static int restore_key(struct restore *restore, const struct layer_record *record,
                        struct buf *value, struct err *err)
 {
@@ -332,7 +338,7 @@ static int restore_keys(struct restore *restore)
     return exit_code ? exit_code : load_flush(&restore->load);
 }
 
-/* Reads the fences of the backup and of the cluster. 0 or an exit code. */
+/* Reads the fences of the backup and of the cluster. Returns 0 or an exit code. */
 static int read_fences(struct restore *restore, size_t last)
 {
     struct err err = { 0 };
@@ -344,10 +350,10 @@ static int read_fences(struct restore *restore, size_t last)
         fprintf(stderr,
                 "cairn: warning: backup %u has no fences, because it was made with a client or "
                 "nodes of 0.1.0; stop the former holders of locks before they can write again\n",
-                restore->moment->number);
+                restore->backup->number);
     }
     /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
-     * They accept those of the backup all the same. */
+     * Both still accept the fences of the backup. */
     int status = fences_read_cluster(restore->ctl, &restore->fences);
     if (status == CAIRN_DENIED) {
         fprintf(stderr, "cairn: warning: only an administrator can list the cluster's fences; a "
@@ -364,7 +370,7 @@ static int restore_all(struct restore *restore)
     struct ctl *ctl = restore->ctl;
     bool is_asked = ctl_flag(ctl, "users");
     int exit_code = fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
-    progress_begin(&restore->progress, "restoring", "keys", restore->moment->end.keys);
+    progress_begin(&restore->progress, "restoring", "keys", restore->backup->end.keys);
     exit_code = exit_code ? exit_code : restore_keys(restore);
     progress_end(&restore->progress);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
@@ -374,11 +380,12 @@ static int restore_all(struct restore *restore)
     return exit_code;
 }
 
-/* All but the last steps may be repeated, so a run that ended early is repeated with --merge. */
+/* All but the last steps can be repeated safely, so an interrupted restore is finished by running
+ * it again with --merge. */
 static int run(struct restore *restore)
 {
     struct err err = { 0 };
-    size_t first, last = (size_t)(restore->moment - restore->set.layers);
+    size_t first, last = (size_t)(restore->backup - restore->set.layers);
     int code = backup_set_chain(&restore->set, last, &first, &err);
     if (code != 0) {
         return ctl_fail(code, "%s", err.text);
@@ -387,7 +394,8 @@ static int run(struct restore *restore)
     if (exit_code == 0 && !ctl_flag(restore->ctl, "skip-damaged")) {
         exit_code = verify_layers(&restore->set, first, last, NULL);
         if (exit_code != 0 && !follow_is_over()) {
-            fprintf(stderr, "cairn: nothing was restored; --skip-damaged restores what is whole\n");
+            fprintf(stderr,
+                    "cairn: nothing was restored; --skip-damaged restores the intact values\n");
         }
     }
     if (exit_code != 0) {
@@ -401,7 +409,7 @@ static int run(struct restore *restore)
     if (exit_code != 0) {
         return exit_code;
     }
-    int status = lift_versions(restore);
+    int status = raise_versions(restore);
     if (status != 0) {
         return ctl_fail_last(restore->ctl, status);
     }
@@ -414,15 +422,16 @@ static int run(struct restore *restore)
     exit_code = restore_all(restore);
     if (exit_code != 0) {
         fprintf(stderr,
-                "cairn: %llu keys were restored; the same command with --merge does it all\n",
+                "cairn: %llu keys were restored; to finish, repeat the command with --merge\n",
                 (unsigned long long)restore->load.stored);
     }
     if (exit_code == 0 && restore->damaged > 0) {
-        exit_code = ctl_fail(ERR_CORRUPT, "%llu damaged values were left out, all others restored",
-                             (unsigned long long)restore->damaged);
+        exit_code =
+            ctl_fail(ERR_CORRUPT, "%llu damaged values were left out; all others were restored",
+                     (unsigned long long)restore->damaged);
     }
     if (restore->expired > 0) {
-        fprintf(stderr, "cairn: %llu keys have expired since\n",
+        fprintf(stderr, "cairn: %llu keys have expired since the backup and were not restored\n",
                 (unsigned long long)restore->expired);
     }
     load_fini(&restore->load);
@@ -438,10 +447,10 @@ int ctl_restore(struct ctl *ctl)
     }
     int exit_code = verify_open(&restore.set, ctl->argv[0]);
     if (exit_code == 0 && ctl_flag(ctl, "list")) {
-        exit_code = list_moments(ctl, &restore.set);
-    } else if (exit_code == 0 && (exit_code = choose_moment(ctl, &restore.set, &at)) == 0) {
+        exit_code = list_backups(ctl, &restore.set);
+    } else if (exit_code == 0 && (exit_code = choose_backup(ctl, &restore.set, &at)) == 0) {
         follow_until_signal();
-        restore.moment = &restore.set.layers[at];
+        restore.backup = &restore.set.layers[at];
         exit_code = run(&restore);
     }
     backup_walk_fini(&restore.walk);

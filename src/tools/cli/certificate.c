@@ -1,5 +1,8 @@
-/* See certificate.h. Each file is written beside its place and moved there whole, so nobody reads half of one, and a key is never readable by
- * others, not for a moment. A renewal replaces the key first: nodes see for a moment that the two don't fit, and look again. */
+/* Creates certificate and key files; see certificate.h.
+ *
+ * Each file is written under a temporary name and then moved into place, so a reader never sees a
+ * partial file. A key file has mode 0600 from the start. A renewal replaces the key first. A node
+ * that reloads in between sees a key and a certificate that do not match, and tries again later. */
 #include "tools/cli/certificate.h"
 
 #include <errno.h>
@@ -23,9 +26,9 @@ static int read_file(const char *dir, const char *name, struct buf *out, struct 
     int status = 0;
 
     if (got < 0) {
-        status =
-            err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%.150s: %s%s", path,
-                    strerror(errno), errno == ENOENT ? "; `cairn cert ca` makes an authority" : "");
+        status = err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "cannot read %.150s: %s%s",
+                         path, strerror(errno),
+                         errno == ENOENT ? "; create a CA first with `cairn cert ca`" : "");
     } else {
         buf_commit(out, (size_t)got);
     }
@@ -45,10 +48,10 @@ static int write_file(const char *path, const struct buf *text, mode_t mode, boo
 
     bool is_written =
         fd >= 0 && write(fd, text->data, text->size) == (ssize_t)text->size && fsync(fd) == 0;
-    /* A link is made only where nothing is. */
+    /* Unlike rename, link fails if the target exists. */
     if (!is_written || (may_replace ? rename(temporary, path) : link(temporary, path)) < 0) {
-        status = err_set(err, errno == EEXIST ? ERR_EXISTS : ERR_IO, "%.150s: %s%s", path,
-                         strerror(errno), errno == EEXIST ? "; it is left as it is" : "");
+        status = err_set(err, errno == EEXIST ? ERR_EXISTS : ERR_IO, "cannot write %.150s: %s%s",
+                         path, strerror(errno), errno == EEXIST ? "; it was not overwritten" : "");
     }
     if (fd >= 0) {
         close(fd);
@@ -58,7 +61,7 @@ static int write_file(const char *path, const struct buf *text, mode_t mode, boo
     return status;
 }
 
-/* The name becomes a file's. */
+/* Whether the name is safe to use as a file name. */
 static bool is_file_name(const char *name)
 {
     static const char letters[] =
@@ -76,8 +79,8 @@ static int write_pair(const struct certificate *certificate, const struct buf *c
     int status = 0;
 
     if (!certificate->is_renewal && access(cert_path, F_OK) == 0) {
-        status = err_set(err, ERR_EXISTS, "%.150s is there, and left as it is%s", cert_path,
-                         is_authority ? "" : "; --renew replaces it");
+        status = err_set(err, ERR_EXISTS, "%.150s already exists and was not overwritten%s",
+                         cert_path, is_authority ? "" : "; use --renew to replace it");
     }
     if (!status) {
         status = write_file(key_path, key, 0600, certificate->is_renewal, err);
@@ -94,11 +97,11 @@ int certificate_make(const struct certificate *certificate, struct err *err)
 {
     bool is_authority = certificate->purpose == TLS_AUTHORITY;
     uint64_t now_us = (uint64_t)time(NULL) * second_us;
-    struct tls_wish wish = {
+    struct tls_wish request = {
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,
-        .from_us = now_us - 3600 * second_us, /* clocks differ */
+        .from_us = now_us - 3600 * second_us, /* allows for clock skew */
         .to_us = now_us + certificate->days * 86400 * second_us,
     };
     struct buf signer_cert = { 0 }, signer_key = { 0 }, cert = { 0 }, key = { 0 };
@@ -107,11 +110,13 @@ int certificate_make(const struct certificate *certificate, struct err *err)
     if (!is_authority &&
         (!is_file_name(certificate->name) || strcmp(certificate->name, "ca") == 0)) {
         return err_set(err, ERR_USAGE,
-                       "\"%.80s\" must be letters, digits, '-', '_', '.' and '@', and not ca",
+                       "invalid certificate name \"%.80s\": use letters, digits and - _ . @; it "
+                       "must not begin with . or -, or be \"ca\"",
                        certificate->name);
     }
     if (is_authority && mkdir(certificate->dir, 0755) < 0 && errno != EEXIST) {
-        return err_set(err, ERR_IO, "make %.150s: %s", certificate->dir, strerror(errno));
+        return err_set(err, ERR_IO, "cannot create directory %.150s: %s", certificate->dir,
+                       strerror(errno));
     }
     if (!is_authority) {
         status = read_file(certificate->dir, "ca.crt", &signer_cert, err);
@@ -119,7 +124,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
     }
     if (!status) {
         struct tls_signer signer = { buf_span(&signer_cert), buf_span(&signer_key) };
-        status = tls_issue(&wish, &signer, &cert, &key, err);
+        status = tls_issue(&request, &signer, &cert, &key, err);
     }
     if (!status) {
         status = write_pair(certificate, &cert, &key, err);

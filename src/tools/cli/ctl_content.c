@@ -1,4 +1,5 @@
-/* Values of any size: streamed from files and stdin, to stdout, and appended to. At most some MiB are in memory. */
+/* Streams values of any size for put, get and append: from a file or standard input, and to
+ * standard output. Only a few MiB are in memory at a time. */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -17,7 +18,7 @@ FILE *ctl_open_input(const struct ctl *ctl, int *exit_code)
 {
     const char *path = ctl_option(ctl, "file");
     FILE *file = !path || strcmp(path, "-") == 0 ? stdin : fopen(path, "rb");
-    *exit_code = file ? 0 : ctl_fail(-4, "%s: %s", path, strerror(errno));
+    *exit_code = file ? 0 : ctl_fail(-4, "cannot open %s: %s", path, strerror(errno));
     return file;
 }
 
@@ -28,7 +29,8 @@ void ctl_close_input(FILE *file)
     }
 }
 
-/* What can't be read twice is copied to a file without a name. NULL with a message. */
+/* Returns `file` if it is seekable, or else a temporary copy of it. Prints an error and returns
+ * NULL on failure. */
 static FILE *make_seekable(FILE *file)
 {
     char piece[1 << 16];
@@ -43,14 +45,15 @@ static FILE *make_seekable(FILE *file)
         }
     }
     if (!copy || ferror(copy) || ferror(file) || fflush(copy) || fseek(copy, 0, SEEK_SET)) {
-        ctl_fail(-4, "keeping the input: %s", strerror(errno));
+        ctl_fail(-4, "cannot copy the input to a temporary file: %s", strerror(errno));
         ctl_close_input(copy);
         return NULL;
     }
     return copy;
 }
 
-/* Writes the rest of the file from *offset on, which moves along. 0, or an exit code after a message. */
+/* Writes the rest of the file into the value at *offset, and advances *offset. Returns 0, or prints
+ * an error and returns an exit code. */
 static int write_file(struct ctl *ctl, struct cairn_content *content, uint64_t *offset, FILE *file)
 {
     const char *key = ctl->argv[0];
@@ -65,18 +68,19 @@ static int write_file(struct ctl *ctl, struct cairn_content *content, uint64_t *
     if (status) {
         return ctl_fail_key(ctl, status, key, strlen(key));
     }
-    return ferror(file) ? ctl_fail(-4, "reading the value: %s", strerror(errno)) : 0;
+    return ferror(file) ? ctl_fail(-4, "cannot read the value: %s", strerror(errno)) : 0;
 }
 
 static void close_content(struct ctl *ctl, struct cairn_content *content)
 {
     cairn_content_close(content);
-    cairn_step(ctl_open(ctl)); /* what was left half-way is to be freed */
+    cairn_step(ctl_open(ctl)); /* lets the library release an unfinished upload */
 }
 
 /* --- put */
 
-/* A file tells its size before it is read: so one that is too large is refused at once. */
+/* Sets the value's size in advance if the input is a regular file, so that a file that is too large
+ * is refused before it is read. */
 static int announce_size(struct cairn_content *content, FILE *file)
 {
     struct stat found;
@@ -99,7 +103,8 @@ int ctl_put_file(struct ctl *ctl, struct cairn_request *request, FILE *file,
     int exit_code = status ? ctl_fail_key(ctl, status, request->key, request->key_size)
                            : write_file(ctl, content, &size, file);
     if (exit_code == 0) {
-        status = cairn_content_resize(content, size); /* it may have become shorter meanwhile */
+        /* the file may have shrunk while it was read */
+        status = cairn_content_resize(content, size);
         status = status ? status : cairn_content_store(content, request, result);
         exit_code = status ? ctl_fail_key(ctl, status, request->key, request->key_size) : 0;
     }
@@ -122,7 +127,9 @@ static int read_present(struct ctl *ctl, struct cairn_request *put, struct cairn
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 
-/* Whether what stands there can have this size. Only files and links take bytes, and a mount can't show a link that is longer than a path. 0 or an exit code. */
+/* Checks that a key of this type may grow to `size` bytes. Only files and symlinks can be appended
+ * to, and a mount cannot show a symlink whose target exceeds PATH_MAX. Returns 0, or prints an
+ * error and returns an exit code. */
 static int check_type(const struct cairn_request *put, const char *type, uint64_t size)
 {
     char key[100];
@@ -131,13 +138,17 @@ static int check_type(const struct cairn_request *put, const char *type, uint64_
         return 0;
     }
     ctl_escape(put->key, put->key_size, key, sizeof key);
-    return is_link ? ctl_fail(CAIRN_FAILED, "%s is a symlink, whose target has at most %d bytes",
+    return is_link ? ctl_fail(CAIRN_FAILED,
+                              "cannot append to %s: it is a symlink, and its "
+                              "target may have at most %d bytes",
                               key, PATH_MAX - 1)
                    : ctl_fail(CAIRN_FAILED, "%s is a %s: nothing can be appended to it", key, type);
 }
 
-/* 0, or why not: then a message was written, unless somebody else was faster. */
-static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *is_late,
+/* Makes one attempt to append. If another client changed the key first, sets *has_conflict and
+ * returns 0, and the caller retries. On any other failure, prints an error and returns an exit
+ * code. */
+static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, bool *has_conflict,
                        struct cairn_result *result)
 {
     struct cairn_result present = { 0 };
@@ -158,9 +169,10 @@ static int append_once(struct ctl *ctl, struct cairn_request *put, FILE *file, b
     exit_code = exit_code ? exit_code : check_type(put, type, end);
     if (exit_code == 0) {
         status = cairn_content_store(content, put, result);
-        *is_late =
+        *has_conflict =
             status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_ABORTED;
-        exit_code = status && !*is_late ? ctl_fail_key(ctl, status, put->key, put->key_size) : 0;
+        exit_code =
+            status && !*has_conflict ? ctl_fail_key(ctl, status, put->key, put->key_size) : 0;
     }
     close_content(ctl, content);
     return exit_code;
@@ -171,14 +183,16 @@ int ctl_append(struct ctl *ctl)
     int exit_code;
     bool has_value = ctl->argc == 2 && (ctl->literal_from == 1 || strcmp(ctl->argv[1], "-") != 0);
     if (has_value && ctl_option(ctl, "file")) {
-        return ctl_usage("the value is given twice: as an argument and as a file");
+        return ctl_usage("pass the value as an argument or with --file, not both");
     }
     FILE *given = has_value ? tmpfile() : ctl_open_input(ctl, &exit_code);
     if (!given) {
-        return has_value ? ctl_fail(-4, "keeping the value: %s", strerror(errno)) : exit_code;
+        return has_value
+                   ? ctl_fail(-4, "cannot write the value to a temporary file: %s", strerror(errno))
+                   : exit_code;
     }
     if (has_value && (fputs(ctl->argv[1], given) < 0 || fseek(given, 0, SEEK_SET) != 0)) {
-        return ctl_fail(-4, "keeping the value: %s", strerror(errno));
+        return ctl_fail(-4, "cannot write the value to a temporary file: %s", strerror(errno));
     }
     FILE *file = make_seekable(given);
     if (!file) {
@@ -189,18 +203,18 @@ int ctl_append(struct ctl *ctl)
                                  .key = ctl->argv[0],
                                  .key_size = strlen(ctl->argv[0]) };
     struct cairn_result result = { 0 };
-    bool is_late = true;
+    bool has_conflict = true;
     exit_code = 0;
     ctl_apply_consistency(ctl, &put);
-    for (int i = 0; i < APPEND_TRIES && is_late && exit_code == 0; i++) {
-        is_late = false;
+    for (int i = 0; i < APPEND_TRIES && has_conflict && exit_code == 0; i++) {
+        has_conflict = false;
         if (fseek(file, begin, SEEK_SET) != 0) {
-            exit_code = ctl_fail(-4, "reading the value again: %s", strerror(errno));
+            exit_code = ctl_fail(-4, "cannot read the value again: %s", strerror(errno));
             break;
         }
-        exit_code = append_once(ctl, &put, file, &is_late, &result);
+        exit_code = append_once(ctl, &put, file, &has_conflict, &result);
     }
-    if (is_late) {
+    if (has_conflict) {
         exit_code = ctl_fail_key(ctl, CAIRN_ABORTED, put.key, put.key_size);
     } else if (exit_code == 0) {
         ctl_print_version(ctl, &put, result.meta.version);
@@ -215,7 +229,8 @@ int ctl_append(struct ctl *ctl)
 
 /* --- get */
 
-/* "A-B", both included; "A-"; "-N": the last N. As HTTP has them. */
+/* Parses a byte range as in HTTP: "A-B" (inclusive), "A-", or "-N" for the last N bytes. The result
+ * is [*from, *to), limited to `size`. Returns 0 or an exit code. */
 static int parse_range(const char *text, uint64_t size, uint64_t *from, uint64_t *to)
 {
     const char *dash = strchr(text, '-');
@@ -225,7 +240,7 @@ static int parse_range(const char *text, uint64_t size, uint64_t *from, uint64_t
         return ctl_usage("--range: '%.40s' is not A-B, A- or -N", text);
     }
     if (strchr(text, ',')) {
-        return ctl_usage("--range: '%.40s': one range at a time", text);
+        return ctl_usage("--range: '%.40s' has several ranges; only one is supported", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     if ((first[0] && !ctl_parse_u64("--range", first, from)) ||
@@ -266,7 +281,7 @@ int ctl_write_content(struct ctl *ctl, struct cairn_request *request, char *last
             ctl_write(piece, (size_t)got);
             *last = piece[got - 1];
             from += (uint64_t)got;
-            got = ferror(stdout) ? 0 : got; /* told at the end */
+            got = ferror(stdout) ? 0 : got; /* ctl_finish_output reports the error */
         }
     }
     free(piece);

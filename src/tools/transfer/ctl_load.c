@@ -1,9 +1,13 @@
-/* See ctl_load.h. Puts of whole values may be repeated whatever became of them, so an unknown outcome is no end.
+/* See ctl_load.h. A put of a whole value is idempotent, so it is retried even after an unknown
+ * outcome.
  *
- * A put keeps what it doesn't name of what was there, and goes through names: then the bytes of a file would become a link's target, or another file's. So what stands
- * there is looked at before, and the put names all that is not to stay. What is a name, or is to be one, goes by a transaction (ctl_names.h).
+ * A put keeps the attributes that it does not set, and it writes through hard links. A plain put
+ * could therefore turn a file's bytes into the target of a symbolic link, or change another file.
+ * So the loader first looks up each key, and makes the put set every attribute that must not
+ * survive. A key that is or becomes a hard link is written in a transaction (ctl_names.h).
  *
- * A large value can't be part of one. It waits under a key that no scan shows, and ends there by itself if this program does. */
+ * A large value cannot be part of a transaction. It is staged under a key that scans do not show,
+ * with a TTL that removes it if this process dies. */
 #include "tools/transfer/ctl_load.h"
 
 #include <errno.h>
@@ -18,16 +22,16 @@
 #include "tools/cli/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
 
-enum { PATIENCE_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
-/* A user may create contents only in a transaction that is sent in one piece. */
+enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
+/* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
-#define WAITS_US (24ull * 3600 * 1000000) /* a large value */
+#define STAGED_TTL_US (24ull * 3600 * 1000000) /* TTL of a staged large value */
 
 static uint64_t draw_number(void)
 {
     uint64_t number;
     if (getrandom(&number, sizeof number, 0) != sizeof number) {
-        exit(ctl_fail(CAIRN_FAILED, "no random numbers: %s", strerror(errno)));
+        exit(ctl_fail(CAIRN_FAILED, "cannot get random numbers: %s", strerror(errno)));
     }
     return number;
 }
@@ -44,11 +48,12 @@ static bool may_repeat(int status)
     return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
 }
 
-/* --- What stands there */
+/* --- Existing keys */
 
-/* *there: as ctl_names.h wants it; to be freed. */
-static int look(const struct load *load, const struct cairn_request *puts, size_t count,
-                struct cairn_meta **there)
+/* Looks up the keys of the puts. *there gets the metadata that names_put needs; the caller frees
+ * it. */
+static int look_up_keys(const struct load *load, const struct cairn_request *puts, size_t count,
+                        struct cairn_meta **there)
 {
     struct cairn_request *asks = calloc(count, sizeof *asks);
     struct cairn_result *found = calloc(count, sizeof *found);
@@ -71,9 +76,10 @@ static int look(const struct load *load, const struct cairn_request *puts, size_
     return status;
 }
 
-/* The put names what would stay and is not to. A file that has no mode is shown with this one, and as the user's who has mounted. */
-static void name_all(const struct load *load, const struct cairn_meta *there,
-                     struct cairn_request *put)
+/* Makes the put overwrite the existing attributes that must not survive. It uses the values that a
+ * mount shows by default: FILE_MODE, and the current user as the owner. */
+static void reset_attributes(const struct load *load, const struct cairn_meta *there,
+                             struct cairn_request *put)
 {
     enum { OWNED = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS };
     const struct cairn_attributes *has = &there->attributes;
@@ -93,7 +99,7 @@ static void name_all(const struct load *load, const struct cairn_meta *there,
 
 /* --- Sending */
 
-/* The first requests are done with. */
+/* Frees and removes the first `count` requests. */
 static void drop(struct batch *batch, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -122,7 +128,8 @@ static int compare_places(const void *left, const void *right)
     return order ? order : (a > b) - (a < b);
 }
 
-/* How many requests there are before the first whose key came already. 0: there is no memory. */
+/* Returns the length of the longest prefix of the batch without a repeated key, or 0 if memory runs
+ * out. */
 static size_t count_different(const struct batch *batch)
 {
     const struct cairn_request **sorted = calloc(batch->count, sizeof *sorted);
@@ -150,17 +157,18 @@ static bool needs_transaction(const struct cairn_request *put, const struct cair
     return put->attributes.form == CAIRN_NAME || there->attributes.form == CAIRN_NAME;
 }
 
-/* Those that need a transaction come first in the batch, and go. *count: how many requests of the others may follow. */
+/* Sends the requests that need a transaction, and removes them from the batch. Sets *count to the
+ * number of remaining requests that may be sent next. */
 static int send_named(struct load *load, size_t *count)
 {
     struct batch *batch = &load->batch;
     struct cairn_meta *there = NULL;
     size_t named = 0, different = batch->count;
-    int status = look(load, batch->requests, batch->count, &there);
+    int status = look_up_keys(load, batch->requests, batch->count, &there);
     for (size_t i = 0; i < batch->count && status == 0; i++) {
         named += needs_transaction(&batch->requests[i], &there[i]);
         if (batch->requests[i].attributes.form != CAIRN_NAME) {
-            name_all(load, &there[i], &batch->requests[i]);
+            reset_attributes(load, &there[i], &batch->requests[i]);
         }
     }
     if (status == 0 && named > 0) { /* a transaction writes each key once */
@@ -185,7 +193,8 @@ static int send_named(struct load *load, size_t *count)
     return status;
 }
 
-/* Leaves what is to be sent again, and what lies behind. Returns the first status that forbids it, and *wrong is at that request; or 0. */
+/* Removes the successful requests among the first `count`, and returns 0. If one of them cannot be
+ * retried, returns its status instead, and sets *wrong to its index. */
 static int sort_out(struct load *load, size_t count, size_t *wrong)
 {
     struct batch *batch = &load->batch;
@@ -214,7 +223,8 @@ static int sort_out(struct load *load, size_t count, size_t *wrong)
     return 0;
 }
 
-/* All of the batch, once. Leaves what is to be sent again. 0 or a status; *wrong: SIZE_MAX, or whose it is. */
+/* Sends the batch once, and keeps the requests that must be sent again. Returns 0 or a status.
+ * *wrong is the index of the request that failed permanently, or SIZE_MAX. */
 static int send_batch(struct load *load, size_t *wrong)
 {
     struct batch *batch = &load->batch;
@@ -235,7 +245,7 @@ static int send_batch(struct load *load, size_t *wrong)
 int load_flush(struct load *load)
 {
     struct batch *batch = &load->batch;
-    time_t until = time(NULL) + PATIENCE_S;
+    time_t until = time(NULL) + RETRY_S;
     while (batch->count > 0) {
         size_t wrong;
         int status = send_batch(load, &wrong);
@@ -277,27 +287,27 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
     return status;
 }
 
-/* Under the key of a content that has no name yet. It is created empty first, because that gives a
- * user the ticket for the upload. */
-static int store_waiting(struct cairn *cairn, const char *key, const struct cairn_request *put)
+/* Stages a large value under the key of an inode that has no link yet. The key is first created
+ * empty, because that gives a user the ticket for the upload. */
+static int store_staged(struct cairn *cairn, const char *key, const struct cairn_request *put)
 {
-    struct cairn_request waiting = *put;
-    waiting.key = key;
-    waiting.key_size = strlen(key);
-    waiting.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
-    waiting.attributes.expires_at_us = WAITS_US;
+    struct cairn_request staged = *put;
+    staged.key = key;
+    staged.key_size = strlen(key);
+    staged.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
+    staged.attributes.expires_at_us = STAGED_TTL_US;
     struct cairn_request create = { .verb = CAIRN_PUT,
                                     .key = key,
-                                    .key_size = waiting.key_size,
+                                    .key_size = staged.key_size,
                                     .condition = CAIRN_IF_ABSENT,
-                                    .attributes = waiting.attributes };
+                                    .attributes = staged.attributes };
     struct cairn_result result = { 0 };
     int status = cairn_call(cairn, &create, &result);
     cairn_result_free(&result);
-    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &waiting) : status;
+    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &staged) : status;
 }
 
-/* Of a name's record: base/name.h. */
+/* Returns the metadata of a hard link to this inode; see base/name.h. */
 static struct cairn_meta name_of(uint64_t number, uint32_t mode)
 {
     return (
@@ -309,7 +319,7 @@ static struct cairn_meta name_of(uint64_t number, uint32_t mode)
                                             .form = CAIRN_NAME } };
 }
 
-/* In place of a name: it waits elsewhere, and moves there. */
+/* Replaces a hard link with a large value: stages the value, then moves it in a transaction. */
 static int replace_name(const struct load *load, const struct cairn_request *put,
                         const struct cairn_meta *there)
 {
@@ -321,7 +331,7 @@ static int replace_name(const struct load *load, const struct cairn_request *put
         .verb = CAIRN_GET, .key = key, .key_size = strlen(key), .attributes.form = CAIRN_LARGE
     };
     struct cairn_result found = { 0 };
-    int status = store_waiting(cairn, key, put);
+    int status = store_staged(cairn, key, put);
     status = status ? status : cairn_call(cairn, &get, &found);
     if (status == 0) {
         struct cairn_request move = *put, leave = get;
@@ -340,9 +350,9 @@ static int put_over(const struct load *load, const struct cairn_request *put)
 {
     struct cairn_request named = *put;
     struct cairn_meta *there = NULL;
-    int status = load->over == LOAD_INTO_NOTHING ? 0 : look(load, put, 1, &there);
+    int status = load->over == LOAD_INTO_NOTHING ? 0 : look_up_keys(load, put, 1, &there);
     if (status == 0 && there) {
-        name_all(load, there, &named);
+        reset_attributes(load, there, &named);
     }
     status = status ? status
              : there && there->attributes.form == CAIRN_NAME
@@ -352,15 +362,17 @@ static int put_over(const struct load *load, const struct cairn_request *put)
     return status;
 }
 
-/* By itself, behind all that came before: a key that comes twice holds what came last. content: its key, where it is to wait for its first name; else NULL. */
+/* Stores a large value on its own. It flushes the batch first, so that the last write of a repeated
+ * key wins. `content` is the inode's key if the value is staged for a hard link, and NULL
+ * otherwise. */
 static int put_large(struct load *load, const struct cairn_request *put, const char *content)
 {
     int status, exit_code = load_flush(load);
     if (exit_code) {
         return exit_code;
     }
-    time_t until = time(NULL) + PATIENCE_S;
-    while ((status = content ? store_waiting(ctl_open(load->ctl), content, put)
+    time_t until = time(NULL) + RETRY_S;
+    while ((status = content ? store_staged(ctl_open(load->ctl), content, put)
                              : put_over(load, put)) != 0) {
         if (!may_repeat(status)) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);
@@ -373,7 +385,7 @@ static int put_large(struct load *load, const struct cairn_request *put, const c
     return 0;
 }
 
-/* --- Gathering */
+/* --- Batching */
 
 static void add(struct batch *batch, const struct cairn_request *request, const void *key,
                 size_t key_size)
@@ -402,7 +414,7 @@ int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode
     int exit_code = 0;
     cairn_content_key(&name, shared);
     if (content && content->value_size > CONTENTS_BYTES_MAX) {
-        /* It stays as soon as it has a name. */
+        /* The transaction that creates the first link also removes the TTL. */
         struct cairn_request stay = { .verb = CAIRN_SETATTR,
                                       .attributes.mask = CAIRN_ATTR_EXPIRES };
         exit_code = put_large(load, content, shared);

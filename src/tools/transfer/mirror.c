@@ -1,10 +1,13 @@
-/* A folder that holds keys as files: see mirror.h.
+/* See mirror.h.
  *
- * The journal, ".cairn-sync%+", is a row of texts that end in NUL: '+', what it is (enum kind) and its path, before it is made; '-' and the path, after it
- * is gone. So what a process leaves behind that dies is the mirror's own for the next one. (A name that ends in "%+" is a piece of a longer one, and so
- * short a piece never is.)
+ * The journal, ".cairn-sync%+", records which paths the mirror owns. It is a sequence of
+ * NUL-terminated entries. '+', a kind (enum kind) and a path is written before the path is created.
+ * '-' and a path is written after the path is removed. After a crash, the next process therefore
+ * still owns all that was left behind. No key maps to the journal's name: a name that ends in "%+"
+ * is a piece of a split long name, and such pieces are never this short.
  *
- * A key with others below it is a folder, and its own value the file "%V" in there: a file becomes a folder, and the other way round, as keys come and go. */
+ * A key that has other keys below it is a directory, and its own value is the file "%V" in it. A
+ * file thus turns into a directory, and back, as keys are created and deleted. */
 #include "tools/transfer/mirror.h"
 
 #include <dirent.h>
@@ -28,25 +31,25 @@
 
 enum kind {
     KIND_FILE = 'f',
-    KIND_FOLDER = 'd',
-    KIND_MARKED = 'm' /* a folder that a key asks for */
+    KIND_DIRECTORY = 'd',
+    KIND_MARKED = 'm' /* a directory that has a marker key */
 };
 
 struct mirror {
     int root, journal; /* descriptors */
     bool takes_over;
     struct mapping mapping;
-    json_t *owned; /* path → kind + 256 * the listing that it was seen in last */
+    json_t *owned; /* path → kind + 256 * number of the last listing that included it */
     json_int_t listing;
 };
 
-/* A name in an open folder. */
+/* A name in an open directory. */
 struct spot {
-    int folder;
-    const char *name; /* within the path */
+    int dir_fd;
+    const char *name; /* points into the path */
 };
 
-/* --- What is ours */
+/* --- Ownership */
 
 static int get_kind(const struct mirror *mirror, const char *path)
 {
@@ -66,7 +69,8 @@ static bool write_journal(const struct mirror *mirror, char sign, int kind, cons
     return write(mirror->journal, line, (size_t)size + 1) == size + 1;
 }
 
-/* Before it is made. False: there is no room to say so. */
+/* Records ownership; call it before creating the path. Returns false if the journal cannot be
+ * written. */
 static bool own(struct mirror *mirror, const char *path, int kind)
 {
     bool is_new = get_kind(mirror, path) != kind;
@@ -95,66 +99,68 @@ static int fail(const char *path, const char *what)
 static int leave(const char *path)
 {
     char text[300];
-    fprintf(stderr, "cairn: %s is not from here and stays; --take-over replaces it\n",
+    fprintf(stderr,
+            "cairn: %s was not created by sync and is left unchanged; --take-over replaces it\n",
             ctl_escape(path, strlen(path), text, sizeof text));
     return 0;
 }
 
-/* --- Folders */
+/* --- Directories */
 
-/* The file at the spot becomes a folder with the file's content as "%V". */
+/* Turns the file at `spot` into a directory that holds the file as "%V". */
 static bool make_room_below(struct mirror *mirror, const struct spot *spot, const char *path)
 {
     char value[MAPPING_PATH_MAX + 4];
     snprintf(value, sizeof value, "%s/%s", path, VALUE);
-    if (renameat(spot->folder, spot->name, spot->folder, DRAFT) != 0 ||
-        !own(mirror, path, KIND_FOLDER) || !own(mirror, value, KIND_FILE) ||
-        mkdirat(spot->folder, spot->name, 0777) != 0) {
+    if (renameat(spot->dir_fd, spot->name, spot->dir_fd, DRAFT) != 0 ||
+        !own(mirror, path, KIND_DIRECTORY) || !own(mirror, value, KIND_FILE) ||
+        mkdirat(spot->dir_fd, spot->name, 0777) != 0) {
         return false;
     }
-    int folder = openat(spot->folder, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool is_moved = folder >= 0 && renameat(spot->folder, DRAFT, folder, VALUE) == 0;
-    if (folder >= 0) {
-        close(folder);
+    int dir_fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    bool is_moved = dir_fd >= 0 && renameat(spot->dir_fd, DRAFT, dir_fd, VALUE) == 0;
+    if (dir_fd >= 0) {
+        close(dir_fd);
     }
     return is_moved;
 }
 
-/* Opens the folder of a name, or (makes) makes what is missing on the way. The path is cut while it is looked at. -1 with errno; ENOTDIR: something of
- * others is in the way. */
+/* Opens the parent directory of a path. With `makes`, creates missing directories on the way. The
+ * path is modified temporarily. Returns 0, or -1 with errno; ENOTDIR means that a file which the
+ * mirror does not own is in the way. */
 static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spot)
 {
-    int folder = dup(mirror->root);
+    int dir_fd = dup(mirror->root);
     char *name = path, *slash;
-    for (; folder >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
+    for (; dir_fd >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
         *slash = '\0';
-        struct spot at = { folder, name };
+        struct spot at = { dir_fd, name };
         int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
-        int next = openat(folder, name, flags);
+        int next = openat(dir_fd, name, flags);
         if (next < 0 && errno == ENOTDIR && makes && get_kind(mirror, path) == KIND_FILE &&
             make_room_below(mirror, &at, path)) {
-            next = openat(folder, name, flags);
-        } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_FOLDER) &&
-                   mkdirat(folder, name, 0777) == 0) {
-            next = openat(folder, name, flags);
+            next = openat(dir_fd, name, flags);
+        } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_DIRECTORY) &&
+                   mkdirat(dir_fd, name, 0777) == 0) {
+            next = openat(dir_fd, name, flags);
         }
         int error = errno;
         if (next >= 0 && get_kind(mirror, path)) {
             remember(mirror, path, get_kind(mirror, path));
         }
-        close(folder);
+        close(dir_fd);
         *slash = '/';
-        folder = next;
+        dir_fd = next;
         errno = error;
     }
-    *spot = (struct spot){ folder, name };
-    return folder >= 0 ? 0 : -1;
+    *spot = (struct spot){ dir_fd, name };
+    return dir_fd >= 0 ? 0 : -1;
 }
 
-/* Whether the folder holds nothing, or nothing but "%V". */
-static int count_names(int folder, bool *has_value)
+/* Counts the directory's entries, up to 2, and reports whether "%V" is among them. */
+static int count_names(int dir_fd, bool *has_value)
 {
-    int count = 0, copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int count = 0, copy = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *listing = copy >= 0 ? fdopendir(copy) : NULL;
     *has_value = false;
     for (struct dirent *entry; listing && count < 2 && (entry = readdir(listing));) {
@@ -169,32 +175,33 @@ static int count_names(int folder, bool *has_value)
     return listing ? count : 2;
 }
 
-/* A name has gone: so do folders of ours that were made for it, upwards. One that holds only its own value becomes a file again. */
+/* After a path was removed, removes its parents that are empty and owned by the mirror. A directory
+ * that holds only "%V" becomes a file again. */
 static void tidy_up(struct mirror *mirror, char *path)
 {
     for (char *slash; (slash = strrchr(path, '/'));) {
         *slash = '\0';
         struct spot spot;
-        if (get_kind(mirror, path) != KIND_FOLDER || enter(mirror, path, false, &spot) != 0) {
+        if (get_kind(mirror, path) != KIND_DIRECTORY || enter(mirror, path, false, &spot) != 0) {
             return;
         }
         bool has_value, is_gone = false;
-        int folder =
-            openat(spot.folder, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        int count = folder >= 0 ? count_names(folder, &has_value) : 2;
+        int dir_fd =
+            openat(spot.dir_fd, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        int count = dir_fd >= 0 ? count_names(dir_fd, &has_value) : 2;
         char value[MAPPING_PATH_MAX + 4];
         snprintf(value, sizeof value, "%s/%s", path, VALUE);
         if (count == 0) {
-            is_gone = unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0;
+            is_gone = unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0;
         } else if (count == 1 && has_value && get_kind(mirror, value) == KIND_FILE &&
-                   renameat(folder, VALUE, spot.folder, DRAFT) == 0 &&
-                   unlinkat(spot.folder, spot.name, AT_REMOVEDIR) == 0 &&
+                   renameat(dir_fd, VALUE, spot.dir_fd, DRAFT) == 0 &&
+                   unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0 &&
                    own(mirror, path, KIND_FILE)) {
-            renameat(spot.folder, DRAFT, spot.folder, spot.name);
+            renameat(spot.dir_fd, DRAFT, spot.dir_fd, spot.name);
             disown(mirror, value);
         }
-        close(folder);
-        close(spot.folder);
+        close(dir_fd);
+        close(spot.dir_fd);
         if (!is_gone) {
             return;
         }
@@ -204,7 +211,8 @@ static void tidy_up(struct mirror *mirror, char *path)
 
 /* --- Files */
 
-/* Where the key's value is: the path, with "/%V" if it is a folder. False: it has no name. */
+/* Finds the path of the key's value, with "/%V" appended if the key is a directory. Returns false
+ * if the key maps to no path. */
 static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
                       struct mapping_path *path)
 {
@@ -215,10 +223,10 @@ static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
     path->text[path->size] = '\0';
     struct spot spot;
     if (enter(mirror, path->text, false, &spot) == 0) {
-        bool is_folder = fstatat(spot.folder, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
-                         S_ISDIR(found.st_mode);
-        close(spot.folder);
-        if (is_folder && path->size + sizeof "/" VALUE < sizeof path->text) {
+        bool is_directory = fstatat(spot.dir_fd, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
+                            S_ISDIR(found.st_mode);
+        close(spot.dir_fd);
+        if (is_directory && path->size + sizeof "/" VALUE < sizeof path->text) {
             strcpy(path->text + path->size, "/" VALUE);
         }
     }
@@ -235,7 +243,7 @@ static bool is_link(const struct cairn_change *change)
     return strcmp(cairn_type(&change->meta), "symlink") == 0;
 }
 
-/* As text; false: too long for one. */
+/* Copies the link's target as a string. Returns false if it is too long. */
 static bool read_target(const struct cairn_change *change, char target[PATH_MAX])
 {
     size_t size = change->value_size;
@@ -249,7 +257,7 @@ static bool read_target(const struct cairn_change *change, char target[PATH_MAX]
 static bool is_same_link(const struct spot *spot, const struct cairn_change *change)
 {
     char target[PATH_MAX];
-    ssize_t size = readlinkat(spot->folder, spot->name, target, sizeof target);
+    ssize_t size = readlinkat(spot->dir_fd, spot->name, target, sizeof target);
     return size >= 0 && (size_t)size == change->value_size &&
            memcmp(target, change->value, change->value_size) == 0;
 }
@@ -264,7 +272,7 @@ static bool is_same(const struct spot *spot, const struct stat *found,
     if (!S_ISREG(found->st_mode) || (size_t)found->st_size != size) {
         return false;
     }
-    int fd = openat(spot->folder, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    int fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     char bytes[1 << 14];
     ssize_t got = 1;
     while (fd >= 0 && done < size && (got = read(fd, bytes, sizeof bytes)) > 0 &&
@@ -286,14 +294,14 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     struct timespec times[2] = {
         { .tv_nsec = UTIME_OMIT }, { (time_t)(time_us / 1000000), (long)(time_us % 1000000 * 1000) }
     };
-    unlinkat(spot->folder, DRAFT, 0); /* of one that died */
+    unlinkat(spot->dir_fd, DRAFT, 0); /* may be left from a crash */
     if (is_link(change)) {
         char target[PATH_MAX];
-        return read_target(change, target) && symlinkat(target, spot->folder, DRAFT) == 0 &&
-               utimensat(spot->folder, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
+        return read_target(change, target) && symlinkat(target, spot->dir_fd, DRAFT) == 0 &&
+               utimensat(spot->dir_fd, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
     }
     int fd =
-        openat(spot->folder, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+        openat(spot->dir_fd, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
     bool is_fine = fd >= 0;
     for (size_t done = 0; is_fine && done < change->value_size;) {
         ssize_t written = write(fd, (const char *)change->value + done, change->value_size - done);
@@ -304,7 +312,7 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     if (is_fine) {
         futimens(
             fd,
-            times); /* a time that the file system can't hold is no reason to go without the file */
+            times); /* ignore failure: the file matters more than its timestamp */
     }
     int error = errno;
     is_fine = fd >= 0 && close(fd) == 0 && is_fine;
@@ -318,42 +326,42 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
                     const struct cairn_change *change)
 {
     struct stat found;
-    bool is_there = fstatat(spot->folder, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
+    bool is_there = fstatat(spot->dir_fd, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
     bool is_equal = is_there && is_same(spot, &found, change);
     bool is_ours = get_kind(mirror, path) == KIND_FILE;
     if (is_there && !is_ours && !is_equal && !mirror->takes_over) {
         return leave(path);
     }
     if (!own(mirror, path, KIND_FILE)) {
-        return fail(path, "noting it");
+        return fail(path, "recording it in the journal");
     }
     if (is_equal && (is_link(change) || (found.st_mode & 0777) == mode_of(&change->meta))) {
         return 0;
     }
     if (!write_draft(spot, change) ||
-        renameat(spot->folder, DRAFT, spot->folder, spot->name) != 0) {
+        renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0) {
         int status = fail(path, "writing it");
-        unlinkat(spot->folder, DRAFT, 0);
+        unlinkat(spot->dir_fd, DRAFT, 0);
         return status;
     }
     return 1;
 }
 
-/* A marker's folder: the key ends in '/', and its path in "/%E". */
-static int put_folder(struct mirror *mirror, struct mapping_path *path)
+/* Creates the directory of a marker key. Such a key ends in '/', and its path in "/%E". */
+static int put_directory(struct mirror *mirror, struct mapping_path *path)
 {
     struct spot spot;
     char *slash = strrchr(path->text, '/');
     if (!slash) {
-        return 0; /* the folder itself */
+        return 0; /* the mirror's root */
     }
-    /* What leads to something in it leads to it. */
+    /* Opening the parent of "DIR/%E" creates DIR. */
     if (enter(mirror, path->text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "making its folder");
+        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "creating its directory");
     }
-    close(spot.folder);
+    close(spot.dir_fd);
     *slash = '\0';
-    if (get_kind(mirror, path->text)) { /* else others made it */
+    if (get_kind(mirror, path->text)) { /* otherwise the mirror does not own it */
         own(mirror, path->text, KIND_MARKED);
     }
     return 0;
@@ -364,7 +372,8 @@ static bool is_up(const char *target)
     return strncmp(target, "..", 2) == 0 && (target[2] == '/' || target[2] == '\0');
 }
 
-/* Whether a link stays within the folder, whatever other links it meets: it goes up first, not above the top, and then only down. */
+/* Returns whether a symbolic link stays inside the mirror, whatever other links it passes through.
+ * The target may start with "..", but not go above the root, and must only descend after that. */
 static bool stays_inside(const char *path, const char *target)
 {
     const char *at = target;
@@ -379,7 +388,8 @@ static bool stays_inside(const char *path, const char *target)
     return is_inside;
 }
 
-/* Fifos, sockets and devices mean something only on the host that made them. */
+/* FIFOs, sockets and devices are skipped, because they have meaning only on the host that created
+ * them. So are symbolic links that point outside the mirror. */
 static bool can_be_here(const struct mapping_path *path, const struct cairn_change *change)
 {
     char target[PATH_MAX], text[300];
@@ -388,7 +398,8 @@ static bool can_be_here(const struct mapping_path *path, const struct cairn_chan
     }
     bool is_inside = read_target(change, target) && stays_inside(path->text, target);
     if (!is_inside) {
-        fprintf(stderr, "cairn: %s is a link that leads out of the folder, and left out\n",
+        fprintf(stderr,
+                "cairn: %s is skipped: it is a symbolic link that points outside the directory\n",
                 ctl_escape(path->text, path->size, text, sizeof text));
     }
     return is_inside;
@@ -404,32 +415,32 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
         return 0;
     }
     if (is_marker) {
-        return put_folder(mirror, &path);
+        return put_directory(mirror, &path);
     }
     if (!change->value) {
-        return 0; /* another one follows */
+        return 0; /* a later change brings the value */
     }
     if (!can_be_here(&path, change)) {
         return mirror_delete(mirror, change->key, change->key_size);
     }
     if (enter(mirror, path.text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "making its folder");
+        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
     }
     int status = put_file(mirror, path.text, &spot, change);
-    close(spot.folder);
+    close(spot.dir_fd);
     return status;
 }
 
-/* False: it can't be removed. */
+/* Removes a file that the mirror owns. Returns false on failure. */
 static bool drop(struct mirror *mirror, char *path)
 {
     struct spot spot;
     if (get_kind(mirror, path) != KIND_FILE) {
-        return true; /* folders go when they are empty */
+        return true; /* directories are removed when they become empty */
     }
     if (enter(mirror, path, false, &spot) == 0) {
-        bool is_gone = unlinkat(spot.folder, spot.name, 0) == 0 || errno == ENOENT;
-        close(spot.folder);
+        bool is_gone = unlinkat(spot.dir_fd, spot.name, 0) == 0 || errno == ENOENT;
+        close(spot.dir_fd);
         if (!is_gone) {
             return false;
         }
@@ -439,12 +450,12 @@ static bool drop(struct mirror *mirror, char *path)
     return true;
 }
 
-/* The folder is no longer asked for by a key. */
+/* Called when a directory's marker key is deleted. */
 static void unmark(struct mirror *mirror, char *path)
 {
-    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_FOLDER)) {
+    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_DIRECTORY)) {
         char below[MAPPING_PATH_MAX + 4];
-        snprintf(below, sizeof below, "%s/x", path); /* as if something had gone there */
+        snprintf(below, sizeof below, "%s/x", path); /* as if an entry had been removed */
         tidy_up(mirror, below);
     }
 }
@@ -487,7 +498,7 @@ int mirror_end(struct mirror *mirror)
     json_t *value;
     int status = 0;
     if (!paths) {
-        return fail(".", "looking for what is left over");
+        return fail(".", "looking for obsolete files");
     }
     json_object_foreach(mirror->owned, path, value)
     {
@@ -495,7 +506,7 @@ int mirror_end(struct mirror *mirror)
             paths[count++] = strdup(path);
         }
     }
-    qsort(paths, count, sizeof *paths, compare_backwards); /* what is below comes first */
+    qsort(paths, count, sizeof *paths, compare_backwards); /* children before their parents */
     for (size_t i = 0; i < count; i++) {
         char copy[MAPPING_PATH_MAX + 4];
         if (paths[i] && strlen(paths[i]) < sizeof copy) {
@@ -537,7 +548,8 @@ static char *read_all(int fd, size_t *size)
     return text;
 }
 
-/* As short as it can be. 0, or -1 with errno. */
+/* Opens, locks and reads the journal, and compacts it if it is large. Returns 0, or -1 with
+ * errno. */
 static int open_journal(struct mirror *mirror)
 {
     size_t size;
@@ -558,7 +570,7 @@ static int open_journal(struct mirror *mirror)
     if (size < 64 * 1024 || size / 200 < lines) {
         return 0;
     }
-    /* Most of it is past. */
+    /* Most entries are obsolete, so rewrite the journal. */
     int before = mirror->journal;
     unlinkat(mirror->root, DRAFT, 0);
     mirror->journal = openat(mirror->root, DRAFT, flags | O_EXCL, 0600);
@@ -593,7 +605,7 @@ struct mirror *mirror_open(const char *directory, const char *prefix, bool takes
     }
     if (mirror->root < 0 || open_journal(mirror) != 0) {
         snprintf(error_text, 256, "%s: %s", directory,
-                 errno == EWOULDBLOCK ? "another sync works there" : strerror(errno));
+                 errno == EWOULDBLOCK ? "another sync is using this directory" : strerror(errno));
         mirror_close(mirror);
         return NULL;
     }
