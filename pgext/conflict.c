@@ -1,14 +1,22 @@
-/* conflict.c: INSERT … ON CONFLICT (key): what an inserted row meets, and what becomes of that.
+/* conflict.c: executes INSERT … ON CONFLICT (key). upsert.c has the planner's part.
  *
- * Core makes the expressions of SET and WHERE; that there is a row under the same key is found out here, by a look at the transaction's own writes and at
- * the cluster. COMMIT checks that it was so. Rows come in batches where nobody wants them back, and their keys are looked up together. */
+ * PostgreSQL builds the SET and WHERE expressions. This file finds the existing row with the same
+ * key, first among the transaction's own writes and then in the cluster. COMMIT verifies that the
+ * result of the lookup still holds. If no RETURNING clause or trigger needs the rows one by one,
+ * they come in batches and their keys are looked up together. */
 #include "modify_state.h"
+#include "connection.h"
+#include "key_filter.h"
+#include "read_set.h"
+#include "row.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "executor/executor.h"
 #include "executor/nodeModifyTable.h"
 #include "utils/memutils.h"
 
-/* Rows with ON CONFLICT that are looked up together. */
+/* The number of rows whose keys are looked up together. */
 enum { BATCH_ROWS = 256 };
 
 /* Which of a view's checks applies to the existing row. Older minor releases of PostgreSQL have no
@@ -19,7 +27,7 @@ enum { BATCH_ROWS = 256 };
 #define CONFLICT_CHECK WCO_VIEW_CHECK
 #endif
 
-/* A copy of what the library has allocated, and frees it. */
+/* Copies the result's value into the current memory context and frees the result. */
 static char *take_value(struct cairn_result *result)
 {
     char *copy = MemoryContextAllocExtended(CurrentMemoryContext, result->value_size + 1,
@@ -45,7 +53,6 @@ static struct cairn_request lookup_request(const struct modify_state *state, con
                                    .key_size = size };
 }
 
-/* The row that an INSERT meets: the transaction's own, or the cluster's. False: none. */
 bool conflict_find(struct modify_state *state, const StringInfo key, struct read_row *row,
                    struct cairn_meta *meta)
 {
@@ -67,9 +74,9 @@ bool conflict_find(struct modify_state *state, const StringInfo key, struct read
         row->expires_at_us = newest->expires_at_us;
         return newest->kind == WRITE_PUT;
     }
-    if (state->met != NULL) {
-        result = *state->met;
-        *state->met = (struct cairn_result){ .status = CAIRN_NOT_FOUND };
+    if (state->existing != NULL) {
+        result = *state->existing;
+        *state->existing = (struct cairn_result){ .status = CAIRN_NOT_FOUND };
     } else {
         connection_call(state->connection, &request, &result);
     }
@@ -87,7 +94,6 @@ bool conflict_find(struct modify_state *state, const StringInfo key, struct read
     return true;
 }
 
-/* DO UPDATE, if its WHERE holds: the changed row. NULL: nothing is done. */
 TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTableSlot *excluded,
                                 struct read_row *row, const struct cairn_meta *meta)
 {
@@ -113,7 +119,7 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     memset(wanted, true, sizeof *wanted * (state->table->column_count + 1));
     if (!row_store(state->table, &stored, wanted, &filter, action->oc_Existing, &oddities)) {
         modify_raise_duplicate(state, row->key,
-                               row->key_size); /* of a row that the table doesn't show */
+                               row->key_size); /* the table hides the existing row */
     }
     row->refused = oddities.refused;
     action->oc_Existing->tts_tableOid = state->table->relid;
@@ -134,14 +140,15 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     return action->oc_ProjSlot;
 }
 
-/* --- Many rows at once */
+/* --- Batches */
 
 int conflict_batch_size(ResultRelInfo *target)
 {
     const struct modify_state *state = target->ri_FdwState;
     const TriggerDesc *triggers = target->ri_TrigDesc;
 
-    /* Without ON CONFLICT a row costs no round trip. Core doesn't show a batch's rows to RETURNING. */
+    /* Without ON CONFLICT a row costs no round trip, so a batch gains nothing. PostgreSQL does not
+     * pass a batch's rows to RETURNING. */
     return state != NULL && state->upsert != NULL && target->ri_projectReturning == NULL &&
                    target->ri_WithCheckOptions == NIL &&
                    (triggers == NULL ||
@@ -150,48 +157,50 @@ int conflict_batch_size(ResultRelInfo *target)
                : 1;
 }
 
-struct met {
+struct existing {
     struct cairn_result *results;
     int count;
     MemoryContextCallback callback;
 };
 
-static void free_met(void *arg)
+static void free_existing(void *arg)
 {
-    struct met *met = arg;
+    struct existing *existing = arg;
 
-    for (int i = 0; i < met->count; i++) {
-        cairn_result_free(&met->results[i]);
+    for (int i = 0; i < existing->count; i++) {
+        cairn_result_free(&existing->results[i]);
     }
 }
 
-/* Asks for what the rows' keys hold, in the context that is reset with the next batch. */
-static struct met *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots, int count)
+/* Looks up the keys of a batch. The results are freed when the current memory context is reset for
+ * the next batch. */
+static struct existing *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots,
+                                int count)
 {
     struct modify_state *state = target->ri_FdwState;
     struct cairn_request *requests = palloc(sizeof *requests * count);
-    struct met *met = palloc0(sizeof *met);
+    struct existing *existing = palloc0(sizeof *existing);
 
     for (int i = 0; i < count; i++) {
         StringInfoData key;
 
         modify_check_constraints(estate, target, slots[i],
-                                 false); /* before what is wrong with later rows */
+                                 false); /* report errors in row order */
         initStringInfo(&key);
         row_key(state->table, slots[i], &key);
         requests[i] = lookup_request(state, key.data, key.len);
     }
-    met->results = palloc0(sizeof *met->results * count);
-    met->count = count;
-    met->callback = (MemoryContextCallback){ .func = free_met, .arg = met };
-    MemoryContextRegisterResetCallback(CurrentMemoryContext, &met->callback);
-    connection_call_many(state->connection, requests, count, met->results, false);
+    existing->results = palloc0(sizeof *existing->results * count);
+    existing->count = count;
+    existing->callback = (MemoryContextCallback){ .func = free_existing, .arg = existing };
+    MemoryContextRegisterResetCallback(CurrentMemoryContext, &existing->callback);
+    connection_call_many(state->connection, requests, count, existing->results, false);
     for (int i = 0; i < count; i++) {
-        if (met->results[i].status != 0 && met->results[i].status != CAIRN_NOT_FOUND) {
-            connection_raise(state->connection, met->results[i].status, NULL);
+        if (existing->results[i].status != 0 && existing->results[i].status != CAIRN_NOT_FOUND) {
+            connection_raise(state->connection, existing->results[i].status, NULL);
         }
     }
-    return met;
+    return existing;
 }
 
 TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
@@ -201,24 +210,24 @@ TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
     struct modify_state *state = target->ri_FdwState;
     int inserted = 0;
     MemoryContext old;
-    struct met *met;
+    struct existing *existing;
 
-    if (state->met_context == NULL) {
-        state->met_context = AllocSetContextCreate(
+    if (state->existing_context == NULL) {
+        state->existing_context = AllocSetContextCreate(
             estate->es_query_cxt, "cairn_fdw rows in conflict", ALLOCSET_DEFAULT_SIZES);
         state->inserted =
             MemoryContextAlloc(estate->es_query_cxt, sizeof *state->inserted * BATCH_ROWS);
     }
-    MemoryContextReset(state->met_context);
-    old = MemoryContextSwitchTo(state->met_context);
-    met = look_up(estate, target, slots, *count);
+    MemoryContextReset(state->existing_context);
+    old = MemoryContextSwitchTo(state->existing_context);
+    existing = look_up(estate, target, slots, *count);
     MemoryContextSwitchTo(old);
     for (int i = 0; i < *count; i++) {
-        state->met = &met->results[i];
+        state->existing = &existing->results[i];
         state->inserted[inserted] = modify_insert(estate, target, slots[i], plan_slots[i]);
         inserted += state->inserted[inserted] != NULL;
     }
-    state->met = NULL;
+    state->existing = NULL;
     *count = inserted;
     return state->inserted;
 }

@@ -1,6 +1,10 @@
-/* scan_explain.c: what EXPLAIN says of a scan: the strategy, its keys or ranges, and after ANALYZE what they
- * cost. */
+/* scan_explain.c: EXPLAIN output for a scan: its strategy, its keys or ranges and, with ANALYZE,
+ * its round trips and the number of keys read. */
 #include "scan_state.h"
+#include "fdw_plan.h"
+#include "key_set.h"
+#include "pushdown.h"
+#include "segment.h"
 
 #include "commands/explain.h"
 #include "nodes/makefuncs.h"
@@ -33,7 +37,7 @@ static void explain_filter(ForeignScanState *node, ExplainState *es)
     }
 }
 
-/* The first few, and that there are more. */
+/* The number of keys or ranges shown. Any others appear as "...". */
 enum { EXPLAINED = 3 };
 
 static void explain_keys(struct scan_state *state, ExplainState *es, bool is_known)
@@ -57,7 +61,7 @@ static void explain_keys(struct scan_state *state, ExplainState *es, bool is_kno
         } else {
             const struct key_range *range = &set->ranges[i];
 
-            appendStringInfo(&text, "%s[%s, %s)", range->is_sparse ? "odd ones of " : "",
+            appendStringInfo(&text, "%s[%s, %s)", range->is_sparse ? "irregular keys in " : "",
                              key_quote(range->from.data, range->from.len),
                              range->to.len > 0 ? key_quote(range->to.data, range->to.len) : "");
         }

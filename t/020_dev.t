@@ -5,12 +5,13 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin);
+use Cairn::Timing qw(timing_ok);
 use File::Temp qw(tempdir);
 
 my $temp   = tempdir(CLEANUP => 1);
 our $dir   = "$temp/one";
 my ($base) = free_ports(1);
-$base = 20000 + $base % 30000;
+$base = 30000 + $base % 2000;    # above the ports of other tests, below those of outgoing connections
 my @made = ($dir);
 
 sub dev {
@@ -32,7 +33,7 @@ END {
 
 my ($exit, $out, $err) = dev('status');
 is($exit, 3, 'no folder, no status');
-like($err, qr/`cairn dev up` makes/, 'and it says what to do');
+like($err, qr/`cairn dev up` creates/, 'and it says what to do');
 
 ($exit, $out, $err) = dev('up', '--port-base', $base);
 is($exit, 0, 'a cluster of three starts') or diag($out, $err);
@@ -77,8 +78,8 @@ dev('kill', $_) for 1 .. 3;
 my $began = time;
 ($exit, $out) = dev('start', 'n2');
 is($exit, 0, 'the first of three nodes starts');
-like($out, qr/without n1, n3.*\d+ partitions have none.*n2 runs/s, 'and it says what is missing');
-cmp_ok(time - $began, '<', 30, 'soon');
+like($out, qr/without n1, n3.*\d+ partitions have no majority.*n2 is running/s, 'and it says what is missing');
+timing_ok(time - $began, '<', 30, 'soon');
 is((dev('start', $_))[0], 0, "n$_ starts") for 1, 3;
 
 # Pid files that name a process which is not ours: this test itself, with another start time.

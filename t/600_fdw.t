@@ -6,8 +6,9 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 use Test::More;
-use Time::HiRes qw(time sleep);
+use Time::HiRes qw(time);
 
 my $cluster  = Cairn::Cluster->new(nodes => 3);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '5s', commit_timeout '5s'");
@@ -104,10 +105,10 @@ subtest 'bulk' => sub {
        '0', 'in order, none twice');
     my ($again, undef, $text) = psql("BEGIN; COPY kv (key, value) FROM stdin;\nbulk/x\t1\nbulk/00077\t1\n\\.\nCOMMIT;\n");
     like($text, qr/23505.*\n(?s:.*)bulk\/00077/, 'a duplicate among copied rows is an error of the COPY');
-    my $start = time;
-    is(value("SELECT count(*) FROM kv WHERE key = ANY (ARRAY(SELECT 'bulk/' || lpad(i::text, 5, '0') FROM generate_series(1, 10000) i))"), '10000',
-       'an array of 10,000 keys');
-    cmp_ok(time - $start, '<', 5, 'in batches');
+    my $array = "SELECT count(*) FROM kv WHERE key = ANY (ARRAY(SELECT 'bulk/' || lpad(i::text, 5, '0') FROM generate_series(1, 10000) i))";
+    is(value($array), '10000', 'an array of 10,000 keys');
+    my ($trips) = value("EXPLAIN (ANALYZE, VERBOSE) $array") =~ /Round Trips: (\d+)/;
+    cmp_ok($trips // 10000, '<=', 100, 'in batches: ' . ($trips // 'no') . ' round trips');
     is(value("WITH u AS (UPDATE kv SET value = value || '!' WHERE key LIKE 'bulk/%' RETURNING 1) SELECT count(*) FROM u"), '10000', 'UPDATE of all');
     is(value("SELECT count(*) FROM kv WHERE key LIKE 'bulk/%' AND value LIKE '%!'"), '10000', 'is committed');
     is(value("SET plan_cache_mode = force_generic_plan; PREPARE p(text) AS SELECT value FROM kv WHERE key = \$1;
@@ -157,30 +158,32 @@ subtest 'a paused cluster' => sub {
     $cluster->pause($_) for $cluster->nodes;
     my $start = time;
     like($session->ask("SET statement_timeout = '300ms'; SELECT count(*) FROM kv"), qr/57014.*statement timeout/, 'statement_timeout ends a scan');
-    cmp_ok(time - $start, '<', 3, 'in time');
+    timing_ok(time - $start, '<', 3, 'in time');
     $start = time;
     like($session->ask("SELECT * FROM kv WHERE key IN ('a', 'b')"), qr/57014.*statement timeout/, 'and a multi-get');
-    cmp_ok(time - $start, '<', 3, 'in time');
+    timing_ok(time - $start, '<', 3, 'in time');
     $session->ask('SET statement_timeout = 0');
     $session->send("SELECT value FROM kv WHERE key = 'n'");
-    sleep 0.3;
+    $postgres->wait_blocked($pid);
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     $start = time;
     like($session->receive, qr/57014.*user request/, 'a cancel ends a get');
-    cmp_ok(time - $start, '<', 2, 'at once');
+    timing_ok(time - $start, '<', 2, 'at once');
     $session->send("UPDATE kv SET value = '5' WHERE false; INSERT INTO kv VALUES ('cancelled', 'x')");
-    sleep 0.3;
+    $postgres->wait_blocked($pid);
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     like($session->receive, qr/57014.*user request.*\n(?s:.*)may have been applied/, 'a cancelled commit says that it may have been applied');
     $start = time;
-    like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)"late": it may have been applied/,
+    like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)write to key "late" may have been applied/,
          'statement_timeout holds for the commit of a statement');
-    cmp_ok(time - $start, '<', 3, 'in time');
+    timing_ok(time - $start, '<', 3, 'in time');
     $session->ask('SET statement_timeout = 0');
     $session->send("SELECT count(*) FROM kv");
-    sleep 0.3;
+    $postgres->wait_blocked($pid);
     run_command(['psql', '-Xqc', "SELECT pg_terminate_backend($pid)"]);
-    wait_until('the backend to end', sub { value("SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' }, 5);
+    $start = time;
+    wait_until('the backend to end', sub { value("SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' });
+    timing_ok(time - $start, '<', 5, 'the backend ends at once');
     pass('a terminated backend ends');
     $cluster->resume($_) for $cluster->nodes;
     $cluster->wait_ready;
@@ -208,7 +211,7 @@ subtest 'nodes that die' => sub {
     like($session->ask("SELECT count(*) FROM kv"), qr/ERROR:  08\d\d\d/, 'with no node left a scan is an error');
     like($session->ask("SELECT * FROM kv WHERE key = 'n'"), qr/ERROR:  08\d\d\d/, 'and a get');
     like($session->ask("INSERT INTO kv VALUES ('down', 'x')"), qr/ERROR:  08\d\d\d/, 'and an insert');
-    cmp_ok(time - $start, '<', 25, 'within the timeouts');
+    timing_ok(time - $start, '<', 25, 'within the timeouts');
     $cluster->start($_) for $cluster->nodes;
     $cluster->wait_ready;
     is($session->ask("SELECT value FROM kv WHERE key = 'n'"), "100\n", 'the session reconnects');

@@ -1,4 +1,4 @@
-/* cairn.v1.Watch: a stream of changes. As rest_watch.c, in messages. */
+/* The gRPC service cairn.v1.Watch, which streams changes. rest_watch.c is its REST counterpart. */
 #include "base/mem.h"
 #include "door/door_private.h"
 #include "door/grpc.h"
@@ -13,7 +13,7 @@ enum {
 struct stream {
     struct grpc_call *call;
     struct cairn_watch *watch;
-    struct env_timer timer; /* looks whether the node stops, or is cut off */
+    struct env_timer timer; /* checks whether the node is stopping or cut off */
     struct watch_outage outage;
     bool is_fetching;
 };
@@ -27,7 +27,7 @@ static void stream_free(struct stream *stream)
     mem_free(stream);
 }
 
-/* text NULL: that of the error. */
+/* Ends the call with an error. If `text` is NULL, the error's default text is used. */
 static void stream_fail(struct stream *stream, int status, const char *text)
 {
     struct grpc_call *call = stream->call;
@@ -113,15 +113,15 @@ static void watch_gone(struct grpc_call *call)
 
 static void watch_run(struct grpc_call *call)
 {
-    const Cairn__V1__WatchFilter *asked = (const Cairn__V1__WatchFilter *)call->request;
+    const Cairn__V1__WatchFilter *params = (const Cairn__V1__WatchFilter *)call->request;
     struct cairn_watch_options options = {
-        .prefix = asked->prefix.data,
-        .prefix_size = asked->prefix.len,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .since = asked->since[0] ? asked->since : NULL,
-        .initial = asked->initial,
-        .meta_only = asked->meta_only,
+        .prefix = params->prefix.data,
+        .prefix_size = params->prefix.len,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .since = params->since[0] ? params->since : NULL,
+        .initial = params->initial,
+        .meta_only = params->meta_only,
     };
     struct stream *stream = MEM_NEW(struct stream);
     int status = cairn_watch_open(call->exchange->principal->cairn, &options, &stream->watch);

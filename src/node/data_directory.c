@@ -1,4 +1,7 @@
-/* The identity says who the node is and how its cluster was formed; the topology, where there is one already, who is in it now. */
+/* Reads the node's name and cluster from a data directory; see data_directory.h.
+ *
+ * The file `identity` holds the node's id and the genesis, which is the record of how the cluster
+ * was formed. The file `topology`, if it exists yet, lists the current members. */
 #include "node/data_directory.h"
 
 #include "node/node_private.h"
@@ -20,7 +23,8 @@ static void take_nodes(struct data_directory *out, Cairn__Control__Node *const *
     out->node_count = count;
 }
 
-/* It has the node's name, too: that may be another one since the cluster was formed. */
+/* Reads the current members. It also reads the node's name, which may have changed since the
+ * cluster was formed. */
 static void read_topology(struct env *env, const char *data, uint64_t id,
                           struct data_directory *out)
 {
@@ -50,7 +54,8 @@ static int read_genesis(uint64_t id, struct span packed, struct data_directory *
         cairn__control__genesis__unpack(NULL, packed.size, packed.data);
 
     if (!genesis) {
-        return err_set(err, ERR_CORRUPT, "malformed genesis");
+        return err_set(err, ERR_CORRUPT,
+                       "the cluster's founding record (genesis) in the file identity is malformed");
     }
     *out = (struct data_directory){ .cluster = mem_strdup(genesis->cluster_name),
                                     .partitions = genesis->partitions,
@@ -71,7 +76,8 @@ int data_directory_read(struct env *env, const char *data, struct data_directory
     int status = files_load(env, data, "identity", MAGIC_IDENTITY, &content, err);
 
     if (status == 0 && content.size <= ID_BYTES) {
-        status = err_set(err, ERR_NOT_FOUND, "%s: no cluster was formed yet", data);
+        status = err_set(err, ERR_NOT_FOUND,
+                         "%s: no cluster has been formed in this data directory yet", data);
     }
     if (status == 0) {
         struct span genesis = span_of(content.data + ID_BYTES, content.size - ID_BYTES);
@@ -83,15 +89,17 @@ int data_directory_read(struct env *env, const char *data, struct data_directory
     buf_fini(&content);
     if (status == 0 && !out->name) {
         data_directory_fini(out);
-        status = err_set(err, ERR_CORRUPT, "%s: its cluster doesn't know this node", data);
+        status = err_set(
+            err, ERR_CORRUPT,
+            "%s: this node is not a member of the cluster that its data directory records", data);
     }
     return status;
 }
 
-void data_directory_fini(struct data_directory *folder)
+void data_directory_fini(struct data_directory *directory)
 {
-    mem_free(folder->name);
-    mem_free(folder->cluster);
-    mem_free(folder->nodes);
-    *folder = (struct data_directory){ 0 };
+    mem_free(directory->name);
+    mem_free(directory->cluster);
+    mem_free(directory->nodes);
+    *directory = (struct data_directory){ 0 };
 }

@@ -1,4 +1,5 @@
-/* See backup_links.h. What is shared stands together, and most keys behind it, but not all: so they are gone over twice. 32 bytes are kept of each content. */
+/* See backup_links.h. The shared records are adjacent and sort before most keys, but not before
+ * all, so the backup is read in two passes. The index takes 32 bytes for each shared record. */
 #include "tools/backup/backup_links.h"
 
 #include <stdlib.h>
@@ -32,21 +33,21 @@ static struct backup_content *find(const struct backup_contents *contents, uint6
                                : NULL;
 }
 
-/* Of a key that xattr_key makes; 0: it is none. */
+/* Returns the id in a key made by xattr_key, or 0 for any other key. */
 static uint32_t read_id(struct span key)
 {
-    static const char folder[] = XATTRS_FOLDER "/";
-    enum { FOLDER_BYTES = sizeof folder - 1, DIGITS = 8 };
+    static const char directory[] = XATTRS_FOLDER "/";
+    enum { PREFIX_BYTES = sizeof directory - 1, DIGITS = 8 };
     char digits[DIGITS + 1] = "";
-    if (key.size != FOLDER_BYTES + DIGITS + 1 || !span_has_prefix(key, span_of_string(folder)) ||
+    if (key.size != PREFIX_BYTES + DIGITS + 1 || !span_has_prefix(key, span_of_string(directory)) ||
         key.data[key.size - 1] != '/') {
         return 0;
     }
-    memcpy(digits, key.data + FOLDER_BYTES, DIGITS);
+    memcpy(digits, key.data + PREFIX_BYTES, DIGITS);
     return strspn(digits, "0123456789abcdef") == DIGITS ? (uint32_t)strtoul(digits, NULL, 16) : 0;
 }
 
-/* Both folders' records stand in the order of their numbers. */
+/* Both kinds of records sort by their number, so the two arrays come out sorted. */
 static int find_contents(struct backup_links *links, struct err *err)
 {
     struct span last = span_of_string(XATTRS_FOLDER "/");
@@ -77,8 +78,9 @@ static int count_names(struct backup_links *links, const struct backup_set *set,
         }
         struct backup_content *content = backup_links_find(links, &record.meta);
         if (!content) {
-            return err_set(err, ERR_CORRUPT, "%s is damaged: it lacks the content of %.*s",
-                           set->folder, (int)(record.key.size < 100 ? record.key.size : 100),
+            return err_set(err, ERR_CORRUPT,
+                           "%s is damaged: it lacks the content of the hard link %.*s",
+                           set->directory, (int)(record.key.size < 100 ? record.key.size : 100),
                            (const char *)record.key.data);
         }
         content->names += span_has_prefix(record.key, prefix);

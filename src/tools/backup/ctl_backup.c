@@ -1,11 +1,14 @@
-/* `cairn backup`: one moment of the cluster, as a layer on top of what the folder holds (backup_set.h).
+/* `cairn backup`: writes a read snapshot of the cluster as a new layer in a backup directory
+ * (backup_set.h).
  *
- * A snapshot is walked beside the folder's last moment, both in the order of their keys. Where version, time and size are the same, the key has not changed:
- * a version never names two contents of a key within one cluster. A first run takes the values along; later ones take versions only, and then fetch the
- * values that have changed.
+ * It compares the snapshot with the base, which is the directory's existing layers, in key order. A
+ * key with the same version, time and size has not changed, because within one cluster a version
+ * identifies one value of a key. A full backup scans the keys with their values. An incremental one
+ * scans only metadata, and then fetches the changed values.
  *
- * If the snapshot is lost on the way, or the run is ended, the layer is closed as it is. It makes no moment, but the next run finds there what it
- * need not fetch again: so a cluster that is too large for one snapshot is taken by several. */
+ * If the snapshot is lost or the run is interrupted, the partial layer is committed. It does not
+ * complete a backup, but the next attempt need not fetch its values again. A cluster that is too
+ * large to read within one snapshot's lifetime is thus backed up in several attempts. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -26,24 +29,24 @@
 #include "tools/cli/ctl_progress.h"
 
 enum {
-    LAYERS_MAX = 400, /* that count for a moment: reading it opens them all */
-    PATIENCE_S = 60,  /* without anything new, while a majority is there */
+    LAYERS_MAX = 400, /* per backup, because reading it opens them all */
+    RETRY_S = 60,     /* how long to retry without progress, while there is a majority */
     PAUSE_US = 300 * 1000,
     FETCH_KEYS = 1024,
     FETCH_BYTES = 8 << 20,
 };
 
-/* A key that is to be written when its value is there. */
+/* A changed key that is written once the values of its batch have been fetched. */
 struct change {
     struct span key; /* owned */
     enum layer_kind kind;
-    struct cairn_meta name; /* LAYER_NAME */
+    struct cairn_meta name; /* for LAYER_NAME */
 };
 
 struct run {
     struct ctl *ctl;
-    const char *folder;
-    uint64_t keep; /* moments; 0: all */
+    const char *directory;
+    uint64_t keep; /* number of backups to retain; 0 keeps all */
     json_t *cluster;
     struct layer_head head;
     struct backup_set set;
@@ -56,13 +59,13 @@ struct run {
     size_t change_count;
     uint64_t change_bytes;
     struct progress progress;
-    bool is_local;                  /* what failed was the folder */
-    bool has_begun;                 /* a layer of this run is there */
-    struct layer_end all;           /* what all of its layers have added */
+    bool is_local;                  /* the error came from the backup directory */
+    bool has_begun;                 /* this run has committed a layer */
+    struct layer_end all;           /* totals over all layers of this run */
     uint64_t file_bytes;            /* the size of their files */
     bool lacks_fences;              /* the cluster could not list them */
-    time_t until;                   /* the cluster is waited for */
-    char outage[OUTAGE_TEXT_BYTES]; /* why it is not; empty: no such reason is known */
+    time_t until;                   /* deadline for retries */
+    char outage[OUTAGE_TEXT_BYTES]; /* why the cluster is unavailable; empty if unknown */
     struct err err;
 };
 
@@ -73,7 +76,7 @@ static uint64_t now_us(void)
     return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
 }
 
-/* An error of the folder. */
+/* Records that `code`, if it is an error, came from the backup directory. Returns `code`. */
 static int local(struct run *run, int code)
 {
     run->is_local = run->is_local || code < 0;
@@ -82,7 +85,7 @@ static int local(struct run *run, int code)
 
 /* --- The cluster */
 
-/* So that the progress is a share of something. */
+/* Estimates the number of keys, for the progress display. */
 static uint64_t count_keys(const json_t *cluster)
 {
     uint64_t count = 0;
@@ -119,7 +122,8 @@ static int read_cluster(struct run *run)
     return 0;
 }
 
-/* Only an administrator is told who the users are, and only he sees all keys: others would store a part of the cluster, and not know it. */
+/* Only an administrator may read the user list, so this also stops other users. They cannot see all
+ * keys, and would make a partial backup without noticing. */
 static int add_users(struct run *run)
 {
     struct buf users = { 0 };
@@ -152,9 +156,10 @@ static int add_fences(struct run *run)
 static int add_value(struct run *run, struct span key, const struct cairn_meta *meta,
                      const void *value, size_t size)
 {
-    if (size != meta->size) { /* a kind of record that this client can't read whole */
+    if (size != meta->size) { /* a kind of record that this client cannot read completely */
         char text[100];
-        return local(run, err_set(&run->err, ERR_UNSUPPORTED, "the value of %s did not come whole",
+        return local(run, err_set(&run->err, ERR_UNSUPPORTED,
+                                  "the value of %s was not received completely",
                                   ctl_escape(key.data, key.size, text, sizeof text)));
     }
     run->end.added++;
@@ -184,7 +189,7 @@ static int add_fetched(struct run *run, struct cairn_result *results)
     return status;
 }
 
-/* Writes what has changed so far. */
+/* Fetches the values of the pending changes, and writes the changes. */
 static int fetch(struct run *run)
 {
     struct cairn_request *requests = calloc(FETCH_KEYS, sizeof *requests);
@@ -216,8 +221,8 @@ static int fetch(struct run *run)
     return status;
 }
 
-/* meta: what is there by now; NULL: nothing is. */
-static int note(struct run *run, struct span key, const struct cairn_meta *meta)
+/* Queues a change. `meta` is the key's current metadata, or NULL if the key was deleted. */
+static int queue_change(struct run *run, struct span key, const struct cairn_meta *meta)
 {
     struct change *change = &run->changes[run->change_count++];
     *change = (struct change){ .key = span_of(batch_copy(key.data, key.size), key.size),
@@ -239,25 +244,27 @@ static int next_known(struct run *run)
     return local(run, code < 0 ? code : 0);
 }
 
-/* What the folder knows below this key (NULL: all that is left) is gone. */
+/* Records as deleted each key of the base that sorts before `key`, or all remaining ones if it is
+ * NULL. */
 static int pass_known(struct run *run, const struct span *key)
 {
     int status = 0;
     while (status == 0 && run->has_known && (!key || span_compare(run->known.key, *key) < 0)) {
-        status = note(run, run->known.key, NULL);
+        status = queue_change(run, run->known.key, NULL);
         status = status ? status : next_known(run);
     }
     return status;
 }
 
-/* A first run writes what comes as it comes. Only of large values it has got no more than what names their bytes. */
+/* A full backup writes each entry as it arrives. For a large value the scan returns only a
+ * reference, so the value is fetched first. */
 static int take_first(struct run *run, struct span key, const struct cairn_meta *meta,
                       const struct cairn_entry *entry)
 {
     if (meta->attributes.form != CAIRN_LARGE) {
         return add_value(run, key, meta, entry->value, entry->value_size);
     }
-    int status = note(run, key, meta);
+    int status = queue_change(run, key, meta);
     return status || run->change_count == 0 ? status : fetch(run);
 }
 
@@ -268,7 +275,7 @@ static int take(struct run *run, const struct cairn_entry *entry)
     bool is_name = meta.attributes.form == CAIRN_NAME;
     bool is_shared = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
     if (is_shared && name_read_number(key) == 0) {
-        return 0; /* how many names a file has: that can be counted */
+        return 0; /* a link count, which a restore can recompute */
     }
     meta.version &= ~NAME_VERSION;
     run->end.keys += !is_shared;
@@ -281,13 +288,14 @@ static int take(struct run *run, const struct cairn_entry *entry)
     }
     int status = pass_known(run, &key);
     if (status || !run->has_known || !span_equal(run->known.key, key)) {
-        return status ? status : note(run, key, &meta);
+        return status ? status : queue_change(run, key, &meta);
     }
-    /* A backup of before names has what they name in their place, perhaps of the same version. */
+    /* A backup made by a version without hard links stores the inode's value under the link's key,
+     * possibly with the same version. The kinds must therefore match too. */
     const struct cairn_meta *known = &run->known.meta;
     bool is_same = known->version == meta.version && known->time_us == meta.time_us &&
                    known->size == meta.size && is_name == (run->known.kind == LAYER_NAME);
-    status = is_same ? 0 : note(run, key, &meta);
+    status = is_same ? 0 : queue_change(run, key, &meta);
     return status ? status : next_known(run);
 }
 
@@ -296,7 +304,7 @@ static int walk_cluster(struct run *run)
     struct cairn_scan_options options = { .consistency = CAIRN_SNAPSHOT,
                                           .snapshot = run->ctl->snapshot,
                                           .meta_only = run->base.count > 0,
-                                          .references = true }; /* names, as such */
+                                          .references = true }; /* do not resolve hard links */
     struct cairn_scan *scan;
     struct cairn_entry entry;
     int status = cairn_scan_open(ctl_open(run->ctl), &options, &scan);
@@ -314,7 +322,7 @@ static int walk_cluster(struct run *run)
 
 /* --- Layers */
 
-/* Whether it goes on from what is there. 0 or an exit code. */
+/* Decides between a full and an incremental layer. Returns 0 or an exit code. */
 static int choose_base(struct run *run)
 {
     struct backup_set *set = &run->set;
@@ -326,14 +334,14 @@ static int choose_base(struct run *run)
     }
     int code = backup_set_chain(set, set->count - 1, &first, &run->err);
     if (code != 0) {
-        return ctl_fail(code, "%s; --full begins anew", run->err.text);
+        return ctl_fail(code, "%s; use --full to take a new full backup", run->err.text);
     }
     const struct layer_head *last = &set->layers[set->count - 1].head;
     if (memcmp(last->cluster_id, run->head.cluster_id, sizeof last->cluster_id) != 0) {
-        return ctl_fail(
-            CAIRN_FAILED,
-            "%s holds backups of another cluster (%s); --full goes on there with this one",
-            run->folder, last->cluster_name);
+        return ctl_fail(CAIRN_FAILED,
+                        "%s holds backups of another cluster (%s); use --full to back up this "
+                        "cluster there too",
+                        run->directory, last->cluster_name);
     }
     run->head.is_full = set->count - first >= LAYERS_MAX;
     return 0;
@@ -349,11 +357,11 @@ static int begin_layer(struct run *run)
     if (code == 0 && !run->head.is_full) {
         code = backup_walk_open(&run->base, set, set->count - 1, &run->err);
     }
-    code = code ? code : layer_create(&run->writer, run->folder, number, &run->head, &run->err);
+    code = code ? code : layer_create(&run->writer, run->directory, number, &run->head, &run->err);
     return local(run, code);
 }
 
-/* One layer. 0: the moment is there. */
+/* Writes one layer. Returns 0 if it completes the backup. */
 static int run_once(struct run *run)
 {
     int status = begin_layer(run);
@@ -362,7 +370,7 @@ static int run_once(struct run *run)
         status ? status
                : cairn_snapshot_open(ctl_open(run->ctl), run->ctl->timeout_ms, &run->ctl->snapshot);
     if (status == 0) {
-        run->end.moment_us = now_us();
+        run->end.snapshot_us = now_us();
         status = walk_cluster(run);
         status = status ? status : add_fences(run);
     }
@@ -372,7 +380,7 @@ static int run_once(struct run *run)
         free((void *)(uintptr_t)run->changes[i].key.data);
     }
     run->change_count = run->change_bytes = 0;
-    run->end.is_moment = status == 0;
+    run->end.is_complete = status == 0;
     if (!run->is_local && (status == 0 || run->end.added + run->end.gone > 0)) {
         int code = local(run, layer_finish(&run->writer, &run->end, &run->err));
         status = code ? code : status;
@@ -387,19 +395,19 @@ static int run_once(struct run *run)
     return status;
 }
 
-/* Old moments that are not to be kept. 0 or an exit code; the new one is there either way. */
-static int thin_out(struct run *run, uint64_t keep)
+/* Applies --keep. Returns 0 or an exit code; the new backup exists in either case. */
+static int apply_retention(struct run *run, uint64_t keep)
 {
     struct backup_set set = { .lock = -1 };
-    int code = keep ? backup_set_read(&set, run->folder, true, &run->err) : 0;
+    int code = keep ? backup_set_read(&set, run->directory, true, &run->err) : 0;
     code = code || !keep ? code : backup_retain(&set, keep, &run->err);
     backup_set_fini(&set);
-    return code ? ctl_fail(code, "the backup is there, but old ones could not be removed: %s",
+    return code ? ctl_fail(code, "the backup succeeded, but old ones could not be removed: %s",
                            run->err.text)
                 : 0;
 }
 
-static int tell(const struct run *run, uint32_t number)
+static int print_summary(const struct run *run, uint32_t number)
 {
     const struct layer_end *end = &run->end;
     char all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES], files[UNITS_TEXT_BYTES], when[40];
@@ -409,7 +417,7 @@ static int tell(const struct run *run, uint32_t number)
     }
     if (run->ctl->output == CTL_JSON || run->ctl->output == CTL_JSONL) {
         json_t *object = json_object();
-        ctl_format_time((int64_t)end->moment_us, when);
+        ctl_format_time((int64_t)end->snapshot_us, when);
         json_object_set_new(object, "number", json_integer(number));
         json_object_set_new(object, "moment", json_string(when));
         json_object_set_new(object, "keys", json_integer((json_int_t)end->keys));
@@ -437,9 +445,8 @@ static int fail_run(struct run *run, int status)
         return ctl_fail(status, "%s", run->err.text);
     }
     if (status == CAIRN_CANCELLED && follow_is_over()) {
-        return ctl_fail(status,
-                        "interrupted; the last backup is as it was, and the next run need not "
-                        "fetch again what this one has");
+        return ctl_fail(status, "interrupted; the last backup is unchanged, and the next run "
+                                "reuses what this one fetched");
     }
     if (status == ERR_UNKNOWN_VERB || status == CAIRN_UNSUPPORTED) {
         return ctl_fail(status, "cannot back up: a node runs a version of Cairn without snapshots; "
@@ -449,8 +456,10 @@ static int fail_run(struct run *run, int status)
                           : ctl_fail_last(run->ctl, status);
 }
 
-/* Whether another snapshot may do better: the last one was lost, or a node was. Without a majority no election can help, and the request has waited for --timeout. */
-static bool may_go_on(struct run *run, int status)
+/* Returns whether to retry with a new snapshot, after the last snapshot or a node was lost. There
+ * is no retry without a majority: no election can help, and the request has already waited for
+ * --timeout. */
+static bool should_retry(struct run *run, int status)
 {
     if (run->is_local || follow_is_over() ||
         (status != CAIRN_SNAPSHOT_LOST && !cairn_error(status)->is_retryable)) {
@@ -461,7 +470,7 @@ static bool may_go_on(struct run *run, int status)
     }
     time_t now = time(NULL);
     if (run->end.added > 0) {
-        run->until = now + PATIENCE_S;
+        run->until = now + RETRY_S;
     }
     if (status != CAIRN_SNAPSHOT_LOST) {
         usleep(PAUSE_US);
@@ -469,26 +478,27 @@ static bool may_go_on(struct run *run, int status)
     return now < run->until;
 }
 
-/* Until one snapshot lasts to its end. */
-static int take_moment(struct run *run)
+/* Writes layers until one snapshot lasts long enough to complete the backup. */
+static int take_backup(struct run *run)
 {
     int exit_code = 0, status = 0;
-    run->until = time(NULL) + PATIENCE_S;
+    run->until = time(NULL) + RETRY_S;
     do {
         int lock = run->set.lock;
         run->set.lock = -1;
         backup_set_fini(&run->set);
         run->set.lock = lock;
-        status = local(run, backup_set_read(&run->set, run->folder, true, &run->err));
+        status = local(run, backup_set_read(&run->set, run->directory, true, &run->err));
         exit_code = status ? 0 : choose_base(run);
         status = status || exit_code ? status : run_once(run);
-    } while (exit_code == 0 && status != 0 && may_go_on(run, status));
+    } while (exit_code == 0 && status != 0 && should_retry(run, status));
     progress_end(&run->progress);
     if (exit_code || status) {
         return exit_code ? exit_code : fail_run(run, status);
     }
-    exit_code = thin_out(run, run->keep);
-    status = tell(run, run->set.count ? run->set.layers[run->set.count - 1].number + 1 : 1);
+    exit_code = apply_retention(run, run->keep);
+    status =
+        print_summary(run, run->set.count ? run->set.layers[run->set.count - 1].number + 1 : 1);
     return exit_code ? exit_code : status;
 }
 
@@ -499,21 +509,21 @@ int ctl_backup(struct ctl *ctl)
         return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
     }
     run->ctl = ctl;
-    run->folder = ctl->argv[0];
+    run->directory = ctl->argv[0];
     const char *keep = ctl_option(ctl, "keep");
     if (keep && (!units_parse_number(keep, &run->keep) || run->keep == 0)) {
         free(run);
-        return ctl_usage("--keep: \"%s\" is no number of backups", keep);
+        return ctl_usage("--keep: \"%s\" is not a positive number of backups", keep);
     }
     int exit_code, status = read_cluster(run);
     if (status) {
         exit_code = ctl_fail_last(ctl, status);
-    } else if ((status = backup_set_lock(&run->set, run->folder, &run->err)) != 0) {
+    } else if ((status = backup_set_lock(&run->set, run->directory, &run->err)) != 0) {
         exit_code = ctl_fail(status, "%s", run->err.text);
     } else {
         follow_until_signal();
         progress_begin(&run->progress, "backing up", "keys", count_keys(run->cluster));
-        exit_code = take_moment(run);
+        exit_code = take_backup(run);
     }
     backup_set_fini(&run->set);
     json_decref(run->cluster);

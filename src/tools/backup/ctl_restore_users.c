@@ -26,7 +26,7 @@ static const User *find_user(const Users *list, const char *name)
     return NULL;
 }
 
-/* Prints the names of the users from number `first` on. */
+/* Prints the names of the users from index `first` on. */
 static void print_names(const Users *list, size_t first)
 {
     for (size_t i = first; i < list->n_users; i++) {
@@ -42,13 +42,13 @@ static void report_restored(const Users *present, const Users *merged)
     if (merged->n_users == present->n_users) {
         return;
     }
-    fprintf(stderr, "cairn: restored users, with their tokens and rights: ");
+    fprintf(stderr, "cairn: restored users, with their tokens and grants: ");
     print_names(merged, present->n_users);
     fputc('\n', stderr);
     if (find_user(merged, rights_anonymous)) {
         fprintf(stderr,
-                "cairn: warning: clients without a token %s the rights of user anonymous; "
-                "`cairn user remove anonymous` locks them out\n",
+                "cairn: warning: clients without a token %s the grants of user anonymous; `cairn "
+                "user remove anonymous` locks them out\n",
                 present->n_users > 0 && !find_user(present, rights_anonymous) ? "now get"
                                                                               : "still get");
     } else if (present->n_users == 0) {
@@ -65,8 +65,8 @@ static void report_left_out(const Users *present, const Users *merged)
     }
 }
 
-/* The present list with all its fields, and the missing users behind its own. It borrows from both
- * lists; the caller frees its arrays. */
+/* Returns the present list with all its fields, and with the missing users appended. The result
+ * borrows from both lists; the caller frees its `users` array. */
 static Users merge(const Users *present, const Users *saved)
 {
     Users merged = *present;

@@ -1,8 +1,9 @@
-/* lock: runs a command while a lock is held. docs/concepts/expiry.md says what becomes of the command when the lock is lost.
+/* `cairn lock`: runs a command while holding a lock. docs/concepts/expiry.md describes what happens
+ * to the command when the lock is lost.
  *
- *   waits ──held──▶ command runs ──ends──▶ lock is given back ──▶ exit with the command's status
- *     │                 │ lost: SIGTERM, and SIGKILL when others may have the lock ──▶ exit 125
- *     └─ a signal, or it can't be had ──▶ exit 125 */
+ *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status
+ *    │                   └─ lock lost: SIGTERM, then SIGKILL when the lock expires ──▶ exit 125
+ *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125 */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +22,7 @@ struct locking {
     int status;
 };
 
-static void told(void *arg, int status)
+static void lock_changed(void *arg, int status)
 {
     struct locking *locking = arg;
     locking->is_held = status == 0;
@@ -32,7 +33,8 @@ static void told(void *arg, int status)
 static int run_command(struct locking *locking, uint32_t ttl_ms)
 {
     struct ctl *ctl = locking->ctl;
-    uint32_t reserve_ms = ttl_ms / 10; /* between the library's end of the lock and others' */
+    /* The library reports the lock as lost this long before another client can acquire it. */
+    uint32_t reserve_ms = ttl_ms / 10;
     char fence[24];
     bool is_ended = false;
     snprintf(fence, sizeof fence, "%llu", (unsigned long long)cairn_lock_fence(locking->lock));
@@ -40,37 +42,41 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     setenv("CAIRN_FENCE", fence, 1);
     ctl_export_credentials(ctl);
     if (!job_start(ctl->argv + 1)) {
-        ctl_fail(CAIRN_FAILED, "no process for the command: %s", strerror(errno));
+        ctl_fail(CAIRN_FAILED, "cannot start the command: %s", strerror(errno));
         return OWN_FAILURE;
     }
     do {
         if (!locking->is_over) {
             job_keep(cairn_lock_left_ms(locking->lock) + reserve_ms);
         } else if (!is_ended) {
-            fprintf(stderr, "cairn: the lock %s is lost: the command is ended\n", ctl->argv[0]);
+            fprintf(stderr, "cairn: lost the lock %s; terminating the command\n", ctl->argv[0]);
             job_end(reserve_ms);
             is_ended = true;
         }
         cairn_run(ctl_open(ctl), STEP_US);
     } while (job_turn());
-    /* It may have been killed because this process stood still. */
+    /* The guard (job.h) may have killed the command because this process was paused. */
     bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
     if (is_lost && !is_ended) {
-        fprintf(stderr, "cairn: the lock %s was lost before the command had ended\n", ctl->argv[0]);
+        fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
     }
     return is_lost ? OWN_FAILURE : job_status();
 }
 
-/* Says why there is no lock. */
+/* Prints why the lock could not be acquired. */
 static int refuse(struct locking *locking)
 {
     const char *name = locking->ctl->argv[0];
     if (locking->status == CAIRN_EXISTS) {
-        ctl_fail(locking->status, "others hold the lock %s", name);
+        ctl_fail(locking->status, "the lock %s is held by another client", name);
     } else if (locking->status == CAIRN_TIMEOUT) {
-        ctl_fail(locking->status, "others held the lock %s all the time", name);
+        ctl_fail(locking->status, "timed out waiting for the lock %s, which another client holds",
+                 name);
     } else if (locking->status == CAIRN_USAGE) {
-        ctl_fail(locking->status, "the key %s holds something else than a lock", name);
+        ctl_fail(locking->status,
+                 "cannot lock %s: the key exists and is not a lock; choose "
+                 "another name",
+                 name);
     } else {
         ctl_fail_last(locking->ctl, locking->status);
     }
@@ -82,14 +88,14 @@ static int take_options(struct ctl *ctl, struct cairn_lock_options *options)
     const char *ttl = ctl_option(ctl, "ttl"), *wait = ctl_option(ctl, "wait");
     uint64_t ttl_ms = 10000, wait_ms = 0;
     if (ctl->literal_from != 1 || ctl->argc < 2) {
-        return ctl_usage("lock: the command goes behind --: cairn lock NAME -- CMD…");
+        return ctl_usage("lock: put the command after --: cairn lock NAME -- CMD…");
     }
     if ((ttl && !ctl_parse_life_ms("--ttl", ttl, &ttl_ms)) ||
         (wait && !ctl_parse_life_ms("--wait", wait, &wait_ms))) {
         return CTL_USAGE_EXIT;
     }
     if (ttl_ms < 1000 || ttl_ms > UINT32_MAX || wait_ms > UINT32_MAX) {
-        return ctl_usage("lock: --ttl is at least 1s, and both are at most 49 days");
+        return ctl_usage("lock: --ttl must be at least 1s, and --ttl and --wait at most 49 days");
     }
     options->key = ctl->argv[0];
     options->key_size = strlen(ctl->argv[0]);
@@ -113,7 +119,7 @@ int ctl_lock(struct ctl *ctl)
     options.owner = owner;
     struct cairn *cairn = ctl_open(ctl);
     job_take_signals();
-    int status = cairn_lock_begin(cairn, &options, told, &locking, &locking.lock);
+    int status = cairn_lock_begin(cairn, &options, lock_changed, &locking, &locking.lock);
     if (status != 0) {
         ctl_fail(status, "%s", cairn_error(status)->text);
         return OWN_FAILURE;
@@ -127,7 +133,7 @@ int ctl_lock(struct ctl *ctl)
     } else if (locking.is_over) {
         refuse(&locking);
     }
-    (void)cairn_unlock(locking.lock); /* else it ends by itself */
+    (void)cairn_unlock(locking.lock); /* if this fails, the lock expires after its TTL */
     job_pass_interrupt();
     return exit_code;
 }

@@ -1,14 +1,16 @@
-/* txn, cas and incr: what happens to several keys, or depends on what a key holds, at one moment.
+/* `cairn txn`, `cas` and `incr`: atomic changes that involve several keys or depend on a key's
+ * current value.
  *
- * A transaction as text: a line each, its fields between tabs, or (in a line without tabs) between spaces, where the last one takes the rest.
- * Keys and values are escaped as scan prints them. Indentation and trailing spaces are ignored,
- * except that a value keeps its trailing spaces, and so does a key that follows a tab.
+ * The text form of a transaction has one statement per line. Fields are separated by tabs, or by
+ * spaces if the line has no tab, and the last field takes the rest of the line. Keys and values are
+ * escaped as scan prints them. Indentation and trailing spaces are ignored, except that a value
+ * keeps its trailing spaces, and so does a key that follows a tab.
  *
  *   if KEY absent | present | version N | value VALUE
  *   put KEY VALUE
  *   delete KEY
- *   else KEY                 printed if a condition fails
- */
+ *   ttl KEY DURATION
+ *   else KEY                 printed if a condition fails */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,7 +20,7 @@
 #include "tools/cli/ctl_batch.h"
 #include "tools/cli/ctl_input.h"
 
-/* A transaction as it is gathered. Keys and values are copies. */
+/* A transaction that is being parsed. It owns copies of the keys and values. */
 struct gathered {
     struct cairn_check *checks;
     struct cairn_request *writes, *reads;
@@ -34,11 +36,11 @@ static void *copy(const void *data, size_t size)
     return memcpy(made, data, size);
 }
 
-/* Room for one more item, zeroed. */
+/* Appends a zeroed item to the array that `array` points to, and returns the item. */
 static void *add_item(void *array, size_t *count, size_t item_bytes)
 {
     void **items = array;
-    if ((*count & (*count - 1)) == 0) { /* 0, 1, 2, 4, … */
+    if ((*count & (*count - 1)) == 0) { /* the array is full at 0, 1, 2, 4, … items */
         *items = realloc(*items, (*count ? *count * 2 : 1) * item_bytes);
         if (!*items) {
             exit(ctl_fail(-3, "out of memory"));
@@ -87,8 +89,9 @@ struct line {
     int count;
 };
 
-/* Cuts the line into at most `most` fields and undoes their escapes. False: one of them is none. */
-static bool cut(char *text, size_t size, int most, struct line *out)
+/* Splits the line into at most `most` fields and unescapes them in place. Returns false if an
+ * escape is invalid. */
+static bool split_fields(char *text, size_t size, int most, struct line *out)
 {
     char between = memchr(text, '\t', size) ? '\t' : ' ';
     char *at = text, *end = text + size;
@@ -115,7 +118,7 @@ static bool is_word(const struct line *line, int field, const char *word)
            memcmp(line->fields[field], word, line->sizes[field]) == 0;
 }
 
-/* False: it says nothing that can be checked. */
+/* Fills in the check from an `if` line. Returns false if the condition is malformed. */
 static bool set_condition(struct cairn_check *check, const struct line *line)
 {
     bool has_operand = line->count == 4;
@@ -139,11 +142,12 @@ static bool set_condition(struct cairn_check *check, const struct line *line)
     return true;
 }
 
-/* What a line can be wrong about. */
-enum { LINE_GOOD, LINE_UNKNOWN, LINE_ESCAPE, LINE_TOLD };
+/* Results of add_line. With LINE_REPORTED, an error has already been printed. */
+enum { LINE_GOOD, LINE_UNKNOWN, LINE_ESCAPE, LINE_REPORTED };
 
-/* Of the key's put, or else of what is there. False: a message says why not. */
-static bool add_life(struct gathered *gathered, const void *key, size_t key_size, const char *life)
+/* Sets the TTL on an earlier put of the key, or else adds a write that sets it on the existing key.
+ * Prints an error and returns false if the duration is invalid. */
+static bool add_ttl(struct gathered *gathered, const void *key, size_t key_size, const char *ttl)
 {
     struct cairn_request *write = NULL;
     for (size_t i = 0; i < gathered->write_count && !write; i++) {
@@ -155,7 +159,7 @@ static bool add_life(struct gathered *gathered, const void *key, size_t key_size
         write =
             add_request(&gathered->writes, &gathered->write_count, CAIRN_SETATTR, key, key_size);
     }
-    return ctl_apply_ttl("ttl", life, write) == 0;
+    return ctl_apply_ttl("ttl", ttl, write) == 0;
 }
 
 static int add_line(struct gathered *gathered, char *text, size_t size)
@@ -172,7 +176,7 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
     if (most == 0) {
         return LINE_UNKNOWN;
     }
-    if (!cut(text, size, most, &line)) {
+    if (!split_fields(text, size, most, &line)) {
         return LINE_ESCAPE;
     }
     if (line.count < 2) {
@@ -192,12 +196,12 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
         return LINE_GOOD;
     }
     if (text[0] == 't') {
-        char life[32] = "";
-        if (line.count != 3 || line.sizes[2] >= sizeof life) {
+        char ttl[32] = "";
+        if (line.count != 3 || line.sizes[2] >= sizeof ttl) {
             return LINE_UNKNOWN;
         }
-        memcpy(life, line.fields[2], line.sizes[2]);
-        return add_life(gathered, key, key_size, life) ? LINE_GOOD : LINE_TOLD;
+        memcpy(ttl, line.fields[2], line.sizes[2]);
+        return add_ttl(gathered, key, key_size, ttl) ? LINE_GOOD : LINE_REPORTED;
     }
     struct cairn_request *write = add_request(&gathered->writes, &gathered->write_count,
                                               most == 3 ? CAIRN_PUT : CAIRN_DELETE, key, key_size);
@@ -208,7 +212,8 @@ static int add_line(struct gathered *gathered, char *text, size_t size)
     return most == 2 || line.count == 3 ? LINE_GOOD : LINE_UNKNOWN;
 }
 
-/* Where the value of a `put` or an `if KEY value` starts; NULL: the line has none. */
+/* Returns the start of the value in a `put` or `if KEY value` line, or NULL if the line has no
+ * value. */
 static const char *find_value(const char *line, size_t size)
 {
     const char *end = line + size;
@@ -223,10 +228,11 @@ static const char *find_value(const char *line, size_t size)
     return is_compared ? third + 7 : NULL;
 }
 
-/* Removes the white space around a line that is not part of its data, and ends it with a NUL. */
+/* Removes the surrounding white space that is not part of the line's data, and terminates the line
+ * with a NUL. */
 static char *trim_line(char *line, size_t *size, uint64_t number)
 {
-    line[*size] = '\0'; /* in place of the line's end */
+    line[*size] = '\0'; /* overwrites the line terminator */
     size_t indentation = strspn(line, " \t");
     line += indentation;
     *size -= indentation;
@@ -265,13 +271,13 @@ static int gather_lines(struct gathered *gathered, struct input *input)
         if (wrong == LINE_ESCAPE) {
             return ctl_refuse_escape(input->line);
         }
-        if (wrong == LINE_TOLD) {
+        if (wrong == LINE_REPORTED) {
             return CTL_USAGE_EXIT;
         }
         if (wrong) {
-            return ctl_usage("line %" PRIu64
-                             " is none of: if KEY absent|present|version N|value VALUE; put "
-                             "KEY VALUE; delete KEY; ttl KEY DURATION; else KEY",
+            return ctl_usage("line %" PRIu64 " is not a valid statement; expected one of: if KEY "
+                             "absent|present|version N|value VALUE; put KEY VALUE; delete KEY; "
+                             "ttl KEY DURATION; else KEY",
                              input->line);
         }
     }
@@ -280,8 +286,9 @@ static int gather_lines(struct gathered *gathered, struct input *input)
 
 /* --- JSON */
 
-/* A member that is misspelt, or contradicts another one, must not be passed over: it may be the condition. So an object has its key and one member
- * that says what is to be done with it, no more. */
+/* An object must have exactly two members: the key, and its condition or action. A put may also
+ * have "ttl". A misspelt or contradictory member must not be ignored, because it may be the
+ * condition that the user relies on. */
 enum { JSON_MEMBERS = 2 };
 
 static bool add_if(struct gathered *gathered, const json_t *object)
@@ -314,8 +321,8 @@ static bool add_if(struct gathered *gathered, const json_t *object)
 static bool add_then(struct gathered *gathered, const json_t *object)
 {
     size_t size = 0, value_size = 0;
-    const json_t *life = json_object_get(object, "ttl");
-    char *key = json_object_size(object) == JSON_MEMBERS + (life != NULL)
+    const json_t *ttl = json_object_get(object, "ttl");
+    char *key = json_object_size(object) == JSON_MEMBERS + (ttl != NULL)
                     ? ctl_json_take(object, "key", &size)
                     : NULL;
     bool is_delete = json_is_true(json_object_get(object, "delete"));
@@ -326,8 +333,8 @@ static bool add_then(struct gathered *gathered, const json_t *object)
         write->value = value;
         write->value_size = value_size;
         value = NULL;
-        bool is_good = !life || (!is_delete && json_is_string(life) &&
-                                 ctl_apply_ttl("ttl", json_string_value(life), write) == 0);
+        bool is_good = !ttl || (!is_delete && json_is_string(ttl) &&
+                                ctl_apply_ttl("ttl", json_string_value(ttl), write) == 0);
         size = is_good ? size : SIZE_MAX;
     } else {
         size = SIZE_MAX;
@@ -355,11 +362,13 @@ static int gather_array(struct gathered *gathered, const json_t *document, const
 {
     const json_t *array = json_object_get(document, name);
     if (array && !json_is_array(array)) {
-        return ctl_usage("\"%s\" is no array", name);
+        return ctl_usage("\"%s\" must be a JSON array", name);
     }
     for (size_t i = 0; i < json_array_size(array); i++) {
         if (!add(gathered, json_array_get(array, i))) {
-            return ctl_usage("element %zu of \"%s\" is not as `cairn help txn` says", i + 1, name);
+            return ctl_usage("element %zu of \"%s\" is not valid; `cairn help txn` shows the "
+                             "format",
+                             i + 1, name);
         }
     }
     return 0;
@@ -372,13 +381,14 @@ static int gather_json(struct gathered *gathered, struct input *input)
     if (!document) {
         return ctl_usage("%s", err.text);
     }
-    int exit_code = json_is_object(document) ? 0 : ctl_usage("the input is no JSON object");
+    int exit_code = json_is_object(document) ? 0 : ctl_usage("the input is not a JSON object");
     const char *name;
     json_t *member;
     json_object_foreach(document, name, member)
     {
         if (strcmp(name, "if") != 0 && strcmp(name, "then") != 0 && strcmp(name, "else") != 0) {
-            exit_code = ctl_usage("\"%s\" is none of \"if\", \"then\", \"else\"", name);
+            exit_code =
+                ctl_usage("unknown member \"%s\"; expected \"if\", \"then\" or \"else\"", name);
         }
     }
     exit_code = exit_code ? exit_code : gather_array(gathered, document, "if", add_if);
@@ -388,14 +398,14 @@ static int gather_json(struct gathered *gathered, struct input *input)
     return exit_code;
 }
 
-/* --- Doing it */
+/* --- Running the transaction */
 
 static bool is_refusal(int status)
 {
     return status == CAIRN_NOT_FOUND || status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED;
 }
 
-/* The answer that was lost may still be had. */
+/* Runs the transaction. If the response is lost, asks the cluster for the outcome. */
 static int transact(struct ctl *ctl, const struct cairn_transaction *transaction,
                     struct cairn_outcome *outcome)
 {
@@ -442,7 +452,7 @@ static void print_reads(const struct gathered *gathered, const struct cairn_outc
     }
 }
 
-/* Says which condition failed. */
+/* Prints an error that names the key whose condition failed. */
 static int fail_condition(struct ctl *ctl, const struct cairn_transaction *transaction,
                           const struct cairn_outcome *outcome)
 {
@@ -451,7 +461,7 @@ static int fail_condition(struct ctl *ctl, const struct cairn_transaction *trans
     const struct cairn_check *check = is_check ? &transaction->checks[at] : NULL;
     char text[100];
     if (check && check->condition == CAIRN_IF_VALUE && outcome->status == CAIRN_CONDITION_FAILED) {
-        return ctl_fail(outcome->status, "the key has another value: %s",
+        return ctl_fail(outcome->status, "the key has a different value: %s",
                         ctl_escape(check->key, check->key_size, text, sizeof text));
     }
     const struct cairn_request *write =
@@ -489,14 +499,17 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
     } else if (status) {
         exit_code = ctl_fail_last(ctl, status);
         if (status == CAIRN_UNKNOWN_OUTCOME && outcome.id[0]) {
-            fprintf(stderr, "cairn: `cairn txn --outcome %s` asks what became of it\n", outcome.id);
+            fprintf(stderr,
+                    "cairn: to learn whether it was committed, run `cairn txn --outcome "
+                    "%s`\n",
+                    outcome.id);
         }
     }
     cairn_outcome_free(&outcome);
     return exit_code;
 }
 
-static int tell_outcome(struct ctl *ctl, const char *id)
+static int print_outcome(struct ctl *ctl, const char *id)
 {
     int status = cairn_txn_outcome(ctl_open(ctl), id);
     if (status == 0 || status == CAIRN_ABORTED || status == CAIRN_FENCED || is_refusal(status)) {
@@ -515,12 +528,12 @@ int ctl_txn(struct ctl *ctl)
                            .allows_binary = true };
     struct err err;
     if (id) {
-        return tell_outcome(ctl, id);
+        return print_outcome(ctl, id);
     }
     if (ctl->argc == 1 && strcmp(ctl->argv[0], "-") != 0) {
         input.file = fopen(ctl->argv[0], "r");
         if (!input.file) {
-            return ctl_fail(-4, "%s: %s", ctl->argv[0], strerror(errno));
+            return ctl_fail(-4, "cannot open %s: %s", ctl->argv[0], strerror(errno));
         }
     }
     int exit_code = input_open(&input, &err) ? ctl_usage("%s", err.text) : 0;
@@ -529,7 +542,7 @@ int ctl_txn(struct ctl *ctl)
                                                    : gather_lines(&gathered, &input);
     }
     if (exit_code == 0 && ferror(input.file)) {
-        exit_code = ctl_fail(-4, "reading the transaction: %s", strerror(errno));
+        exit_code = ctl_fail(-4, "cannot read the transaction: %s", strerror(errno));
     }
     if (exit_code == 0 && gathered.check_count + gathered.write_count == 0) {
         exit_code = ctl_usage("the transaction has neither conditions nor writes");
@@ -579,7 +592,7 @@ int ctl_cas(struct ctl *ctl)
     if (status == 0) {
         print_version(ctl, key, outcome.version);
     } else if (status == CAIRN_CONDITION_FAILED) {
-        exit_code = ctl_fail(status, "%s: the key holds another value", key);
+        exit_code = ctl_fail(status, "%s: the key has a different value", key);
     } else {
         exit_code = ctl_fail_key(ctl, status, key, strlen(key));
     }
@@ -587,11 +600,11 @@ int ctl_cas(struct ctl *ctl)
     return exit_code;
 }
 
-/* What a key holds as a number: decimal, perhaps with a line feed behind, which stays. */
+/* A key's value as a decimal integer. If the value ends with a newline, incr preserves it. */
 struct counter {
     int64_t number;
-    bool has_feed;
-    uint64_t version; /* 0: absent */
+    bool has_newline;
+    uint64_t version; /* 0 if the key does not exist */
     struct cairn_attributes end;
 };
 
@@ -617,12 +630,16 @@ static int read_counter(struct ctl *ctl, const char *key, struct counter *out)
         memcpy(text, result.value, size);
         errno = 0;
         out->number = strtoll(text, &end, 10);
-        out->has_feed = *end == '\n';
+        out->has_newline = *end == '\n';
         out->version = result.meta.version;
         out->end = ctl_end_of(&result.meta);
         bool is_number = size > 0 && end > text && errno == 0 && strchr("-0123456789", text[0]) &&
-                         (size_t)(end - text) + out->has_feed == size;
-        exit_code = is_number ? 0 : ctl_fail(CAIRN_USAGE, "%s: holds no whole number", key);
+                         (size_t)(end - text) + out->has_newline == size;
+        exit_code = is_number ? 0
+                              : ctl_fail(CAIRN_USAGE,
+                                         "cannot increment %s: its value is not "
+                                         "a 64-bit integer",
+                                         key);
     } else if (status != CAIRN_NOT_FOUND) {
         exit_code = ctl_fail_key(ctl, status, key, strlen(key));
     }
@@ -637,7 +654,7 @@ int ctl_incr(struct ctl *ctl)
     errno = 0;
     int64_t by = ctl->argc == 2 ? strtoll(ctl->argv[1], &end, 10) : 1;
     if (end && (errno || *end || end == ctl->argv[1])) {
-        return ctl_usage("\"%s\" is no whole number", ctl->argv[1]);
+        return ctl_usage("\"%s\" is not a 64-bit integer", ctl->argv[1]);
     }
     for (;;) {
         struct counter counter;
@@ -648,10 +665,11 @@ int ctl_incr(struct ctl *ctl)
             return exit_code;
         }
         if (__builtin_add_overflow(counter.number, by, &counter.number)) {
-            return ctl_fail(CAIRN_LIMIT, "%s: the number would not fit into 64 bits", key);
+            return ctl_fail(CAIRN_LIMIT, "cannot increment %s: the result would overflow 64 bits",
+                            key);
         }
         int size = snprintf(text, sizeof text, "%" PRId64 "%s", counter.number,
-                            counter.has_feed ? "\n" : "");
+                            counter.has_newline ? "\n" : "");
         struct cairn_request write = { .verb = CAIRN_PUT,
                                        .key = key,
                                        .key_size = strlen(key),
@@ -671,5 +689,5 @@ int ctl_incr(struct ctl *ctl)
         if (!is_refusal(status) && status != CAIRN_ABORTED) {
             return ctl_fail_key(ctl, status, key, strlen(key));
         }
-    } /* somebody was faster */
+    } /* another client changed the key first, so retry */
 }

@@ -1,4 +1,6 @@
-/* `cairn user`: the list of users is read, changed and put back, on the condition that nobody else has changed it meanwhile; else once more. */
+/* `cairn user`: shows and changes users and their permissions. The cluster stores all users in one
+ * list. A change reads the list, edits it and writes it back on the condition that its version is
+ * unchanged. If another client changed it first, the command starts over. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,25 +21,25 @@
 
 enum {
     PAUSE_US = 50 * 1000,
-    HEARD_US = 3000 * 1000, /* how long all nodes may take to hear of a change */
+    PROPAGATION_US = 3000 * 1000, /* longest wait for all nodes to apply a change */
 };
 
 typedef Cairn__Control__User User;
 typedef Cairn__Control__Users Users;
 
 struct list {
-    struct arena arena; /* holds all of it */
+    struct arena arena; /* owns the memory of `users` */
     Users *users;
     uint64_t version;
 };
 
-/* A token that is to be told. */
+/* A new token that has not yet been printed or saved. */
 struct token {
     char text[SECRET_TEXT_BYTES];
     uint8_t hash[SECRET_HASH_BYTES];
-    const char *path; /* --save; NULL: it is printed */
+    const char *path; /* --save, or NULL to print the token */
     int fd;
-    bool is_new; /* the file was made for it */
+    bool is_new; /* this command created the file */
 };
 
 /* --- The list */
@@ -110,7 +112,8 @@ static size_t find_prefix(const ProtobufCBinaryData *prefixes, size_t count, con
     return count;
 }
 
-/* Adds what the option names to the prefixes, or takes it out. 0 or an exit code. */
+/* Adds the prefixes given with `option` to the array, or removes them if `is_grant` is false.
+ * Returns 0 or an exit code. */
 static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *option,
                          bool is_grant, ProtobufCBinaryData **prefixes, size_t *count)
 {
@@ -125,8 +128,10 @@ static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *o
             items[(*count)++] = prefix_of(text);
         } else if (!is_grant && found == *count) {
             char shown[100];
-            return ctl_fail(CAIRN_NOT_FOUND, "the user has no right to %s \"%s\"", option,
-                            ctl_escape(text, strlen(text), shown, sizeof shown));
+            return ctl_fail(CAIRN_NOT_FOUND,
+                            "the user has no %s grant for \"%s\"; `cairn user "
+                            "show NAME` lists the grants",
+                            option, ctl_escape(text, strlen(text), shown, sizeof shown));
         } else if (!is_grant) {
             items[found] = items[--*count];
         }
@@ -143,7 +148,7 @@ static int edit_rights(const struct ctl *ctl, struct list *list, User *user, boo
                      : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
 }
 
-/* After the grants on the command line have been given. */
+/* Warns about grants on internal keys. Call this after the grants have been stored. */
 static void warn_of_internal_grants(const struct ctl *ctl)
 {
     static const char *const options[] = { "read", "write" };
@@ -165,36 +170,39 @@ static void warn_of_internal_grants(const struct ctl *ctl)
 
 static int fail_absent(const char *name)
 {
-    return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` shows them", name);
+    return ctl_fail(CAIRN_NOT_FOUND, "there is no user %s; `cairn user list` lists the users",
+                    name);
 }
 
-/* --- Changing it */
+/* --- Changing the list */
 
-/* The version that a node's list has; a node that is away hears when it comes back. */
-static bool has_heard(json_t *cluster, const json_t *member, uint64_t version)
+/* Whether the node has at least this version of the list. An unreachable node counts as up to date,
+ * because it gets the list when it returns. */
+static bool has_applied(json_t *cluster, const json_t *member, uint64_t version)
 {
     const json_t *node = cluster_node(cluster, cluster_text(member, "name"));
     return !node ||
            (uint64_t)cluster_number(json_object_get(node, "counters"), "users_version") >= version;
 }
 
-/* Until it holds on all nodes: so the next command finds what this one did, whichever node it asks. */
-static void wait_until_heard(struct ctl *ctl, uint64_t version)
+/* Waits until all nodes have applied the change, so that the next command sees it on any node.
+ * Warns about nodes that are still behind after the time limit. */
+static void wait_until_applied(struct ctl *ctl, uint64_t version)
 {
-    uint64_t until_us = sockets_now_us() + HEARD_US;
-    bool is_heard = false;
+    uint64_t until_us = sockets_now_us() + PROPAGATION_US;
+    bool is_applied = false;
     char *text;
-    while (!is_heard && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
+    while (!is_applied && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
         json_t *cluster = json_loads(text, 0, NULL), *member;
         size_t i;
         free(text);
-        is_heard = true;
+        is_applied = true;
         json_array_foreach(json_object_get(cluster, "members"), i, member)
         {
-            bool has = has_heard(cluster, member, version);
-            is_heard = is_heard && has;
+            bool has = has_applied(cluster, member, version);
+            is_applied = is_applied && has;
             if (!has && sockets_now_us() >= until_us) {
-                fprintf(stderr, "cairn: %s has not heard of it yet\n",
+                fprintf(stderr, "cairn: warning: node %s has not applied the change yet\n",
                         cluster_text(member, "name"));
             }
         }
@@ -202,7 +210,7 @@ static void wait_until_heard(struct ctl *ctl, uint64_t version)
         if (sockets_now_us() >= until_us) {
             return;
         }
-        if (!is_heard) {
+        if (!is_applied) {
             usleep(PAUSE_US);
         }
     }
@@ -216,7 +224,7 @@ static struct buf pack(const struct list *list)
     return packed;
 }
 
-/* An answer was lost: whether the list is now what it was to be. */
+/* After a lost response, checks whether the stored list equals the one that was sent. */
 static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *wanted)
 {
     struct buf now = { 0 };
@@ -226,7 +234,8 @@ static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *w
     return is_same;
 }
 
-/* 0: done; 1: to be tried again; or an error. */
+/* Writes the list back. Returns 0 on success, 1 if the caller must read it again and retry, or a
+ * negative error. */
 static int replace(struct ctl *ctl, struct list *list)
 {
     struct buf packed = pack(list);
@@ -240,7 +249,9 @@ static int replace(struct ctl *ctl, struct list *list)
     return status;
 }
 
-/* change: 0, or an exit code when the error is told. It may be called again, with what others have made of the list. */
+/* Reads the list, calls `change` on it and writes it back, retrying until --timeout. `change`
+ * returns 0, or prints an error and returns an exit code. It is called again with the current list
+ * on each retry. Returns an exit code. */
 static int change_list(struct ctl *ctl,
                        int (*change)(struct ctl *ctl, struct list *list, void *ctx), void *ctx)
 {
@@ -260,10 +271,11 @@ static int change_list(struct ctl *ctl,
     } while (true);
     if (!exit_code && status) {
         exit_code = status == 1
-                        ? ctl_fail(CAIRN_BUSY, "others change the users all the time; try again")
+                        ? ctl_fail(CAIRN_BUSY, "timed out because other clients kept changing "
+                                               "the user list; try again")
                         : ctl_fail_last(ctl, status);
     } else if (!exit_code) {
-        wait_until_heard(ctl, list.version);
+        wait_until_applied(ctl, list.version);
     }
     arena_fini(&list.arena);
     return exit_code;
@@ -271,7 +283,8 @@ static int change_list(struct ctl *ctl,
 
 /* --- Tokens */
 
-/* Before anything is changed: a file that can't be written would lose the token. 0 or an exit code. */
+/* Generates a token and opens the --save file. This must happen before the list is changed, because
+ * the token would be lost if the file turned out to be unwritable. Returns 0 or an exit code. */
 static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
 {
     uint8_t random[SECRET_RANDOM_BYTES];
@@ -285,7 +298,8 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
     secret_hash(span_of_string(token->text), token->hash);
     token->path = ctl_option(ctl, "save");
     if (token->path) {
-        /* Another user's token may stand in a file that exists, perhaps the only administrator's. */
+        /* For a new user, never overwrite a file. It may hold another user's token, perhaps that of
+         * the only administrator. */
         token->fd =
             open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
         if (token->fd < 0 || fchmod(token->fd, 0600)) {
@@ -293,13 +307,14 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
             if (token->fd >= 0) {
                 close(token->fd);
             }
-            return ctl_fail(CAIRN_FAILED, "%s: %s", token->path, strerror(error));
+            return ctl_fail(CAIRN_FAILED, "cannot save the token to %s: %s", token->path,
+                            strerror(error));
         }
     }
     return 0;
 }
 
-static int token_tell(struct ctl *ctl, struct token *token, const char *name)
+static int token_output(struct ctl *ctl, struct token *token, const char *name)
 {
     size_t size = strlen(token->text);
     if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
@@ -314,7 +329,9 @@ static int token_tell(struct ctl *ctl, struct token *token, const char *name)
         int error = errno;
         close(token->fd);
         if (!is_written) {
-            return ctl_fail(CAIRN_FAILED, "%s: %s; `cairn user token %s` gives another token",
+            return ctl_fail(CAIRN_FAILED,
+                            "cannot save the token to %s: %s; create a new one "
+                            "with `cairn user token %s`",
                             token->path, strerror(error), name);
         }
     }
@@ -341,7 +358,7 @@ static void set_hash(struct list *list, User *user, const struct token *token)
 /* --- Commands */
 
 struct addition {
-    struct token *token; /* NULL: none */
+    struct token *token; /* NULL if the user gets no token */
     bool is_first;
 };
 
@@ -352,11 +369,12 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     addition->is_first = list->users->n_users == 0;
     if (list_find(list, name)) {
         return ctl_fail(CAIRN_EXISTS,
-                        "user %s exists; `cairn user grant`, `revoke` and `token` change it", name);
+                        "user %s already exists; change it with `cairn user grant`, `revoke` or "
+                        "`token`",
+                        name);
     }
     if (addition->is_first && !ctl_flag(ctl, "admin")) {
-        return ctl_usage("there are no users yet, so everybody may do everything; the first one "
-                         "must be an administrator: cairn user add NAME --admin");
+        return ctl_usage("the first user must be an administrator: cairn user add NAME --admin");
     }
     User *user = list_add(list, name);
     if (addition->token) {
@@ -364,7 +382,7 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     }
     int exit_code = edit_rights(ctl, list, user, true);
     if (!exit_code && addition->is_first && strcmp(name, rights_anonymous) != 0) {
-        /* Whoever is at work now goes on. */
+        /* Give anonymous clients full access, so that running clients keep working. */
         User *others = list_add(list, rights_anonymous);
         others->reads = others->writes = arena_alloc(&list->arena, sizeof *others->reads);
         others->reads[0] = prefix_of("");
@@ -373,11 +391,12 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     return exit_code;
 }
 
-static int judge_name(const char *name)
+static int check_name(const char *name)
 {
     return rights_is_name(name)
                ? 0
-               : ctl_usage("\"%s\" is no user's name: 1 to 63 letters, digits and . _ @ + -", name);
+               : ctl_usage("invalid user name \"%s\": use 1 to 63 letters, digits and . _ @ + -",
+                           name);
 }
 
 int ctl_user_add(struct ctl *ctl)
@@ -386,7 +405,7 @@ int ctl_user_add(struct ctl *ctl)
     bool has_token = !ctl_flag(ctl, "no-token") && strcmp(name, rights_anonymous) != 0;
     struct token token = { .fd = -1 };
     struct addition addition = { .token = has_token ? &token : NULL };
-    int exit_code = judge_name(name);
+    int exit_code = check_name(name);
     if (!exit_code && has_token) {
         exit_code = token_begin(ctl, &token, true);
     }
@@ -398,10 +417,10 @@ int ctl_user_add(struct ctl *ctl)
     warn_of_internal_grants(ctl);
     if (addition.is_first) {
         fprintf(stderr,
-                "cairn: everybody else may still read and write everything, as user anonymous; "
-                "`cairn user remove anonymous` ends that\n");
+                "cairn: clients without credentials can still read and write everything, as user "
+                "anonymous; to prevent that, run `cairn user remove anonymous`\n");
     }
-    return has_token ? token_tell(ctl, &token, name) : 0;
+    return has_token ? token_output(ctl, &token, name) : 0;
 }
 
 static int edit(struct ctl *ctl, struct list *list, bool is_grant)
@@ -424,7 +443,7 @@ static int check_given(const struct ctl *ctl)
 {
     return ctl->given_count || ctl_flag(ctl, "admin")
                ? 0
-               : ctl_usage("%s what? --read PREFIX, --write PREFIX or --admin", ctl->command->name);
+               : ctl_usage("%s needs --read PREFIX, --write PREFIX or --admin", ctl->command->name);
 }
 
 int ctl_user_grant(struct ctl *ctl)
@@ -466,7 +485,7 @@ int ctl_user_token(struct ctl *ctl)
         token_drop(&token);
         return exit_code;
     }
-    return has_token ? token_tell(ctl, &token, ctl->argv[0]) : 0;
+    return has_token ? token_output(ctl, &token, ctl->argv[0]) : 0;
 }
 
 static int drop(struct ctl *ctl, struct list *list, void *ctx)
@@ -479,7 +498,8 @@ static int drop(struct ctl *ctl, struct list *list, void *ctx)
     }
     return list->users->n_users || ctl_flag(ctl, "yes")
                ? 0
-               : ctl_usage("that leaves no users, and then everybody may do everything: --yes");
+               : ctl_usage("removing the last user turns off access control; pass --yes to "
+                           "confirm");
 }
 
 int ctl_user_remove(struct ctl *ctl)
@@ -537,7 +557,7 @@ static void print_user(const User *user, bool is_self)
     print_prefixes("write", user->writes, user->n_writes);
 }
 
-/* Those of this name, or all. */
+/* Prints the user `name`, the authenticated user if `is_self` is set, or else all users. */
 static int show(struct ctl *ctl, const char *name, bool is_self)
 {
     struct list list = { 0 };
@@ -563,7 +583,8 @@ static int show(struct ctl *ctl, const char *name, bool is_self)
         }
     }
     if (!list.users->n_users) {
-        fprintf(stderr, "cairn: there are no users: everybody may do everything\n");
+        fprintf(stderr, "cairn: there are no users: access control is off, and every client has "
+                        "full access\n");
     }
     size_t i;
     json_t *user;
