@@ -249,7 +249,7 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
 # A file that another host writes to all the time doesn't keep its folder where it is.
 {
-    mkdir "$root/busy" or die;    # a folder without a marker may come back, see fuse/README.md
+    mkdir "$root/busy" or die;    # a folder without a marker may come back, see docs/interfaces/mount.md
     fill('busy', 3000);
     my $writer = in_child(sub {
         my $i = 0;
