@@ -11,6 +11,9 @@
  * says so after each transaction; not while scans or unsent writes depend on it, but then at the
  * transaction's end. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "option.h"
+#include "write_buffer.h"
 
 #include "access/xact.h"
 #include "foreign/foreign.h"
@@ -301,8 +304,8 @@ void connection_raise(struct connection *connection, int status, const char *det
                     detail != NULL ? errdetail("%s", detail)
                     : last[0]      ? errdetail("%s (%s)", last, info->name)
                                    : errdetail("%s", info->name),
-                    is_unreachable ? errhint("Check that the cluster runs and that the server's "
-                                             "option endpoints names its nodes.")
+                    is_unreachable ? errhint("Check that the cluster is running and that the "
+                                             "server option \"endpoints\" lists its nodes.")
                                    : 0));
 }
 

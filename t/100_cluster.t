@@ -7,6 +7,7 @@ use warnings;
 use Test::More;
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
+use IO::Socket::INET;
 use JSON::PP;
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
 
@@ -52,7 +53,9 @@ sub cairn { return run_command([bin('cairn'), '--endpoints', $endpoints, @_]) }
 END { kill 'KILL', values %pids if %pids; }
 
 $pids{$_} = start_by_environment($_) for 1 .. 2;
-sleep 1;
+for my $port (@ports[0, 1]) {
+    wait_until("port $port to be open", sub { IO::Socket::INET->new("127.0.0.1:$port") });
+}
 ($exit, $out, $err) = run_command([bin('cairn'), '--endpoints', "127.0.0.1:$ports[0]", '--timeout', '1s', 'put', 'a', 'b']);
 is($exit, 5, 'before all first nodes were heard the cluster serves nothing: exit 5') or diag $err;
 $pids{3} = start_by_environment(3);
@@ -87,7 +90,7 @@ $pids{3} = start_by_environment(3);
 waitpid $pids{3}, 0;
 is($? >> 8, 1, 'a node whose data is gone stops: exit 1');
 delete $pids{3};
-like(slurp("$folder/n3.log"), qr/formed with another node of the name n3/, 'and says why');
+like(slurp("$folder/n3.log"), qr/formed with another node named n3/, 'and says why');
 ($exit, $out) = cairn('get', 'while/n2/is/down');
 is("$exit $out", '0 x', 'the others go on');
 

@@ -6,12 +6,46 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP;
-use Cairn::Cluster qw(run_command bin);
+use Cairn::Cluster qw(run_command bin wait_until);
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--value-bytes', '16MB']);
 
 # Exit code and stdout of a command in one text, and stderr apart.
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", $err) }
+
+# --- Help
+{
+    my @commands = @{ decode_json(($cluster->cairn('help', '-o', 'json'))[1])->{commands} };
+    my ($overview) = cairn('help');
+    my (@listed, $title);
+    for (split /\n/, $overview =~ s/.*?^(?=Keys:)|^Global options:.*//gmsr) {
+        $title = $1 if /^(\S.*):$/;
+        push @listed, "$title: $1" if /^  (\S+(?: \S+)?)  /;
+    }
+    cmp_ok(scalar @commands, '>=', 50, 'help describes the commands as JSON');
+    is_deeply(\@listed, [map { "$_->{group}: $_->{name}" } @commands], 'the overview lists the same ones, each in its group');
+    my %titles;
+    is_deeply([grep { $titles{$_}++ } $overview =~ /^(\S.*):$/mg], [], 'no group appears twice');
+    is_deeply([grep { length(s/[\x80-\xbf]//gr) > 80 } split /\n/, $overview], [], 'it fits 80 columns');
+    for my $command (@commands) {
+        my ($name, @examples) = ($command->{name}, @{ $command->{examples} });
+        my ($help) = cairn('help', split ' ', $name);
+        like($help, qr/^0 usage: cairn \[GLOBAL OPTIONS\] $name\b/, "$name exists");
+        ok(@examples && !grep({ !/\bcairn (--\S+ \S+ )?$name\b/ || index($help, "\n  $_\n") < 0 } @examples), "$name has examples");
+    }
+
+    my $directory = tempdir(CLEANUP => 1);
+    local $ENV{PATH} = (bin('cairn') =~ s{/[^/]*$}{}r) . ":$ENV{PATH}";
+    local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
+    for my $example (map { @{ $_->{examples} } } grep { $_->{group} =~ /^(Keys|Many keys|Backup)/ } @commands) {
+        my ($exit, undef, $err) = run_command(['sh', '-c', "cd '$directory' && $example"]);
+        is($exit, 0, "example: $example") or diag $err;
+    }
+    cairn('del', '--prefix', '', '--yes');
+
+    like(join('', cairn(split ' ', $_)), qr/^1 cairn: there is no command .*; use `cairn .*ERR_UNSUPPORTED/, "$_ names an alternative")
+        for 'debug', 'debug x', 'topology undo';
+}
 
 # --- What is no plain file
 my @special = ([qw(fifo fifo)], ['null', 'character device', '1:3'], [qw(link symlink there)]);
@@ -53,7 +87,7 @@ my %refused = (
     'JSON as a table'              => ['tsv', qq({"key":"a","value":"b"}\n), qr/--format jsonl/],
     'a document that is cut'       => ['json', '[{"key":"a"', qr/not JSON: line 1/],
     'an element without a value'   => ['json', '[{"key":"a","value":"b"},{"key":"c"}]', qr/element 2 is not an object/],
-    'a Windows path'               => ['tsv', "path\tC:\\data\n", qr/line 1: a backslash may only stand before/],
+    'a Windows path'               => ['tsv', "path\tC:\\data\n", qr/line 1: invalid escape; a backslash must be followed by/],
     'a line without an end'        => ['tsv', 'x' x (65 << 20), qr/line 1 is longer than the limit of 64 MiB/],
 );
 for my $what (sort keys %refused) {
@@ -149,7 +183,7 @@ is(decode_json(($cluster->cairn('-o', 'json', 'locate', 'a'))[1])->{primary}, 'n
     close $env;
     ($exit, $out, $err) = run_command(['sh', '-c', "cd '$folder' && '@{[bin('cairn')]}' get dash"]);
     is("$exit $out", '0 from stdin', 'endpoints of .cairn/env');
-    is($err, "cairn: CAIRN_ENDPOINT is no variable of Cairn; did you mean CAIRN_ENDPOINTS?\n", 'a misspelt variable is told');
+    is($err, "cairn: unknown environment variable CAIRN_ENDPOINT; did you mean CAIRN_ENDPOINTS?\n", 'a misspelt variable is told');
 }
 
 # --- On a terminal
@@ -172,14 +206,14 @@ is(decode_json(($cluster->cairn('top', '-o', 'json'))[1])->[0]{name}, 'n1', 'or 
 # --- bench
 ($exit, $out, $err) = $cluster->cairn('bench', '--duration', '200 ms', '--warmup', '0.1s', '--clients', 2, '--value-size', '1K', '--prefix', 'b/');
 is(decode_json($out)->{value_size}, 1024, 'bench takes sizes');
-like($err, qr{keys b/… stay}, 'says that its keys stay');
+like($err, qr{keys b/… remain}, 'says that its keys stay');
 ($exit, $out, $err) = $cluster->cairn(qw(bench --duration 200ms --warmup 100ms --clients 1 --keys 10 --prefix b/ --txn-keys 3 --clean));
 my $load = decode_json($out);
 is_deeply([$load->{txn_keys}, $load->{errors}, $load->{ops} > 0], [3, {}, 1], 'or transactions') or diag $out;
 cairn('put', 'b/mine', 'x');
 cairn('bench', '--duration', '100ms', '--warmup', '100ms', '--clients', 2, '--prefix', 'b/', '--clean');
 is((cairn('ls', '-R', 'b/'))[0], "0 b/mine\n", 'and deletes no others with --clean');
-($exit, $out, $err) = run_command(['timeout', '--foreground', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2]);
+($exit, $out, $err) = run_command(['timeout', '--foreground', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2, '--keys', 10]);
 cmp_ok(decode_json($out)->{ops}, '>', 0, 'Ctrl-C reports what was measured');
 
 # --- Token files. This comes last: the cluster has users from here on.
@@ -187,6 +221,10 @@ cairn('user', 'add', 'root', '--admin', '--save', "$folder/token");
 my ($token) = (run_command(['cat', "$folder/token"]))[1] =~ /(\S+)/;
 like((cairn('--token-file', "$folder/token", 'user', 'add', 'many', map { ('--read', $_ . 'x' x 500) } 1 .. 1100))[1],
     qr/list of users .* at most 512 KiB/, 'the limit of the list of users is named');
+cairn('--token-file', "$folder/token", qw(user add reader --read public/ --save), "$folder/reader");
+for my $command (['ls', '.'], ['scan', '.'], ['del', '--prefix', '.']) {
+    like((cairn('--token-file', "$folder/reader", @$command))[1], qr/: \. \(ERR_DENIED\)$/, "a denied `@$command` names that prefix");
+}
 sub show_user {
     open my $file, '>:raw', "$folder/token" or die;
     print $file @_;
@@ -198,4 +236,27 @@ like(show_user("\xff\xfe" . $token =~ s/(.)/$1\0/gr), qr/^2 .*is UTF-16/, 'a tok
 like(show_user("\n"), qr/^2 .*is empty/, 'an empty token file');
 
 is($cluster->stop(1), 0, 'stopped');
+
+# --- A client whose certificate is revoked in the middle of an export
+{
+    my $pki = tempdir(CLEANUP => 1);
+    run_command([bin('cairn'), 'cert', @$_, '--dir', $pki]) for ['ca'], [qw(node node 127.0.0.1)], [qw(client alice)], [qw(client bob)];
+    my %tls = map { $_ => ['--tls-ca', "$pki/ca.crt", '--tls-cert', "$pki/$_.crt", '--tls-key', "$pki/$_.key"] } qw(node alice bob);
+    my $secure = Cairn::Cluster->new(standalone => 1, start => 0, args => $tls{node});
+    $secure->start(1);
+    wait_until('the node to answer', sub { ($secure->cairn(@{ $tls{alice} }, 'get', 'none'))[0] eq '3' }, 60);
+    $secure->cairn(@{ $tls{alice} }, 'put', "large/$_", '-', { input => 'x' x (4 << 20) }) for 1 .. 4;
+    # The export blocks on the full pipe until the rest is read.
+    open my $export, '-|', 'sh', '-c', 'exec "$@" 2>"$0"', "$pki/errors", bin('cairn'), '--endpoints', $secure->endpoints,
+        @{ $tls{bob} }, qw(--timeout 2s export -) or die "export: $!";
+    read $export, my $first, 1;
+    is(($secure->cairn(@{ $tls{alice} }, 'cert', 'revoke', "$pki/bob.crt"))[0], 0, 'the certificate is revoked');
+    wait_until('bob to be refused', sub { ($secure->cairn(@{ $tls{bob} }, qw(--timeout 500ms get none)))[0] eq '5' }, 30);
+    1 while read $export, my $rest, 1 << 20;
+    close $export;
+    is($? >> 8, 5, 'the export fails');
+    like((run_command(['cat', "$pki/errors"]))[1], qr/^cairn: all nodes are unreachable or refuse this client; last error: .*(TLS|certificate)/,
+        'and names the refusal, not a lost majority');
+}
+
 done_testing;

@@ -8,6 +8,7 @@ use JSON::PP qw(decode_json encode_json);
 use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 sub cairn { return $cluster->cairn(@_) }
@@ -23,7 +24,7 @@ my ($exit, $out, $err) = txn("if a absent\nput a 2\nput e 5\nelse a\nelse b\nels
 is_deeply([ $exit, $out ], [ 4, "a\t1\nb\ttwo words\n" ], 'a condition fails, and others are read');
 like($err, qr/already exists: a /, 'it says which');
 is_deeply([ value('a'), value('e') ], [ 1, undef ], 'nothing is written');
-like((txn("if a value 2\nput e 5\n"))[2], qr/another value: a /, 'the error names what differs');
+like((txn("if a value 2\nput e 5\n"))[2], qr/different value: a /, 'the error names what differs');
 is((txn("if a value 1\nif e absent\ndelete a\nput e 5\n"))[0], 0, 'values are compared');
 is_deeply([ value('a'), value('e') ], [ undef, 5 ], 'one is deleted, one made');
 ($exit, undef, $err) = txn("put f 1\nput g 1\ndelete f\n");
@@ -31,7 +32,7 @@ is($exit, 1, 'a key is written once');
 like($err, qr/^cairn: f: .*only once/, 'else it is named');
 is((txn(''))[0], 2, 'an empty transaction is a mistake');
 is((txn("move a b\n"))[0], 2, 'so is an unknown word');
-like((txn("put a C:\\data\n"))[2], qr/line 1: a backslash may only stand before/, 'and a backslash that is no escape, by name');
+like((txn("put a C:\\data\n"))[2], qr/line 1: invalid escape; a backslash must be followed by/, 'and a backslash that is no escape, by name');
 
 my (undef, $version) = cairn('get', '--version', 'e');
 my $document = encode_json({ if => [ { key => 'e', version => 0 + $version } ], then => [ { key => 'e', value => "6\n" }, { key => 'b', delete => JSON::PP::true } ], else => ['e'] });
@@ -126,6 +127,6 @@ for (0 .. $accounts - 1) {
     $longest = time - $began if time - $began > $longest;
 }
 is($failed, 0, 'no lock is left');
-cmp_ok($longest, '<', 2, 'and none was waited for');
+timing_ok($longest, '<', 2, 'and none was waited for');
 
 done_testing;

@@ -8,6 +8,7 @@ use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Browser;
 use Cairn::Cluster qw(run_command wait_until free_ports);
+use Cairn::Timing qw(timing_ok);
 
 my $browser = Cairn::Browser->new or plan skip_all => 'chromium is not installed (make deps-doors)';
 binmode $_, ':utf8' for Test::More->builder->output, Test::More->builder->failure_output;
@@ -28,7 +29,7 @@ sub click { $browser->js("[...document.querySelectorAll('button, a')].find((one)
 sub rows  { $browser->js('[...document.querySelectorAll("#entries tr td:first-child")].map((cell) => cell.textContent)') }
 
 $browser->open("$at/");
-$browser->wait_for('the state', 'document.getElementById("state").textContent === "all is well"');
+$browser->wait_for('the state', 'document.getElementById("state").textContent === "healthy"');
 is($browser->js('document.querySelectorAll(".node").length'), 3, 'three nodes');
 is($browser->js('document.querySelectorAll("#partitions i").length'), 128, '128 partitions');
 is($browser->js('document.querySelectorAll("#partitions .none").length'), 0, 'each with a primary');
@@ -80,15 +81,15 @@ $phone->picture('phone');
 $browser->js('location.hash = ""');
 my $killed = time;
 $cluster->kill9(2);
-$browser->wait_for('a dead node', 'document.querySelector(".node.gone")?.textContent.includes("n2")', 10);
-cmp_ok(time - $killed, '<', 2, 'a killed node is seen within two seconds');
+$browser->wait_for('a dead node', 'document.querySelector(".node.gone")?.textContent.includes("n2")');
+timing_ok(time - $killed, '<', 2, 'a killed node is seen within two seconds');
 like($browser->js('document.getElementById("troubles").textContent'), qr/n2: unreachable\. Start it/, 'with what to do');
 $browser->wait_for('new primaries', 'document.querySelectorAll("#partitions .none").length === 0');
 $browser->picture('dead');
 $cluster->pause(3);
 my $paused = time;
-$browser->wait_for('a node that hangs', 'document.querySelectorAll(".node.gone").length === 2', 10);
-cmp_ok(time - $paused, '<', 2.5, 'one that hangs, too');
+$browser->wait_for('a node that hangs', 'document.querySelectorAll(".node.gone").length === 2');
+timing_ok(time - $paused, '<', 2.5, 'one that hangs, too');
 $browser->wait_for('the word for it', 'document.getElementById("state").className.includes("down")');
 $browser->picture('down');
 $cluster->resume(3);

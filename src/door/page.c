@@ -1,4 +1,5 @@
-/* See page.h. All nodes are asked for their state, at most twice a second however many look at it. */
+/* Serves the status page and /v1/status (see page.h). The cluster's state is cached, so the nodes
+ * are queried at most twice a second, however many browsers show the page. */
 #include "door/page.h"
 
 #include <jansson.h>
@@ -10,11 +11,12 @@
 
 enum {
     NODE_MS =
-        700, /* how long a node is waited for: who looks sees within two seconds that one has died */
+        700, /* timeout for each node's reply, so that a dead node shows within two seconds */
     FRESH_US = 500 * 1000,
 };
 
-/* --- The files. Nothing but they may run or be shown: what people store is text there, whatever it looks like. */
+/* --- The static files. The content security policy lets only these files run or load, so stored
+ * data that looks like markup stays text. */
 
 static const uint8_t html[] = {
 #include "embedded/page.html.h"
@@ -57,7 +59,7 @@ const struct exchange_handler page_html = { .run = html_run };
 const struct exchange_handler page_css = { .run = css_run };
 const struct exchange_handler page_js = { .run = js_run };
 
-/* --- The cluster: what the nodes tell, without what nobody reads */
+/* --- The cluster's state, reduced to the fields that the page shows */
 
 static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_s)
 {
@@ -91,7 +93,7 @@ static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_
     return out;
 }
 
-/* [group, primary or null, replicas…] */
+/* Returns [group, primary or null, replicas…]. */
 static json_t *partition_of(const json_t *partition)
 {
     const json_t *replica;
@@ -130,7 +132,7 @@ static json_t *page_of(const json_t *cluster, int64_t now_s)
         (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions", partitions);
 }
 
-/* --- Asking for it */
+/* --- Fetching and caching the state */
 
 static void answer_cluster(struct exchange *exchange)
 {
@@ -142,7 +144,7 @@ static void answer_cluster(struct exchange *exchange)
     exchange_answer(exchange, 200);
 }
 
-static void keep(struct door *door, const char *text)
+static void cache_status(struct door *door, const char *text)
 {
     struct cluster_page *page = &door->cluster;
     json_t *cluster = json_loads(text, 0, NULL);
@@ -157,14 +159,14 @@ static void keep(struct door *door, const char *text)
     json_decref(cluster);
 }
 
-static void cluster_told(void *arg, int status, char *text)
+static void cluster_fetched(void *arg, int status, char *text)
 {
     struct door *door = arg;
     struct list *link;
 
-    door->cluster.is_asking = false;
+    door->cluster.is_fetching = false;
     if (!status) {
-        keep(door, text);
+        cache_status(door, text);
     }
     free(text);
     while ((link = list_take_first(&door->cluster.waiting))) {
@@ -186,14 +188,14 @@ static void cluster_run(struct exchange *exchange)
         answer_cluster(exchange);
         return;
     }
-    int status = page->is_asking
-                     ? 0
-                     : cairn_status_fetch(exchange->principal->cairn, NODE_MS, cluster_told, door);
+    int status = page->is_fetching ? 0
+                                   : cairn_status_fetch(exchange->principal->cairn, NODE_MS,
+                                                        cluster_fetched, door);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;
     }
-    page->is_asking = true;
+    page->is_fetching = true;
     list_append(&page->waiting, &exchange->waiting);
     door_wake(door);
 }

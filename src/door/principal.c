@@ -1,10 +1,14 @@
-/* Who asks, in a cluster with users: by `Authorization: Bearer TOKEN`, by Basic with the token as password (browsers ask people for that), or by the
- * certificate of the connection; else nobody in particular, whom nodes know as the user anonymous.
+/* Identifies the principal (the sender) of a request. The credentials are `Authorization: Bearer
+ * TOKEN`, or Basic authentication with the token as the password (browsers prompt for that), or the
+ * connection's client certificate. A request with none of these runs as the user "anonymous".
  *
- * The door judges nothing. It speaks to the cluster with handles that show the same token, or, as the node that it belongs to, for the user whom the
- * certificate names; nodes judge each frame (request/access.h). Only pages that don't ask the cluster are asked for: principal_check.
+ * The gateway makes no access decisions. Each principal has handles that present the same token to
+ * the cluster. For a certificate, they authenticate as the local node and act for the user that the
+ * certificate names. The nodes check every frame (request/access.h). Only pages served from local
+ * state need an explicit check: see principal_check.
  *
- * Without users all requests share the handles of nobody, whatever their headers say. */
+ * If the cluster has no users, no request is refused for its credentials. Requests without usable
+ * credentials share the anonymous principal. */
 #include <stdio.h>
 #include <string.h>
 
@@ -18,18 +22,18 @@ enum {
     S = 1000 * 1000,
     PRINCIPALS_MAX = 256,
     IDLE_US = 30 * S,
-    CHECKED_US = 2 * S, /* so long who was a user counts as one */
+    CHECKED_US = 2 * S, /* how long a successful check of the credentials is cached */
     TOKEN_BYTES = 513,
     USER_BYTES = 65,
 };
 
 static const char anonymous[] = "anonymous";
 
-struct shown {
-    char token[TOKEN_BYTES], user[USER_BYTES]; /* "": none */
+struct credentials {
+    char token[TOKEN_BYTES], user[USER_BYTES]; /* empty if not given */
 };
 
-/* --- What is shown */
+/* --- Credentials */
 
 static bool copy(struct span text, char *out, size_t room)
 {
@@ -42,8 +46,8 @@ static bool copy(struct span text, char *out, size_t room)
     return fits;
 }
 
-/* "NAME:TOKEN" in base64. */
-static bool take_basic(struct span text, struct shown *out)
+/* Parses Basic credentials, which are "NAME:TOKEN" in base64. Returns false if malformed. */
+static bool take_basic(struct span text, struct credentials *out)
 {
     struct buf plain = { 0 };
     bool is_good = http_text_base64_decode(text, &plain);
@@ -58,25 +62,25 @@ static bool take_basic(struct span text, struct shown *out)
     return is_good && colon && out->token[0];
 }
 
-static void take_certificate(const struct exchange *exchange, struct shown *out)
+static void take_certificate(const struct exchange *exchange, struct credentials *out)
 {
     struct env_identity identity;
     bool is_known = env_conn_identity(exchange->door->env, exchange->raw, &identity);
 
-    /* A node's own certificate is an administrator's, as on the other port. */
+    /* A node's certificate has administrator rights, as it does on the node's main port. */
     if (!is_known || !identity.is_node) {
         snprintf(out->user, sizeof out->user, "%s",
                  is_known && identity.name[0] ? identity.name : anonymous);
     }
 }
 
-/* False: what is shown can't be right. */
-static bool take_shown(const struct exchange *exchange, struct shown *out)
+/* Reads the request's credentials. Returns false if the Authorization header is malformed. */
+static bool read_credentials(const struct exchange *exchange, struct credentials *out)
 {
     struct span text = exchange_field(exchange, "authorization");
     const uint8_t *blank = text.size ? memchr(text.data, ' ', text.size) : NULL;
 
-    *out = (struct shown){ 0 };
+    *out = (struct credentials){ 0 };
     if (!text.data) {
         take_certificate(exchange, out);
         return true;
@@ -93,7 +97,7 @@ static bool take_shown(const struct exchange *exchange, struct shown *out)
            copy(rest, out->token, sizeof out->token);
 }
 
-/* --- Parties */
+/* --- Principals */
 
 int principal_open_handle(const struct door_principal *principal, struct cairn **out,
                           char *error_text)
@@ -134,15 +138,17 @@ static void principal_close(struct door_principal *principal)
     principal_free(principal);
 }
 
-/* NULL: err_text says why. */
-static struct door_principal *principal_new(struct door *door, const struct shown *shown,
-                                                 char *error_text, int *status)
+/* Creates a principal and opens its main handle. On failure, returns NULL and sets *status and
+ * error_text. */
+static struct door_principal *principal_new(struct door *door,
+                                            const struct credentials *credentials, char *error_text,
+                                            int *status)
 {
     struct door_principal *principal = MEM_NEW(struct door_principal);
 
     principal->door = door;
-    principal->token = shown->token[0] ? mem_strdup(shown->token) : NULL;
-    principal->user = shown->user[0] ? mem_strdup(shown->user) : NULL;
+    principal->token = credentials->token[0] ? mem_strdup(credentials->token) : NULL;
+    principal->user = credentials->user[0] ? mem_strdup(credentials->user) : NULL;
     list_init(&principal->waiting);
     *status = principal_open_handle(principal, &principal->cairn, error_text);
     if (*status) {
@@ -152,17 +158,17 @@ static struct door_principal *principal_new(struct door *door, const struct show
     return principal;
 }
 
-struct door_principal *principal_new_nobody(struct door *door, struct err *err)
+struct door_principal *principal_new_anonymous(struct door *door, struct err *err)
 {
-    struct shown shown = { 0 };
+    struct credentials credentials = { 0 };
 
-    strcpy(shown.user, anonymous);
-    return principal_new(door, &shown, err->text, &err->code);
+    strcpy(credentials.user, anonymous);
+    return principal_new(door, &credentials, err->text, &err->code);
 }
 
-static bool is_same(const char *text, const char *shown)
+static bool is_same(const char *text, const char *credentials)
 {
-    return strcmp(text ? text : "", shown) == 0;
+    return strcmp(text ? text : "", credentials) == 0;
 }
 
 static bool is_idle(const struct door_principal *principal)
@@ -170,7 +176,7 @@ static bool is_idle(const struct door_principal *principal)
     return !principal->exchanges && !principal->is_checking;
 }
 
-/* Closes who asked longest ago, if nothing is under way for him. */
+/* Closes the least recently used idle principal. Returns false if none is idle. */
 static bool make_room(struct door *door)
 {
     struct door_principal *oldest = NULL;
@@ -188,15 +194,16 @@ static bool make_room(struct door *door)
     return oldest != NULL;
 }
 
-static struct door_principal *find(struct door *door, const struct shown *shown)
+static struct door_principal *find(struct door *door, const struct credentials *credentials)
 {
-    if (!shown->token[0] && strcmp(shown->user, anonymous) == 0) {
-        return door->nobody;
+    if (!credentials->token[0] && strcmp(credentials->user, anonymous) == 0) {
+        return door->anonymous;
     }
     LIST_FOR(at, &door->principals)
     {
         struct door_principal *principal = container_of(at, struct door_principal, link);
-        if (is_same(principal->token, shown->token) && is_same(principal->user, shown->user)) {
+        if (is_same(principal->token, credentials->token) &&
+            is_same(principal->user, credentials->user)) {
             return principal;
         }
     }
@@ -206,32 +213,38 @@ static struct door_principal *find(struct door *door, const struct shown *shown)
 bool principal_enter(struct exchange *exchange)
 {
     struct door *door = exchange->door;
-    struct door_principal *principal = door->nobody;
+    struct door_principal *principal = door->anonymous;
     char text[256] = "";
     int status = 0;
-    /* Who shows a token or a certificate counts as such in any case: a node that has just started doesn't know yet that there are users. */
+    /* Pass on a token or a certificate even if no users are known: a node that has just started may
+     * not know yet that the cluster has users. */
     bool has_users = node_report_has_users(door->config.report);
-    struct shown shown;
-    bool is_shown = take_shown(exchange, &shown);
+    struct credentials credentials;
+    bool is_well_formed = read_credentials(exchange, &credentials);
 
-    if (has_users || (is_shown && (shown.token[0] || strcmp(shown.user, anonymous) != 0))) {
-        if (!is_shown) {
+    if (has_users ||
+        (is_well_formed && (credentials.token[0] || strcmp(credentials.user, anonymous) != 0))) {
+        if (!is_well_formed) {
             exchange_fail(exchange, ERR_UNAUTHENTICATED,
-                          "Authorization is Bearer TOKEN, or Basic with the token as password");
+                          "malformed Authorization header: use Bearer TOKEN, or Basic with the "
+                          "token as password");
             return false;
         }
-        principal = find(door, &shown);
+        principal = find(door, &credentials);
         if (!principal && door->principal_count >= PRINCIPALS_MAX && !make_room(door)) {
-            exchange_refuse(exchange, 503, "%d users ask at once", PRINCIPALS_MAX);
+            exchange_refuse(exchange, 503,
+                            "this node is at its limit of %d users with requests in "
+                            "progress; retry later",
+                            PRINCIPALS_MAX);
             return false;
         }
-        if (!principal && (principal = principal_new(door, &shown, text, &status))) {
+        if (!principal && (principal = principal_new(door, &credentials, text, &status))) {
             list_append(&door->principals, &principal->link);
             door->principal_count++;
         }
     }
-    principal =
-        principal || has_users ? principal : door->nobody; /* without users any token will do */
+    principal = principal || has_users ? principal
+                                       : door->anonymous; /* without users, ignore a bad token */
     if (!principal) {
         exchange_fail(exchange, status == ERR_USAGE ? ERR_UNAUTHENTICATED : status, text);
         return false;
@@ -268,15 +281,15 @@ void principals_close(struct door *door)
     {
         principal_close(container_of(at, struct door_principal, link));
     }
-    if (door->nobody) {
-        principal_close(door->nobody);
+    if (door->anonymous) {
+        principal_close(door->anonymous);
     }
-    door->nobody = NULL;
+    door->anonymous = NULL;
     door->cairn = NULL;
     door->principal_count = 0;
 }
 
-/* --- Pages of the node itself */
+/* --- Checking credentials for pages served from local state */
 
 static bool is_refusal(int status)
 {
@@ -290,7 +303,8 @@ static void checked(void *arg, int status)
 
     principal->is_checking = false;
     if (status && !is_refusal(status) && principal->checked_us) {
-        status = principal->status; /* nobody can be asked: the page may say why */
+        /* Reuse the last result: the cluster is unreachable, and the page may show why. */
+        status = principal->status;
     }
     principal->status = status;
     principal->checked_us = status && !is_refusal(status) ? 0 : env_now_us(principal->door->env);

@@ -203,7 +203,7 @@ static void on_raft_asked(void *ctx, uint32_t group, uint64_t member, uint64_t t
 
 static void on_raft_told(void *ctx, uint32_t group, uint64_t commit)
 {
-    read_index_told(&node_of(ctx)->reads, ctx, group, commit);
+    read_index_note_commit(&node_of(ctx)->reads, ctx, group, commit);
 }
 
 static const struct peer_events raft_events = { .beat = on_raft_beat,
@@ -380,7 +380,8 @@ static void tell_verdict(struct node *node, const char *measure,
 {
     LOG_WARN(node->logger, "event=%s_%s own_us=%lu median_us=%lu %s", measure,
              verdict->is_slow ? "slow" : "well", own_us, verdict->middle_us,
-             verdict->is_slow ? "its primaries are handed to other nodes" : "primaries may return");
+             verdict->is_slow ? "this node's primaries move to other nodes; check its disk"
+                              : "primaries may return");
 }
 
 static uint32_t u32_at_most(uint64_t value)
@@ -413,8 +414,8 @@ static void probe_disk(struct node *node, uint64_t now_us)
 void node_tell_room(struct node *node)
 {
     if (node->disks.room.is_full) {
-        LOG_WARN(node->logger, "event=room_short the disk or the store is full: primaries are "
-                               "handed over where the other replicas have room");
+        LOG_WARN(node->logger, "event=room_short the disk or the store is full: primaries move to "
+                               "replicas that have free space");
     } else {
         LOG_INFO(node->logger, "event=room_found primaries may return");
     }
@@ -517,7 +518,7 @@ static void look_at_moves(struct node *node)
         .log_bytes = node_log_bytes(node),
         .log_budget = node_log_budget(node),
     };
-    move_pace_look(&node->move_pace, &view);
+    move_pace_update(&node->move_pace, &view);
 }
 
 static void node_tick(struct env_timer *timer)

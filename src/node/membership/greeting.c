@@ -1,10 +1,15 @@
-/* What nodes say of themselves when they meet, and what this one makes of it: who is welcome, who brings the genesis, and what the other
- * remembers of this node (rollback.h). */
+/* The greeting (Hello message) that nodes exchange when they connect, and again when something in
+ * it has changed.
+ *
+ * This file builds the node's own greeting and processes those of its peers. It decides whether a
+ * peer is accepted, takes the genesis and newer topologies from it, and passes on what the peer
+ * remembers of this node (repair/rollback.h). */
 #include "node/node_private.h"
 
 enum {
-    /* Others are heard of within that time. A node that finds later that its cluster was recovered without it has served meanwhile: people decide
-     * which of the two goes on. */
+    /* A starting node hears from the others within this time, and stops if the cluster was
+     * recovered without it. A node that finds out later has already served clients, so it keeps
+     * running and the operator decides which cluster continues. */
     STARTING_US = 15 * 1000 * 1000,
 };
 
@@ -34,7 +39,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     bool is_behind = link ? (link->epoch != 0 && link->epoch < hello.epoch) || link->is_joining
                           : refusal != NULL;
     struct buf needs = { 0 };
-    join_tell_needs(node, &needs);
+    join_pack_needs(node, &needs);
     hello.needs = (ProtobufCBinaryData){ needs.size, needs.data };
     hello.reading = 1 + join_is_read(node);
     hello.joins = join_is_under_way(node->join);
@@ -50,7 +55,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     balance_tell_sizes(node, &sizes);
     hello.sizes = (ProtobufCBinaryData){ sizes.size, sizes.data };
     if (node->log &&
-        is_behind) { /* who is refused may find that it isn't in the cluster any more */
+        is_behind) { /* a refused node may learn from it that it was removed */
         if (link) {
             link->sent_epoch = hello.epoch;
         }
@@ -98,8 +103,9 @@ void node_greet_again(struct node *node)
     }
 }
 
-/* One of this cluster that this node doesn't know may know a newer topology, by which both are in it: after all have fallen at once, this one's folder may
- * be behind, and the groups that could say so may need that node. */
+/* Takes a newer topology from a node of this cluster that this node does not know. After all nodes
+ * have crashed at once, the topology in this data directory may be outdated. The groups that could
+ * supply the newer one may need that node for their majority. */
 static void on_stranger(void *ctx, const Cairn__V1__Hello *hello)
 {
     struct node *node = ctx;
@@ -110,8 +116,9 @@ static void on_stranger(void *ctx, const Cairn__V1__Hello *hello)
     }
 }
 
-/* Whether a node of this cluster, at the place where it was, says that it belongs to one that was made of what was left (salvage.h). A copy of its folder
- * that somebody tries out elsewhere says nothing here. */
+/* Whether the sender is a member, at its known address, that now belongs to a cluster recovered
+ * from this one (repair/salvage.h). The address check ignores a trial recovery on a copy of the
+ * data directory elsewhere. */
 static bool is_replaced(const struct node *node, const Cairn__V1__Hello *hello)
 {
     const struct topology *topology = node->groups.topology;
@@ -132,16 +139,17 @@ static bool is_replaced(const struct node *node, const Cairn__V1__Hello *hello)
     return is_found;
 }
 
-static int judge_cluster(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello,
+static int check_cluster(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello,
                          struct err *err)
 {
     if (hello->cluster_id.len == 16 &&
         memcmp(hello->cluster_id.data, node->genesis->cluster_id.data, 16) != 0) {
         bool replaced = is_replaced(node, hello);
         err_set(err, ERR_CLUSTER_MISMATCH,
-                replaced ? "%s was recovered without this node, and is another cluster now: this "
-                           "one comes back with an empty data folder and --join"
-                         : "%s belongs to another cluster",
+                replaced
+                    ? "%s was recovered without this node and now belongs to a new cluster: to add "
+                      "this node to it, start it with an empty data directory and --join"
+                    : "%s belongs to another cluster",
                 hello->name);
         if (replaced && env_now_us(node->env) - node->started_us < STARTING_US) {
             node_fail(node, err);
@@ -149,22 +157,24 @@ static int judge_cluster(struct node *node, struct peer_link *link, const Cairn_
         return err->code;
     }
     if (hello->receiver_id != 0 &&
-        hello->receiver_id != node->id) { /* what it remembers is of that one */
-        return err_set(err, ERR_BUSY, "%s takes this node for an earlier one of its name",
-                       hello->name);
+        hello->receiver_id != node->id) { /* what it remembers is about that node */
+        return err_set(err, ERR_BUSY,
+                       "%s mistakes this node for an earlier node with the same name", hello->name);
     }
     if (link->node_id != hello->node_id) {
         on_stranger(node, hello);
-        return err_set(
-            err, ERR_CLUSTER_MISMATCH,
-            "%s has another node id than the member of this name: its data was lost or replaced",
-            hello->name);
+        return err_set(err, ERR_CLUSTER_MISMATCH,
+                       "%s has a different node id than the member with this name: its data "
+                       "directory was lost or replaced",
+                       hello->name);
     }
     return 0;
 }
 
-/* A build that doesn't know what the cluster has in use ends itself, before it takes anything from the others; and they don't let it in. */
-static int judge_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+/* Checks feature levels in both directions. If this build does not support the cluster's level, the
+ * node stops before it accepts anything from its peers. A peer that does not support the level is
+ * refused. */
+static int check_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     uint32_t known = hello->level ? hello->level : LEVEL_FIRST;
     uint32_t used = node->groups.topology ? node->groups.topology->feature_level : LEVEL_FIRST;
@@ -175,8 +185,8 @@ static int judge_level(struct node *node, const Cairn__V1__Hello *hello, struct 
     }
     return known >= used ? 0
                          : err_set(err, ERR_FORMAT,
-                                   "%s knows feature level %u, and the cluster uses %u: it needs "
-                                   "the newer version of Cairn",
+                                   "%s supports feature level %u, but the cluster uses %u: upgrade "
+                                   "Cairn on that node",
                                    hello->name, known, used);
 }
 
@@ -186,17 +196,19 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     struct node *node = ctx;
     int status = 0;
     if (hello->protocol_min > PROTOCOL_MAX || hello->protocol_max < PROTOCOL_MIN) {
-        return err_set(err, ERR_PROTOCOL_VERSION, "%s speaks protocol %u to %u", hello->name,
-                       hello->protocol_min, hello->protocol_max);
+        return err_set(err, ERR_PROTOCOL_VERSION,
+                       "%s supports only protocol versions %u to %u, which this node does not: run "
+                       "compatible releases",
+                       hello->name, hello->protocol_min, hello->protocol_max);
     }
     if (join_is_under_way(node->join)) {
-        return join_hear(node->join, hello, refusal, err);
+        return join_handle_greeting(node->join, hello, refusal, err);
     }
     if (!node->genesis && refusal == ERR_DENIED) { /* it does not accept this node's certificate */
         return err_set(err, refusal, "%s", hello->refusal);
     }
     if (node->genesis) {
-        status = judge_cluster(node, link, hello, err);
+        status = check_cluster(node, link, hello, err);
     } else if (hello->genesis.len > 0) {
         status = identity_take_genesis(node, span_of(hello->genesis.data, hello->genesis.len), err);
         if (status == ERR_CLUSTER_MISMATCH) {
@@ -204,29 +216,32 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
         }
     } else if (strcmp(hello->bootstrap, node->bootstrap) != 0) {
         status = err_set(err, ERR_CLUSTER_MISMATCH,
-                         "%s was started with another --bootstrap list: '%s' there, '%s' here",
+                         "%s was started with a different --bootstrap list: '%s' there, '%s' here",
                          hello->name, hello->bootstrap, node->bootstrap);
     } else {
         link->node_id = hello->node_id;
     }
-    status = status == 0 ? judge_level(node, hello, err) : status;
+    status = status == 0 ? check_level(node, hello, err) : status;
     if (status == 0 && refusal == ERR_ALREADY_RUNS) {
         status = err_set(err, refusal, "%s", hello->refusal);
         node_fail(node, err);
     } else if (status == 0 && refusal != 0 && node->genesis) {
-        link->epoch = hello->epoch; /* if it is behind, the next greeting tells it */
+        link->epoch = hello->epoch; /* if the peer is behind, the next greeting updates it */
         if (node->log && hello->topology.len > 0) {
             node_hear_topology(node, span_of(hello->topology.data, hello->topology.len));
         }
         status = err_set(err, refusal, "%s",
-                         hello->refusal[0] ? hello->refusal : "it does not accept this node");
+                         hello->refusal[0] ? hello->refusal
+                                           : "it refused this node without giving a reason");
     }
     return status;
 }
 
-/* Before the first Raft message of this connection is heard. A node that is not in the cluster yet
- * remembers nothing. False: malformed, and closed. */
-static bool hear_recall(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello)
+/* Processes what the peer remembers of this node. This must precede the first Raft message on the
+ * connection. A peer that is not in the cluster yet remembers nothing. Returns false, and closes
+ * the connection, if the greeting is malformed. */
+static bool receive_rollback_report(struct node *node, struct peer_link *link,
+                                    const Cairn__V1__Hello *hello)
 {
     if (!node->log || hello->genesis.len == 0) {
         return true;
@@ -248,7 +263,7 @@ static bool hear_recall(struct node *node, struct peer_link *link, const Cairn__
     return true;
 }
 
-/* Goes on to form the cluster, or opens the way to the peer. */
+/* Handles an accepted greeting: continues forming the cluster, or opens the link. */
 static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello)
 {
     struct node *node = ctx;
@@ -259,7 +274,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     link->reading = hello->reading;
     link->told_us = env_now_us(node->env);
     balance_hear(link, hello);
-    trust_hear(node->trust, hello);
+    trust_note_greeting(node->trust, hello);
     link->users_version = hello->users_version;
     if (hello->tells_users) {
         node_hear_users(node, span_of(hello->users.data, hello->users.len), hello->users_version);
@@ -271,9 +286,10 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
         genesis_try_to_found(node);
     } else if (!node->is_member) {
         genesis_adopt(node);
-        hear_recall(node, link, hello);
-    } else if (hear_recall(node, link, hello)) {
-        /* The peer lacks the genesis; or the hello here left before this node had it, and told nothing. */
+        receive_rollback_report(node, link, hello);
+    } else if (receive_rollback_report(node, link, hello)) {
+        /* Greet again if the peer lacks the genesis, or if this node's greeting was sent before it
+         * had the genesis and so carried no rollback information. */
         if ((hello->genesis.len == 0 && link->dials) || !rollback_has_told(node->recall, link)) {
             peer_link_greet(link);
         }
@@ -286,7 +302,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
 static void on_join(void *ctx, const Cairn__V1__Hello *hello, struct err *err)
 {
     struct node *node = ctx;
-    trust_hear(node->trust, hello);
+    trust_note_greeting(node->trust, hello);
     join_ask(node->join, hello, err);
 }
 

@@ -1,22 +1,28 @@
-/* Recovery from the loss of majorities: see salvage.h.
+/* Offline recovery after the permanent loss of majorities (`cairnd recover`); see salvage.h.
  *
- * A group that still has a majority of its members goes on as it is, and lets the lost ones go as it always does. Of one that hasn't, the copy
- * whose log is the newest becomes the only member; the other copies follow it, and new ones are made by the plan. One of which no copy is left
- * begins anew, empty, under another number.
+ * Each group is handled in one of three ways:
+ * - If a majority of its members survives, it continues and removes the lost members as usual.
+ * - If only a minority survives, the replica with the newest log becomes the only member. The other
+ *   replicas follow it, and the placement plan creates new ones.
+ * - If no replica survives, the partition restarts empty under a new group number.
  *
- * Why that is safe
- *   V1  The newest log has all that any other copy that is left knows to be committed: whoever led in its last term had it (Raft, 5.4).
- *   V2  The copies that are left of such a group are no majority of its members. So without the chosen one they elect nobody, though their logs still
- *       name the old members.
- *   V3  Nodes that were lost can't come back into this cluster, nor do those left speak to them: its id is another one. Logs and stores keep the
- *       mark that they had (Genesis.data_id). One that starts and hears of it ends, so that several don't go on as the old cluster
- *       (Genesis.replaced, greeting.c).
- *   V4  A node's part changes with one file, `identity`. What the next start needs besides, the topology and the members, stands in the file
- *       `salvage` before, which counts for nothing until then.
- *   V5  A decision about members is older than what the group decides later: it takes the place only of members of an earlier epoch. When it
- *       is durable in the log the file goes.
- *   V6  No version is given out twice: those of writes that were lost are in clients' hands. The first write of each partition lifts its versions
- *       above them. */
+ * Why this is safe
+ *
+ * V1 The newest log has every entry that any surviving replica knows to be committed, because the
+ *    leader of its last term had them (Raft, 5.4).
+ * V2 The survivors of such a group are not a majority of its old members. So they cannot elect a
+ *    leader without the chosen replica, although their logs still name the old members.
+ * V3 The recovered cluster has a new id, so lost nodes cannot return to it and the survivors do not
+ *    talk to them. Logs and stores keep their old id (Genesis.data_id). A lost node that starts and
+ *    learns of the recovery exits, so that several of them do not continue as the old cluster
+ *    (Genesis.replaced, membership/greeting.c).
+ * V4 A node switches to the new cluster by replacing one file, `identity`. The topology and members
+ *    that its next start needs are written first, to the file `salvage`, which is ignored until the
+ *    switch.
+ * V5 The recovery's choice of members only replaces members of an earlier epoch, never a later
+ *    decision of the group. The file `salvage` is removed once the choice is durable in the log.
+ * V6 No version is issued twice, although clients may hold the versions of lost writes. The first
+ *    write of each partition raises its versions above those. */
 #include "node/repair/salvage.h"
 
 #include <stdio.h>
@@ -26,7 +32,7 @@
 #include "node/node_private.h"
 
 enum {
-    TOLD_MAX = 8, /* partitions that are named one by one */
+    LISTED_MAX = 8, /* the report lists at most this many partitions */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
@@ -35,24 +41,24 @@ struct copy {
     const struct replica *replica;
 };
 
-/* One partition: its place is that in the topology. */
-struct outlook {
+/* What survives of one partition. The array of these is in the order of the topology. */
+struct survey {
     struct copy copies[LIMIT_NODES];
     int count, usable;
-    struct copy best;  /* of the usable ones; replica NULL: there is none */
-    bool has_majority; /* of its members */
+    struct copy best;  /* the usable replica with the newest log; .replica NULL: none */
+    bool has_majority; /* a majority of its members survives */
 };
 
 struct salvage {
     struct node *nodes[LIMIT_NODES];
     size_t count;
     const struct topology *newest;
-    struct outlook *outlooks;
-    struct topology *topology; /* the new cluster's */
-    struct buf packed;         /* it */
+    struct survey *surveys;
+    struct topology *topology; /* of the new cluster */
+    struct buf packed;         /* the same topology, serialized */
 };
 
-/* What one folder still has to make true. */
+/* The content of the file `salvage`, which the node still has to apply after its start. */
 struct recovered {
     uint64_t epoch;
     Cairn__Control__Salvage *message;
@@ -68,7 +74,7 @@ void salvage_free(struct salvage *salvage)
     if (salvage) {
         topology_unref(salvage->topology);
         buf_fini(&salvage->packed);
-        mem_free(salvage->outlooks);
+        mem_free(salvage->surveys);
         mem_free(salvage);
     }
 }
@@ -79,12 +85,13 @@ int salvage_add(struct salvage *salvage, struct node *node, struct err *err)
     for (size_t i = 0; i < salvage->count; i++) {
         const struct node *other = salvage->nodes[i];
         if (memcmp(other->genesis->cluster_id.data, node->genesis->cluster_id.data, 16) != 0) {
-            return err_set(err, ERR_CLUSTER_MISMATCH, "%s is of another cluster than %s",
+            return err_set(err, ERR_CLUSTER_MISMATCH, "%s belongs to a different cluster than %s",
                            node->config.data, other->config.data);
         }
         if (other->id == node->id) {
-            return err_set(err, ERR_USAGE, "%s and %s are of the same node, %s", node->config.data,
-                           other->config.data, node->config.name);
+            return err_set(err, ERR_USAGE,
+                           "%s and %s are data directories of the same node, %s: pass only one",
+                           node->config.data, other->config.data, node->config.name);
         }
     }
     salvage->nodes[salvage->count++] = node;
@@ -94,7 +101,7 @@ int salvage_add(struct salvage *salvage, struct node *node, struct err *err)
     return 0;
 }
 
-/* --- What is left */
+/* --- The surviving replicas */
 
 static bool is_usable(const struct replica *replica)
 {
@@ -103,7 +110,7 @@ static bool is_usable(const struct replica *replica)
            raft_members_newest(raft)->count > 0;
 }
 
-/* The first one's log is newer. */
+/* Whether the log of `one` is newer than that of `other`. */
 static bool is_newer(const struct replica *one, const struct replica *other)
 {
     const struct raft *a = replica_raft(one), *b = replica_raft(other);
@@ -111,9 +118,9 @@ static bool is_newer(const struct replica *one, const struct replica *other)
     return term != other_term ? term > other_term : a->last_index > b->last_index;
 }
 
-static void look(const struct salvage *salvage, uint32_t group, struct outlook *out)
+static void survey_group(const struct salvage *salvage, uint32_t group, struct survey *out)
 {
-    *out = (struct outlook){ 0 };
+    *out = (struct survey){ 0 };
     for (size_t i = 0; i < salvage->count; i++) {
         struct node *node = salvage->nodes[i];
         const struct replica *replica = groups_find(&node->groups, group);
@@ -154,12 +161,14 @@ static uint64_t find_epoch(const struct salvage *salvage)
     return epoch + 1;
 }
 
-/* V6. The time in µs, as for a restore (tools/backup/ctl_restore.c); and far above what the copies know, should the clock be off. */
+/* Returns the lower bound for new versions (V6). It is the time in µs, as for a restore
+ * (tools/backup/ctl_restore.c). In case the clock is wrong, it is also far above every version that
+ * the survivors know. */
 static uint64_t find_versions_above(const struct salvage *salvage)
 {
     uint64_t above = env_wall_us(salvage->nodes[0]->env);
     for (size_t i = 0; i < salvage->newest->partition_count; i++) {
-        struct replica *best = (struct replica *)(uintptr_t)salvage->outlooks[i].best.replica;
+        struct replica *best = (struct replica *)(uintptr_t)salvage->surveys[i].best.replica;
         uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
                                     replica_raft(best)->last_index
                               : 0;
@@ -181,29 +190,30 @@ static void take_nodes(const struct salvage *salvage, struct topology *out)
                                               .address = (char *)node->config.advertise,
                                               .host = "",
                                               .zone = "" };
-        to->weight = to->weight ? to->weight : 1; /* it is needed now */
+        to->weight = to->weight ? to->weight : 1; /* a drained node is needed again */
         to->is_leaving = to->is_replaced = false;
     }
 }
 
-/* The copies that are left, the best one first; of none: nobody, and another number. */
-static void take_copies(const struct outlook *outlook, struct topology *out,
+/* Lists the usable replicas in `partition`, the best one first. A partition without any gets an
+ * empty list and a new group number. */
+static void take_copies(const struct survey *survey, struct topology *out,
                         struct topology_partition *partition, uint32_t *next_group)
 {
     partition->replica_count = 0;
     partition->since = out->epoch;
-    if (!outlook->best.replica) {
+    if (!survey->best.replica) {
         partition->group = partition->group == 0 ? 0 : (*next_group)++;
         return;
     }
-    for (int i = 0; i < outlook->count && partition->replica_count < LIMIT_REPLICAS; i++) {
-        const struct copy *copy = &outlook->copies[i];
+    for (int i = 0; i < survey->count && partition->replica_count < LIMIT_REPLICAS; i++) {
+        const struct copy *copy = &survey->copies[i];
         uint64_t id = replica_raft(copy->replica)->config.self;
         out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
         if (!is_usable(copy->replica)) {
-            continue; /* its log may be the newer one: another takes its place */
+            continue; /* its log may be newer than the best one's, so it is replaced */
         }
-        int at = copy->replica == outlook->best.replica ? 0 : partition->replica_count;
+        int at = copy->replica == survey->best.replica ? 0 : partition->replica_count;
         partition->replicas[partition->replica_count++] = partition->replicas[at];
         partition->replicas[at] = (struct topology_replica){ id, copy->node->id };
     }
@@ -229,12 +239,12 @@ static int make_topology(struct salvage *salvage, struct err *err)
         next_group = count > next_group ? count : next_group;
     }
     for (size_t i = 0; i < old->partition_count; i++) {
-        take_copies(&salvage->outlooks[i], &changed, &changed.partitions[i], &next_group);
+        take_copies(&salvage->surveys[i], &changed, &changed.partitions[i], &next_group);
     }
     plan_make(&changed, NULL, 0);
     for (size_t i = 0; i < old->partition_count; i++) {
-        if (!salvage->outlooks[i].best.replica) {
-            changed.partitions[i].since = 0; /* it begins with these */
+        if (!salvage->surveys[i].best.replica) {
+            changed.partitions[i].since = 0; /* these are the group's initial members */
         }
     }
     topology_pack(&changed, &salvage->packed);
@@ -246,22 +256,22 @@ static int make_topology(struct salvage *salvage, struct err *err)
 int salvage_plan(struct salvage *salvage, struct err *err)
 {
     const struct topology *old = salvage->newest;
-    CHECK(salvage->count > 0 && !salvage->outlooks);
-    salvage->outlooks = mem_zalloc(old->partition_count * sizeof *salvage->outlooks);
+    CHECK(salvage->count > 0 && !salvage->surveys);
+    salvage->surveys = mem_zalloc(old->partition_count * sizeof *salvage->surveys);
     for (size_t i = 0; i < old->partition_count; i++) {
-        look(salvage, old->partitions[i].group, &salvage->outlooks[i]);
+        survey_group(salvage, old->partitions[i].group, &salvage->surveys[i]);
     }
-    if (salvage->outlooks[0].count > 0 && !salvage->outlooks[0].best.replica) {
+    if (salvage->surveys[0].count > 0 && !salvage->surveys[0].best.replica) {
         return err_set(err, ERR_CORRUPT,
-                       "the control group's only copies are damaged: add another node's folder, or "
-                       "restore a backup");
+                       "the control group's only remaining replicas are damaged: add another "
+                       "node's data directory, or restore a backup");
     }
     return make_topology(salvage, err);
 }
 
-/* --- What people are told */
+/* --- The report for the operator */
 
-static void tell_nodes(const struct salvage *salvage, struct buf *out)
+static void report_nodes(const struct salvage *salvage, struct buf *out)
 {
     const struct topology *old = salvage->newest;
     const char *before = "left:";
@@ -279,44 +289,45 @@ static void tell_nodes(const struct salvage *salvage, struct buf *out)
     buf_printf(out, "\n");
 }
 
-/* "N of M partitions WHAT (partitions 3, 5, …)". */
-static void tell_some(const struct salvage *salvage, bool is_gone, const char *what,
-                      struct buf *out)
+/* Appends "N of M partitions WHAT (3, 5, …)". */
+static void report_partitions(const struct salvage *salvage, bool is_gone, const char *what,
+                              struct buf *out)
 {
     struct buf names = { 0 };
     size_t count = 0, all = salvage->newest->partition_count;
     for (size_t i = 1; i < all; i++) {
-        const struct outlook *outlook = &salvage->outlooks[i];
+        const struct survey *survey = &salvage->surveys[i];
         bool is_one =
-            is_gone ? !outlook->best.replica : outlook->best.replica && !outlook->has_majority;
-        if (is_one && count++ < TOLD_MAX) {
+            is_gone ? !survey->best.replica : survey->best.replica && !survey->has_majority;
+        if (is_one && count++ < LISTED_MAX) {
             buf_printf(&names, "%s%u", count > 1 ? ", " : "", salvage->newest->partitions[i].group);
         }
     }
     if (count > 0) {
         buf_printf(out, "%zu of %zu partitions %s (%.*s%s)\n", count, all - 1, what,
-                   (int)names.size, (const char *)names.data, count > TOLD_MAX ? ", …" : "");
+                   (int)names.size, (const char *)names.data, count > LISTED_MAX ? ", …" : "");
     }
     buf_fini(&names);
 }
 
 void salvage_tell(const struct salvage *salvage, struct buf *out)
 {
-    bool has_control = salvage->outlooks[0].best.replica != NULL;
-    tell_nodes(salvage, out);
-    tell_some(salvage, true, "have no copy here: all their keys are LOST", out);
-    tell_some(salvage, false,
-              "have lost their majority: their last writes may be lost, acknowledged ones, too",
-              out);
+    bool has_control = salvage->surveys[0].best.replica != NULL;
+    report_nodes(salvage, out);
+    report_partitions(salvage, true, "have no usable replica here: all their keys are LOST", out);
+    report_partitions(
+        salvage, false,
+        "have lost their majority: their last writes may be lost, including acknowledged ones",
+        out);
     if (!has_control && salvage->newest->has_users) {
-        buf_printf(out, "the list of users is LOST: nobody is let in before an administrator makes "
-                        "it anew\n");
+        buf_printf(out, "the list of users is LOST: no user can connect until an administrator "
+                        "creates the users again\n");
     }
 }
 
-/* --- Writing it */
+/* --- Writing the data directories */
 
-static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *outlook,
+static void pack_replica(Cairn__Control__Salvaged *out, const struct survey *survey,
                          const struct copy *copy, struct arena *arena)
 {
     const struct raft *raft = replica_raft(copy->replica);
@@ -324,7 +335,7 @@ static void pack_replica(Cairn__Control__Salvaged *out, const struct outlook *ou
     cairn__control__salvaged__init(out);
     out->group = raft->config.group;
     out->replica = raft->config.self;
-    out->is_sole = !outlook->has_majority && copy->replica == outlook->best.replica;
+    out->is_sole = !survey->has_majority && copy->replica == survey->best.replica;
     out->members.data = members;
     out->members.len = raft_members_pack(raft_members_newest(raft), members);
 }
@@ -337,11 +348,11 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     message.topology = (ProtobufCBinaryData){ salvage->packed.size, salvage->packed.data };
     message.replicas = arena_alloc(&arena, count * sizeof *message.replicas);
     for (size_t i = 0; i < count; i++) {
-        const struct outlook *outlook = &salvage->outlooks[i];
-        for (int j = 0; j < outlook->count && outlook->best.replica; j++) {
-            if (outlook->copies[j].node == node && is_usable(outlook->copies[j].replica)) {
+        const struct survey *survey = &salvage->surveys[i];
+        for (int j = 0; j < survey->count && survey->best.replica; j++) {
+            if (survey->copies[j].node == node && is_usable(survey->copies[j].replica)) {
                 Cairn__Control__Salvaged *replica = arena_alloc(&arena, sizeof *replica);
-                pack_replica(replica, outlook, &outlook->copies[j], &arena);
+                pack_replica(replica, survey, &survey->copies[j], &arena);
                 message.replicas[message.n_replicas++] = replica;
             }
         }
@@ -356,7 +367,7 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     return status;
 }
 
-/* Those that were lost stay: --bootstrap may go on to name them. */
+/* Adds a node to the genesis. Lost nodes stay in it, because --bootstrap may still name them. */
 static void add_to_genesis(Cairn__Control__Genesis *genesis, const struct topology_node *node,
                            struct arena *arena)
 {
@@ -477,7 +488,7 @@ void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t
                                        .count = 1,
                                        .items = { { found->replica, node->id } } };
         start->members = span_of(members, raft_members_pack(&known, members));
-        if (start->raft.is_suspect) { /* nobody is left who could know more */
+        if (start->raft.is_suspect) { /* no remaining replica could repair it */
             log_append_healed(node->log, start->group, start->raft.term, start->raft.vote);
             start->raft.is_suspect = false;
         }
@@ -534,7 +545,7 @@ void salvage_lift(struct node *node, struct replica *replica)
     replica_write(replica, &lift->write);
 }
 
-/* What was refused, or had to wait for the feature level, is made up for. */
+/* Retries the version raises (V6) that were refused or had to wait for the feature level. */
 static void lift_all(struct node *node)
 {
     bool is_due = node->groups.topology->versions_above != 0 && node->lifting == 0;
@@ -554,7 +565,7 @@ void salvage_tick(struct node *node)
     }
     char *path = mem_printf("%s/salvage", node->config.data);
     if (env_file_remove(node->env, path, &err) != 0) {
-        LOG_WARN(node->logger, "salvage: %s", err.text);
+        LOG_WARN(node->logger, "cannot remove the file salvage after the recovery: %s", err.text);
     }
     mem_free(path);
     salvage_fini(node);

@@ -1,4 +1,5 @@
-/* `cairn top`: what the nodes do, once a second: the difference of two looks at their counters. Fits 80 columns. */
+/* `cairn top`: shows the load on each node. It samples the nodes' counters once a second and prints
+ * the difference between the last two samples. The output fits 80 columns. */
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,17 +15,17 @@
 
 enum { PERIOD_US = 1000 * 1000, COLUMNS = 80, NAME_COLUMNS = 10 };
 
-struct look {
-    json_t *cluster; /* NULL: there was none */
+struct sample {
+    json_t *cluster; /* NULL if the status could not be fetched */
     uint64_t at_us;
 };
 
 struct screen {
     int columns;
-    bool is_terminal; /* the line before has to be wiped */
+    bool is_terminal; /* each line must erase the rest of the old one */
 };
 
-static const char enter[] = "\033[?1049h\033[?25l"; /* another screen, without a cursor */
+static const char enter[] = "\033[?1049h\033[?25l"; /* alternate screen, hidden cursor */
 static const char leave[] = "\033[?25h\033[?1049l";
 
 /* --- Numbers */
@@ -34,7 +35,7 @@ static double counter(const json_t *node, const char *name)
     return (double)cluster_number(json_object_get(node, "counters"), name);
 }
 
-/* Added since the look before; 0 for a node that has started since. */
+/* Returns the counter's increase since the previous sample, or 0 if the node has restarted. */
 static double added(const json_t *now, const json_t *before, const char *name)
 {
     double more = before ? counter(now, name) - counter(before, name) : 0;
@@ -42,11 +43,13 @@ static double added(const json_t *now, const json_t *before, const char *name)
 }
 
 struct load {
-    double gets, puts, others, mean_ms, log_ms; /* a second; of a request, of a batch of the log */
+    /* The first three are per second. mean_ms is the latency of a request, and log_ms that of a
+     * batch of log writes. */
+    double gets, puts, others, mean_ms, log_ms;
     int primaries;
 };
 
-static struct load load_of(const struct look *now, const struct look *before, const char *name)
+static struct load load_of(const struct sample *now, const struct sample *before, const char *name)
 {
     const json_t *node = cluster_node(now->cluster, name);
     const json_t *old = before->cluster ? cluster_node(before->cluster, name) : NULL;
@@ -64,9 +67,9 @@ static struct load load_of(const struct look *now, const struct look *before, co
     };
 }
 
-/* --- The picture */
+/* --- Output */
 
-/* Cut to the screen's columns: names are as long as people make them. */
+/* Prints a line, truncated to the screen's width because names can be long. */
 static void print_line(const struct screen *screen, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -79,13 +82,13 @@ static void print_line(const struct screen *screen, const char *format, ...)
     va_end(args);
     int shown = 0;
     size_t size = 0;
-    for (; text[size] && shown < screen->columns; size++) { /* characters may have several bytes */
+    for (; text[size] && shown < screen->columns; size++) { /* count UTF-8 characters, not bytes */
         shown += ((unsigned char)text[size + 1] & 0xc0) != 0x80;
     }
     printf("%.*s%s\n", (int)size, text, screen->is_terminal ? "\033[K" : "");
 }
 
-static void print_node(const struct look *now, const struct look *before, const char *name,
+static void print_node(const struct sample *now, const struct sample *before, const char *name,
                        const struct screen *screen)
 {
     json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
@@ -102,7 +105,7 @@ static void print_node(const struct look *now, const struct look *before, const 
     json_decref(troubles);
 }
 
-static void print_cluster(const struct look *now, const struct look *before,
+static void print_cluster(const struct sample *now, const struct sample *before,
                           const struct screen *screen)
 {
     const json_t *member, *members = json_object_get(now->cluster, "members");
@@ -121,7 +124,7 @@ static void print_cluster(const struct look *now, const struct look *before,
     }
 }
 
-static json_t *node_json(const struct look *now, const struct look *before, const char *name)
+static json_t *node_json(const struct sample *now, const struct sample *before, const char *name)
 {
     bool is_up = cluster_node(now->cluster, name);
     json_t *troubles = troubles_of_node(now->cluster, name, time(NULL));
@@ -141,7 +144,7 @@ static json_t *node_json(const struct look *now, const struct look *before, cons
     return out;
 }
 
-static void print_json(const struct ctl *ctl, const struct look *now, const struct look *before)
+static void print_json(const struct ctl *ctl, const struct sample *now, const struct sample *before)
 {
     const json_t *member;
     json_t *nodes = json_array();
@@ -153,14 +156,14 @@ static void print_json(const struct ctl *ctl, const struct look *now, const stru
     ctl_print_json(nodes, ctl->output == CTL_JSON);
 }
 
-/* --- Looking */
+/* --- Sampling */
 
-/* 0 or an error; the handle's last one has the text. */
-static int look(struct ctl *ctl, struct look *out)
+/* Takes a sample. Returns 0, or an error whose text is in cairn_last_error. */
+static int take_sample(struct ctl *ctl, struct sample *out)
 {
     char *text;
     int status = cairn_status_json(ctl_open(ctl), NULL, &text);
-    *out = (struct look){ .at_us = sockets_now_us() };
+    *out = (struct sample){ .at_us = sockets_now_us() };
     if (!status) {
         out->cluster = json_loads(text, 0, NULL);
         free(text);
@@ -169,14 +172,14 @@ static int look(struct ctl *ctl, struct look *out)
     return status;
 }
 
-/* Two looks a second apart. */
+/* Takes two samples one second apart and prints the result once. */
 static int top_once(struct ctl *ctl)
 {
-    struct look before, now = { 0 };
-    int status = look(ctl, &before);
+    struct sample before, now = { 0 };
+    int status = take_sample(ctl, &before);
     if (!status) {
         usleep(PERIOD_US);
-        status = look(ctl, &now);
+        status = take_sample(ctl, &now);
     }
     if (status) {
         json_decref(before.cluster);
@@ -192,7 +195,8 @@ static int top_once(struct ctl *ctl)
     return 0;
 }
 
-/* Waits for the next look. False: q was pressed, or the terminal is gone. */
+/* Waits until the next sample is due. Returns false if the user pressed q or Ctrl-C, or the
+ * terminal was closed. */
 static bool wait_for_key(uint64_t until_us)
 {
     struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
@@ -212,7 +216,8 @@ static int screen_columns(void)
     return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : COLUMNS;
 }
 
-static void top_draw(struct ctl *ctl, int status, const struct look *now, const struct look *before)
+static void top_draw(struct ctl *ctl, int status, const struct sample *now,
+                     const struct sample *before)
 {
     struct screen screen = { screen_columns(), true };
     printf("\033[H");
@@ -228,19 +233,20 @@ static void top_draw(struct ctl *ctl, int status, const struct look *now, const 
 int ctl_top(struct ctl *ctl)
 {
     struct termios old, raw;
-    struct look before = { 0 }, now;
+    struct sample before = { 0 }, now;
     if (ctl_flag(ctl, "once") || ctl->output != CTL_DEFAULT || !isatty(STDOUT_FILENO) ||
         tcgetattr(STDIN_FILENO, &old)) {
         return top_once(ctl);
     }
     raw = old;
-    raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG); /* Ctrl-C is a key: the screen is put back */
+    /* Read Ctrl-C as a key and not as a signal, so that the screen is restored. */
+    raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
     tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     printf("%s", enter);
     uint64_t next_us;
     do {
         next_us = sockets_now_us() + PERIOD_US;
-        int status = look(ctl, &now);
+        int status = take_sample(ctl, &now);
         top_draw(ctl, status, &now, &before);
         json_decref(before.cluster);
         before = now;

@@ -1,4 +1,5 @@
-/* watch: tells what changes, until it is ended. */
+/* `cairn watch`: prints each change to the watched keys, or runs a command for it, until a signal
+ * arrives or --limit is reached. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,19 +11,19 @@
 #include "tools/cli/ctl_follow.h"
 
 enum {
-    LOOK_MS = 250,         /* how often it is looked whether it is to end */
-    MARK_MS = 10 * 1000,   /* a token for programs where nothing that they watch changes */
-    SHOWN_BYTES_MAX = 200, /* of a value, on a terminal */
-    SILENCE_MS = 5 * 1000, /* said once, when it lasts */
+    POLL_MS = 250,         /* how often to check for a signal */
+    MARK_MS = 10 * 1000,   /* with -o jsonl, print a token after this idle time */
+    SHOWN_BYTES_MAX = 200, /* longest part of a value shown on a terminal */
+    SILENCE_MS = 5 * 1000, /* warn once if the cluster is silent for this long */
 };
 
 struct watching {
     struct ctl *ctl;
     struct cairn_watch *watch;
-    const char *command; /* NULL: changes are printed */
-    uint64_t told, limit;
-    int quiet_ms;   /* since the last token was printed */
-    bool is_silent; /* that has been said */
+    const char *command; /* --exec, or NULL to print the changes */
+    uint64_t reported, limit;
+    int quiet_ms;   /* time since the last token was printed */
+    bool is_silent; /* the warning about silence has been printed */
     int exit_code;
 };
 
@@ -56,7 +57,7 @@ static void print_json(struct watching *watching, const char *kind,
     watching->quiet_ms = 0;
 }
 
-/* As scan prints: on a terminal nothing may move the cursor. */
+/* Prints a change, escaped as by scan so that its bytes cannot control a terminal. */
 static void print_text(const struct watching *watching, const struct cairn_change *change)
 {
     void (*write)(const void *, size_t) =
@@ -73,7 +74,7 @@ static void print_text(const struct watching *watching, const struct cairn_chang
     printf("%s\n", is_cut ? "…" : "");
 }
 
-/* Why the command would misunderstand this change; NULL: it would not. */
+/* Returns the reason why this change cannot be passed to the --exec command, or NULL if it can. */
 static const char *find_obstacle(const struct cairn_change *change)
 {
     if (memchr(change->key, '\0', change->key_size)) {
@@ -105,11 +106,11 @@ static void run_command(struct watching *watching, const struct cairn_change *ch
     };
     int status = follow_run(watching->command, variables, change->value, change->value_size);
     if (status != 0 && !follow_is_over()) {
-        fprintf(stderr, "cairn: the command ended with status %d\n", status);
+        fprintf(stderr, "cairn: the command exited with status %d\n", status);
     }
 }
 
-static void tell(struct watching *watching, const struct cairn_change *change)
+static void report_change(struct watching *watching, const struct cairn_change *change)
 {
     bool is_json = watching->ctl->output == CTL_JSON || watching->ctl->output == CTL_JSONL;
     bool is_change = change->kind != CAIRN_CHANGE_READY;
@@ -120,21 +121,21 @@ static void tell(struct watching *watching, const struct cairn_change *change)
     } else if (is_change) {
         print_text(watching, change);
     }
-    watching->told += is_change;
+    watching->reported += is_change;
     if (fflush(stdout) != 0) {
-        watching->exit_code = 1; /* the end of the output says why */
+        watching->exit_code = 1; /* ctl_finish_output reports the error */
     }
 }
 
 /* --- Waiting */
 
-static void tell_of_silence(struct watching *watching)
+static void report_silence(struct watching *watching)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watching->watch);
     if (silence_ms > SILENCE_MS && !watching->is_silent) {
         const char *cause = client_trouble(ctl_open(watching->ctl));
         fprintf(stderr,
-                "cairn: the cluster is out of reach; the watch goes on when it is back%s%s\n",
+                "cairn: the cluster is unreachable; the watch will resume when it is back%s%s\n",
                 cause[0] ? "; last error: " : "", cause);
         watching->is_silent = true;
     } else if (silence_ms < SILENCE_MS / 2 && watching->is_silent) {
@@ -143,21 +144,21 @@ static void tell_of_silence(struct watching *watching)
     }
 }
 
-static int watch_on(struct watching *watching)
+static int watch_loop(struct watching *watching)
 {
     struct cairn_change change;
     while (!follow_is_over() && watching->exit_code == 0 &&
-           (watching->limit == 0 || watching->told < watching->limit)) {
-        int status = cairn_watch_next(watching->watch, &change, LOOK_MS);
+           (watching->limit == 0 || watching->reported < watching->limit)) {
+        int status = cairn_watch_next(watching->watch, &change, POLL_MS);
         if (status < 0) {
             return ctl_fail_last(watching->ctl, status);
         }
         if (status == 1) {
-            tell(watching, &change);
+            report_change(watching, &change);
             continue;
         }
-        tell_of_silence(watching);
-        watching->quiet_ms += LOOK_MS;
+        report_silence(watching);
+        watching->quiet_ms += POLL_MS;
         if (watching->ctl->output == CTL_JSONL && watching->quiet_ms >= MARK_MS) {
             print_json(watching, "mark", NULL);
             fflush(stdout);
@@ -173,13 +174,13 @@ int ctl_watch(struct ctl *ctl)
     struct cairn_watch_options options = { .since = ctl_option(ctl, "since"),
                                            .initial = ctl_flag(ctl, "initial") };
     if ((key != NULL) == (ctl->argc == 1)) {
-        return ctl_usage("watch takes a PREFIX or --key KEY; an empty prefix is all keys");
+        return ctl_usage("watch takes a PREFIX or --key KEY; an empty prefix watches all keys");
     }
     if (key && !key[0]) {
         return ctl_fail(-20, "%s", cairn_error(-20)->text);
     }
     if (options.since && options.initial) {
-        return ctl_usage("--since and --initial exclude each other");
+        return ctl_usage("--since and --initial cannot be combined");
     }
     if (limit && !ctl_parse_u64("--limit", limit, &watching.limit)) {
         return CTL_USAGE_EXIT;
@@ -195,13 +196,14 @@ int ctl_watch(struct ctl *ctl)
     int status = cairn_watch_open(ctl_open(ctl), &options, &watching.watch);
     if (status) {
         return options.since && status == CAIRN_USAGE
-                   ? ctl_usage("--since: this is no token of a watch")
+                   ? ctl_usage("--since: invalid token; use the \"since\" member from `cairn "
+                               "watch -o jsonl`")
                    : ctl_fail(status, "%s", cairn_error(status)->text);
     }
-    int exit_code = watch_on(&watching);
+    int exit_code = watch_loop(&watching);
     const char *token = cairn_watch_token(watching.watch);
     if (exit_code == 0 && ctl->output == CTL_DEFAULT && isatty(STDERR_FILENO) && token[0]) {
-        fprintf(stderr, "\nto go on from here: --since %s\n", token);
+        fprintf(stderr, "\nto resume from here: --since %s\n", token);
     }
     cairn_watch_close(watching.watch);
     return exit_code;
