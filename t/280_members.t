@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a cluster's nodes come and go while it serves, by the very commands that docs/operations/membership.md prints: three nodes become four and
-# five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies, one lost its folder and joins again.
+# Shows that a cluster's nodes come and go while it serves, by the very commands that docs/operations/membership.md and recovery.md print:
+# three nodes become four and five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies,
+# one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.
 use strict;
 use warnings;
@@ -11,8 +12,18 @@ use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::History;
 use Cairn::Timing qw(timing_ok);
 
-my ($section) = do { local (@ARGV, $/) = 'docs/operations/membership.md'; <> } =~ /^## Nodes come and go\n(.*?)^## /ms;
-my @promised = $section =~ /^    (cairn.*)$/mg;
+# The commands that one section of the operations manual prints.
+sub commands_of {
+    my ($page, $heading) = @_;
+    my ($section) = do { local (@ARGV, $/) = "docs/operations/$page.md"; <> } =~ /^## \Q$heading\E\n(.*?)^## /ms
+      or die "$page.md has no section '$heading'";
+    return $section =~ /^    (cairn.*)$/mg;
+}
+
+my @promised = (
+    (map { commands_of('membership', $_) } 'Add a node', 'Drain or remove a node', 'Replace a lost machine'),
+    commands_of('recovery', 'A data directory is lost'),
+);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 
 # The next command that the page prints, with this cluster's addresses and folders.

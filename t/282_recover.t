@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that what is left of a cluster takes writes again after its majority is lost for good, by `cairnd recover` as docs/operations/membership.md says: of one of
+# Shows that what is left of a cluster takes writes again after its majority is lost for good, by `cairnd recover` as docs/operations/recovery.md says: of one of
 # three nodes, with all that was written long before; of two of five, whose lost partitions are named. It asks first, refuses folders in use and of
 # other clusters, and nodes that were lost can't come back into it.
 use strict;

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows backups of a cluster that serves, by the commands that docs/operations/membership.md prints: while others transfer money between accounts, moment after moment is
+# Shows backups of a cluster that serves, by the commands that docs/operations/backup.md prints: while others transfer money between accounts, moment after moment is
 # taken; each, restored into five nodes with twice the partitions, has the exact sum, and matches no version from before.
 use strict;
 use warnings;
@@ -8,8 +8,7 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 
-my ($section) = do { local (@ARGV, $/) = 'docs/operations/membership.md'; <> } =~ /^## Backup\n(.*?)^## /ms;
-my @promised = $section =~ /^    (cairn .*)$/mg;
+my @promised = do { local (@ARGV, $/) = 'docs/operations/backup.md'; <> } =~ /^    (cairn .*)$/mg;
 my $folder   = tempdir(CLEANUP => 1);
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $other    = Cairn::Cluster->new(nodes => 5, args => [qw(--partitions 32)]);
