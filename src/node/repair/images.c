@@ -753,7 +753,6 @@ void images_link_lost(struct images *images, struct peer_link *link)
     {
         struct receiving *receiving = container_of(at, struct receiving, link);
         if (receiving->state == ASKED && receiving->node_id == link->node_id) {
-            node_fail(images->node, &(struct err){ .code = ERR_IO, .text = "image cut short" });
             receiving->state = IDLE;
         }
     }
