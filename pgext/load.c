@@ -1,25 +1,31 @@
-/* load.c: the writes of a bulk load leave while its rows are still read, as a transaction of the cluster that is written item by item
- * (cairn_load_open). COMMIT then only has to wait for the rest, and no copy of everything is ever made.
+/* load.c: streams the writes of a bulk load to the cluster while the statement is still producing
+ * rows. They form one Cairn transaction that is built item by item (cairn_load_open). COMMIT then
+ * waits only for the remainder, and the writes are never copied as a whole.
  *
- *   few writes ──LOAD_BYTES──▶ followed: each new write is sent ──COMMIT──▶ committed
- *                                 │ a key is written again, a write is rolled back, the nodes don't take it
- *                                 └─────▶ given up ──COMMIT──▶ made anew from the buffer, committed
+ *   few writes ──LOAD_BYTES──▶ streaming: each new write is sent ──COMMIT──▶ committed
+ *                                 │ a key is written twice, a write is rolled back,
+ *                                 │ or the nodes refuse an item
+ *                                 └──▶ abandoned ──COMMIT──▶ rebuilt from the buffer, committed
  *
- * I1: what is followed is what the buffer holds: each key once.
- *     A large value is no part of a transaction (fdw_commit.c), so nothing is followed that has one.
- *     Nor is anything that changes a key: what goes with that is only known at the commit (move.c).
- * I2: the buffer keeps everything: later statements read it there, and whatever is given up can be made again. */
+ * I1: While streaming, the load holds exactly the buffer's writes, and each key once. It holds no
+ *     large value, because those cannot be part of a transaction (fdw_commit.c). It holds no row
+ *     whose key was changed, because that row's attributes are known only at commit (move.c).
+ * I2: The write buffer still keeps every write. Later statements read from it, and an abandoned
+ *     load is rebuilt from it. */
 #include "commit.h"
+#include "load.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 
 enum { LOAD_BYTES = 8 << 20 };
 
 struct load {
-    struct cairn_load *handle; /* NULL: given up */
+    struct cairn_load *handle; /* NULL if the load was abandoned */
     uint32 count;
-    bool is_spoiled; /* a write of it was rolled back */
-    int status;      /* why the nodes didn't take it; 0: another reason */
+    bool is_spoiled; /* one of its writes was rolled back */
+    int status;      /* why the nodes refused it; 0 if abandoned for another reason */
 };
 
 bool load_is_large(const struct write_buffer *buffer)
@@ -36,25 +42,25 @@ void load_abandon(struct connection *connection, struct load **load)
     *load = NULL;
 }
 
-static void give_up(struct connection *connection, struct load *load, int status)
+static void abandon_stream(struct connection *connection, struct load *load, int status)
 {
     load->status = status;
     if (load->handle != NULL) {
         connection_load_abandon(connection, load->handle);
         load->handle = NULL;
     }
-    connection_rethrow(connection, NULL); /* a cancel */
+    connection_rethrow(connection, NULL); /* raises a pending cancel */
 }
 
-/* False: it is given up. */
-static bool give(struct connection *connection, struct load *load, struct write *write,
-                 const struct cairn_request *request)
+/* Sends one write. Returns false if that failed and the load was abandoned. */
+static bool send_write(struct connection *connection, struct load *load, struct write *write,
+                       const struct cairn_request *request)
 {
     int status = connection_load_add(connection, load->handle, request, NULL);
 
     write->number = load->count++;
     if (status != 0) {
-        give_up(connection, load, status);
+        abandon_stream(connection, load, status);
     }
     return status == 0;
 }
@@ -71,21 +77,21 @@ static struct load *begin(struct connection *connection)
     return load;
 }
 
-/* All that the buffer holds, newest first. */
+/* Starts streaming: sends the writes that are already in the buffer, newest first. */
 static void catch_up(struct connection *connection, struct load *load)
 {
     struct write *write = write_buffer_top(connection->buffer);
 
     for (struct write *each = write; each != NULL; each = each->below) {
         if (each->older != NULL || write_is_large(each) || write_is_moved(each)) { /* I1 */
-            give_up(connection, load, 0);
+            abandon_stream(connection, load, 0);
             return;
         }
     }
     while (write != NULL && load->handle != NULL) {
         struct cairn_request request = commit_request(connection, write->key);
 
-        if (!give(connection, load, write, &request)) {
+        if (!send_write(connection, load, write, &request)) {
             return;
         }
         write = write->below;
@@ -108,11 +114,11 @@ void load_follow(struct connection *connection, struct write *write, const char 
     }
     if (write->older != NULL || load->is_spoiled || write_is_large(write) ||
         write_is_moved(write)) {
-        give_up(connection, load, 0);
+        abandon_stream(connection, load, 0);
         return;
     }
     request = commit_request_of(connection, write->key, value);
-    give(connection, load, write, &request);
+    send_write(connection, load, write, &request);
 }
 
 void load_spoil(struct load *load)
@@ -124,8 +130,8 @@ void load_spoil(struct load *load)
 
 /* --- The commit */
 
-/* All that is to be sent, in key order. False: the nodes don't take it. */
-static bool make_anew(struct connection *connection, struct load *load)
+/* Sends the final write of every key, in key order. Returns false if the nodes refuse one. */
+static bool rebuild(struct connection *connection, struct load *load)
 {
     MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw written value",
                                               ALLOCSET_DEFAULT_SIZES);
@@ -136,7 +142,7 @@ static bool make_anew(struct connection *connection, struct load *load)
         if (commit_sends(key)) {
             struct cairn_request request = commit_request(connection, key);
 
-            give(connection, load, key->newest, &request);
+            send_write(connection, load, key->newest, &request);
             MemoryContextReset(row);
         }
     }
@@ -155,11 +161,11 @@ static int commit(struct connection *connection, struct load *load,
         int status = connection_load_add(connection, handle, NULL, &checks[i]);
 
         if (status != 0) {
-            give_up(connection, load, status);
+            abandon_stream(connection, load, status);
             return status;
         }
     }
-    load->handle = NULL; /* it ends, come what may */
+    load->handle = NULL; /* the commit frees the handle, whatever its result */
     return connection_load_commit(connection, handle, timeout_ms, outcome);
 }
 
@@ -176,11 +182,12 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
     if (load != NULL && load->handle != NULL && !load->is_spoiled) {
         status = commit(connection, load, checks, check_count, timeout_ms, outcome);
     }
-    /* Never tried: there was none, or the nodes have forgotten its beginning. */
+    /* No commit was attempted: there was no usable load, or the nodes have discarded its first
+     * items. Rebuild it. */
     if (status == CAIRN_ABORTED && outcome->id[0] == '\0') {
         load_abandon(connection, place);
         load = begin(connection);
-        status = make_anew(connection, load)
+        status = rebuild(connection, load)
                      ? commit(connection, load, checks, check_count, timeout_ms, outcome)
                      : load->status;
     }

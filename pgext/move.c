@@ -1,32 +1,40 @@
-/* move.c: a row whose key was changed takes along what no column shows, as a file does that is renamed: type, mode, owner, time, extended attributes.
+/* move.c: when an UPDATE changes a row's key, preserves the attributes that no column shows, as
+ * renaming a file does: type, mode, owner, modification time and extended attributes.
  *
- * In the buffer such a change is a delete and a put, and the put knows its origin. The commit asks what stands at the origins, all at once, and
- * completes the writes. Not the scan that read the rows: it is given what a name means, and can't tell that the key is one.
+ * In the write buffer such a change is a delete and a put, and the put records the old key as its
+ * "origin". At commit, all origins are looked up together and the writes are completed. The scan
+ * that read the rows cannot do this: it receives the file that a hard link refers to, and cannot
+ * see that the key is a link.
  *
- *   a plain record      its attributes go with the put
- *   a large value       what names its bytes moves instead of them, which a transaction has no room for
- *   one of many names   the name's own record moves; the file and the number of its names stay
+ *   a plain record   its attributes are sent with the put
+ *   a large value    the reference to its chunks moves; the data would not fit in a transaction
+ *   a hard link      the link's own record moves; the linked inode and its link count stay
  *
- * I1: what is taken along is of the version that the statement read: the origin's write has that condition, or for a name a check of its content.
- * I2: a put keeps attributes of the record that it replaces. So where a row arrives at a stored key, or is made at one that another has left, type and
- *     extended attributes are set anew: else two files would share them. */
+ * I1: The attributes that move belong to the version that the statement read. The origin's write is
+ *     conditional on that version. For a hard link, a check on the linked inode does the same.
+ * I2: A put keeps the attributes of the record that it replaces. So if a row moves to a key that is
+ *     stored, or is inserted at a key that another row has left, its type and extended attributes
+ *     are set explicitly. Otherwise two files would share them. */
 #include "commit.h"
+#include "connection.h"
+#include "segment.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 
 enum {
     LOOKUP_KEYS = 1024,
     FILE_MODE =
-        0644, /* what a mount shows of a record without a mode, unless it is told otherwise */
+        0644, /* the mode that a mount shows by default for a record without one */
 };
 
-/* Of a key that a row leaves, or arrives at. */
+/* The state of a key that a row moves from or to. */
 struct move {
-    struct cairn_meta stored;           /* the key's own record; version 0: there is none */
-    struct cairn_attributes attributes; /* for its put, but for the end */
-    const char *reference; /* NULL, or what is sent in place of the value: for a name nothing */
+    struct cairn_meta stored;           /* the key's own record; version 0 if there is none */
+    struct cairn_attributes attributes; /* for the key's put, except for the expiry */
+    const char *reference; /* if not NULL, sent instead of the value; empty for a hard link */
     size_t reference_size;
-    bool is_left_by_name, is_left_by_large;
+    bool is_left_by_link, is_left_by_large;
 };
 
 static bool is_arrival(const struct write_key *key)
@@ -34,7 +42,7 @@ static bool is_arrival(const struct write_key *key)
     return key->newest != NULL && write_is_moved(key->newest);
 }
 
-static bool is_name(const struct write_key *key)
+static bool is_hard_link(const struct write_key *key)
 {
     return key->move->stored.attributes.form == CAIRN_NAME;
 }
@@ -42,14 +50,14 @@ static bool is_name(const struct write_key *key)
 static void pg_attribute_noreturn() refuse(const struct write_key *key, const char *why)
 {
     ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                    errmsg("key %s cannot be changed together with the transaction's other writes",
+                    errmsg("cannot change key %s together with the transaction's other writes",
                            key_quote(key->bytes, key->size)),
                     errdetail("%s", why),
-                    errhint("Change the key in a transaction of its own, by an UPDATE that sets "
-                            "nothing else.")));
+                    errhint("Change the key in a separate transaction, with an UPDATE that sets no "
+                            "other column.")));
 }
 
-/* --- What is stored */
+/* --- Reading the stored records */
 
 static void involve(struct write_key *key)
 {
@@ -94,7 +102,8 @@ static void look_up(struct connection *connection)
     pfree(moves);
 }
 
-/* What names the bytes of a large value. The version that comes with it is the one that counts. */
+/* Fetches the reference to a large value's chunks. The metadata that comes with it replaces that of
+ * the earlier lookup, so the version check covers the reference. */
 static void fetch_reference(struct connection *connection, struct write_key *origin)
 {
     struct cairn_request request = own_record(CAIRN_GET, origin);
@@ -119,20 +128,21 @@ static void fetch_reference(struct connection *connection, struct write_key *ori
     }
 }
 
-/* --- What is written */
+/* --- Completing the writes */
 
-static void take_name(struct connection *connection, struct write_key *key)
+static void take_hard_link(struct connection *connection, struct write_key *key)
 {
     struct write_key *origin = key->newest->origin;
     char content[CAIRN_CONTENT_KEY_BYTES];
 
     if (!key->newest->is_intact || key->newest->expires_at_us != 0) {
-        refuse(origin, "It is one of several names of a file, whose value or end changes, too.");
+        refuse(origin, "The key is a hard link, and the transaction also changes its value or "
+                       "expiry.");
     }
     cairn_content_key(&origin->move->stored, content);
     write_buffer_lock(connection, content, (int)strlen(content), write_oldest(origin)->version,
                       false); /* I1 */
-    origin->move->is_left_by_name = true;
+    origin->move->is_left_by_link = true;
     key->move->reference = "";
 }
 
@@ -141,10 +151,12 @@ static void take_large(struct connection *connection, struct write_key *key)
     struct write_key *origin = key->newest->origin;
 
     if (origin->newest->kind == WRITE_PUT) {
-        refuse(origin, "Its value is large, and another row takes its place.");
+        refuse(origin, "The key has a large value, and the transaction writes another row to the "
+                       "same key.");
     }
     if (load_is_large(connection->buffer)) {
-        refuse(origin, "Its value is large, and so is the transaction.");
+        refuse(origin, "The key has a large value, and the transaction is large enough to be sent "
+                       "as a bulk load.");
     }
     origin->move->is_left_by_large = true;
     key->move->reference = origin->move->reference;
@@ -171,12 +183,12 @@ static void arrive(struct connection *connection, struct write_key *key, struct 
     struct write_key *origin = key->newest->origin;
     uint64 read = write_oldest(origin)->version;
 
-    if (write_is_carried(key->newest) && !is_name(origin)) {
+    if (write_is_carried(key->newest) && !is_hard_link(origin)) {
         fetch_reference(connection, origin);
     }
     take_attributes(key);
-    if (is_name(origin)) {
-        take_name(connection, key);
+    if (is_hard_link(origin)) {
+        take_hard_link(connection, key);
     } else if (origin->move->stored.version != read) {
         commit->conflict =
             describe_conflict(origin->bytes, origin->size, read, origin->move->stored.version);
@@ -185,18 +197,20 @@ static void arrive(struct connection *connection, struct write_key *key, struct 
     }
 }
 
-/* I2. An owner can't be taken back: the place's stays where the row has none. */
+/* Resets the mode and flags that the put would inherit from the stored record (I2). An owner cannot
+ * be removed, so the stored one stays if the row has none. */
 static void cover_stored(struct write_key *key)
 {
     struct cairn_attributes *to = &key->move->attributes;
     uint32_t left = key->move->stored.attributes.mask & ~to->mask;
 
-    if (is_name(key)) {
+    if (is_hard_link(key)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                        errmsg("key %s cannot be given to another row in this transaction",
+                        errmsg("cannot reuse key %s for another row in this transaction",
                                key_quote(key->bytes, key->size)),
-                        errdetail("It is one of several names of a file."),
-                        errhint("Delete its row, or change its key, and commit that first.")));
+                        errdetail("The key is a hard link."),
+                        errhint("Delete the existing row or change its key, and commit that "
+                                "first.")));
     }
     to->mode = left & CAIRN_ATTR_MODE ? FILE_MODE : to->mode;
     to->flags = left & CAIRN_ATTR_FLAGS ? 0 : to->flags;
@@ -247,8 +261,8 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
     if (move->is_left_by_large) {
         request->attributes.form = CAIRN_LARGE;
     }
-    if (move->is_left_by_name) {
-        request->version = move->stored.version; /* which means the name, not the file */
+    if (move->is_left_by_link) {
+        request->version = move->stored.version; /* the version of the link, not of the file */
     }
 }
 
@@ -261,9 +275,9 @@ void move_refuse_piecemeal(const struct connection *connection)
 {
     for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
          key = key->next[0]) {
-        if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_name)) {
-            refuse(key, "Its value is large or has several names, and the transaction is too large "
-                        "to be applied in one step.");
+        if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_link)) {
+            refuse(key, "The key has a large value or is a hard link, and the transaction is too "
+                        "large to be applied atomically.");
         }
     }
 }

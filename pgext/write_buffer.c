@@ -13,6 +13,10 @@
  * Memory: a child of TopTransactionContext; it is gone with the transaction. Keys stay there. Of the values only the first VALUES_BYTES do; the
  * others go to a temporary file (I5: write_value reads them, nobody else looks). What a bulk load writes is sent while it goes on: load.c. */
 #include "cairn_fdw.h"
+#include "write_buffer.h"
+#include "connection.h"
+#include "key_set.h"
+#include "load.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -280,7 +284,7 @@ static void check_room(const struct connection *connection, const struct write *
         (uint64)connection->options.write_bytes_max) {
         ereport(ERROR,
                 (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("the transaction writes more than server \"%s\" allows",
+                 errmsg("transaction exceeds the write size limit of server \"%s\"",
                         connection->server_name),
                  errdetail("The option write_bytes_max is " INT64_FORMAT " bytes.",
                            connection->options.write_bytes_max),

@@ -1,4 +1,4 @@
-/* cairn.v1.KV: keys and values by gRPC. */
+/* The gRPC service cairn.v1.KV: Get, Put, Delete and Scan (proto/service.proto). */
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -8,7 +8,7 @@
 #include "door/grpc.h"
 #include "proto/service.pb-c.h"
 
-enum { SCAN_BYTES = 256 << 10 }; /* of entries that wait to be sent; more: the scan pauses */
+enum { SCAN_BYTES = 256 << 10 }; /* a scan pauses when this much output is unsent */
 
 _Static_assert((int)CAIRN__V1__CONSISTENCY__STALE == (int)CAIRN_STALE &&
                    (int)CAIRN__V1__CONSISTENCY__LEASE == (int)CAIRN_LEASE &&
@@ -87,13 +87,13 @@ static void get_done(void *arg, struct cairn_result *result)
 
 static void get_run(struct grpc_call *call)
 {
-    const Cairn__V1__GetRequest *asked = (const Cairn__V1__GetRequest *)call->request;
+    const Cairn__V1__GetRequest *params = (const Cairn__V1__GetRequest *)call->request;
     struct cairn_request request = {
-        .verb = asked->meta_only ? CAIRN_GET_META : CAIRN_GET,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .consistency = (enum cairn_consistency)asked->consistency,
-        .max_staleness_ms = asked->max_staleness_ms,
+        .verb = params->meta_only ? CAIRN_GET_META : CAIRN_GET,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
     };
     grpc_submit(call, &request, get_done);
 }
@@ -104,7 +104,7 @@ static void fail_write(struct grpc_call *call, const struct cairn_result *result
 {
     if (result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED) {
         buf_printf(&call->exchange->trailers, "cairn-version: %llu\r\n",
-                   (unsigned long long)result->meta.version); /* the present one */
+                   (unsigned long long)result->meta.version); /* the key's current version */
     }
     grpc_fail(call, result->status, NULL);
 }
@@ -125,18 +125,18 @@ static void put_done(void *arg, struct cairn_result *result)
 
 static void put_run(struct grpc_call *call)
 {
-    const Cairn__V1__PutRequest *asked = (const Cairn__V1__PutRequest *)call->request;
+    const Cairn__V1__PutRequest *params = (const Cairn__V1__PutRequest *)call->request;
     struct cairn_request request = {
         .verb = CAIRN_PUT,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .value = asked->value.data,
-        .value_size = asked->value.len,
-        .condition = (enum cairn_condition)asked->condition,
-        .version = asked->version,
-        .attributes = attributes_of(asked->attributes),
-        .ack = (enum cairn_ack)asked->ack,
-        .fence = asked->fence,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .value = params->value.data,
+        .value_size = params->value.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .attributes = attributes_of(params->attributes),
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
     };
     grpc_submit(call, &request, put_done);
 }
@@ -156,15 +156,15 @@ static void delete_done(void *arg, struct cairn_result *result)
 
 static void delete_run(struct grpc_call *call)
 {
-    const Cairn__V1__DeleteRequest *asked = (const Cairn__V1__DeleteRequest *)call->request;
+    const Cairn__V1__DeleteRequest *params = (const Cairn__V1__DeleteRequest *)call->request;
     struct cairn_request request = {
         .verb = CAIRN_DELETE,
-        .key = asked->key.data,
-        .key_size = asked->key.len,
-        .condition = (enum cairn_condition)asked->condition,
-        .version = asked->version,
-        .ack = (enum cairn_ack)asked->ack,
-        .fence = asked->fence,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
     };
     grpc_submit(call, &request, delete_done);
 }
@@ -207,7 +207,7 @@ static void send_entry(struct grpc_call *call, const struct cairn_entry *entry)
 
 static void scan_fetched(void *arg, int status);
 
-/* Goes on until entries lack, which are fetched, or enough wait to be sent. */
+/* Sends entries until the next page must be fetched, SCAN_BYTES are unsent, or the scan ends. */
 static void scan_on(struct grpc_call *call)
 {
     struct scan *scan = call->state;
@@ -258,20 +258,20 @@ static void scan_gone(struct grpc_call *call)
 
 static void scan_run(struct grpc_call *call)
 {
-    const Cairn__V1__KeyRange *asked = (const Cairn__V1__KeyRange *)call->request;
+    const Cairn__V1__KeyRange *params = (const Cairn__V1__KeyRange *)call->request;
     struct cairn_scan_options options = {
-        .prefix = asked->prefix.data,
-        .prefix_size = asked->prefix.len,
-        .from = asked->from.data,
-        .from_size = asked->from.len,
-        .to = asked->to.data,
-        .to_size = asked->to.len,
-        .reverse = asked->reverse,
-        .limit = asked->limit,
-        .keys_only = asked->keys_only,
-        .meta_only = asked->meta_only,
-        .consistency = (enum cairn_consistency)asked->consistency,
-        .max_staleness_ms = asked->max_staleness_ms,
+        .prefix = params->prefix.data,
+        .prefix_size = params->prefix.len,
+        .from = params->from.data,
+        .from_size = params->from.len,
+        .to = params->to.data,
+        .to_size = params->to.len,
+        .reverse = params->reverse,
+        .limit = params->limit,
+        .keys_only = params->keys_only,
+        .meta_only = params->meta_only,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
         .timeout_ms = call->timeout_ms,
     };
     struct scan *scan = MEM_NEW(struct scan);

@@ -1,5 +1,7 @@
-/* gRPC's server reflection: clients such as grpcurl learn services and messages from here. The answers are the descriptors that protoc
- * made of proto/, embedded as they are. Version 1 and its predecessor have equal messages, so one code serves both. */
+/* gRPC server reflection, from which clients such as grpcurl learn the services and messages.
+ *
+ * The responses are the descriptors that protoc generated from proto/, embedded unchanged. Versions
+ * v1 and v1alpha have identical messages, so the same code serves both. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -17,7 +19,8 @@ typedef Grpc__Reflection__V1__ServerReflectionResponse Response;
 
 /* --- Finding a file */
 
-/* "package.Name", or "package.Name.more" for what lies within. */
+/* Returns true if `symbol` is one of the items ("package.Name") or is nested in one
+ * ("package.Name.more"). */
 static bool file_has(const Cairn__Grpc__File *file, Cairn__Grpc__Named *const *items, size_t count,
                      const char *symbol)
 {
@@ -45,7 +48,7 @@ static bool file_has_symbol(const Cairn__Grpc__File *file, const char *symbol)
            file_has(file, file->service, file->n_service, symbol);
 }
 
-/* Both return the index of a file; the number of files when there is none. */
+/* find_file and find_symbol return the index of the file, or `count` if there is none. */
 static size_t find_file(Cairn__Grpc__File *const *files, size_t count, const char *name)
 {
     size_t at = 0;
@@ -66,9 +69,9 @@ static size_t find_symbol(Cairn__Grpc__File *const *files, size_t count, const c
     return at;
 }
 
-/* --- Answers */
+/* --- Responses */
 
-static void tell_services(struct grpc_call *call, Response answer, Cairn__Grpc__File *const *files,
+static void send_services(struct grpc_call *call, Response answer, Cairn__Grpc__File *const *files,
                           size_t count)
 {
     enum { SERVICES_MAX = 32, NAME_BYTES = 128 };
@@ -93,7 +96,7 @@ static void tell_services(struct grpc_call *call, Response answer, Cairn__Grpc__
     grpc_send(call, &answer.base);
 }
 
-static void tell_error(struct grpc_call *call, Response answer, enum grpc_status status,
+static void send_error(struct grpc_call *call, Response answer, enum grpc_status status,
                        const char *text)
 {
     Grpc__Reflection__V1__ErrorResponse error = GRPC__REFLECTION__V1__ERROR_RESPONSE__INIT;
@@ -106,7 +109,7 @@ static void tell_error(struct grpc_call *call, Response answer, enum grpc_status
     grpc_send(call, &answer.base);
 }
 
-static void tell_file(struct grpc_call *call, Response answer, ProtobufCBinaryData *file)
+static void send_file(struct grpc_call *call, Response answer, ProtobufCBinaryData *file)
 {
     Grpc__Reflection__V1__FileDescriptorResponse found =
         GRPC__REFLECTION__V1__FILE_DESCRIPTOR_RESPONSE__INIT;
@@ -122,33 +125,33 @@ static void tell_file(struct grpc_call *call, Response answer, ProtobufCBinaryDa
 static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *packed,
                            Cairn__Grpc__File *const *files)
 {
-    Request *asked = (Request *)call->request;
+    Request *params = (Request *)call->request;
     Response answer = GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__INIT;
     size_t count = packed->n_file, found = count;
 
-    answer.valid_host = asked->host;
-    answer.original_request = asked;
-    switch (asked->message_request_case) {
+    answer.valid_host = params->host;
+    answer.original_request = params;
+    switch (params->message_request_case) {
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_LIST_SERVICES:
-        tell_services(call, answer, files, count);
+        send_services(call, answer, files, count);
         return;
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_BY_FILENAME:
-        found = find_file(files, count, asked->file_by_filename);
+        found = find_file(files, count, params->file_by_filename);
         break;
     case GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_CONTAINING_SYMBOL:
-        found = find_symbol(files, count, asked->file_containing_symbol);
+        found = find_symbol(files, count, params->file_containing_symbol);
         break;
-    default: /* extensions, which proto3 has none of */
+    default: /* requests for extensions; proto3 has none */
         break;
     }
     if (found < count) {
-        tell_file(call, answer, &packed->file[found]);
+        send_file(call, answer, &packed->file[found]);
     } else {
-        tell_error(call, answer, GRPC_NOT_FOUND, "there is no such file or symbol");
+        send_error(call, answer, GRPC_NOT_FOUND, "no such file or symbol");
     }
 }
 
-/* --- The descriptors, unpacked as far as is needed */
+/* --- Unpacking the descriptors (only the fields in proto/grpc.proto) */
 
 static void with_files(struct grpc_call *call)
 {
@@ -158,7 +161,7 @@ static void with_files(struct grpc_call *call)
 
     for (size_t i = 0; i < packed->n_file; i++) {
         files[i] = cairn__grpc__file__unpack(NULL, packed->file[i].len, packed->file[i].data);
-        CHECK(files[i]); /* protoc made them */
+        CHECK(files[i]); /* protoc's output is well-formed */
     }
     answer_request(call, packed, files);
     for (size_t i = 0; i < packed->n_file; i++) {

@@ -1,11 +1,12 @@
-/* api.Cluster and api.Node, Get and Set: the services of the stores that Cairn descends from, whose keys and values are text. */
+/* Get and Set of the gRPC services api.Cluster and api.Node (proto/api.proto). They exist for
+ * clients of the stores that Cairn descends from, in which keys and values are text. */
 #include "base/err.h"
 #include "door/grpc.h"
 #include "door/http_text.h"
 #include "proto/api.pb-c.h"
 #include "proto/grpc.pb-c.h"
 
-/* A string in a message must be UTF-8: clients refuse the whole answer otherwise. */
+/* Returns true for valid UTF-8. Clients reject a whole response if a string field is not UTF-8. */
 static bool is_text(struct span bytes)
 {
     while (bytes.size) {
@@ -21,7 +22,7 @@ static bool is_text(struct span bytes)
 static void get_done(void *arg, struct cairn_result *result)
 {
     struct grpc_call *call = arg;
-    const Cairn__Grpc__TextKey *asked = (const Cairn__Grpc__TextKey *)call->request;
+    const Cairn__Grpc__TextKey *params = (const Cairn__Grpc__TextKey *)call->request;
     Cairn__Grpc__TextEntryIn answer = CAIRN__GRPC__TEXT_ENTRY_IN__INIT;
     Cairn__Grpc__TextEntry entry = CAIRN__GRPC__TEXT_ENTRY__INIT;
 
@@ -31,9 +32,11 @@ static void get_done(void *arg, struct cairn_result *result)
     if (status) {
         grpc_fail(call, status, detail);
     } else if (!is_text(span_of(result->value, result->value_size))) {
-        grpc_end(call, GRPC_FAILED_PRECONDITION, "the value is no text: ask cairn.v1.KV for it");
+        grpc_end(call, GRPC_FAILED_PRECONDITION,
+                 "the value is not valid UTF-8; read it with "
+                 "cairn.v1.KV/Get");
     } else {
-        entry.key = asked->key;
+        entry.key = params->key;
         entry.value =
             (ProtobufCBinaryData){ result->value_size, (uint8_t *)(uintptr_t)result->value };
         answer.entry = &entry;
@@ -43,10 +46,10 @@ static void get_done(void *arg, struct cairn_result *result)
 
 static void get_run(struct grpc_call *call)
 {
-    const Cairn__Grpc__TextKey *asked = (const Cairn__Grpc__TextKey *)call->request;
+    const Cairn__Grpc__TextKey *params = (const Cairn__Grpc__TextKey *)call->request;
     struct cairn_request request = { .verb = CAIRN_GET,
-                                     .key = asked->key.data,
-                                     .key_size = asked->key.len };
+                                     .key = params->key.data,
+                                     .key_size = params->key.len };
 
     grpc_submit(call, &request, get_done);
 }
@@ -68,7 +71,9 @@ static void set_run(struct grpc_call *call)
     const Cairn__Grpc__TextEntry *entry = ((const Cairn__Grpc__TextEntryIn *)call->request)->entry;
 
     if (!entry) {
-        grpc_end(call, GRPC_INVALID_ARGUMENT, "there is no entry in the request");
+        grpc_end(call, GRPC_INVALID_ARGUMENT,
+                 "the request has no entry: set entry.key and "
+                 "entry.value");
         return;
     }
     struct cairn_request request = { .verb = CAIRN_PUT,

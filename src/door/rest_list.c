@@ -1,7 +1,10 @@
-/* /v1/kv: keys in byte order, page by page. With delimiter=/ the keys that go on behind the next slash are one entry, their common
- * beginning: so a folder of a million keys is a page of what lies in it.
+/* GET /v1/kv: lists keys in byte order, one page at a time.
  *
- * A page ends by its limit, or when it has looked at enough: its `next` is the path of the one that follows, as long as there is one. */
+ * With delimiter=/, all keys that have another slash after the prefix are folded into one entry for
+ * each directory. A directory with a million keys below it is thus listed by its direct children.
+ *
+ * A page ends at its limit or at the last key. If more entries follow, its `next` member is the
+ * path of the next page. */
 #include <string.h>
 
 #include "base/check.h"
@@ -13,19 +16,19 @@
 
 enum {
     LIMIT_DEFAULT = 1000,
-    LIMIT_MOST = 1000,    /* an entry costs some µs, and all who ask wait meanwhile */
-    FOLD_STEPS_MAX = 512, /* keys of a folder that are read before a new scan jumps over the rest */
+    LIMIT_MOST = 1000,    /* an entry takes a few µs, during which all other requests wait */
+    FOLD_STEPS_MAX = 512, /* keys of a directory to read before a new scan skips the rest */
 };
 
 struct listing {
     struct exchange *exchange;
     struct cairn_scan *scan;
     struct rest_reading reading;
-    struct buf prefix, from; /* from: the first key that the next scan may find */
-    struct buf last;         /* the last entry of the page: a key, or a folder */
-    bool is_folded, last_is_folder;
+    struct buf prefix, from; /* `from` is the first key that the next scan may return */
+    struct buf last;         /* the page's last entry: a key or a directory */
+    bool is_folded, last_is_directory;
     uint64_t limit;
-    size_t skipped; /* keys of the last folder, one after another */
+    size_t skipped; /* consecutive keys skipped in the last directory */
     json_t *entries;
 };
 
@@ -47,11 +50,12 @@ static void buf_set(struct buf *buf, struct span bytes)
     buf_append_span(buf, bytes);
 }
 
-/* The first key that may follow the entry: behind a folder all that begins with its name is left out ('0' follows '/'). */
-static void set_from(struct buf *from, struct span entry, bool is_folder)
+/* Sets *from to the first key that may follow the entry. For a directory, that is the first key
+ * after all keys in it ('0' follows '/'). */
+static void set_from(struct buf *from, struct span entry, bool is_directory)
 {
     buf_set(from, entry);
-    if (is_folder) {
+    if (is_directory) {
         from->data[from->size - 1] = '/' + 1;
     } else {
         buf_append(from, "", 1);
@@ -80,8 +84,9 @@ static int scan_begin(struct listing *listing)
     return cairn_scan_open(listing->exchange->principal->cairn, &options, &listing->scan);
 }
 
-/* The folder that a key lies in, seen from the prefix; size 0: in none. */
-static struct span folder_of(const struct listing *listing, struct span key)
+/* Returns the directory directly below the prefix that contains the key. Returns an empty span if
+ * there is none or the listing has no delimiter. */
+static struct span directory_of(const struct listing *listing, struct span key)
 {
     size_t before = listing->prefix.size;
     const uint8_t *slash =
@@ -90,12 +95,13 @@ static struct span folder_of(const struct listing *listing, struct span key)
     return span_of(key.data, slash ? (size_t)(slash - key.data) + 1 : 0);
 }
 
-/* False: the page is full, and this belongs to the next one. */
+/* Adds an entry to the page. Returns false if the page is full, so the entry starts the next
+ * one. */
 static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
 {
-    struct span key = span_of(entry->key, entry->key_size), folder = folder_of(listing, key);
+    struct span key = span_of(entry->key, entry->key_size), directory = directory_of(listing, key);
 
-    if (listing->last_is_folder && span_has_prefix(key, buf_span(&listing->last))) {
+    if (listing->last_is_directory && span_has_prefix(key, buf_span(&listing->last))) {
         listing->skipped++;
         return true;
     }
@@ -103,20 +109,20 @@ static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
         return false;
     }
     json_t *object = json_object();
-    if (folder.size) {
-        rest_json_bytes(object, "prefix", folder);
+    if (directory.size) {
+        rest_json_bytes(object, "prefix", directory);
     } else {
         rest_json_bytes(object, "key", key);
         rest_json_meta(object, &entry->meta);
     }
     json_array_append_new(listing->entries, object);
-    buf_set(&listing->last, folder.size ? folder : key);
-    listing->last_is_folder = folder.size > 0;
+    buf_set(&listing->last, directory.size ? directory : key);
+    listing->last_is_directory = directory.size > 0;
     listing->skipped = 0;
     return true;
 }
 
-/* The path of the next page. */
+/* Returns the path of the next page as a new JSON string. */
 static json_t *next_of(const struct listing *listing)
 {
     struct buf text = { 0 };
@@ -145,7 +151,7 @@ static void finish(struct listing *listing, int status)
         json_t *page = json_object();
         json_object_set(page, "entries", listing->entries);
         json_object_set_new(page, "next", status ? next_of(listing) : json_null());
-        rest_tell_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(listing->scan));
+        rest_add_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(listing->scan));
         rest_answer_json(exchange, 200, page);
     }
     listing_free(listing);
@@ -176,7 +182,7 @@ static void list_on(void *arg, int status)
     finish(listing, status);
 }
 
-/* Nobody waits for the page: the scan needn't go on. */
+/* The client has disconnected, so stop the scan. */
 static void list_gone(struct exchange *exchange)
 {
     struct listing *listing = exchange->state;
@@ -185,7 +191,7 @@ static void list_gone(struct exchange *exchange)
     listing_free(listing);
 }
 
-/* False: it is answered. */
+/* Parses the query. Returns false after sending an error. */
 static bool take_options(struct listing *listing)
 {
     struct exchange *exchange = listing->exchange;
@@ -195,14 +201,16 @@ static bool take_options(struct listing *listing)
 
     listing->limit = LIMIT_DEFAULT;
     if (limit.data && (!http_text_number(limit, &listing->limit) || !listing->limit)) {
-        exchange_refuse(exchange, 400, "limit is a number from 1 on; a page has %d entries at most",
+        exchange_refuse(exchange, 400,
+                        "limit must be a positive number; a page has at most %d "
+                        "entries",
                         LIMIT_MOST);
         return false;
     }
     listing->limit = listing->limit < LIMIT_MOST ? listing->limit : LIMIT_MOST;
     listing->is_folded = delimiter.size > 0;
     if (delimiter.size && !http_text_equal(delimiter, "/") && !http_text_equal(delimiter, "%2f")) {
-        exchange_refuse(exchange, 400, "delimiter is /");
+        exchange_refuse(exchange, 400, "the only supported delimiter is /");
         return false;
     }
     if (!rest_reading_of(exchange, &listing->reading) ||
@@ -212,9 +220,9 @@ static bool take_options(struct listing *listing)
         return false;
     }
     if (after.size) {
-        bool is_folder = listing->is_folded && after.size > listing->prefix.size &&
-                         after.data[after.size - 1] == '/';
-        set_from(&listing->from, buf_span(&after), is_folder);
+        bool is_directory = listing->is_folded && after.size > listing->prefix.size &&
+                            after.data[after.size - 1] == '/';
+        set_from(&listing->from, buf_span(&after), is_directory);
     }
     buf_fini(&after);
     return true;

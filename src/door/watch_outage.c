@@ -3,15 +3,15 @@
 
 enum {
     SILENCE_MS = 5000, /* longer than an election, so a failover ends no watch */
-    /* A slow reader causes silence too: the library asks a node again only when its last changes
-     * were taken. Once the reader has caught up, every node answers within this many ticks. */
+    /* A slow reader also causes silence, because the library polls a node again only after that
+     * node's last changes were consumed. Once the reader has caught up, every node replies within
+     * this many ticks. */
     SILENT_TICKS = 3,
 };
 
 const char watch_outage_text[] =
-    "this node has heard nothing about some of the watched keys for over 5 seconds, probably "
-    "because "
-    "it cannot reach a majority; resume from the last token, at another node if possible";
+    "this node has received no updates for some of the watched keys for over 5 seconds, probably "
+    "because it cannot reach a majority; resume from the last token, at another node if possible";
 
 bool watch_outage_tick(struct watch_outage *outage, const struct cairn_watch *watch,
                        bool is_fetching)

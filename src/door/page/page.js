@@ -1,5 +1,6 @@
-// The status page. What people have stored is only ever put into the page as text (textContent), never as markup.
-// Keys are bytes: here they are percent-encoded byte by byte, so that a folder's name is a beginning of its keys' also in that form.
+// The status page. Stored data is inserted only as text (textContent), never as markup.
+// Keys are bytes. This script percent-encodes them byte by byte, so that an encoded directory name
+// is still a prefix of its encoded keys.
 'use strict';
 
 const PAGE_ENTRIES = 100;
@@ -46,13 +47,13 @@ function fromBase64(text) {
   return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 }
 
-// An entry of a listing: its key, or its prefix, encoded.
+// Returns the percent-encoded key or prefix of a listing entry.
 function nameOf(entry) {
   const text = entry.key ?? entry.prefix;
   return encode(text !== undefined ? new TextEncoder().encode(text) : fromBase64(entry.key_b64 ?? entry.prefix_b64));
 }
 
-// Characters that move the cursor, or nothing, as signs that can be seen.
+// Replaces control characters with visible symbols.
 const visible = (text) => text.replace(/[\x00-\x1f]/g, (char) => String.fromCharCode(0x2400 + char.charCodeAt(0))).replace(/\x7f/g, '\u2421');
 
 function textOf(bytes) {
@@ -97,14 +98,14 @@ function duration(ms) {
   return Math.floor(seconds / 86400) + ' days';
 }
 
-// In the time of whoever looks, and of one width.
+// Formats a timestamp in the browser's time zone, with a fixed width.
 function when(text) {
   const two = (number) => String(number).padStart(2, '0');
   const time = new Date(text);
   return [time.getFullYear(), two(time.getMonth() + 1), two(time.getDate())].join('-') + ' ' + [time.getHours(), time.getMinutes(), time.getSeconds()].map(two).join(':');
 }
 
-async function ask(path, options) {
+async function fetchOk(path, options) {
   const answer = await fetch(path, options);
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
@@ -115,8 +116,12 @@ async function ask(path, options) {
 
 // --- The cluster
 
-const STATES = { ok: 'all is well', degraded: 'serves every key; something wants attention', down: 'some keys can’t be read or written' };
-let before = null; // the last answer and its time: load is what was added since
+const STATES = {
+  ok: 'healthy',
+  degraded: 'degraded: all keys are available, but the cluster needs attention',
+  down: 'down: some keys cannot be read or written',
+};
+let before = null; // the previous response and its time, for computing rates
 
 function rate(node, names, now) {
   const old = before?.cluster.nodes.find((one) => one.name === node.name);
@@ -137,7 +142,7 @@ function drawNode(node, color, primaries, now) {
   const facts = [['Address', node.address]];
   if (node.up) {
     facts.push(['Primaries', primaries], ['Reads', perSecond(rate(node, ['gets', 'scans'], now))], ['Writes', perSecond(rate(node, ['puts', 'deletes'], now))],
-      ['Keys here', node.store_keys.toLocaleString()], ['Store', size(node.store_used_bytes) + ' of ' + size(node.store_size_bytes)],
+      ['Keys stored', node.store_keys.toLocaleString()], ['Store', size(node.store_used_bytes) + ' of ' + size(node.store_size_bytes)],
       ['Log sync', (node.log_latency_us / 1000).toFixed(1) + ' ms'], ['Version', node.version]);
   }
   const list = element('dl');
@@ -166,10 +171,10 @@ function drawCluster(cluster, now) {
   drawTroubles(cluster);
   at('nodes').replaceChildren(...cluster.nodes.map((node) => drawNode(node, color.get(node.name), led.get(node.name) ?? 0, now)));
   at('partitions-text').textContent = cluster.partitions.length + ' partitions, each in the colour of its primary' +
-    (cluster.partitions.length > PARTITIONS_DRAWN ? '; the first ' + PARTITIONS_DRAWN : '') + '.';
+    (cluster.partitions.length > PARTITIONS_DRAWN ? '; only the first ' + PARTITIONS_DRAWN + ' are shown' : '') + '.';
   at('partitions').replaceChildren(...cluster.partitions.slice(0, PARTITIONS_DRAWN).map(([group, primary, ...replicas]) => {
     const cell = element('i', undefined, primary === null ? 'none' : color.get(primary));
-    cell.title = 'partition ' + group + ': ' + (primary === null ? 'no primary' : 'primary ' + primary) + ', on ' + replicas.join(', ');
+    cell.title = 'partition ' + group + ': ' + (primary === null ? 'no primary' : 'primary ' + primary) + ', replicas on ' + replicas.join(', ');
     return cell;
   }));
 }
@@ -178,28 +183,28 @@ async function poll() {
   const begun = performance.now();
   if (!document.hidden) {
     try {
-      const cluster = await (await ask('/v1/status', { signal: AbortSignal.timeout(5000) })).json();
+      const cluster = await (await fetchOk('/v1/status', { signal: AbortSignal.timeout(5000) })).json();
       const now = performance.now();
       drawCluster(cluster, now);
       before = { cluster, time: now };
     } catch (error) {
-      at('state').textContent = 'this node doesn’t answer: ' + error.message;
+      at('state').textContent = 'cannot get the status from this node: ' + error.message;
       at('state').className = 'state down';
     }
   }
   setTimeout(poll, Math.max(0, POLL_MS - (performance.now() - begun)));
 }
 
-// --- Keys. The folder stands in the address behind '#', so that the browser's way back works.
+// --- Keys. The current directory is in the URL fragment, so that the back button works.
 
-let folder = '';
+let directory = '';
 let nextPage = null;
-let asked = 0; // the newest question: answers to older ones come too late
+let latestRequest = 0; // the number of the latest listing request; older responses are ignored
 
-const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + folder;
+const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + directory;
 
 function drawPath() {
-  const parts = folder.split('/').slice(0, -1);
+  const parts = directory.split('/').slice(0, -1);
   const links = [['all keys', '']];
   parts.forEach((part, i) => links.push([label(part) + '/', parts.slice(0, i + 1).join('/') + '/']));
   at('path').replaceChildren(...links.flatMap(([text, target], i) => {
@@ -212,31 +217,31 @@ function drawPath() {
 
 function drawEntry(entry) {
   const name = nameOf(entry);
-  const isFolder = entry.version === undefined;
+  const isDirectory = entry.version === undefined;
   const row = element('tr');
   const cell = element('td');
-  const button = element('button', undefined, isFolder ? 'folder' : 'key');
+  const button = element('button', undefined, isDirectory ? 'directory' : 'key');
   button.type = 'button';
-  button.append(element('bdi', label(name.slice(folder.length)) || '(the folder’s own name)'));
-  button.addEventListener('click', () => (isFolder ? (location.hash = name) : showValue(name, entry)));
+  button.append(element('bdi', label(name.slice(directory.length)) || '(the directory’s own key)'));
+  button.addEventListener('click', () => (isDirectory ? (location.hash = name) : showValue(name, entry)));
   cell.append(button);
-  row.append(cell, element('td', isFolder ? '' : size(entry.size), 'number'), element('td', isFolder ? '' : when(entry.modified_at), 'when'));
+  row.append(cell, element('td', isDirectory ? '' : size(entry.size), 'number'), element('td', isDirectory ? '' : when(entry.modified_at), 'when'));
   return row;
 }
 
 async function loadPage(path) {
-  const question = ++asked;
+  const request = ++latestRequest;
   try {
-    const page = await (await ask(path)).json();
-    if (question !== asked) return;
+    const page = await (await fetchOk(path)).json();
+    if (request !== latestRequest) return;
     nextPage = page.next;
     at('entries').replaceChildren(...page.entries.map(drawEntry));
     at('keys-text').textContent = page.entries.length ? '' : 'There are no keys here.';
   } catch (error) {
-    if (question !== asked) return;
+    if (request !== latestRequest) return;
     nextPage = null;
     at('entries').replaceChildren();
-    at('keys-text').textContent = 'The keys can’t be listed: ' + error.message;
+    at('keys-text').textContent = 'Cannot list the keys: ' + error.message;
   }
   at('next').disabled = !nextPage;
   at('first').disabled = path === firstPage();
@@ -247,30 +252,30 @@ async function showValue(name, entry) {
   const path = '/v1/kv?key=' + name;
   at('value').hidden = false;
   at('value-key').replaceChildren(element('bdi', label(name)));
-  at('value-meta').textContent = size(entry.size) + ', version ' + entry.version + ', changed ' + when(entry.modified_at);
+  at('value-meta').textContent = size(entry.size) + ', version ' + entry.version + ', modified ' + when(entry.modified_at);
   at('value-text').textContent = '…';
   at('value-get').href = path;
   at('value-get').download = label(name.split('/').pop()) || 'value';
   at('value').scrollIntoView({ block: 'nearest' });
   try {
     const headers = entry.size ? { Range: 'bytes=0-' + (SHOWN_BYTES - 1) } : {};
-    const answer = await ask(path, { headers });
+    const answer = await fetchOk(path, { headers });
     const bytes = new Uint8Array(await answer.arrayBuffer());
     const isPart = answer.status === 206 && entry.size > SHOWN_BYTES;
-    // The end of a part may cut a character in two.
+    // A partial value may end in the middle of a UTF-8 character.
     const text = textOf(bytes) ?? (isPart ? [1, 2, 3].map((cut) => textOf(bytes.slice(0, -cut))).find((one) => one !== null) : null) ?? null;
     const isText = text !== null && !/[\x00-\x08\x0e-\x1f]/.test(text);
-    at('value-text').textContent = (isText ? text : dump(bytes)) + (isPart ? '\n… ' + size(entry.size) + ' in all' : '');
+    at('value-text').textContent = (isText ? text : dump(bytes)) + (isPart ? '\n… ' + size(entry.size) + ' in total' : '');
   } catch (error) {
-    at('value-text').textContent = 'It can’t be read: ' + error.message;
+    at('value-text').textContent = 'Cannot read the value: ' + error.message;
   }
 }
 
-function openFolder() {
+function openDirectory() {
   try {
-    folder = encode(bytesOf(location.hash.slice(1)));
+    directory = encode(bytesOf(location.hash.slice(1)));
   } catch {
-    folder = '';
+    directory = '';
   }
   at('value').hidden = true;
   drawPath();
@@ -280,6 +285,6 @@ function openFolder() {
 at('value-close').addEventListener('click', () => (at('value').hidden = true));
 at('next').addEventListener('click', () => loadPage(nextPage));
 at('first').addEventListener('click', () => loadPage(firstPage()));
-addEventListener('hashchange', openFolder);
-openFolder();
+addEventListener('hashchange', openDirectory);
+openDirectory();
 poll();

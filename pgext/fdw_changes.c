@@ -1,14 +1,21 @@
-/* tell_changes.c: cairn_changes, what has changed in a table since a token.
+/* fdw_changes.c: the SQL function cairn_changes, which returns a table's changes since a token.
  *
- *   a watch since the token ──▶ rows, until it has reached `now` ──there were some, or the time is over──▶ a mark
- *                                     ▲                         └─▶ wait for one ─┐
- *                                     └───────────────────────────────────────────┘
+ * 1. Open a watch at the token.
+ * 2. Return its changes as rows until it has reached "now". A watch cannot know where the existing
+ *    changes end, so a second watch, opened at the present, supplies that position.
+ * 3. If there were no rows and the caller wants to wait, wait for one, then repeat step 2 once.
+ * 4. Return a "mark": a last row with only a token, so that the caller can continue even if nothing
+ *    has changed.
  *
- * A watch alone can't know where "all that there is" ends: it would wait for more. So a second one, from now on, says where that is.
- *
- * What is told is committed in the cluster; the transaction's own writes are not, and no snapshot of it counts here. The last row is
- * a mark: a token and nothing else, because a call without changes must be followed by another, too. */
+ * Only changes committed in the cluster are returned. The transaction's own writes are not, and its
+ * snapshot is ignored. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "fdw_modify.h"
+#include "key_filter.h"
+#include "option.h"
+#include "row.h"
+#include "text.h"
 
 #include "access/relation.h"
 #include "catalog/pg_class.h"
@@ -26,23 +33,31 @@
 PG_FUNCTION_INFO_V1(cairn_fdw_changes);
 
 enum { ARGUMENT_TABLE, ARGUMENT_SINCE, ARGUMENT_WAIT, ARGUMENT_PREFIX };
-enum { COLUMN_KIND, COLUMN_DATA, COLUMN_VERSION, COLUMN_CHANGED_AT, COLUMN_TOKEN, COLUMN_EXPIRED, COLUMNS };
-enum { LOOK_MS = 1000 }; /* how often it is looked whether the cluster still speaks */
+enum {
+    COLUMN_KIND,
+    COLUMN_DATA,
+    COLUMN_VERSION,
+    COLUMN_CHANGED_AT,
+    COLUMN_TOKEN,
+    COLUMN_EXPIRED,
+    COLUMNS
+};
+enum { POLL_MS = 1000 }; /* interval between checks that the cluster still responds */
 
-struct telling {
+struct reader {
     ReturnSetInfo *result;
     struct connection *connection;
     struct table *table;
     TupleTableSlot *slot;
-    TupleDesc keys_only; /* what is known of a row that is gone */
+    TupleDesc keys_only; /* the row type for a deleted row */
     struct oddities oddities;
-    MemoryContext context; /* of one change */
-    uint64 told;
+    MemoryContext context; /* reset after each change */
+    uint64 row_count;
 };
 
 /* --- Rows */
 
-/* The same words as `cairn watch` uses. */
+/* Returns the same names as `cairn watch` prints. */
 static const char *kind_name(enum cairn_change_kind kind)
 {
     return kind == CAIRN_CHANGE_DELETE       ? "delete"
@@ -68,11 +83,11 @@ static Datum row_json(TupleDesc row, Datum *values, bool *isnull)
     return DirectFunctionCall1(jsonb_in, CStringGetDatum(TextDatumGetCString(json)));
 }
 
-/* The whole row, or its key columns if there is no value. */
-static Datum slot_json(const struct telling *telling, bool has_value)
+/* Returns the row as jsonb: all columns, or only the key columns if the change has no value. */
+static Datum slot_json(const struct reader *reader, bool has_value)
 {
-    const struct table *table = telling->table;
-    TupleTableSlot *slot = telling->slot;
+    const struct table *table = reader->table;
+    TupleTableSlot *slot = reader->slot;
     Datum *values;
     bool *isnull;
 
@@ -84,21 +99,20 @@ static Datum slot_json(const struct telling *telling, bool has_value)
     for (int i = 0; i < table->key_count; i++) {
         values[i] = slot->tts_values[table->key_attnums[i] - 1];
     }
-    return row_json(telling->keys_only, values, isnull);
+    return row_json(reader->keys_only, values, isnull);
 }
 
-static void put_mark(struct telling *telling, const char *token)
+static void put_mark(struct reader *reader, const char *token)
 {
     Datum values[COLUMNS] = { 0 };
     bool nulls[COLUMNS] = { false, true, true, true, false, true };
 
     values[COLUMN_KIND] = CStringGetTextDatum("mark");
     values[COLUMN_TOKEN] = CStringGetTextDatum(token);
-    tuplestore_putvalues(telling->result->setResult, telling->result->setDesc, values, nulls);
+    tuplestore_putvalues(reader->result->setResult, reader->result->setDesc, values, nulls);
 }
 
-static void put_change(struct telling *telling, const struct cairn_change *change,
-                       const char *token)
+static void put_change(struct reader *reader, const struct cairn_change *change, const char *token)
 {
     static const struct key_filter no_filter;
     struct stored_row row = { .key = change->key,
@@ -111,17 +125,17 @@ static void put_change(struct telling *telling, const struct cairn_change *chang
     bool nulls[COLUMNS] = { false };
 
     if ((change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) != 0 ||
-        !row_store(telling->table, &row, NULL, &no_filter, telling->slot, &telling->oddities)) {
+        !row_store(reader->table, &row, NULL, &no_filter, reader->slot, &reader->oddities)) {
         return;
     }
     values[COLUMN_KIND] = CStringGetTextDatum(kind_name(change->kind));
-    values[COLUMN_DATA] = slot_json(telling, change->value != NULL);
+    values[COLUMN_DATA] = slot_json(reader, change->value != NULL);
     values[COLUMN_VERSION] = Int64GetDatum((int64)change->meta.version);
     values[COLUMN_CHANGED_AT] = row_time(change->meta.time_us);
     values[COLUMN_TOKEN] = CStringGetTextDatum(token);
     values[COLUMN_EXPIRED] = BoolGetDatum(change->has_expired);
-    tuplestore_putvalues(telling->result->setResult, telling->result->setDesc, values, nulls);
-    telling->told++;
+    tuplestore_putvalues(reader->result->setResult, reader->result->setDesc, values, nulls);
+    reader->row_count++;
 }
 
 /* --- The cluster */
@@ -132,7 +146,7 @@ static void refuse(struct connection *connection, int status)
 
     if (status == CAIRN_USAGE) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("this is no token of changes in this table"),
+                        errmsg("invalid change token for this table"),
                         reason[0] ? errdetail("%s", reason) : 0));
     }
     if (status == CAIRN_TOO_OLD) {
@@ -140,7 +154,8 @@ static void refuse(struct connection *connection, int status)
                 (errcode(connection_sqlstate(status)),
                  errmsg("server \"%s\": %s", connection->server_name, cairn_error(status)->text),
                  errdetail("%s (%s)", reason, cairn_error(status)->name),
-                 errhint("Take a new token, by a call without one, then read the whole table.")));
+                 errhint("Call cairn_changes() without a token to get a new one, then read the "
+                         "whole table again.")));
     }
     connection_raise(connection, status, NULL);
 }
@@ -149,12 +164,12 @@ static struct cairn_watch *open_watch(struct connection *connection,
                                       const struct cairn_watch_options *options)
 {
     struct cairn_watch *watch;
-    int status = cairn_watch_open(connection->handle, options, &watch); /* asks nothing yet */
+    int status = cairn_watch_open(connection->handle, options, &watch); /* sends no request yet */
 
     if (status < 0) {
         refuse(connection, status);
     }
-    connection->scans++; /* the handle must stay */
+    connection->scans++; /* keeps the handle open */
     return watch;
 }
 
@@ -164,7 +179,8 @@ static void close_watch(struct connection *connection, struct cairn_watch *watch
     connection_watch_close(connection, watch);
 }
 
-/* Takes the next change, if one comes in time. Raises if the cluster has been silent for longer than the server's timeout. */
+/* Waits for the next change and returns false on timeout. Raises an error if the cluster has been
+ * silent for longer than the server's timeout. */
 static bool next_change(struct connection *connection, struct cairn_watch *watch,
                         struct cairn_change *change, int timeout_ms)
 {
@@ -174,14 +190,16 @@ static bool next_change(struct connection *connection, struct cairn_watch *watch
         refuse(connection, status);
     }
     if (status == 0 &&
-        cairn_watch_silence_ms(watch) > (uint64_t)connection->options.timeout_ms + LOOK_MS) {
+        cairn_watch_silence_ms(watch) > (uint64_t)connection->options.timeout_ms + POLL_MS) {
         connection_raise(connection, CAIRN_UNAVAILABLE, NULL);
     }
     return status == 1;
 }
 
-/* A transaction is acknowledged when it is decided; some partitions write their part a moment later. Whoever reads a range waits for that: so one key is
- * read, to have all that was acknowledged before behind the places that are found next. */
+/* Waits until all acknowledged transactions have been applied to the watched keys. A transaction is
+ * acknowledged when it is decided, and some partitions apply their part slightly later. A range
+ * read waits for that, so this scans for one key. Watch positions obtained afterwards follow
+ * everything acknowledged before. */
 static void settle(struct connection *connection, const struct cairn_watch_options *options)
 {
     struct cairn_scan_options first = { .prefix = options->prefix,
@@ -205,7 +223,7 @@ static void settle(struct connection *connection, const struct cairn_watch_optio
     PG_END_TRY();
 }
 
-/* A token that stands behind all that was acknowledged before this call. */
+/* Returns a token that follows all writes acknowledged before this call. */
 static char *find_now(struct connection *connection, const struct cairn_watch_options *options)
 {
     struct cairn_watch_options from_now = *options;
@@ -218,9 +236,9 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
     watch = open_watch(connection, &from_now);
     PG_TRY();
     {
-        while (!next_change(connection, watch, &change, LOOK_MS)) {
+        while (!next_change(connection, watch, &change, POLL_MS)) {
         }
-        token = pstrdup(cairn_watch_token(watch)); /* what comes first is that it is ready */
+        token = pstrdup(cairn_watch_token(watch)); /* the first event is CAIRN_CHANGE_READY */
     }
     PG_FINALLY();
     {
@@ -230,42 +248,42 @@ static char *find_now(struct connection *connection, const struct cairn_watch_op
     return token;
 }
 
-/* False: nothing came. */
-static bool tell_next(struct telling *telling, struct cairn_watch *watch, int timeout_ms)
+/* Adds the next change to the result. Returns false on timeout. */
+static bool read_next(struct reader *reader, struct cairn_watch *watch, int timeout_ms)
 {
     struct cairn_change change;
     MemoryContext old;
 
     CHECK_FOR_INTERRUPTS();
-    if (!next_change(telling->connection, watch, &change, timeout_ms)) {
+    if (!next_change(reader->connection, watch, &change, timeout_ms)) {
         return false;
     }
     if (change.kind != CAIRN_CHANGE_READY) {
-        old = MemoryContextSwitchTo(telling->context);
-        put_change(telling, &change, cairn_watch_token(watch));
+        old = MemoryContextSwitchTo(reader->context);
+        put_change(reader, &change, cairn_watch_token(watch));
         MemoryContextSwitchTo(old);
-        MemoryContextReset(telling->context);
+        MemoryContextReset(reader->context);
     }
     return true;
 }
 
-/* Until something has changed that is a row. False: nothing has, and the time is over. */
-static bool wait_for_row(struct telling *telling, struct cairn_watch *watch, TimestampTz until)
+/* Waits for a change to a row of the table. Returns false if there was none by the deadline. */
+static bool wait_for_row(struct reader *reader, struct cairn_watch *watch, TimestampTz until)
 {
-    while (telling->told == 0) {
+    while (reader->row_count == 0) {
         long left_ms = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
 
-        if (!tell_next(telling, watch, (int)Min(left_ms, LOOK_MS)) && left_ms == 0) {
+        if (!read_next(reader, watch, (int)Min(left_ms, POLL_MS)) && left_ms == 0) {
             return false;
         }
     }
     return true;
 }
 
-static void tell_since(struct telling *telling, const struct cairn_watch_options *options,
+static void read_since(struct reader *reader, const struct cairn_watch_options *options,
                        TimestampTz until)
 {
-    struct connection *connection = telling->connection;
+    struct connection *connection = reader->connection;
     struct cairn_watch *watch = open_watch(connection, options);
     bool has_waited = false;
 
@@ -275,14 +293,14 @@ static void tell_since(struct telling *telling, const struct cairn_watch_options
             char *now = find_now(connection, options);
 
             while (cairn_watch_has_reached(watch, now) != 1) {
-                tell_next(telling, watch, LOOK_MS);
+                read_next(reader, watch, POLL_MS);
             }
-            if (telling->told > 0 || has_waited) {
+            if (reader->row_count > 0 || has_waited) {
                 break;
             }
-            has_waited = true; /* what changed together with the first comes along */
-        } while (wait_for_row(telling, watch, until));
-        put_mark(telling, cairn_watch_token(watch));
+            has_waited = true; /* one more pass collects changes made with the first */
+        } while (wait_for_row(reader, watch, until));
+        put_mark(reader, cairn_watch_token(watch));
     }
     PG_FINALLY();
     {
@@ -291,7 +309,7 @@ static void tell_since(struct telling *telling, const struct cairn_watch_options
     PG_END_TRY();
 }
 
-/* --- The call */
+/* --- The SQL function */
 
 static Relation open_table(Oid relid)
 {
@@ -303,12 +321,12 @@ static Relation open_table(Oid relid)
                        RelationGetRelationName(relation));
     }
     if (relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE || !modify_is_ours(relid)) {
-        ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-                        errmsg("\"%s\" is no foreign table of a Cairn cluster",
-                               RelationGetRelationName(relation)),
-                        relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
-                            ? errhint("Ask for each of its partitions.")
-                            : 0));
+        ereport(ERROR,
+                (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                 errmsg("\"%s\" is not a Cairn foreign table", RelationGetRelationName(relation)),
+                 relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
+                     ? errhint("Call cairn_changes() for each of its partitions.")
+                     : 0));
     }
     return relation;
 }
@@ -316,40 +334,40 @@ static Relation open_table(Oid relid)
 static TimestampTz wait_until(Interval *wait)
 {
     TimestampTz now = GetCurrentTimestamp();
-    TimestampTz until = DatumGetTimestampTz(
-        DirectFunctionCall2(timestamptz_pl_interval, TimestampTzGetDatum(now),
-                            IntervalPGetDatum(wait)));
+    TimestampTz until = DatumGetTimestampTz(DirectFunctionCall2(
+        timestamptz_pl_interval, TimestampTzGetDatum(now), IntervalPGetDatum(wait)));
 
     if (until < now) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("the time to wait is negative")));
+                        errmsg("wait time must not be negative")));
     }
     return until;
 }
 
 Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
 {
-    struct telling telling = { .oddities = { .context = CurrentMemoryContext } };
+    struct reader reader = { .oddities = { .context = CurrentMemoryContext } };
     struct cairn_watch_options options = { 0 };
     StringInfoData prefix;
     TimestampTz until;
     Relation relation;
 
     if (PG_ARGISNULL(ARGUMENT_TABLE)) {
-        ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("no table is named")));
+        ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+                        errmsg("table argument must not be null")));
     }
     InitMaterializedSRF(fcinfo, 0);
-    telling.result = (ReturnSetInfo *)fcinfo->resultinfo;
+    reader.result = (ReturnSetInfo *)fcinfo->resultinfo;
     until = PG_ARGISNULL(ARGUMENT_WAIT) ? 0 : wait_until(PG_GETARG_INTERVAL_P(ARGUMENT_WAIT));
     relation = open_table(PG_GETARG_OID(ARGUMENT_TABLE));
-    telling.table = table_describe(relation);
-    telling.connection = connection_get(telling.table->server_id, GetUserId());
-    telling.slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
-    telling.keys_only = describe_keys(telling.table, RelationGetDescr(relation));
-    telling.context =
+    reader.table = table_describe(relation);
+    reader.connection = connection_get(reader.table->server_id, GetUserId());
+    reader.slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
+    reader.keys_only = describe_keys(reader.table, RelationGetDescr(relation));
+    reader.context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw change", ALLOCSET_DEFAULT_SIZES);
     initStringInfo(&prefix);
-    appendBinaryStringInfo(&prefix, telling.table->prefix, telling.table->prefix_size);
+    appendBinaryStringInfo(&prefix, reader.table->prefix, reader.table->prefix_size);
     if (!PG_ARGISNULL(ARGUMENT_PREFIX)) {
         int from = prefix.len;
 
@@ -362,12 +380,12 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
         options.since = text_to_cstring(PG_GETARG_TEXT_PP(ARGUMENT_SINCE));
     }
     if (options.since != NULL) {
-        tell_since(&telling, &options, until);
+        read_since(&reader, &options, until);
     } else {
-        put_mark(&telling, find_now(telling.connection, &options));
+        put_mark(&reader, find_now(reader.connection, &options));
     }
-    ExecDropSingleTupleTableSlot(telling.slot);
-    oddities_warn(telling.table, &telling.oddities);
+    ExecDropSingleTupleTableSlot(reader.slot);
+    oddities_warn(reader.table, &reader.oddities);
     relation_close(relation, AccessShareLock);
     return (Datum)0;
 }
