@@ -115,6 +115,7 @@
  *       serves nothing, and hands over to the first that has caught up; if none does, it steps down.
  *       One whose node is unfit, with a slow disk say, lets others go first in the same way: its own
  *       vote would take its time, and hold them up. Once elected it leads as any other does.
+ *       It stops waiting when a replica with a shorter log asks for its vote.
  *
  *   I22 Where two replicas are a majority, a follower that asks its leader for the commit index is itself
  *       the confirmation of that leader: at the time of the question it was in its term t, at the time
@@ -165,9 +166,6 @@
  * leader a little later (an append, a read round) is still bound to it when the successor asks
  * first. */
 enum { CAMPAIGN_REPEAT = 4 };
-
-/* Election timeouts that pass without a leader before a replica that should not lead stands in (I21). */
-enum { STAND_IN_AFTER = 3 };
 
 uint64_t raft_majority_value(const struct raft *raft, const uint64_t *values)
 {

@@ -230,10 +230,27 @@ static bool is_up_to_date(const struct raft *raft, const struct raft_message *m)
            !raft_is_before(m->log_term, m->index, raft->owed_term, raft->owed_index);
 }
 
+/* I21: the others cannot get this replica's vote with the log they have, so letting them go first
+ * only prolongs the outage. If it has already let its turn pass, it campaigns at the next tick. */
+static void stop_giving_way(struct raft *raft)
+{
+    struct raft_private *p = raft->private;
+    if (!raft->is_unfit || p->passed_over >= STAND_IN_AFTER) {
+        return;
+    }
+    if (p->passed_over > 0) {
+        p->election_deadline_ms = p->now_ms;
+    }
+    p->passed_over = STAND_IN_AFTER;
+}
+
 void raft_step_pre_vote(struct raft *raft, const struct raft_message *m)
 {
     if (raft_is_sticky(raft)) {
         return;
+    }
+    if (!is_up_to_date(raft, m)) {
+        stop_giving_way(raft);
     }
     bool granted = m->term > raft->term && is_up_to_date(raft, m) && !raft->is_suspect; /* I14 */
     struct raft_message *reply = raft_emit(raft, RAFT_PRE_VOTE_REPLY, m->from);

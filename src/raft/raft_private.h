@@ -6,6 +6,9 @@
 
 #include "raft/raft.h"
 
+/* Election timeouts that pass without a leader before a replica that should not lead stands in (I21). */
+enum { STAND_IN_AFTER = 3 };
+
 struct raft_private {
     struct raft_run *runs;
     size_t run_count, run_capacity;

@@ -340,6 +340,24 @@ static void an_unfit_replica_lets_others_go_first(void **state)
     world_free(w);
 }
 
+/* I21. The only fit replica lacks an entry, so it cannot be elected. */
+static void an_unfit_replica_does_not_wait_for_one_that_lacks_entries(void **state)
+{
+    for (uint64_t unfit = 2; unfit <= 3; unfit++) { /* first and second in the succession */
+        struct world *w = world_of_nine();
+        uint64_t behind = unfit == 2 ? 3 : 2;
+        world_isolate(w, behind, true);
+        world_propose(w, 1, 1);
+        world_run(w, WORLD_HEARTBEAT_MS);
+        world_raft(w, unfit)->is_unfit = true;
+        world_crash(w, 1);
+        world_isolate(w, behind, false);
+        world_run(w, 2 * WORLD_T_MS);
+        assert_int_equal(leader_of(w), unfit);
+        world_free(w);
+    }
+}
+
 /* All flush the same index and tell what they hold then. */
 static struct world *world_with_digests(uint64_t one, uint64_t two, uint64_t three)
 {
@@ -456,6 +474,7 @@ int main(void)
         cmocka_unit_test(a_damaged_replica_stands_in_for_who_lacks_entries),
         cmocka_unit_test(a_stand_in_steps_down_again),
         cmocka_unit_test(an_unfit_replica_lets_others_go_first),
+        cmocka_unit_test(an_unfit_replica_does_not_wait_for_one_that_lacks_entries),
         cmocka_unit_test(a_majority_tells_who_holds_the_wrong_thing),
         cmocka_unit_test(replicas_are_compared_at_marks),
     };
