@@ -572,16 +572,30 @@ static uint64_t find_pause_end(const struct world *world)
     return end_us;
 }
 
+static bool is_writable_noting_waits(struct world *world)
+{
+    if (world_has_group_to_wait(world, false)) {
+        world->waited_us = world->schedule.now_us;
+    }
+    return world_is_writable(world);
+}
+
+static bool has_lasting_majorities(struct world *world)
+{
+    return !world_has_group_to_wait(world, true);
+}
+
 /* Every partition takes writes soon, or as soon as the flush is done that makes room in a full log, or the images are there that it must
  * wait for. */
 static bool becomes_writable(struct world *world, uint64_t up_us)
 {
     uint64_t first_us = up_us + WRITABLE_MAX_US + flush_us_max(world);
-    bool is_done = world_run_until(world, first_us, world_is_writable);
+    bool is_done = world_run_until(world, first_us, is_writable_noting_waits);
     uint64_t end_us = world->schedule.now_us + world_images_max_us(world);
-    while (!is_done && world_has_group_to_wait(world) && world->schedule.now_us < end_us) {
+    while (!is_done && world->report->violations == 0 && world->schedule.now_us < end_us &&
+           world->schedule.now_us < world->waited_us + WRITABLE_MAX_US) {
         is_done =
-            world_run_until(world, world->schedule.now_us + WRITABLE_MAX_US, world_is_writable);
+            world_run_until(world, world->waited_us + WRITABLE_MAX_US, is_writable_noting_waits);
     }
     return is_done;
 }
@@ -648,6 +662,8 @@ static void recover(struct world *world)
     expect(world,
            world_run_until(world, schedule->now_us + DIAL_MAX_US, world_are_clients_connected),
            "a client reaches no node though all are up");
+    /* A majority that includes a damaged store ends when that node's log is full. */
+    world_run_until(world, schedule->now_us + world_images_max_us(world), has_lasting_majorities);
     workload_expect_calm(&world->workload);
     if (world->node_count >= 3 && world->report->violations == 0 &&
         random_percent(&world->nemesis, SLOW_PERCENT)) {

@@ -479,20 +479,24 @@ static bool is_suspect(const struct world *world, uint32_t group, uint64_t repli
     return false;
 }
 
-/* Whether a leader can have no majority yet, for want of replicas that count: the victim's counts
- * for nothing, others wait for images, which are throttled. */
-static bool has_to_wait(const struct world *world, uint32_t group, const struct raft *leader)
+/* Whether a leader has no majority until an image arrives, which is throttled. Some replicas are
+ * behind its log, and the victim's does not count: it is suspect, or its store is damaged and its
+ * log has no more room for it (replica/log_budget.c). `or_soon`: that log may still have room. */
+static bool has_to_wait(const struct world *world, uint32_t group, const struct raft *leader,
+                        bool or_soon)
 {
-    int suspects = 0, imaging = 0;
+    int victims = 0, imaging = 0;
     for (int i = 0; i < leader->config.replica_count; i++) {
-        bool suspect = is_suspect(world, group, leader->config.replicas[i]);
-        suspects += suspect;
-        imaging += !suspect && leader->progress[i].state == RAFT_IMAGING;
+        const struct raft_progress *peer = &leader->progress[i];
+        bool is_victim = is_suspect(world, group, leader->config.replicas[i]) ||
+                         (peer->is_damaged && (peer->is_full || or_soon));
+        victims += is_victim;
+        imaging += !is_victim && peer->state == RAFT_IMAGING;
     }
-    return suspects > 0 && imaging > 0 && (suspects + imaging) * 2 >= leader->config.replica_count;
+    return victims > 0 && imaging > 0 && (victims + imaging) * 2 >= leader->config.replica_count;
 }
 
-bool world_has_group_to_wait(const struct world *world)
+bool world_has_group_to_wait(const struct world *world, bool or_soon)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
         struct server *server = world->nodes[i].server;
@@ -500,7 +504,8 @@ bool world_has_group_to_wait(const struct world *world)
         for (size_t j = 0; node && j < node->groups.count; j++) {
             const struct raft *raft =
                 node->groups.replicas[j] ? replica_raft(node->groups.replicas[j]) : NULL;
-            if (raft && raft->role == RAFT_LEADER && has_to_wait(world, (uint32_t)j, raft)) {
+            if (raft && raft->role == RAFT_LEADER &&
+                has_to_wait(world, (uint32_t)j, raft, or_soon)) {
                 return true;
             }
         }

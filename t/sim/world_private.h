@@ -95,6 +95,7 @@ struct world {
     uint32_t partitions, replicas;
     struct world_node *slow; /* whose disk is, in live_on_a_slow_disk */
     uint64_t slow_batches;   /* of its log: then it has measured that */
+    uint64_t waited_us; /* when a group was last seen to lack a majority until an image arrives */
     /* A node that comes and goes: world_members.c. It stands behind the others in `nodes`, and isn't in node_count. */
     struct world_guest {
         struct world_node *node; /* NULL: this run has none */
@@ -293,8 +294,9 @@ void world_on_ack_all(void *ctx, uint32_t writer, struct span key, uint64_t vers
 void world_tell_replicas(struct world *world);
 /* Whether every replica holds what it should, and none waits for an image. */
 bool world_are_replicas_whole(struct world *world);
-/* Some leader can have no majority yet: for suspects and images. */
-bool world_has_group_to_wait(const struct world *world);
+/* Some leader has no majority until an image arrives; `or_soon`: or will have none once the log of
+ * a damaged replica is full. */
+bool world_has_group_to_wait(const struct world *world, bool or_soon);
 /* All replicas are, behind what was committed when it was asked (compare_from). */
 bool world_are_compared(struct world *world);
 
