@@ -36,6 +36,14 @@ static const struct raft *find_uncut(const struct node *node)
     return NULL;
 }
 
+/* How far a log may exceed LIMIT_LOG_HARD_PERCENT. A replica takes an append whole if any room is
+ * left (B5 of replica/log_budget.c), and one append may be larger than a small segment. */
+static uint64_t log_slack_bytes(const struct world *world)
+{
+    uint64_t append = world->segment_bytes < LIMIT_RAFT_APPEND_BYTES ? LIMIT_RAFT_APPEND_BYTES : 0;
+    return LOG_SLACK_SEGMENTS * world->segment_bytes + append;
+}
+
 void world_judge_log(struct world_node *node)
 {
     struct world *world = node->world;
@@ -45,7 +53,7 @@ void world_judge_log(struct world_node *node)
     }
     uint64_t live = node_log_bytes(of), budget = node_log_budget(of);
     uint64_t percent = live * 100 / budget;
-    if (live > budget / 100 * LIMIT_LOG_HARD_PERCENT + LOG_SLACK_SEGMENTS * world->segment_bytes) {
+    if (live > budget / 100 * LIMIT_LOG_HARD_PERCENT + log_slack_bytes(world)) {
         char text[100];
         snprintf(text, sizeof text, "%s: the log takes %lu bytes, %lu %% of its budget", node->name,
                  live, percent);
