@@ -63,9 +63,16 @@ static void on_stopped(void *ctx, int status, const char *text)
 static bool is_stop_explained(const struct world_node *node)
 {
     const struct world *world = node->world;
-    return node->stop_status == 0 || node->stop_status == ERR_IO ||
-           node->stop_status == ERR_DISK_FULL || node->stop_status == ERR_STORE_FULL ||
-           world->options->break_sync;
+    const struct disk_stats *stats = disk_stats(node->disk);
+    if (node->stop_status == 0 || world->options->break_sync) {
+        return true;
+    }
+    if (node->stop_status == ERR_IO) {
+        return stats->writes_failed + stats->syncs_failed + stats->misdirected > 0 ||
+               disk_faults(node->disk)->dying || world->checker.is_damaged[node->number];
+    }
+    return node->stop_status == ERR_STORE_FULL || /* the load can fill any map */
+           (node->stop_status == ERR_DISK_FULL && node->was_filled);
 }
 
 void world_end_process(struct world_node *node, enum env_sim_end end)
@@ -218,6 +225,7 @@ static void run_relief(struct schedule_event *event)
 
 void world_fill_disk(struct world_node *node)
 {
+    node->was_filled = true;
     disk_set_capacity(node->disk,
                       disk_used(node->disk) +
                           random_below(&node->world->nemesis, 2 * node->world->segment_bytes));

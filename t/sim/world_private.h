@@ -45,6 +45,7 @@ struct world_node {
     uint32_t flips_due;     /* in its store, before it starts again */
     uint32_t log_flips_due; /* in its log, soon after it started */
     bool is_leaving;        /* it was asked to stop, and hands over */
+    bool was_filled; /* its disk was full at some time in this run */
     bool is_stopping;       /* it told that it stopped; to be buried */
     int stop_status;
     char stop_text[256];
