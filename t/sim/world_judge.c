@@ -487,16 +487,30 @@ static bool is_suspect(const struct world *world, uint32_t group, uint64_t repli
     return false;
 }
 
-/* Whether a leader has no majority until an image arrives, which is throttled. Some replicas are
- * behind its log, and the victim's does not count: it is suspect, or its store is damaged and its
- * log has no more room for it (replica/log_budget.c). `or_soon`: that log may still have room. */
-static bool has_to_wait(const struct world *world, uint32_t group, const struct raft *leader,
-                        bool or_soon)
+/* Whether the node is a guest that was lost for good, or is down at the moment. */
+static bool is_absent_guest(const struct world *world, uint64_t id)
 {
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        struct server *server = world->nodes[i].server;
+        if (server ? node_id(server_node(server)) == id : i < world->node_count) {
+            return false; /* it runs, or may be a regular node that is down */
+        }
+    }
+    return world->guest.node != NULL;
+}
+
+/* Whether a leader has no majority until an image arrives, which is throttled. Some replicas are
+ * behind its log, and another does not count: it is suspect, or its node is an absent guest, or its
+ * store is damaged and its log has no more room for it (replica/log_budget.c). `or_soon`: that log
+ * may still have room. */
+static bool has_to_wait(const struct world *world, const struct replica *replica, bool or_soon)
+{
+    const struct raft *leader = replica_raft(replica);
     int victims = 0, imaging = 0;
     for (int i = 0; i < leader->config.replica_count; i++) {
         const struct raft_progress *peer = &leader->progress[i];
-        bool is_victim = is_suspect(world, group, leader->config.replicas[i]) ||
+        bool is_victim = is_suspect(world, replica_group(replica), peer->id) ||
+                         is_absent_guest(world, replica_node_of(replica, peer->id)) ||
                          (peer->is_damaged && (peer->is_full || or_soon));
         victims += is_victim;
         imaging += !is_victim && peer->state == RAFT_IMAGING;
@@ -506,14 +520,13 @@ static bool has_to_wait(const struct world *world, uint32_t group, const struct 
 
 bool world_has_group_to_wait(const struct world *world, bool or_soon)
 {
-    for (uint32_t i = 0; i < world->node_count; i++) {
+    for (uint32_t i = 0; i < world->machine_count; i++) {
         struct server *server = world->nodes[i].server;
         const struct node *node = server ? server_node(server) : NULL;
         for (size_t j = 0; node && j < node->groups.count; j++) {
-            const struct raft *raft =
-                node->groups.replicas[j] ? replica_raft(node->groups.replicas[j]) : NULL;
-            if (raft && raft->role == RAFT_LEADER &&
-                has_to_wait(world, (uint32_t)j, raft, or_soon)) {
+            const struct replica *replica = node->groups.replicas[j];
+            if (replica && replica_raft(replica)->role == RAFT_LEADER &&
+                has_to_wait(world, replica, or_soon)) {
                 return true;
             }
         }
