@@ -36,6 +36,14 @@ static const struct raft *find_uncut(const struct node *node)
     return NULL;
 }
 
+/* How far a log may exceed LIMIT_LOG_HARD_PERCENT. A replica takes an append whole if any room is
+ * left (B5 of replica/log_budget.c), and one append may be larger than a small segment. */
+static uint64_t log_slack_bytes(const struct world *world)
+{
+    uint64_t append = world->segment_bytes < LIMIT_RAFT_APPEND_BYTES ? LIMIT_RAFT_APPEND_BYTES : 0;
+    return LOG_SLACK_SEGMENTS * world->segment_bytes + append;
+}
+
 void world_judge_log(struct world_node *node)
 {
     struct world *world = node->world;
@@ -45,7 +53,7 @@ void world_judge_log(struct world_node *node)
     }
     uint64_t live = node_log_bytes(of), budget = node_log_budget(of);
     uint64_t percent = live * 100 / budget;
-    if (live > budget / 100 * LIMIT_LOG_HARD_PERCENT + LOG_SLACK_SEGMENTS * world->segment_bytes) {
+    if (live > budget / 100 * LIMIT_LOG_HARD_PERCENT + log_slack_bytes(world)) {
         char text[100];
         snprintf(text, sizeof text, "%s: the log takes %lu bytes, %lu %% of its budget", node->name,
                  live, percent);
@@ -479,28 +487,46 @@ static bool is_suspect(const struct world *world, uint32_t group, uint64_t repli
     return false;
 }
 
-/* Whether a leader can have no majority yet, for want of replicas that count: the victim's counts
- * for nothing, others wait for images, which are throttled. */
-static bool has_to_wait(const struct world *world, uint32_t group, const struct raft *leader)
+/* Whether the node is a guest that was lost for good, or is down at the moment. */
+static bool is_absent_guest(const struct world *world, uint64_t id)
 {
-    int suspects = 0, imaging = 0;
-    for (int i = 0; i < leader->config.replica_count; i++) {
-        bool suspect = is_suspect(world, group, leader->config.replicas[i]);
-        suspects += suspect;
-        imaging += !suspect && leader->progress[i].state == RAFT_IMAGING;
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        struct server *server = world->nodes[i].server;
+        if (server ? node_id(server_node(server)) == id : i < world->node_count) {
+            return false; /* it runs, or may be a regular node that is down */
+        }
     }
-    return suspects > 0 && imaging > 0 && (suspects + imaging) * 2 >= leader->config.replica_count;
+    return world->guest.node != NULL;
 }
 
-bool world_has_group_to_wait(const struct world *world)
+/* Whether a leader has no majority until an image arrives, which is throttled. Some replicas are
+ * behind its log, and another does not count: it is suspect, or its node is an absent guest, or its
+ * store is damaged and its log has no more room for it (replica/log_budget.c). `or_soon`: that log
+ * may still have room. */
+static bool has_to_wait(const struct world *world, const struct replica *replica, bool or_soon)
 {
-    for (uint32_t i = 0; i < world->node_count; i++) {
+    const struct raft *leader = replica_raft(replica);
+    int victims = 0, imaging = 0;
+    for (int i = 0; i < leader->config.replica_count; i++) {
+        const struct raft_progress *peer = &leader->progress[i];
+        bool is_victim = is_suspect(world, replica_group(replica), peer->id) ||
+                         is_absent_guest(world, replica_node_of(replica, peer->id)) ||
+                         (peer->is_damaged && (peer->is_full || or_soon));
+        victims += is_victim;
+        imaging += !is_victim && peer->state == RAFT_IMAGING;
+    }
+    return victims > 0 && imaging > 0 && (victims + imaging) * 2 >= leader->config.replica_count;
+}
+
+bool world_has_group_to_wait(const struct world *world, bool or_soon)
+{
+    for (uint32_t i = 0; i < world->machine_count; i++) {
         struct server *server = world->nodes[i].server;
         const struct node *node = server ? server_node(server) : NULL;
         for (size_t j = 0; node && j < node->groups.count; j++) {
-            const struct raft *raft =
-                node->groups.replicas[j] ? replica_raft(node->groups.replicas[j]) : NULL;
-            if (raft && raft->role == RAFT_LEADER && has_to_wait(world, (uint32_t)j, raft)) {
+            const struct replica *replica = node->groups.replicas[j];
+            if (replica && replica_raft(replica)->role == RAFT_LEADER &&
+                has_to_wait(world, replica, or_soon)) {
                 return true;
             }
         }
