@@ -1,7 +1,9 @@
-/* Judging histories of transactions: see history.h.
+/* Checks histories of transactions; see history.h.
  *
- * The graph's nodes are operations and, for the real order, moments: an operation comes before the moment of its answer, a moment before the
- * next one, and the last moment before an operation's question before that operation. So the real order costs as many edges as operations. */
+ * The graph has a node for each operation. To express real-time order, it also has a node for each
+ * *moment* at which a response arrived. Edges lead from an operation to the moment of its response,
+ * from each moment to the next, and from the last moment before a request to that request's
+ * operation. The number of real-time edges is thus linear in the number of operations. */
 #include "sim/history.h"
 
 #include <stdio.h>
@@ -54,11 +56,11 @@ bool history_see(struct history *history, uint32_t at_list, const uint64_t *elem
 
 struct edge {
     uint64_t to;
-    uint64_t next; /* of the same node, plus 1; 0: none */
+    uint64_t next; /* the node's next edge, plus 1; 0: none */
 };
 
 struct graph {
-    uint64_t *first; /* by node, plus 1 */
+    uint64_t *first; /* each node's first edge, plus 1 */
     struct edge *edges;
     uint64_t node_count, edge_count, edge_capacity;
 };
@@ -133,7 +135,7 @@ static void connect_moments(struct graph *graph, const struct history *history,
     }
     for (uint64_t i = 0; i < history->count; i++) {
         const struct history_operation *operation = &history->operations[i];
-        uint64_t low = 0, high = moment_count; /* how many were before the question */
+        uint64_t low = 0, high = moment_count; /* count the moments before the request */
         while (low < high) {
             uint64_t middle = (low + high) / 2;
             if (moments[middle] < operation->asked) {
@@ -153,7 +155,7 @@ static void connect_moments(struct graph *graph, const struct history *history,
     }
 }
 
-/* Names the operations of the cycle that ends the path. */
+/* Writes the operations of the cycle at the end of `path` into `text`. */
 static void tell_cycle(const struct history *history, const uint64_t *path, uint64_t depth,
                        uint64_t back_to, char *text, size_t size)
 {
@@ -169,7 +171,7 @@ static void tell_cycle(const struct history *history, const uint64_t *path, uint
     }
 }
 
-/* False: there is a cycle. */
+/* Returns false if the graph has a cycle, and describes it in `text`. */
 static bool is_ordered(const struct graph *graph, const struct history *history, char *text,
                        size_t size)
 {
@@ -210,7 +212,7 @@ static bool is_ordered(const struct graph *graph, const struct history *history,
     return is_right;
 }
 
-/* --- Whole or not at all */
+/* --- Atomicity */
 
 static uint32_t count_in(const struct history_list *list, uint64_t number)
 {

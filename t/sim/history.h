@@ -1,9 +1,11 @@
-/* Histories of transactions on lists that only grow, as in Elle (Kingsbury, Alvaro 2020): each operation appends its own number, so what anybody
- * read of a list tells the order of all who wrote it. Strictly serializable means that these orders, and the real one, have no cycle:
+/* Checks that a history of transactions on append-only lists is strictly serializable, as Elle does
+ * (Kingsbury and Alvaro, 2020). Each operation appends its own number, so any read of a list
+ * reveals the order of its writers. The history is valid if these edges from A to B form no cycle:
  *
- *   ww  stands before another in a list          wr  was seen by a read
- *   rw  was not seen by a read, which comes before   time  was answered before another was asked
- */
+ *   ww    A precedes B in a list
+ *   wr    B read A's element
+ *   rw    A read the list without B's element
+ *   time  A returned before B was called */
 #ifndef SIM_HISTORY_H
 #define SIM_HISTORY_H
 
@@ -14,18 +16,18 @@
 enum { HISTORY_KEYS = 16, HISTORY_LIST_MAX = 80 };
 
 enum history_state {
-    HISTORY_OPEN,    /* not answered, or nobody knows */
+    HISTORY_OPEN,    /* no response, or an unknown outcome */
     HISTORY_DONE,
     HISTORY_NOTHING, /* certainly not applied */
 };
 
 struct history_operation {
-    uint64_t asked, answered; /* places in the real order; answered 0: open */
+    uint64_t asked, answered; /* positions in real-time order; answered 0: open */
     enum history_state state;
     uint32_t key_count;
     struct {
         uint32_t list;
-        uint32_t seen; /* how many elements it read; UINT32_MAX: it did not look */
+        uint32_t seen; /* elements read; UINT32_MAX: not read */
         bool is_write;
     } keys[HISTORY_KEYS];
 };
@@ -35,7 +37,7 @@ struct history_list {
     uint32_t count;
 };
 
-/* Zeroed at the beginning. */
+/* Initialize with zeroes. */
 struct history {
     struct history_operation *operations;
     uint64_t count, capacity;
@@ -44,12 +46,14 @@ struct history {
 };
 
 void history_fini(struct history *history);
-/* Its number; it stays HISTORY_OPEN until it is told otherwise. */
+/* Adds a copy of the operation and returns its number. The caller updates its state later. */
 uint64_t history_add(struct history *history, const struct history_operation *operation);
 uint32_t history_add_list(struct history *history);
-/* Somebody saw the list so. False: it contradicts what was seen before; then *at is the first element that does. */
+/* Records a read of a list. Returns false if it contradicts an earlier read, and sets *at to the
+ * first element that differs. */
 bool history_see(struct history *history, uint32_t list, const uint64_t *elements, uint32_t count, uint32_t *at);
-/* All lists were seen as they are in the end. False: *text (of `size` bytes) says what can't be. */
+/* Checks the history. The final state of every list must have been read. Returns false on a
+ * violation, and describes it in `text`. */
 bool history_judge(const struct history *history, char *text, size_t size);
 
 #endif

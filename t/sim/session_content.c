@@ -1,8 +1,9 @@
-/* Puts that go as large values: see session_content.h.
+/* Writes values as large values; see session_content.h. Half of the puts edit the existing value:
  *
- *   look (half of them: what does the key hold?) → read it → write what differs → store
+ *   get the reference → read the value → write what differs → store
  *
- * Somebody else may change the key meanwhile, or the cluster give the upload up: that was no put, and all begins anew until the deadline. */
+ * If another client changes the key meanwhile, or the cluster abandons the upload, nothing is
+ * stored. The put then starts again, until its deadline. */
 #include "sim/session_content.h"
 
 #include "base/check.h"
@@ -16,8 +17,8 @@ enum {
 struct content_put {
     struct list link;
     struct session *session;
-    struct core_content *content; /* NULL: not yet, or no more */
-    struct cairn_request request; /* key and value are own */
+    struct core_content *content; /* NULL if not open */
+    struct cairn_request request; /* its key and value are in the buffers below */
     struct buf key, value, old;
     uint64_t until_us;
     size_t at;
@@ -27,7 +28,7 @@ struct content_put {
 
 bool content_may_put(const struct session *session)
 {
-    /* Others read values by scans, which show what stands in the record. */
+    /* The other workloads read values by scans, which would return the reference. */
     const uint32_t kinds = 1u << WORKLOAD_REGISTER | 1u << WORKLOAD_RECREATE |
                            1u << WORKLOAD_COUNTER | 1u << WORKLOAD_APPEND | 1u << WORKLOAD_EXPIRY |
                            1u << WORKLOAD_MOVES;
@@ -89,7 +90,7 @@ static void stored(void *arg, struct cairn_result *result)
     end(put, result);
 }
 
-/* 1: it is all read. */
+/* Reads more of the old value. Returns 1 when it is complete, or an error. */
 static int read_old(struct content_put *put)
 {
     uint8_t piece[4096];
@@ -100,7 +101,7 @@ static int read_old(struct content_put *put)
     return got == 0 ? 1 : (int)got;
 }
 
-/* 1: the content is what is to be stored. */
+/* Writes the bytes that differ. Returns 1 when all are written, or an error. */
 static int write_new(struct content_put *put)
 {
     const uint8_t *new = put->value.data, *old = put->old.data;
@@ -131,7 +132,7 @@ static void go_on(void *arg)
         return;
     }
     int status = put->is_reading ? read_old(put) : 1;
-    if (status < 0 && status != ERR_BUSY) { /* it was replaced long ago, or nobody answers */
+    if (status < 0 && status != ERR_BUSY) { /* replaced long ago, or unreachable */
         open_content(put, NULL);
         status = 1;
     }

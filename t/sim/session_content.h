@@ -1,5 +1,5 @@
-/* Puts that go as large values: what a session writes is cut into chunks of some hundred bytes, so that the judges of all workloads see whether others
- * ever find half of a value, or a mixture of two. */
+/* Writes a session's values as large values, in chunks of a few hundred bytes. The workloads'
+ * checkers then detect a reader that sees part of a value, or a mixture of two. */
 #ifndef SIM_SESSION_CONTENT_H
 #define SIM_SESSION_CONTENT_H
 
@@ -7,11 +7,12 @@
 
 struct content_put;
 
-/* Whether the run and the workload have any. */
+/* Returns whether this run and this session's workload use large values. */
 bool content_may_put(const struct session *session);
-/* As core_submit with a PUT; half of them change what the key holds, and leave the chunks that stay the same. */
+/* Like core_submit with a PUT. Half of the calls edit the existing value and keep its unchanged
+ * chunks. */
 void content_put(struct session *session, const struct cairn_request *request, cairn_done done);
-/* Before the callers are killed, and after that. */
+/* Call the first before the clients are killed, and the second afterwards. */
 void content_puts_close(struct workload *workload);
 void content_puts_free(struct workload *workload);
 

@@ -1,4 +1,4 @@
-/* Watchers: see watchers.h. */
+/* See watchers.h. A "truth" is a change that a node applied, and a "viewer" is one watch. */
 #include "sim/watchers.h"
 
 #include <stdarg.h>
@@ -13,14 +13,14 @@
 
 enum {
     WATCHES = 6,
-    STEADY_WATCHES = 2, /* of these */
-    GROUPS_MAX = 66, /* of 64 partitions, and the control group, which nobody watches */
+    STEADY_WATCHES = 2, /* of the WATCHES */
+    GROUPS_MAX = 66, /* 64 partitions and the unwatched control group */
     PREFIX_MAX = 16,
     TOKEN_KEPT_PERCENT = 30,
     READ_PERCENT = 5,
     LEAVE_PERCENT = 1,
     RESUME_PERCENT = 30,
-    LIFE_US = 3 * 1000 * 1000, /* of a watch, typically, until it begins anew */
+    LIFE_US = 3 * 1000 * 1000, /* typical time until a watch restarts */
     BREAK_PERCENT = 30,
     AGAIN_US = 20 * 1000,
     TIMEOUT_MS = 4000,
@@ -31,7 +31,7 @@ enum {
     SILENT_MAX_US = 8 * 1000 * 1000,
 };
 
-/* A change as the first node noted it that applied its entry. */
+/* A change, as recorded by the first node that applied its entry. */
 struct truth {
     uint64_t version, index;
     uint64_t applied_us;
@@ -50,9 +50,9 @@ struct truth_group {
     uint64_t last; /* index of the newest entry that any node has applied */
 };
 
-/* Where a watch is: for each group the next of its truths. */
+/* A watch's position: for each group, the index of the next truth. */
 struct places {
-    size_t at[GROUPS_MAX]; /* at[0], of the control group: whether the others are known */
+    size_t at[GROUPS_MAX]; /* at[0] is 1 once the others are known */
 };
 
 struct viewer {
@@ -62,10 +62,10 @@ struct viewer {
     bool is_initial, is_ready, is_steady;
     uint64_t excused_us; /* V6: when it last had a reason to be behind */
     struct places places;
-    struct hashtab versions; /* of an initial one: by the key's hash, what it was told last */
-    char *token;             /* of some time ago, NULL: none is kept */
+    struct hashtab versions; /* initial watch: key hash → last version */
+    char *token;             /* an earlier token, or NULL */
     struct places token_places;
-    struct env_timer again; /* begins anew */
+    struct env_timer again; /* restarts the watch */
 };
 
 struct watchers {
@@ -75,7 +75,7 @@ struct watchers {
     struct truth_group groups[GROUPS_MAX];
     struct viewer watches[WATCHES];
     struct env_timer poll;
-    uint64_t ended_us, ended_before_us; /* the last two moments at which processes ended */
+    uint64_t ended_us, ended_before_us; /* the last two times that processes ended */
     bool is_ending;
     uint64_t told, begun, too_old;
 };
@@ -101,7 +101,7 @@ static void fail(struct watchers *all, const char *format, ...)
     all->config.violated(all->config.ctx, text);
 }
 
-/* --- Truth */
+/* --- The applied changes */
 
 static struct span key_of(const struct truth *truth)
 {
@@ -168,7 +168,7 @@ void watchers_applied(struct watchers *all, struct node *node, uint32_t number, 
     struct change change;
     for (uint32_t count = 0; is_there && changes_next(changes, &at, &change);) {
         if (change.group != number || change.index != index) {
-            break; /* an entry's changes stand together, and nothing newer is there */
+            break; /* an entry's changes are adjacent, and it is the newest */
         }
         if (change.ordinal != count++) {
             fail(all, "entry %lu of group %u lacks a change", index, number);
@@ -182,14 +182,14 @@ void watchers_applied(struct watchers *all, struct node *node, uint32_t number, 
     group->last = is_first ? index : group->last;
 }
 
-/* --- What is told */
+/* --- The delivered changes */
 
 static bool is_wanted(const struct viewer *watch, const struct truth *truth)
 {
     return span_has_prefix(key_of(truth), span_of_string(watch->prefix));
 }
 
-/* The next that is to be told, if there is one already. */
+/* Returns the next change of the group that the watch must deliver, or NULL. */
 static const struct truth *find_next(const struct viewer *watch, uint32_t group, size_t *at)
 {
     const struct truth_group *truths = &watch->all->groups[group];
@@ -258,7 +258,7 @@ static void check_not_silent(struct viewer *watch)
     for (uint32_t group = 1; group < GROUPS_MAX; group++) {
         size_t at;
         const struct truth *truth = find_next(watch, group, &at);
-        watch->places.at[group] = at; /* the next poll need not pass other keys again */
+        watch->places.at[group] = at; /* the next poll skips the unwatched keys */
         if (truth && now_us - truth->applied_us > SILENT_MAX_US) {
             fail(watch->all, "\"%s\" is silent about version %lu of group %u, and reports no outage",
                  watch->prefix, truth->version, group);
@@ -284,7 +284,8 @@ void watchers_node_ended(struct watchers *all)
     }
 }
 
-/* V7. A watch may be lost if the nodes restart again before it has caught up with the last restart. */
+/* V7. A watch may be lost if the nodes restart again before it has caught up with the last
+ *     restart. */
 static void check_may_end(struct viewer *watch)
 {
     struct watchers *all = watch->all;
@@ -342,7 +343,7 @@ static void read_key(struct watchers *all, uint32_t group, const struct cairn_ch
     CHECK(status == 0);
 }
 
-/* The places of a token are those from which on all is told. */
+/* Takes the watch's positions from its token. It must deliver every change from there on. */
 static void take_places(struct viewer *watch)
 {
     struct watchers *all = watch->all;
@@ -392,7 +393,7 @@ static void hear(struct viewer *watch, const struct cairn_change *change)
     }
 }
 
-/* --- Beginning, and beginning anew */
+/* --- Starting and restarting */
 
 static void again_soon(struct viewer *watch)
 {
@@ -457,7 +458,7 @@ static void on_changes(void *arg, int status)
             return;
         }
         if (watch->is_ready && !watch->is_initial && !watch->is_steady && !all->is_ending &&
-            random_percent(&all->random, LEAVE_PERCENT)) { /* in the middle of what has come */
+            random_percent(&all->random, LEAVE_PERCENT)) { /* in the middle of a page */
             keep_token(watch);
             core_watch_close(watch->core);
             watch->core = NULL;
@@ -485,7 +486,7 @@ static void on_changes(void *arg, int status)
 
 static void begin(struct viewer *watch)
 {
-    /* what keys of the workloads begin with */
+    /* prefixes of the workloads' keys */
     static const char *const prefixes[] = { "", "", "r", "t", "s", "counter", "txn/", "zzz" };
     struct watchers *all = watch->all;
     struct random *random = &all->random;
@@ -505,7 +506,8 @@ static void begin(struct viewer *watch)
     env_timer_start(&all->caller.env->env, &watch->again, random_delay(random, LIFE_US));
 }
 
-/* Goes on with what it has, or drops it; while the run ends, only who has none begins. */
+/* Breaks the watch's connections, or restarts it with or without a token. At the end of a run, it
+ * only starts a watch that is not running. */
 static void on_again(struct env_timer *timer)
 {
     struct viewer *watch = container_of(timer, struct viewer, again);
@@ -533,7 +535,7 @@ static void on_again(struct env_timer *timer)
     begin(watch);
 }
 
-/* --- The end */
+/* --- The end of a run */
 
 static bool is_told(const struct viewer *watch, const struct truth **missing)
 {
@@ -545,7 +547,7 @@ static bool is_told(const struct viewer *watch, const struct truth **missing)
             const struct truth *truth = &group->items[j];
             uint64_t known =
                 (uint64_t)(uintptr_t)hashtab_find(&watch->versions, hash_key(1, key_of(truth)));
-            /* what was deleted before never was told */
+            /* A key that was deleted before the initial scan is never delivered. */
             bool is_needed = !is_removal(truth) || known != 0;
             for (size_t k = j + 1; k < group->count && is_needed && known < truth->version; k++) {
                 is_needed = !span_equal(key_of(&group->items[k]), key_of(truth));
@@ -605,7 +607,7 @@ struct watchers *watchers_new(const struct watchers_config *config)
                                                        .seed = config->seed,
                                                        .endpoints = config->endpoints,
                                                        .timeout_ms = TIMEOUT_MS });
-    /* Pages that end early, in the middle of entries, too. */
+    /* Small pages also end in the middle of a log entry's changes. */
     all->caller.core->watch_bytes =
         random_percent(&all->random, 50) ? 0 : (uint32_t)random_between(&all->random, 1, 4000);
     for (int i = 0; i < WATCHES; i++) {
@@ -613,7 +615,7 @@ struct watchers *watchers_new(const struct watchers_config *config)
         all->watches[i].again.fire = on_again;
         all->watches[i].is_steady = i < STEADY_WATCHES;
     }
-    /* One steady watch sees every change, the other none: only its places move. */
+    /* One steady watch sees every change. The other sees none, and only its positions advance. */
     strcpy(all->watches[1].prefix, "zzz");
     all->poll.fire = on_poll;
     return all;

@@ -1,5 +1,6 @@
-/* Transfers between accounts that lie in any partitions. Whoever looks at all of them at one moment finds the same sum, which is also there in the
- * end; an account never falls below zero, since its condition is the balance that was read. */
+/* The bank workload: transfers between accounts in any partitions. Every consistent read of all
+ * accounts must find the same sum, including the final one. A balance never falls below zero,
+ * because a transfer is conditional on the versions that it read. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -9,15 +10,15 @@ enum { ACCOUNTS_MAX = 8, NAME_BYTES = 32, BALANCE = 100 };
 
 struct bank_part {
     uint32_t count;
-    bool is_open;  /* all accounts are there */
-    bool is_final; /* the last look is taken */
+    bool is_open;  /* the accounts exist */
+    bool is_final; /* the final read was sent */
 };
 
 struct bank_session {
     uint32_t from, to;
     char names[ACCOUNTS_MAX][NAME_BYTES];
     bool must_repeat;
-    uint64_t sum; /* of what a scan has shown */
+    uint64_t sum; /* of the current scan */
 };
 
 static const char none[] = "bank/none";
@@ -31,7 +32,7 @@ static struct cairn_request name_account(struct session *session, uint32_t accou
                                    .key_size = strlen(own->names[account]) };
 }
 
-/* False: it is no balance. */
+/* Parses a balance. Fails the run and returns false if the result is not one. */
 static bool take_balance(struct session *session, const struct cairn_request *request,
                          const struct cairn_result *result, uint64_t *out)
 {
@@ -61,7 +62,7 @@ static void hear_nothing(struct session *session, const struct cairn_outcome *ou
 {
 }
 
-/* --- Opening: all accounts or none */
+/* --- Creating all accounts in one transaction */
 
 static void hear_opened(struct session *session, const struct cairn_outcome *outcome)
 {
@@ -114,7 +115,7 @@ static void hear_balances(struct session *session, const struct cairn_result *re
     buf_fini(&values[1]);
 }
 
-/* --- Sums */
+/* --- Summing by a transaction */
 
 static void hear_all(struct session *session, const struct cairn_outcome *outcome)
 {
@@ -154,7 +155,7 @@ static void ask_all(struct session *session)
     session_transact(session, &transaction, hear_all);
 }
 
-/* --- The same by a scan of a snapshot */
+/* --- Summing by a scan of a read snapshot */
 
 static void on_account(struct session *session, const struct cairn_entry *entry)
 {

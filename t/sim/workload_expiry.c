@@ -1,9 +1,11 @@
-/* Keys that end. Each session writes a key of its own, with a time to live, waits until that is over, and writes it again; all read each other's.
+/* The expiry workload. Each session writes its own key with a TTL, waits until it has expired, and
+ * writes it again. All sessions read each other's keys.
  *
- *   X1  who reads later sees no older version: whatever was gone stays gone, whoever leads
- *   X2  a key is not there much longer than its TTL (in runs with config.judges_lives)
- *   X3  a key is never gone before its TTL has passed, counted from when the put was sent; not even
- *       with restarts, splits and a wrong clock together (in runs with config.judges_early) */
+ *   X1  A later read never sees an older version. An expired key stays gone under any primary.
+ *   X2  A key does not exist much longer than its TTL (in runs with config.judges_lives).
+ *   X3  A key is never gone before its TTL has passed, counted from when the put was sent; not
+ *       even with restarts, splits and a wrong clock together (in runs with config.judges_early).
+ */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -13,18 +15,18 @@ enum {
     NAME_BYTES = 40,
     TTL_LEAST_US = 300 * 1000,
     TTL_MOST_US = 5 * 1000 * 1000,
-    FAST_PART = 1000, /* in these runs, a monotonic clock gains less than one part in so many */
+    FAST_PART = 1000, /* in these runs, monotonic clocks gain less than 1/FAST_PART */
     LATE_US = 3500 * 1000,
 };
 
-/* A session's key. */
+/* What is known about a session's key. */
 struct life {
-    uint64_t number;               /* of the put that was asked last */
-    bool is_certain;               /* it is acknowledged */
+    uint64_t number;               /* of the latest put */
+    bool is_certain;               /* that put was acknowledged */
     uint64_t asked_us, replied_us; /* true time */
     uint64_t ttl_us;
-    uint64_t newest; /* the greatest version that anybody was told */
-    uint64_t gone;   /* ... and that is known to be gone */
+    uint64_t newest; /* the highest version that any session has seen */
+    uint64_t gone;   /* the highest version that is known to be gone */
 };
 
 struct expiry_part {
@@ -34,8 +36,8 @@ struct expiry_part {
 
 struct expiry_session {
     char name[NAME_BYTES];
-    uint32_t key; /* number of the session whose it is */
-    /* As the call began. */
+    uint32_t key; /* the number of the key's session */
+    /* The key's state when the call began. */
     struct life before;
     uint64_t called_us;
     bool must_repeat;
@@ -60,7 +62,7 @@ static void begin(struct session *session, uint32_t key)
     name_numbered(own->name, NAME_BYTES, "expiry", key);
 }
 
-/* --- Judging */
+/* --- Checks */
 
 static void saw(struct session *session, uint64_t version)
 {
@@ -121,7 +123,7 @@ static void ask_read(struct session *session, uint32_t key)
     session_call(session, &request, 1, hear_read);
 }
 
-/* A listing of all: it waits for other keys' ends, too. */
+/* A scan of all keys, which also waits for the removal of other keys that are due. */
 static void scanned(struct session *session, const struct cairn_entry *entry)
 {
     struct expiry_session *own = session->own;
@@ -146,7 +148,7 @@ static void ask_scan(struct session *session, uint32_t key)
     struct expiry_session *own = session->own;
     struct cairn_scan_options options = { .prefix = "expiry/", .prefix_size = 7 };
     begin(session, key);
-    own->must_repeat = true; /* until it is met */
+    own->must_repeat = true; /* until the scan returns the key */
     session_scan(session, &options, scanned, scan_ended);
 }
 

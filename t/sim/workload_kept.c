@@ -1,9 +1,14 @@
-/* Answers that clients keep (client/features/cache.c). Every client reads names in one folder, writes there, and looks again and again at what it has kept; so does
- * its kernel, which was given some of it for as long as it was good then, forgets it a while after it was told to, and goes on when the client stands still.
+/* The cache workload (client/features/cache.c). Every client reads and writes names in one
+ * directory, and keeps reading from its cache. Such a cache hit is called a *look* here.
  *
- *   K   the history of each key is linearizable, looks included: a look is a read that takes no time
+ * Each client also has a simulated kernel cache. The kernel gets an entry for the time that the
+ * lease had left, drops it some time after an invalidation, and keeps serving it while the client
+ * is paused.
  *
- * Half of the names are read with the key below them: what is kept of them says what is there, too. */
+ *   K   The history of each key is linearizable, counting each look as a read that takes no time.
+ *
+ * Half of the names are read together with a key below them, so their cache entries depend on that
+ * key too. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -14,18 +19,18 @@
 
 enum {
     NAMES_MAX = 80,
-    KEYS_MAX = 2 * NAMES_MAX, /* with the one below */
+    KEYS_MAX = 2 * NAMES_MAX, /* each name has one key below it */
     NAME_BYTES = 32,
     SHOWN = 20,
     STEPS_MAX = 300000,
     LOOK_US = 3000,
-    LOOKS = 3, /* at a time */
+    LOOKS = 3, /* per LOOK_US */
     LISTED_MAX = 12,
     END_US = 100 * 1000,
     TICKETS_MAX = 4096,
     SLOW_US = 30 * 1000,
     STUCK_US = 3 * 1000 * 1000,
-    PAUSE_US = 800 * 1000, /* within what any call may be late */
+    PAUSE_US = 800 * 1000, /* within the delay that any call is allowed */
     DRIFT_PPM = 90000,
 };
 
@@ -34,26 +39,26 @@ struct history {
     size_t count, capacity;
 };
 
-/* What a read showed. */
+/* The result of a read. */
 struct shown {
     uint8_t outcome;
     uint64_t value, version;
 };
 
-/* What one client has of a name. */
+/* One client's cache entry for a name. */
 struct copy {
     struct cairn_kept kept;
     struct shown shown[2];
-    /* Its kernel. */
+    /* The kernel's copy. */
     struct shown given[2];
     uint64_t given_until_us;
-    bool is_going; /* the kernel was told, or will be */
+    bool is_going; /* its invalidation is pending */
 };
 
 struct keeper {
     struct part *part;
     struct caller *caller;
-    struct core_cache *keep; /* NULL: not yet */
+    struct core_cache *keep; /* NULL until first used */
     bool has_ended;
     struct copy copies[NAMES_MAX];
     struct schedule_event look;
@@ -77,8 +82,8 @@ struct kept_session {
     } asked[2 * LISTED_MAX];
     size_t count;
     uint32_t name;
-    uint64_t turn;                 /* 0: what is read isn't to be kept */
-    struct cairn_listing *listing; /* or by this; NULL: likewise */
+    uint64_t turn;                 /* from core_cache_begin; 0: do not cache */
+    struct cairn_listing *listing; /* for a listing; NULL: do not cache */
     bool must_repeat;
 };
 
@@ -122,9 +127,9 @@ static void name_key(uint32_t key, char name[NAME_BYTES])
     }
 }
 
-/* --- Looks */
+/* --- Cache hits */
 
-/* A look shows what was read: the same answer once more, at this moment. */
+/* Records a cache hit as a read that returns the cached result at this instant. */
 static void note_look(const struct keeper *keeper, uint32_t name, const struct shown *shown)
 {
     struct kept_part *own = keeper->part->own;
@@ -166,12 +171,12 @@ static void on_look(struct schedule_event *event)
     if (!keeper->caller->core) {
         return;
     }
-    if (workload->is_ending && keeper->has_ended) { /* nothing waits at nodes any more */
+    if (workload->is_ending && keeper->has_ended) { /* no request is left at the nodes */
         core_cache_close(keeper->keep);
         keeper->keep = NULL;
         return;
     }
-    if (workload->is_ending) { /* writes under way needn't wait for it */
+    if (workload->is_ending) { /* so that writes need not wait for its leases */
         keeper->has_ended = true;
         core_cache_end(keeper->keep);
         caller_rouse(keeper->caller);
@@ -189,7 +194,7 @@ static void on_look(struct schedule_event *event)
                  workload->schedule->now_us + random_delay(random, LOOK_US));
 }
 
-/* --- Dropping */
+/* --- Recalls */
 
 static void on_drop(void *arg, struct cairn_kept *kept)
 {
@@ -226,7 +231,7 @@ static bool on_dropped(void *arg, uint64_t ticket)
         return true;
     }
     if (keeper->ticket_count == TICKETS_MAX) {
-        return false; /* the nodes give up waiting */
+        return false; /* the lease will expire instead */
     }
     if (keeper->ticket_count == 0) {
         bool is_stuck = !keeper->part->workload->calm_since_us && random_one_in(random, 500);
@@ -307,7 +312,7 @@ static void hear(struct session *session, const struct cairn_result *results, si
     }
 }
 
-/* Of names that stand one behind the other, with the keys below them. */
+/* Handles the results of a listing: consecutive names, each with the key below it. */
 static void hear_listing(struct session *session, const struct cairn_result *results, size_t count)
 {
     struct kept_part *own = session->part->own;
@@ -430,7 +435,7 @@ static void hear_transaction(struct session *session, const struct cairn_outcome
     }
 }
 
-/* Two names at once: in two partitions, mostly. */
+/* Writes two names atomically. They are usually in different partitions. */
 static void ask_transaction(struct session *session, uint32_t name, uint32_t other)
 {
     struct kept_session *asking = session->own;
@@ -469,7 +474,7 @@ static void kept_ask(struct session *session)
         }
     } else if (name != other && random_percent(random, 30)) {
         ask_transaction(session, name, other);
-    } else { /* few are written below, for then what hangs on that isn't kept any more */
+    } else { /* rarely below a deep name, since that stops its caching */
         bool is_below = random_percent(random, is_deep(name) ? 3 : 30);
         ask_write(session, 2 * name + is_below);
     }
@@ -490,7 +495,7 @@ static bool kept_ask_final(struct session *session)
     return true;
 }
 
-/* --- Judging */
+/* --- Checks */
 
 static void tell_history(const struct history *history, uint64_t around)
 {

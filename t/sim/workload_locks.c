@@ -1,11 +1,12 @@
-/* Locks between hosts, and fences. Each lock protects a key. A session takes a lock, writes the protected key under its fence, gives the lock back or
- * loses it, and now and then goes on writing as if it hadn't; some clients are stopped, with all that they hold, for longer than a lock lives.
+/* The workload for locks and fences. Each lock protects one key. A session takes a lock, writes the
+ * protected key with its fence, and releases or loses the lock. Sometimes it then continues to
+ * write. Some clients are paused for longer than the TTL of the locks that they hold.
  *
- *   L1  what the protected key was, version after version, has fences that only grow: no two holders' writes interleave, and none comes back
- *   L2  a fence is greater than those that anybody was told before it was asked for
- *   L3  a write is refused for its fence only if somebody has written, or tried to, under a greater one
- *   L4  who is told that he holds a lock alone is the only one; where the run's faults leave that to be measured (config.judges_early)
- *   L5  ... and a lock that nobody holds is had by who waits for it */
+ *   L1  The fences of a protected key's versions only grow: holders' writes never interleave.
+ *   L2  A new fence is greater than every fence that was granted before the lock was requested.
+ *   L3  A write is refused for its fence only if a write with a greater fence was sent.
+ *   L4  An exclusive holder is the only holder (in runs with config.judges_early).
+ *   L5  A waiting client gets a lock that has no holder (in runs with config.judges_lives). */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -17,13 +18,15 @@ enum {
     LOCKS_MAX = 3,
     TTL_LEAST_MS = 1000,
     TTL_MOST_MS = 5000,
-    HOLDING_MOST = 20, /* writes */
-    LATE_MOST = 5,     /* ... of one who doesn't know, or care, that he lost the lock; one less */
-    STOP_PERCENT = 4,  /* of the writes of holders: their client is stopped right behind them */
+    HOLDING_MOST = 20, /* writes while holding a lock */
+    LATE_MOST = 5,     /* bound on the writes after losing it */
+    STOP_PERCENT = 4,  /* chance of a pause right after a holder's write */
     STOP_MOST_US = 8 * 1000 * 1000,
-    /* Nodes' clocks may differ by a second where a life isn't measured (store/expiry_table.h). */
+    /* The nodes' clocks may differ by a second when an expiry goes by date
+     * (store/expiry_table.h). */
     EARLY_MS = 1500,
-    /* The key's end, and what a holder who is gone without a word left behind; then an election, and a look each second. */
+    /* One TTL for the key and one for a dead holder's line, plus an election and polling each
+     * second. */
     FREE_US = 2 * TTL_MOST_MS * 1000 + 6 * 1000 * 1000,
 };
 
@@ -35,9 +38,9 @@ struct written {
 struct lock {
     struct written *seen; /* by version */
     size_t count, capacity;
-    uint64_t asked;   /* the greatest fence that any write was sent with */
-    uint64_t told;    /* ... that any holder was told */
-    uint64_t held_us; /* when somebody was last seen to hold it */
+    uint64_t asked;   /* the greatest fence that a write was sent with */
+    uint64_t told;    /* the greatest fence that was granted */
+    uint64_t held_us; /* when it was last seen held */
 };
 
 struct lock_part {
@@ -50,22 +53,22 @@ enum host_state {
     FREE,
     WAITING,
     HOLDING,
-    LATE, /* it holds the lock no more, and may write all the same */
+    LATE, /* no longer holds the lock, but may still write */
 };
 
-/* A session. */
+/* The state of one session. */
 struct host {
     enum host_state state;
-    uint32_t lock;          /* its number */
+    uint32_t lock;          /* the lock's number */
     char name[NAME_BYTES];  /* of the protected key */
-    struct core_lock *held; /* or waited for, or lost; NULL: none */
+    struct core_lock *held; /* held, awaited or lost; NULL: none */
     bool is_shared;
-    bool is_releasing;    /* one that it gave back */
-    uint64_t told_before; /* lock->told when it was asked for */
-    uint64_t since_us;    /* WAITING */
-    uint64_t fence;       /* of what it holds, or held */
-    uint32_t left;        /* writes in this state */
-    uint64_t write_fence; /* of the write that is under way; 0: it is a read */
+    bool is_releasing;    /* a release is in flight */
+    uint64_t told_before; /* lock->told at the time of the request */
+    uint64_t since_us;    /* when WAITING began */
+    uint64_t fence;       /* of the current or last lock */
+    uint32_t left;        /* writes left in this state */
+    uint64_t write_fence; /* of the write in flight; 0 for a read */
     bool must_repeat;
 };
 
@@ -121,7 +124,7 @@ static void hear(struct session *session, const struct cairn_result *result, siz
     enum cairn_verb verb = host->write_fence ? CAIRN_PUT : CAIRN_GET;
     host->must_repeat = session_outcome(verb, result->status) == LINEAR_NOTHING;
     if (host->write_fence != 0) {
-        if (result->status == 0 && session->verbs[0] == CAIRN_PUT) { /* a delete tells no version */
+        if (result->status == 0 && session->verbs[0] == CAIRN_PUT) { /* a delete has no version */
             saw(session, result->meta.version, host->write_fence);
         } else if (result->status == CAIRN_FENCED && host->write_fence >= lock->asked) {
             part_fail(session->part, "%s: the fence %lu is refused, and none was greater than %lu",
@@ -162,7 +165,7 @@ static void ask_write(struct session *session)
         value_make(&bytes, span_of_string(host->name), &value, random_below(random, 500));
         request.value = bytes.data;
         request.value_size = bytes.size;
-        if (random_percent(random, 15)) { /* what is remembered of the fence outlasts the key */
+        if (random_percent(random, 15)) { /* the fence must outlive the key */
             request.attributes.mask = CAIRN_ATTR_TTL;
             request.attributes.expires_at_us = random_between(random, 100000, 2000000);
         }
@@ -196,7 +199,7 @@ static void check_alone(struct session *session)
     }
 }
 
-/* What was asked for is held now. */
+/* Called when the requested lock is granted. */
 static void begin_to_hold(struct session *session)
 {
     struct host *host = session->own;
@@ -223,7 +226,7 @@ static void told(void *arg, int status)
     struct session *session = arg;
     struct host *host = session->own;
     if (!session->caller->core) {
-        return; /* the world ends */
+        return; /* the run is ending */
     }
     schedule_note(session->part->workload->schedule, (uint64_t)-status);
     if (status == 0) {
@@ -299,7 +302,7 @@ static void check_wait(struct session *session)
     }
 }
 
-/* The whole process stands still, its other sessions too, and doesn't know it when it goes on. */
+/* Pauses the whole client process, including its other sessions. It is not told about the pause. */
 static void stop_client(struct session *session)
 {
     struct workload *workload = session->part->workload;
@@ -353,7 +356,7 @@ static bool locks_rest(struct session *session)
     if (host->held) {
         give_back(session);
         if (session->caller->core) {
-            caller_rouse(session->caller); /* this is no event of its process */
+            caller_rouse(session->caller); /* we are outside the client's event loop */
         }
     }
     return !host->is_releasing;

@@ -1,32 +1,35 @@
-/* Looks at folders (VERB_LOOK): few of them, in which each session has a key of its own, stored and deleted again and again, by itself or in one
- * transaction with its key of another folder. Everybody looks at all of them.
+/* The workload for path lookups (VERB_LOOK). There are a few directories, and each session has its
+ * own key in each. It repeatedly puts and deletes that key, alone or in a transaction with its key
+ * in another directory. All sessions look up all directories.
  *
- *   L1  a look that is certain finds something below where a key was there from before it began until it ended
- *   L2  it finds nothing where none can have been
- *   L3  it knows the own key as it is */
+ *   L1  A successful lookup finds keys below a directory if one existed throughout the call.
+ *   L2  It finds none if none can have existed.
+ *   L3  A lookup of the session's own key is exact. */
 #include <stdio.h>
 
 #include "sim/workload_module.h"
 
 enum { FOLDERS = 12, NAME_BYTES = 40 };
 
-/* One session's key in a folder; places in the real order, 0: not. After an unknown outcome it has another name, and the old one may come and go. */
+/* One session's key in one directory. The times are positions in real-time order, or 0 for "not
+ * so". After an unknown outcome the session uses a new name, because the old key may still
+ * change. */
 struct item {
-    uint64_t sure_since;  /* it is there, and nobody has asked for its end */
-    uint64_t maybe_since; /* it may be there */
-    uint64_t gone_since;  /* it was removed then */
-    bool is_there;        /* before the write that is under way */
+    uint64_t sure_since;  /* it exists, and no write is in flight */
+    uint64_t maybe_since; /* it may exist */
+    uint64_t gone_since;  /* when it was deleted */
+    bool is_there;        /* before the write in flight */
     uint32_t name;
 };
 
 struct look_part {
     struct item items[FOLDERS][WORKLOAD_SESSIONS_MAX];
-    bool is_haunted[FOLDERS]; /* an unknown write may take effect at any time */
+    bool is_haunted[FOLDERS]; /* a write with an unknown outcome may still apply */
     uint32_t look_percent, txn_percent, delete_percent;
 };
 
 struct look_session {
-    uint32_t folders[2], count; /* of the write under way */
+    uint32_t folders[2], count; /* of the write in flight */
     bool is_delete, looks_at_own;
     uint32_t looked;
     uint64_t begin;
@@ -117,7 +120,7 @@ static void ask_write(struct session *session)
     }
 }
 
-/* --- Looking */
+/* --- Lookups */
 
 static void check_own(struct session *session, const struct cairn_look *found)
 {

@@ -1,9 +1,12 @@
-/* Values that are renamed, as the mount and others do it: written under one key, then moved to another one by a transaction that names the bytes of a
- * large value instead of bringing them. Keys have one writer each, who knows what they must hold.
+/* The rename workload. A value is written under one key and then moved to another by a transaction,
+ * as the mount does. For a large value, the transaction passes the reference instead of the bytes.
+ * Each key has one writer, which knows what the key must hold.
  *
- *   V1  a key holds what was written or moved to it last, whole
- *   V2  what was moved away is gone
- * After an unknown outcome he takes other keys: what he left there may still change. */
+ *   V1  A key holds the complete value that was last written or moved to it.
+ *   V2  The source of a move is gone.
+ *
+ * After an unknown outcome the session switches to new keys, because the old ones may still
+ * change. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -12,16 +15,16 @@
 enum { NAME_BYTES = 60, PLACES = 2 };
 
 struct moves_session {
-    uint32_t generation;      /* of keys */
+    uint32_t generation;      /* part of the keys' names */
     uint64_t numbers[PLACES]; /* of the value that a key holds; 0: none */
     uint64_t last;
     char names[PLACES][NAME_BYTES];
-    uint32_t place; /* of the call that is under way */
+    uint32_t place; /* the key of the call in flight */
     uint32_t next_final;
 };
 
 static const struct span summed = { (const uint8_t *)"moves",
-                                    5 }; /* the key that sums are made with: values move */
+                                    5 }; /* replaces the key in checksums, since values move */
 
 static void begin_keys(struct session *session)
 {

@@ -1,5 +1,7 @@
-/* Transactions over lists that grow, which lie in any partitions; beside them reads of all kinds, from snapshots too, and single writes of the same
- * keys. The history must be strictly serializable (history.h). Transactions whose answer was lost are asked for, and what is said must be true. */
+/* The transaction workload: transactions on append-only lists in any partitions, mixed with single
+ * writes and all kinds of reads of the same keys, including from read snapshots. The history must
+ * be strictly serializable (history.h). If a response is lost, the session asks for the
+ * transaction's outcome, and the answer must be true. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -12,16 +14,16 @@ enum { KEYS_MAX = HISTORY_KEYS, TXN_KEYS_MAX = 4, NAME_BYTES = 40, SEEN_NOT = -1
 struct txn_part {
     struct history history;
     uint32_t key_count;
-    uint32_t first; /* list of the first key: all begin anew when one is full */
+    uint32_t first; /* the first key's list; all keys are replaced when one is full */
     uint32_t age;
     uint32_t next_final;
     uint32_t solo_percent, scan_percent;
 };
 
 struct txn_session {
-    struct history_operation operation; /* under way */
-    uint64_t number;                    /* its, once it writes */
-    uint32_t first, age;                /* the keys' */
+    struct history_operation operation; /* in flight */
+    uint64_t number;                    /* its number, once it writes */
+    uint32_t first, age;                /* the part's values when the keys were chosen */
     char names[HISTORY_KEYS][NAME_BYTES];
     uint64_t versions[HISTORY_KEYS];
     uint64_t scan_asked, scan_number;
@@ -31,10 +33,10 @@ struct txn_session {
     uint32_t final_list;
     bool must_repeat;
     struct {
-        struct history_operation operation; /* what is read from it, each time alike */
+        struct history_operation operation; /* every read must give this result */
         uint32_t first, age;
         char names[HISTORY_KEYS][NAME_BYTES];
-        uint32_t reads; /* that have ended */
+        uint32_t reads; /* completed so far */
     } snapshot;
 };
 
@@ -47,7 +49,8 @@ static void make_name(char *out, uint32_t age, uint32_t key)
 
 /* --- Lists as values */
 
-/* The elements; learns from them. False: there is no list there. */
+/* Parses a list into `elements` and records it in the history. Fails the run and returns false if
+ * it is invalid or contradicts an earlier read. */
 static bool see(struct session *session, const char *name, uint32_t list,
                 const struct cairn_result *result, uint64_t *elements, uint32_t *count)
 {
@@ -73,7 +76,7 @@ static bool see(struct session *session, const char *name, uint32_t list,
     return true;
 }
 
-/* --- What is asked */
+/* --- Choosing and reading keys */
 
 static void choose_keys(struct session *session, uint32_t count)
 {
@@ -109,7 +112,7 @@ static void ask_reads(struct session *session,
     session_call(session, requests, own->operation.key_count, heard);
 }
 
-/* Each was read by itself: so many operations. */
+/* Records each key's read as a separate operation. Returns whether all reads succeeded. */
 static bool take_reads(struct session *session, const struct cairn_result *results, size_t count,
                        uint64_t elements[][HISTORY_LIST_MAX + 1])
 {
@@ -134,7 +137,7 @@ static bool take_reads(struct session *session, const struct cairn_result *resul
         read.keys[0].seen = seen;
         history_add(&part->history, &read);
         if (seen + 8 > HISTORY_LIST_MAX - 20 &&
-            part->first == own->first) { /* room for those under way */
+            part->first == own->first) { /* leave room for appends in flight */
             part->first = part->history.list_count;
             part->age++;
             for (uint32_t j = 0; j < part->key_count; j++) {
@@ -182,7 +185,8 @@ static void hear_put(struct session *session, const struct cairn_result *results
     conclude(session, ((struct txn_session *)session->own)->number, results[0].status);
 }
 
-/* All were read: appends to some, with conditions on all. One alone may be an ordinary put. */
+/* After reading the keys, appends to some of them, with conditions on all. A write of a single key
+ * may be a plain put. */
 static void hear_reads(struct session *session, const struct cairn_result *results, size_t count)
 {
     struct txn_part *part = session->part->own;
@@ -240,7 +244,7 @@ static void hear_reads(struct session *session, const struct cairn_result *resul
     }
 }
 
-/* --- Reading from one moment: by a condition that never holds */
+/* --- Atomic reads, by a transaction whose condition always fails */
 
 static void hear_moment(struct session *session, const struct cairn_outcome *outcome)
 {
@@ -283,7 +287,7 @@ static void ask_moment(struct session *session)
     session_transact(session, &transaction, hear_moment);
 }
 
-/* --- Scans: each key by itself */
+/* --- Scans, which count as a separate read of each key */
 
 static void on_entry(struct session *session, const struct cairn_entry *entry)
 {
@@ -336,9 +340,9 @@ static void ask_scan(struct session *session)
     session_scan(session, &options, on_entry, on_scanned);
 }
 
-/* --- Snapshots: keys of one moment, between its being asked for and its being there, however late they are read */
+/* --- Read snapshots, which count as one read at the time when they were opened */
 
-/* False: it isn't what was read from the same snapshot before. */
+/* Records a read of the snapshot. Returns false if it differs from an earlier one. */
 static bool take_moment(struct session *session, const uint32_t *seen)
 {
     struct txn_part *part = session->part->own;
@@ -427,7 +431,7 @@ static void hear_opened(struct session *session, int status)
 static void open_snapshot(struct session *session)
 {
     struct txn_session *own = session->own;
-    choose_keys(session, KEYS_MAX); /* all: the more is seen, the less can be wrong */
+    choose_keys(session, KEYS_MAX); /* all keys, for the strictest check */
     own->snapshot.operation = own->operation;
     own->snapshot.operation.state = HISTORY_DONE;
     own->snapshot.operation.asked = session_place(session);
@@ -438,7 +442,7 @@ static void open_snapshot(struct session *session)
     session_open_snapshot(session, hear_opened);
 }
 
-/* --- Doubts */
+/* --- Unknown outcomes */
 
 static void hear_doubt(struct session *session, const struct cairn_result *results, size_t count)
 {
@@ -497,7 +501,7 @@ static void txn_ask(struct session *session)
     }
 }
 
-/* --- The end */
+/* --- The final reads */
 
 static void hear_final(struct session *session, const struct cairn_result *results, size_t count)
 {
@@ -516,7 +520,7 @@ static bool txn_ask_final(struct session *session)
     own->final_list = own->must_repeat ? own->final_list : part->next_final++;
     own->operation = (struct history_operation){ .key_count = 1 };
     own->operation.keys[0].list = own->final_list;
-    own->first = part->first + 1; /* no new lists any more */
+    own->first = part->first + 1; /* prevents new lists */
     make_name(own->names[0], own->final_list / part->key_count, own->final_list % part->key_count);
     ask_reads(session, hear_final);
     return true;

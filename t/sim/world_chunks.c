@@ -1,5 +1,6 @@
-/* Large values in the end: every chunk that clients have ever sent belongs to one record, or is gone; and no record lacks one. (store/store_large.c says
- * how.) Clients tell which there may be: their uploads are numbered. */
+/* The final check of large values (store/store_large.c). Every chunk that a client ever sent must
+ * belong to exactly one record or be gone, and no record may lack a chunk. Each client numbers its
+ * uploads, so the check can enumerate all chunks that may exist. */
 #include "sim/world_private.h"
 
 #include <stdlib.h>
@@ -13,13 +14,13 @@
 
 enum {
     GAP_MAX = 8
-}; /* numbers of an upload that may be missing before others: some chunks are on their way at once */
+}; /* the longest gap in an upload's chunk numbers; chunks are sent in parallel */
 
 struct chunk_name {
     uint8_t bytes[CHUNK_KEY_BYTES];
 };
 
-/* What records of all groups refer to. */
+/* The chunks that the records of all groups refer to. */
 struct owned {
     struct chunk_name *names;
     size_t count, capacity;
@@ -30,7 +31,7 @@ static int compare_names(const void *a, const void *b)
     return memcmp(a, b, sizeof(struct chunk_name));
 }
 
-/* Any node's: they are equal by now. */
+/* Returns any replica of the group. They are all equal by now. */
 static struct replica *find_replica(struct world *world, uint32_t group)
 {
     struct replica *replica = NULL;

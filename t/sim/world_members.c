@@ -1,18 +1,18 @@
-/* Members that change while the cluster is in trouble: topologies that move replicas from node to node, and a node that comes and goes, as one of
- * those that hold them.
+/* Membership changes during faults. New topologies move replicas between nodes, and one extra node,
+ * the *guest*, repeatedly joins and leaves. Each time it is a new node with the same name.
  *
- *   AWAY → it starts with an empty folder and the others' addresses, and joins → IN: its process dies now and then, and may move; replicas come
- *        → LEAVING: a topology says so, as an operator's tool would write it; it may have died for good before. When no group needs it any more the
- *          cluster takes it out, and its process is to end by itself, as soon as it hears → AWAY
+ *   AWAY     The guest is not running. It starts with an empty data directory, and joins.
+ *   IN       It gets replicas. Its process dies now and then, and may change its address.
+ *   LEAVING  A topology marks it as leaving, as an operator's command would. It may already be
+ *            lost for good. When no group needs it, the cluster removes it, and its process must
+ *            exit as soon as it learns that. It is then AWAY again.
  *
- * Each time it is another node of the same name.
+ * Two faults are targeted, because random timing rarely hits them. In one, the guest is lost for
+ * good while one of its groups replaces an absent member. In the other, a node loses power between
+ * an upgrade and the log record that names its groups' members.
  *
- * Two faults are aimed, because chance rarely hits their moments: the guest is lost for good while
- * one of its groups replaces an absent member, and a node loses power between an upgrade and the
- * log record that names its groups' members.
- *
- * When all else is judged each group loses or changes a member once more, and then other groups may take the place of all that hold keys, the
- * guest among their nodes. */
+ * After all other checks, each group loses or changes one more member. Then new groups may replace
+ * all groups that hold keys, with the guest among their nodes. */
 #include <stdio.h>
 #include <sys/stat.h>
 
@@ -25,14 +25,14 @@ enum {
     LOOK_US = SECOND_US / 10,
     STAY_MIN_US = SECOND_US,
     STAY_MAX_US = 15 * SECOND_US,
-    CRASH_PERCENT = 2, /* a look */
+    CRASH_PERCENT = 2, /* per LOOK_US */
     MOVE_PERCENT = 10,
-    DIE_PERCENT = 30,      /* of the visits: it ends by a loss for good */
-    MID_MOVE_PERCENT = 50, /* of the looks that find the guest's group replacing an absent member */
+    DIE_PERCENT = 30,      /* of the visits end with a loss for good */
+    MID_MOVE_PERCENT = 50, /* per LOOK_US, while its group replaces an absent member */
     STALLED_LOG_US = 2 * SECOND_US,
 };
 
-/* The newest topology that a running node has, the guest apart; NULL: none runs. */
+/* Returns the running node with the newest topology, not counting the guest, or NULL. */
 static struct node *find_newest(struct world *world)
 {
     struct node *newest = NULL;
@@ -51,13 +51,13 @@ static bool is_listed(const struct node *node, uint64_t id)
     return id != 0 && topology_find_node(node->groups.topology, id) != NULL;
 }
 
-/* Who runs may be behind those that know it. */
+/* Checks the epoch too, because the running nodes may not have seen the guest join yet. */
 static bool is_taken_out(const struct world_guest *guest, const struct node *newest)
 {
     return newest && node_epoch(newest) > guest->epoch && !is_listed(newest, guest->id);
 }
 
-/* --- Replicas move */
+/* --- Moving replicas */
 
 static bool holds(const struct topology_partition *partition, uint64_t node_id)
 {
@@ -69,7 +69,7 @@ static bool holds(const struct topology_partition *partition, uint64_t node_id)
     return false;
 }
 
-/* A node that could take one, by chance; not `but`. 0: none. */
+/* Returns a random node other than `but` that has no replica of the partition, or 0. */
 static uint64_t find_free(struct world *world, const struct topology *topology,
                           const struct topology_partition *partition, uint64_t but)
 {
@@ -83,7 +83,7 @@ static uint64_t find_free(struct world *world, const struct topology *topology,
     return 0;
 }
 
-/* Another node holds it instead; to 0: nobody does. */
+/* Moves a replica to the node `to`, or removes it if `to` is 0. */
 static void move_replica(struct topology *changed, struct topology_partition *partition, int at,
                          uint64_t to)
 {
@@ -95,7 +95,8 @@ static void move_replica(struct topology *changed, struct topology_partition *pa
     }
 }
 
-/* The newest topology with its partitions, to be changed; NULL: nobody could write it. */
+/* Copies the topology into *changed for editing, and returns the control group's primary. Returns
+ * NULL if no node can propose a change. The caller frees changed->partitions. */
 static struct node *begin_change(struct world *world, struct topology *changed)
 {
     struct world_node *leader = world_find_leader(world, 0);
@@ -121,7 +122,7 @@ static bool is_absent(const struct world *world, const struct topology *topology
     return false;
 }
 
-/* One replica of one group: that of an absent node, if there is one. */
+/* Moves one replica of a random group, preferring one on an absent node. */
 static void move_one(struct world *world)
 {
     struct topology changed;
@@ -171,7 +172,7 @@ static void propose_leave(struct world *world)
     mem_free(changed.partitions);
 }
 
-/* An empty folder, and a process that knows the others' addresses. */
+/* Starts the guest with an empty data directory and the other nodes' addresses. */
 static void enter(struct world *world)
 {
     struct world_guest *guest = &world->guest;
@@ -197,13 +198,13 @@ static bool may_disks_forget(const struct world *world)
            may[FAULT_OLD_IMAGE];
 }
 
-/* Where a disk may lose what it held, the groups need the others. */
+/* If a disk may lose data, the groups cannot afford to lose the guest too. */
 static bool may_die(const struct world *world)
 {
     return world->node_count >= 3 && !may_disks_forget(world);
 }
 
-/* A node is absent, and a group of the guest is between two steps of a move. */
+/* Returns whether a node is absent while one of the guest's groups is in the middle of a move. */
 static bool is_guest_mid_move(struct world *world, const struct topology *topology)
 {
     bool is_one_absent = false;
@@ -267,8 +268,8 @@ static void look(struct world *world, const struct node *newest)
                                                                        : ENV_SIM_POWER_LOSS);
         }
         break;
-    case GUEST_LEAVING: /* its process has ended when it has heard, see world_dismiss_guest */
-        guest->id = listed ? listed->id : guest->id; /* who was asked may have been behind */
+    case GUEST_LEAVING: /* world_dismiss_guest handles its exit */
+        guest->id = listed ? listed->id : guest->id; /* the last topology may have been old */
         propose_leave(world);
         if (is_taken_out(guest, newest) && (guest->has_left || guest->is_dead)) {
             guest->state = GUEST_AWAY;
@@ -328,7 +329,7 @@ static void strike_upgrade(struct world *world)
     }
 }
 
-/* --- What must hold */
+/* --- Checks */
 
 static void violate(struct world *world, const struct node *node, uint32_t group, const char *what)
 {
@@ -337,7 +338,7 @@ static void violate(struct world *world, const struct node *node, uint32_t group
     world_note_violation(world, text);
 }
 
-/* The topology has given the member its id, and no longer has its node. */
+/* Returns whether the topology is new enough to know the member, but no longer has its node. */
 static bool is_on_removed_node(const struct topology *topology,
                                const struct topology_replica *member)
 {
@@ -373,7 +374,7 @@ static void judge_all_members(struct world *world)
     }
 }
 
-/* Without a guest no node comes or goes, and none is replaced: outages must move nothing. */
+/* Without a guest, no node joins, leaves or is replaced, so no replica may have moved. */
 static void judge_placement(struct world *world)
 {
     const struct node *newest = find_newest(world);
@@ -385,7 +386,7 @@ static void judge_placement(struct world *world)
     }
 }
 
-/* --- */
+/* --- The timer, and the calls from world.c */
 
 static void run_look(struct schedule_event *event)
 {
@@ -434,7 +435,8 @@ bool world_dismiss_guest(struct world_node *node)
     bool is_dismissed = node == guest->node && guest->state == GUEST_LEAVING &&
                         node->stop_status == ERR_CLUSTER_MISMATCH;
     guest->has_left |= is_dismissed;
-    /* A network fault kept the cluster from reaching it: its operator starts it again. */
+    /* A network fault kept the cluster from reaching the guest. Restart it, as an operator
+     * would. */
     bool is_unreached = node == guest->node && node->stop_status == ERR_CONNECT;
     if (is_unreached) {
         world_boot_later(node, world_draw_restart(node->world));
@@ -442,7 +444,8 @@ bool world_dismiss_guest(struct world_node *node)
     return is_dismissed || is_unreached;
 }
 
-/* The link to the guest is as it should be: open, or not there. */
+/* Returns whether the node's link to the guest is open while it is a member, and absent
+ * otherwise. */
 static bool is_followed(const struct world *world, struct node *node)
 {
     const struct world_guest *guest = &world->guest;
@@ -474,9 +477,9 @@ bool world_is_guest_settled(struct world *world)
                                             server_node(own)->links.count == world->node_count;
 }
 
-/* --- Other groups */
+/* --- The final changes to all groups */
 
-/* The n-th partition's, on nodes in turn. */
+/* Places the replicas of the n-th partition on consecutive nodes. */
 static void place(const struct topology *topology, size_t n, struct topology_partition *out,
                   uint64_t *next_replica_id)
 {
@@ -486,18 +489,18 @@ static void place(const struct topology *topology, size_t n, struct topology_par
     }
 }
 
-/* Other numbers for all, and other nodes. */
+/* Gives every partition a new group number and new nodes. */
 static void replace_groups(struct topology *changed)
 {
     uint32_t groups = (uint32_t)changed->partition_count;
     for (uint32_t i = 1; i < groups; i++) {
         changed->partitions[i].group = groups - 1 + i;
-        changed->partitions[i].since = 0; /* they begin with these */
+        changed->partitions[i].since = 0; /* these are the group's first members */
         place(changed, i, &changed->partitions[i], &changed->next_replica_id);
     }
 }
 
-/* Each group has another member instead of one, or, where all nodes have a replica, one member less. */
+/* Replaces one member of each group. If every node has a replica, removes one instead. */
 static void change_members(struct topology *changed)
 {
     for (size_t i = 0; i < changed->partition_count; i++) {
@@ -600,7 +603,8 @@ bool world_are_members_there(struct world *world)
     return true;
 }
 
-/* Of the first groups no node has a replica, nor anything else but the log's word that it is empty. */
+/* Returns whether the node runs the new groups, and has removed the replicas and stored data of the
+ * old ones. Only the log's record that they are empty may remain. */
 static bool has_new_groups(struct node *node, uint32_t first)
 {
     if (!node->followed || node->followed->partitions[1].group != first ||
