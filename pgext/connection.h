@@ -1,5 +1,9 @@
-/* connection.h: one client library handle per server and user, and wrappers for its calls that
- * handle interrupts and errors. */
+/* connection.h: one client library handle per server and user, and wrappers for the library's calls
+ * that handle interrupts and errors.
+ *
+ * While the library waits, it runs the *wait hook*, which checks for interrupts. The hook catches
+ * any error that this raises, so that no longjmp crosses the library. The error is thrown again
+ * after the library has returned. */
 #ifndef PGEXT_CONNECTION_H
 #define PGEXT_CONNECTION_H
 
@@ -8,64 +12,68 @@
 
 struct write_buffer;
 
-/* A session with one cluster, for one server and one local user; lives as long as the backend. */
+/* A connection to one cluster, for one foreign server and one local user. The struct lives as long
+ * as the backend. */
 struct connection {
     struct connection_key {
         Oid server_id, user_id;
     } id; /* hash key, must be first */
     struct cairn *handle;
     struct WaitEventSet *waits;
-    struct server_options options; /* strings in TopMemoryContext */
+    struct server_options options; /* its strings are in TopMemoryContext */
     char *server_name;
     uint32 server_hash;
-    bool is_stale;      /* options changed: reopened when nothing uses it */
-    int scans;          /* open walks and other uses of the handle */
-    int depth;          /* frames of the library on the stack */
-    ErrorData *pending; /* error caught in the wait hook, thrown when the library has returned */
+    bool is_stale;      /* the options changed; reopen the handle when it is idle */
+    int scans;          /* number of open scans and other users of the handle */
+    int depth;          /* number of library calls on the stack */
+    ErrorData *pending; /* the error that the wait hook caught, not yet thrown again */
     MemoryContext pending_context;
-    TimestampTz wait_until;      /* when the wait hook gives up; 0: never */
-    struct write_buffer *buffer; /* NULL: nothing written in this transaction */
-    struct cairn_snapshot *snapshot; /* the transaction's; NULL: it has none */
-    TimestampTz old_until; /* see reading.c */
-    uint64 round_trips;          /* blocking calls made, for EXPLAIN */
-    uint64 writes;               /* keys written by this session: what estimates may lack */
+    TimestampTz wait_until;      /* the wait hook's deadline; 0 for none */
+    struct write_buffer *buffer; /* NULL if this transaction has written nothing */
+    struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
+    TimestampTz old_until; /* until then, assume that the cluster has no snapshots (reading.c) */
+    uint64 round_trips;          /* number of blocking calls, for EXPLAIN */
+    uint64 writes; /* keys written by this session, which row estimates may not include */
 };
 
 extern void connection_init(void);
 extern struct connection *connection_get(Oid server_id, Oid user_id);
-/* Visits every open connection. */
+/* Calls `visit` for every open connection. */
 extern void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg);
 extern void connection_transaction_end(void);
-/* Nothing depends on the handle. */
+/* Returns true if nothing is using the handle. */
 extern bool connection_is_idle(const struct connection *connection);
-/* It must be idle; the next connection_get opens it again. */
+/* Closes the handle, which must be idle. The next connection_get opens it again. */
 extern void connection_close(struct connection *connection);
-/* What cairn_status_json says, palloc'd. */
+/* Returns the result of cairn_status_json, palloc'd. */
 extern char *connection_status(struct connection *connection);
 
-/* The library's calls, with waiting, interrupts and errors. Return the status; errors other than
- * answers (NOT_FOUND, EXISTS, CONDITION_FAILED) are raised unless `quiet`. */
+/* Wrappers for the library's calls, which wait and handle interrupts. They return the status.
+ * CAIRN_NOT_FOUND, CAIRN_EXISTS and CAIRN_CONDITION_FAILED count as answers. Any other failure
+ * raises an error, unless `quiet` is set. */
 extern int connection_call(struct connection *connection, struct cairn_request *request,
                            struct cairn_result *result);
 extern int connection_call_many(struct connection *connection, struct cairn_request *requests,
                                 size_t count, struct cairn_result *results, bool quiet);
-/* A put whose value is larger than requests can be; never raises. */
+/* Puts a value that is too large for one request. Returns the status and never raises an error. */
 extern int connection_put_large(struct connection *connection, const struct cairn_request *request,
                                 struct cairn_result *result);
-/* Never raise. `until`: when to give up. */
+/* These two return the status and never raise an error. `until` is the deadline for learning the
+ * transaction's outcome. */
 extern int connection_transact(struct connection *connection,
                                const struct cairn_transaction *transaction,
                                struct cairn_outcome *outcome);
 extern int connection_txn_outcome(struct connection *connection, const char *id, TimestampTz until);
-/* The same for one that is sent piece by piece. `write` or `check`, the other is NULL. */
+/* The same for a bulk load, which is a transaction that is sent item by item. connection_load_add
+ * takes either `write` or `check`; the other must be NULL. */
 extern int connection_load_open(struct connection *connection, struct cairn_load **out);
 extern int connection_load_add(struct connection *connection, struct cairn_load *load,
                                const struct cairn_request *write, const struct cairn_check *check);
 extern int connection_load_commit(struct connection *connection, struct cairn_load *load,
                                   int timeout_ms, struct cairn_outcome *outcome);
-/* Of all keys; errors are only returned. */
+/* Opens a read snapshot of all keys. Returns the status and never raises an error. */
 extern int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out);
-/* These two are harmless while the process exits inside the library. */
+/* These two do nothing if the process is exiting from inside a library call. */
 extern void connection_snapshot_close(struct connection *connection,
                                       struct cairn_snapshot *snapshot);
 extern void connection_load_abandon(struct connection *connection, struct cairn_load *load);
@@ -73,17 +81,19 @@ extern struct cairn_scan *connection_scan_open(struct connection *connection,
                                                const struct cairn_scan_options *options);
 extern int connection_scan_next(struct connection *connection, struct cairn_scan *scan,
                                 struct cairn_entry *entry);
-/* The same, but errors are only returned. What the wait hook caught waits for connection_rethrow. */
+/* Like connection_scan_next, but returns the status instead of raising an error. An error that the
+ * wait hook caught stays pending until connection_rethrow. */
 extern int connection_scan_next_quiet(struct connection *connection, struct cairn_scan *scan,
                                       struct cairn_entry *entry);
-/* Harmless while the process exits inside the library. */
+/* Does nothing if the process is exiting from inside a library call. */
 extern void connection_scan_close(struct connection *connection, struct cairn_scan *scan);
-/* Status as cairn_watch_next: errors are only returned. */
+/* Returns the status of cairn_watch_next and never raises an error. */
 extern int connection_watch_next(struct connection *connection, struct cairn_watch *watch,
                                  struct cairn_change *change, int timeout_ms);
-/* Harmless while the process exits inside the library. */
+/* Does nothing if the process is exiting from inside a library call. */
 extern void connection_watch_close(struct connection *connection, struct cairn_watch *watch);
-/* Throws what the wait hook caught, if anything; `detail` (NULL allowed) is added to it. */
+/* Throws the error that the wait hook caught, if there is one. `detail` is added to the error and
+ * may be NULL. */
 extern void connection_rethrow(struct connection *connection, const char *detail);
 extern void connection_raise(struct connection *connection, int status, const char *detail)
     pg_attribute_noreturn();

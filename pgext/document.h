@@ -1,31 +1,40 @@
-/* document.h: conversion between a row's columns and one JSON object. */
+/* document.h: conversion between a row's columns and its *document*, the JSON object that a table
+ * with format 'json' stores as the key's value. */
 #ifndef PGEXT_DOCUMENT_H
 #define PGEXT_DOCUMENT_H
 
 #include "cairn_fdw.h"
 #include "option.h"
 
-/* Fills values and isnull of the ROLE_FIELD columns in `wanted` (NULL: all) from a JSON object;
- * columns without a member are left alone. NULL, or why the bytes are no JSON object or a text in it
- * is none in this database: then the others are filled, and *refused has the attnums of those that are
- * not. Raises when a member does not fit its column, which *current names meanwhile. */
+/* Decodes a JSON object into `values` and `isnull`, for the ROLE_FIELD columns in `wanted` (NULL
+ * for all). A column that has no member in the object is left unchanged.
+ *
+ * Returns NULL on success. Otherwise returns the reason: the bytes are not a JSON object, or a
+ * string in it is not valid text in this database. The readable columns are still filled then, and
+ * *refused receives the attnums of the others.
+ *
+ * Raises an error if a member does not fit its column. *current points to the column that is being
+ * decoded, for the error context. */
 extern const char *document_decode(const struct table *table, const char *text, int size,
                                    const bool *wanted, Datum *values, bool *isnull,
                                    const struct column **current, Bitmapset **refused);
-/* Visits the members of a JSON object: names without quotes, still escaped. NULL, or why it is none. */
+/* Calls `visit` for each member of a JSON object. Names are passed without quotes but still
+ * escaped. Returns NULL, or the reason why the text is not a JSON object. */
 extern const char *document_each(const char *text, int size,
                                  void (*visit)(void *arg, const char *name, int name_size,
                                                const char *value, int value_size),
                                  void *arg);
-/* The text behind the byte order mark that editors on Windows begin files with, if there is one. */
+/* Skips a leading byte order mark, which editors on Windows write. Returns the rest of the text and
+ * updates *size. */
 extern const char *text_skip_mark(const char *text, int *size);
-/* Valid UTF-8 is given, without a mark. */
+/* Returns true if the text is JSON. It must be valid UTF-8 without a byte order mark. */
 extern bool text_is_json(const char *text, int size);
-/* The object for a new row. */
+/* Returns the document for a new row. */
 extern char *document_new(const struct table *table, const Datum *values, const bool *isnull,
                           int *size);
-/* The previous object with the members of the columns in `is_set` changed and no other byte. Raises
- * 22P02 if it is no object and columns would be lost. */
+/* Returns `previous` with new members for the columns in `is_set`. All other bytes stay as they
+ * are. Raises invalid_text_representation (22P02) if `previous` is not a JSON object and columns
+ * would be lost. */
 extern char *document_update(const struct table *table, const Datum *values, const bool *isnull,
                              const bool *is_set, const char *previous, int previous_size,
                              int *size);

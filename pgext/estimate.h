@@ -5,7 +5,7 @@
 #include "cairn_fdw.h"
 #include "key_set.h"
 
-/* How many keys the range has, about. False: the cluster does not say. */
+/* Estimates the number of keys in the range. Returns false if the cluster gives no estimate. */
 extern bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out);
 extern void estimate_init(FdwRoutine *routine);
 

@@ -6,8 +6,9 @@
 #include "cairn_fdw.h"
 
 extern void commit_init(void);
-/* Sends the transaction's writes; repeats its statement as long as others are faster. Returns how many
- * writes that did not ask first found nothing. */
+/* Sends the transaction's writes. After a conflict with another client, it reruns the transaction's
+ * statement if that is possible (repeat.h), and tries again. Returns the number of blind writes
+ * (fdw_direct.c) that found no row. */
 extern uint64 commit_writes(void);
 
 #endif

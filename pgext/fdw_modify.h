@@ -6,8 +6,9 @@
 #include "cairn_fdw.h"
 #include "option.h"
 
+/* Returns true if the foreign table belongs to this wrapper. */
 extern bool modify_is_ours(Oid relid);
-/* Raises 25006 in a read-only transaction. */
+/* Raises read_only_sql_transaction (25006) in a read-only transaction. */
 extern void modify_check_allowed(const struct table *table);
 
 #endif

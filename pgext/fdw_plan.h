@@ -1,4 +1,5 @@
-/* fdw_plan.h: the private data and the costs of a scan's plan. */
+/* fdw_plan.h: the private data that a scan's plan passes to the executor, and the planner's
+ * costs. */
 #ifndef PGEXT_FDW_PLAN_H
 #define PGEXT_FDW_PLAN_H
 
@@ -6,35 +7,37 @@
 #include "option.h"
 #include "pushdown.h"
 
-/* Items of a scan's fdw_private. */
+/* The positions of the items in a scan's fdw_private list. */
 enum scan_private {
     SCAN_STRATEGY,
-    SCAN_KINDS, /* these three: of each argument */
+    SCAN_KINDS, /* this and the next two are lists with one element per argument */
     SCAN_KEY_NUMBERS,
     SCAN_BRANCHES,
     SCAN_WANTED,
     SCAN_REVERSE,
     SCAN_LIMIT,
     SCAN_NEEDS_HANDLE,
-    SCAN_EXPECTED, /* entries, if all will be read; else 0: small pages first */
-    SCAN_AHEAD,    /* the number of the node that asks ahead for it (lookahead.c), 0: none */
-    SCAN_TOTALS,   /* the plan is one row with these (enum total), as integers; NIL: it is the table's rows */
-    SCAN_SETS_TAG, /* fdw_direct.c: the rows count for the command's tag */
+    /* expected number of entries if all are read; else 0, to start with small pages */
+    SCAN_EXPECTED,
+    SCAN_AHEAD,    /* number of the plan node that prefetches keys (lookahead.c); 0 for none */
+    SCAN_TOTALS,   /* aggregates (enum total) to return as one row; NIL for a plain scan */
+    SCAN_SETS_TAG, /* the rows count towards the command tag (fdw_direct.c) */
     SCAN_PRIVATE_COUNT
 };
 
-/* What may be known of rows that nodes only count. */
+/* The aggregates that nodes can compute without sending the rows. */
 enum total { TOTAL_NONE, TOTAL_ROWS, TOTAL_SIZES, TOTAL_SIZES_NUMERIC };
 
-/* Costs: a round trip, an entry of a walk, a key that is looked up among many. */
+/* The costs of a round trip, of one entry of a range scan, and of one key in a batch of lookups. */
 #define REQUEST_COST 25.0
 #define ENTRY_COST 0.03
 #define LOOKUP_COST 0.12
 
-/* For lookahead.c. Is it a foreign table of ours? Does the path look up single keys? */
+/* Returns true if the relation is a foreign table of this wrapper. */
 extern bool plan_is_ours(const RelOptInfo *rel);
-/* What the planner knows of the table, described at first use. */
+/* Returns the planner's description of the table, which is built on first use. */
 extern struct table *plan_table(RelOptInfo *rel, Oid relid);
+/* Returns true if the path looks up single keys, and fills in *access. For lookahead.c. */
 extern bool plan_looks_up(PlannerInfo *root, RelOptInfo *rel, const Path *path,
                           struct access *access);
 

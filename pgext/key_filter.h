@@ -6,18 +6,20 @@
 #include "option.h"
 
 struct key_filter {
-    ExprState *condition; /* NULL: every key passes */
-    bool depends;         /* the rest of the plan has a say in it */
+    ExprState *condition; /* NULL if every key passes */
+    bool depends;         /* the condition uses values from the rest of the plan */
     ExprContext *context;
     PlanState *plan;
 };
 
-/* Does the expression, or one of a list, have other values from run to run of its scan? */
+/* Returns true if the expression, or any in a list, can change its value between runs of its
+ * scan. */
 extern bool depends_on_plan(Node *node);
-/* Takes the conditions of the scan's plan that need key columns alone. */
+/* Builds the filter from those conditions of the scan's plan that use only key columns. */
 extern void key_filter_init(struct key_filter *filter, const struct table *table,
                             ForeignScanState *node);
-/* The slot's key columns are set; it is empty afterwards, and its values stay. */
+/* Returns true if the row passes the filter. The caller must have set the slot's key columns. The
+ * slot is marked empty on return, but keeps its values. */
 extern bool key_filter_passes(const struct key_filter *filter, TupleTableSlot *slot);
 
 #endif

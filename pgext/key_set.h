@@ -1,4 +1,5 @@
-/* key_set.h: computes, at run time, the keys or key ranges that a scan reads. */
+/* key_set.h: computes, at run time, the keys or key ranges that a scan reads. The input is the
+ * clauses that the planner chose (pushdown.h). */
 #ifndef PGEXT_KEY_SET_H
 #define PGEXT_KEY_SET_H
 
@@ -6,7 +7,7 @@
 #include "option.h"
 #include "pushdown.h"
 
-/* One used clause with its argument's present value. */
+/* A pushed-down clause, with the current value of its argument. */
 struct key_argument {
     enum clause_kind kind;
     int key_number;
@@ -17,29 +18,30 @@ struct key_argument {
 };
 
 struct key_range {
-    StringInfoData from, to; /* to.len 0: open end */
-    bool is_sparse; /* keys of the usual shape can't match here: others must be looked for */
+    StringInfoData from, to; /* to.len is 0 if there is no upper bound */
+    bool is_sparse; /* keys of the usual shape cannot match here; only irregular keys are read */
 };
 struct key_item {
     char *bytes;
     int size;
 };
 
-/* What is read: ranges, or keys if there are none. */
+/* What a scan reads: the ranges or, if there are none, the single keys. */
 struct key_set {
     int key_count, key_capacity;
     struct key_item *keys;
     int range_count, range_capacity;
     struct key_range *ranges;
 };
+/* Computes the set that the arguments select. The arguments of one branch must be adjacent. */
 extern void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                          struct key_set *out);
-/* Adds the other's keys; key_set_unite sorts them, and leaves each once. */
+/* key_set_add appends the keys of `other`. key_set_unite sorts the keys and removes duplicates. */
 extern void key_set_add(struct key_set *set, const struct key_set *other);
 extern void key_set_unite(struct key_set *set);
-/* The key's place, or -1. */
+/* Returns the key's index in the set, or -1. */
 extern int key_set_find(const struct key_set *set, const char *key, int size);
-/* from <= key < to */
+/* Returns true if from <= key < to. */
 extern bool key_range_contains(const struct key_range *range, const char *key, int size);
 extern int key_compare(const char *a, int a_size, const char *b, int b_size);
 

@@ -8,9 +8,10 @@
 
 struct load;
 extern struct load **write_buffer_load(struct write_buffer *buffer);
-/* A write with this value was added to the buffer: if there are many, it is sent. */
+/* Call after adding a write, with its value, to the buffer. Once the buffer is large, this sends
+ * the write to the cluster. */
 extern void load_follow(struct connection *connection, struct write *write, const char *value);
-/* A write is rolled back. load: NULL allowed. */
+/* Call when a write is rolled back, which makes the load unusable. `load` may be NULL. */
 extern void load_spoil(struct load *load);
 extern void load_abandon(struct connection *connection, struct load **load);
 

@@ -5,18 +5,20 @@
 #include "cairn_fdw.h"
 #include "option.h"
 
-/* The column's value for a valid JSON value in UTF-8. *problem: the column can't show it. Raises
- * when it does not fit the column's type, unless the table's on_invalid makes that a problem, too. */
+/* Converts a valid JSON value in UTF-8 to the column's type. Sets *problem if the column cannot
+ * represent the value. A value that does not fit the column's type raises an error, unless the
+ * table's on_invalid option turns that into a *problem too. */
 extern Datum member_decode(const struct table *table, struct column *column, const char *json,
                            int size, bool *isnull, const char **problem);
-/* Appends a value that is not NULL, in UTF-8; between enter and leave, which set what output
- * functions look at. */
+/* Appends a non-NULL value as JSON in UTF-8. Call it between member_modes_enter and
+ * member_modes_leave, which set and restore the settings that output functions depend on, such as
+ * DateStyle. */
 extern void member_append(StringInfo out, const struct table *table, struct column *column,
                           Datum value);
 extern int member_modes_enter(const struct table *table);
 extern void member_modes_leave(int nest_level);
-/* What stands between the quotes of a valid JSON string, as UTF-8. NULL and *problem: no text can
- * hold it. */
+/* Unescapes the contents of a valid JSON string, given without its quotes, and returns UTF-8.
+ * Returns NULL and sets *problem if a text value cannot hold the result. */
 extern const char *json_unescape(const char *text, int size, int *out_size, const char **problem);
 
 #endif

@@ -5,49 +5,50 @@
 
 #include "cairn_fdw.h"
 
-/* Entries of one page, at most. */
+/* The largest number of entries in one page of a scan. */
 enum { FETCH_SIZE_MAX = 4096 };
 
 enum table_format { FORMAT_RAW, FORMAT_JSON };
 
-/* What becomes of what a table can't show: bytes that are no text, values that are no JSON object,
- * members that don't fit their column. Keys that are no row's are left out or an error. */
+/* How a table treats data that it cannot represent: bytes that are not valid text, values that are
+ * not JSON objects, and members that do not fit their column. A key that does not decode to a row
+ * is either skipped or an error. */
 enum on_invalid {
-    INVALID_DEFAULT, /* NULL, but an error for members that don't fit */
+    INVALID_DEFAULT, /* return NULL, but raise an error for a member that does not fit */
     INVALID_IS_NULL,
     INVALID_IS_SKIPPED,
     INVALID_IS_ERROR,
 };
 
 enum column_role {
-    ROLE_NONE, /* dropped */
+    ROLE_NONE, /* a dropped column */
     ROLE_KEY,
     ROLE_VALUE,       /* raw: the value */
     ROLE_FIELD,       /* json: a member of the object */
     ROLE_DOCUMENT,    /* json: the whole object */
-    ROLE_VERSION,     /* those below are the cluster's, and can only be read but for expires_at */
+    ROLE_VERSION,     /* from here on, metadata of the key; read-only except for expires_at */
     ROLE_MODIFIED_AT, /* when the version was written */
     ROLE_EXPIRES_AT,
     ROLE_SIZE,
-    ROLE_TYPE, /* cairn_type */
+    ROLE_TYPE, /* the file type (enum cairn_type) */
 };
 
 struct column {
     enum column_role role;
     const char *name;
-    const char *field; /* ROLE_FIELD: the member's name, UTF-8 */
+    const char *field; /* ROLE_FIELD: the member's name in UTF-8 */
     int field_size;
-    bool is_path;   /* ROLE_FIELD: the name has dots, and may lead into objects */
+    bool is_path;   /* ROLE_FIELD: the name has dots and may refer to a nested object */
     int key_number; /* ROLE_KEY: index into table.key_attnums */
-    Oid type;       /* base type of a domain for keys and values */
+    Oid type;       /* for keys and values, a domain is replaced by its base type */
     Oid declared;   /* the type as declared */
     int32 typmod;
     Oid collation;
-    void *state; /* member.c: cached conversion functions */
+    void *state; /* cached conversion functions (member.c) */
 };
 
-/* What a foreign table means: made anew per plan and per execution, in the caller's memory context.
- */
+/* How a foreign table maps to keys and values. It is built for each plan and each execution, in the
+ * caller's memory context. */
 struct table {
     Oid relid, server_id;
     const char *name;
@@ -55,21 +56,22 @@ struct table {
     int prefix_size;
     enum table_format format;
     enum on_invalid on_invalid;
-    bool ignores_read_only; /* what is written to version, modified_at and size is ignored; else refused */
+    /* ignore writes to version, modified_at and size instead of refusing them */
+    bool ignores_read_only;
     bool updatable;
-    int fetch_size; /* 0: the library's choice */
-    double rows;    /* the option, negative: not set */
+    int fetch_size; /* 0 lets the library choose */
+    double rows;    /* the option `rows`; negative if it is not set */
     int column_count;
-    struct column *columns; /* by attnum - 1 */
+    struct column *columns; /* indexed by attnum - 1 */
     int key_count;
-    AttrNumber *key_attnums;    /* in order */
-    AttrNumber value_attnum;    /* raw: 0 = none */
-    AttrNumber document_attnum; /* json: 0 = none */
+    AttrNumber *key_attnums;    /* in the order of the key's segments */
+    AttrNumber value_attnum;    /* raw format; 0 if there is no such column */
+    AttrNumber document_attnum; /* json format; 0 if there is no such column */
 };
 
 struct server_options {
     char *endpoints;
-    struct cairn_tls tls; /* ca NULL: plain text */
+    struct cairn_tls tls; /* tls.ca is NULL for unencrypted connections */
     struct cairn_identity identity;
     int timeout_ms, commit_timeout_ms;
     int fetch_size;
@@ -81,10 +83,11 @@ struct server_options {
     int64 write_bytes_max;
 };
 
-/* Raises HV0xx when the table's columns and options do not fit together. */
+/* Builds the table's description. Raises an FDW error (HV0xx) if its columns and options are
+ * inconsistent. */
 extern struct table *table_describe(Relation relation);
 extern void server_options_get(Oid server_id, struct server_options *out);
-/* Adds who asks there, by the user's mapping. */
+/* Adds the credentials from the user's mapping for this server to *out. */
 extern void user_options_get(Oid server_id, Oid user_id, struct server_options *out);
 
 static inline struct column *table_column(const struct table *table, AttrNumber attnum)
@@ -92,7 +95,7 @@ static inline struct column *table_column(const struct table *table, AttrNumber 
     return &table->columns[attnum - 1];
 }
 
-/* Does the column come from the value? */
+/* Returns true if the column is decoded from the key's value. */
 static inline bool column_is_of_value(const struct column *column)
 {
     return column->role == ROLE_VALUE || column->role == ROLE_FIELD ||

@@ -17,37 +17,40 @@ enum clause_kind {
     CLAUSE_REGEX
 };
 
-/* A clause that narrows the keys: "key column `key_number` kind argument". */
+/* A clause that restricts the keys to read. It compares the key column `key_number` with
+ * `argument`, using the operator `kind`. */
 struct key_clause {
     enum clause_kind kind;
     int key_number;
     Expr *argument;
     RestrictInfo *rinfo;
-    bool is_exact; /* the keys or range say all that the clause says */
+    bool is_exact; /* every key that is read satisfies the clause */
 };
 
 enum strategy { STRATEGY_POINT, STRATEGY_MULTI, STRATEGY_PREFIX, STRATEGY_RANGE, STRATEGY_FULL };
 
-/* The chosen way: which clauses are used. */
+/* How a scan accesses the table, and the clauses that it uses for that. */
 struct access {
     enum strategy strategy;
-    List *branches;  /* List * of struct key_clause *: one, or one for each arm of an OR */
-    List *narrowing; /* RestrictInfo *: the query's clauses that these are of */
-    List *exact;     /* those of them that need no filter */
+    List *branches;  /* lists of struct key_clause *: one list, or one per arm of an OR */
+    List *narrowing; /* RestrictInfo *: the query's clauses that the branches come from */
+    List *exact;     /* those of `narrowing` that need not be checked again */
     double requests; /* expected number of keys (POINT, MULTI) or ranges */
 };
 
-/* The clauses of all branches one after another: what a plan carries. */
+/* The clauses of all branches, flattened into parallel lists that a plan can carry. */
 struct access_lists {
     List *expressions;                    /* the arguments */
-    List *kinds, *key_numbers, *branches; /* integers, of each */
+    List *kinds, *key_numbers, *branches; /* integers, one per argument */
 };
 extern struct access_lists access_lists_of(const struct access *access);
 
+/* Chooses the access that the clauses in `rinfos` allow. */
 extern void pushdown_choose(PlannerInfo *root, RelOptInfo *rel, const struct table *table,
                             List *rinfos, struct access *out);
-/* Does the access read less than the other? */
+/* Returns true if `access` reads less than `than`. */
 extern bool pushdown_is_narrower(const struct access *access, const struct access *than);
+/* Returns true if the expression is a key column of the table, and sets *key_number. */
 extern bool pushdown_match_key(const struct table *table, Index relid, Node *node, int *key_number);
 extern const char *strategy_name(enum strategy strategy);
 

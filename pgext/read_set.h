@@ -5,16 +5,16 @@
 #include "cairn_fdw.h"
 #include "row.h"
 
-/* What a scan of the target table read, for the UPDATE or DELETE above it: rows carry a handle (in
- * ctid) to it. */
+/* A row that the scan of the target table has read, saved for the UPDATE or DELETE above the scan.
+ * The tuple's ctid carries a handle that refers to it. */
 struct read_row {
     char *key;
     int key_size;
     uint64_t version;
-    char *value; /* kept for UPDATE: members and values that the table does not declare */
+    char *value; /* saved for UPDATE, which must preserve what the table has no column for */
     int value_size;
-    uint64_t expires_at_us; /* 0: never */
-    Bitmapset *refused; /* attnums of columns that were NULL because nobody could read them */
+    uint64_t expires_at_us; /* 0 if the row does not expire */
+    Bitmapset *refused; /* attnums of the columns that were NULL because they were unreadable */
 };
 extern void read_set_add(EState *estate, const struct stored_row *row, bool keep_value,
                          const Bitmapset *refused, ItemPointer handle);

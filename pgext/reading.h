@@ -1,4 +1,4 @@
-/* reading.h: chooses the read snapshot for a statement. */
+/* reading.h: chooses the read snapshot for a statement, according to the isolation level. */
 #ifndef PGEXT_READING_H
 #define PGEXT_READING_H
 
@@ -6,13 +6,16 @@
 #include "connection.h"
 
 struct reading;
-/* A scan of the statement is about to begin. is_single: it will read one key, and only once. Lasts as long as the statement. */
+/* Registers a scan that is about to begin. `is_single` says that the scan reads one key, once.
+ * Returns the statement's read state, which lives as long as the statement. */
 extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
-/* What to read from; NULL: the newest. Raises 0A000 where the cluster can't give what the isolation level promises. */
+/* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
+ * (0A000) if the cluster cannot provide the isolation level. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
-/* Raises 0A000 in transactions that may read single keys only. */
+/* Call before reading a range. Raises feature_not_supported (0A000) if the transaction may read
+ * only single keys, which is the case for read-write SERIALIZABLE transactions. */
 extern void reading_check_range(const struct connection *connection);
-/* A key was read. */
+/* Records that a key was read, so that a SERIALIZABLE transaction can check it at COMMIT. */
 extern void reading_note_key(struct connection *connection, const struct cairn_request *request,
                              const struct cairn_result *result);
 

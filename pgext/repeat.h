@@ -5,18 +5,20 @@
 #include "cairn_fdw.h"
 
 extern void repeat_init(void);
-/* A statement begins to read Cairn; to change rows; has ended. */
+/* Call repeat_note_use when a statement starts to read from Cairn, repeat_note_modify when it
+ * starts to change rows, and repeat_note_end when it has ended. */
 extern void repeat_note_use(EState *estate);
 extern void repeat_note_modify(EState *estate);
-/* A command that is no plan has read or written. */
+/* Call when a utility command, which has no plan, has read or written. */
 extern void repeat_note_command(void);
 extern void repeat_note_end(EState *estate);
 extern void repeat_transaction_end(void);
-/* Will the running statement be committed before the client hears how many rows it changed? Who is told so
- * relies on it. */
+/* Returns true if the running statement will be committed before the client receives its row count.
+ * If so, this module assumes from then on that the caller relies on it. */
 extern bool repeat_commits_first(const EState *estate);
-/* Forgets the transaction's writes and runs its statement again. False: it cannot, or the outcome
- * differs from what the client was told; the transaction must fail. */
+/* Discards the transaction's writes and runs its statement again. Returns false if that is not
+ * possible, or if the result differs from what the client has already received. The transaction
+ * must then fail. */
 extern bool repeat_statement(void);
 
 #endif

@@ -6,52 +6,57 @@
 #include "key_filter.h"
 #include "option.h"
 
-/* One row as it stands in the store or in the transaction's buffer. */
+/* One row as it is stored in the cluster or in the transaction's write buffer. */
 struct stored_row {
     const char *key;
     int key_size;
     const char *value;
     int value_size;
-    const struct cairn_meta *meta; /* NULL: an own write, not yet committed */
+    const struct cairn_meta *meta; /* NULL for the transaction's own uncommitted write */
     uint64_t size;
-    uint64_t expires_at_us; /* of an own write; 0: it stays */
+    uint64_t expires_at_us; /* set only for an own write; 0 if it does not expire */
 };
 
-/* What a scan met and could not show; told once, at its end. [0]: values that are NULL instead, [1]:
- * records that are left out. */
+/* The invalid data that a scan has met, for one warning at its end. In the arrays, index 0 is for
+ * values that were returned as NULL, and index 1 for records that were skipped. */
 struct oddities {
     uint64 count[2];
-    char *key[2], *reason[2]; /* of the first */
-    MemoryContext context;    /* of the texts */
-    Bitmapset *refused;       /* of the last row: attnums of values that are NULL instead */
+    char *key[2], *reason[2]; /* of the first occurrence */
+    MemoryContext context;    /* holds those strings */
+    Bitmapset *refused;       /* attnums of the last row's values that were returned as NULL */
 };
 
-/* Fills the slot (virtual). False: the key is not a row of this table, fails the filter, or is left out
- * as the table's on_invalid says. Only columns in `wanted` (by attnum - 1) are converted. */
+/* Stores the row in the slot as a virtual tuple. Only the columns in `wanted` (indexed by attnum -
+ * 1) are converted. Returns false if the key is not a row of this table, fails the filter, or is
+ * skipped because of the table's on_invalid option. */
 extern bool row_store(const struct table *table, const struct stored_row *row, const bool *wanted,
                       const struct key_filter *filter, TupleTableSlot *slot,
                       struct oddities *oddities);
-/* A time of the cluster, in µs since 1970, as timestamptz. */
+/* Converts a cluster time, in microseconds since 1970, to timestamptz. */
 extern Datum row_time(uint64_t us);
-/* When the row ends, in µs since 1970; 0: never. */
+/* Returns the row's expiry time in microseconds since 1970, or 0 if it has none. */
 extern uint64_t row_stored_end(const struct stored_row *row);
-/* When the slot's row ends; `otherwise` if the table has no column for that. */
+/* Returns the expiry time of the slot's row, or `otherwise` if the table has no expires_at
+ * column. */
 extern uint64_t row_end(const struct table *table, TupleTableSlot *slot, uint64_t otherwise);
 extern void oddities_warn(const struct table *table, struct oddities *oddities);
-/* The key of a slot's row; raises 23502 for NULLs, 54000 when too long, 22023 when empty. */
+/* Builds the key of the slot's row. Raises not_null_violation (23502) if a key column is NULL,
+ * program_limit_exceeded (54000) if the key is too long, and invalid_parameter_value (22023) if it
+ * is empty. */
 extern void row_key(const struct table *table, TupleTableSlot *slot, StringInfo out);
-/* What the raw format stores for a value of its value column. */
+/* Returns the bytes that a raw table stores for a value of its value column. */
 extern char *raw_value(const struct table *table, Datum value, bool isnull, int *size);
-/* The value of a new row. */
+/* Returns the value to store for a new row. */
 extern char *row_value(const struct table *table, TupleTableSlot *slot, int *size);
-/* The value of a changed row: `previous` with the columns in is_set (by attnum - 1) changed. */
+/* Returns the value to store for an updated row: `previous`, with the columns in `is_set` (indexed
+ * by attnum - 1) changed. */
 extern char *row_value_changed(const struct table *table, TupleTableSlot *slot, const bool *is_set,
                                const char *previous, int previous_size, int *size);
-/* Sets the slot's columns that come from the value anew: where one is the whole document, a change of
- * one is a change of others. */
+/* Decodes again the slot's columns that come from the value. This is needed if one column holds the
+ * whole document, because a change to one column then changes others. */
 extern void row_refresh(const struct table *table, TupleTableSlot *slot, const char *value,
                         int size);
-/* "(id)=(42)", for messages about duplicates. */
+/* Formats the key like "(id)=(42)", for duplicate key errors. */
 extern char *row_key_detail(const struct table *table, const char *key, int size);
 
 #endif

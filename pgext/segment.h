@@ -6,13 +6,14 @@
 #include "cairn_fdw.h"
 #include "option.h"
 
-/* Can values of this type stand in a key of this format? */
+/* Returns true if a table of this format can have a key column of this type. */
 extern bool segment_type_is_supported(enum table_format format, Oid type);
-/* Is `type` one whose values may be compared with a key column of type `column_type` by their
- * segments? */
+/* Returns true if values of `type` can be compared with a key column of `column_type` by comparing
+ * their segments. */
 extern bool segment_types_match(Oid column_type, Oid type);
 extern bool segment_type_is_integer(Oid type);
-/* Reads a whole number of at most 18 digits, in the form that %d gives it. False: it is another. */
+/* Parses an integer of at most 18 digits, written exactly as %d prints it. Returns false for any
+ * other text. */
 static inline bool read_small_integer(const char *text, int size, int64 *out)
 {
     int sign = size > 0 && text[0] == '-';
@@ -30,28 +31,32 @@ static inline bool read_small_integer(const char *text, int size, int64 *out)
     *out = sign ? -value : value;
     return true;
 }
-/* The shape that keys of the table's rows have (wire/key_shape.h), in KEY_SHAPE_SIZE bytes. False: none
- * says it. */
+/* table_key_shape writes the shape of the table's keys (wire/key_shape.h) to `out`, which has
+ * KEY_SHAPE_SIZE bytes. It returns false if no shape describes them. */
 enum { KEY_SHAPE_SIZE = 33 };
 extern bool table_key_shape(const struct table *table, char *out);
-/* Json tables: do segments sort as their values do, whatever stands behind them? */
+/* For json tables. Returns true if segments of this type sort like their values, whatever follows
+ * them in the key. */
 extern bool segment_type_is_ordered(Oid type);
-/* Json tables: appends what the segments of all texts that begin so begin with. */
+/* For json tables. Appends the common prefix of the segments of all texts that start with
+ * `bytes`. */
 extern void segment_append_beginning(StringInfo out, const char *bytes, int size);
-/* Appends the bytes for one key column's value. False: no key can have this value. */
+/* Appends the segment for one key column's value. Returns false if no key can have this value. */
 extern bool segment_append(StringInfo out, enum table_format format, Oid type, Datum value);
-/* The whole key: prefix, and the columns' segments joined by '/'. values in order of the key
- * columns. False: as segment_append. */
+/* Appends a whole key: the table's prefix, then the segments joined by '/'. `values` is in the
+ * order of the key columns. Returns false if no key can have these values. */
 extern bool key_append(StringInfo out, const struct table *table, const Datum *values,
                        const Oid *types, int count);
-/* Reads the key's columns. False: the key is not a row of this table, because it has another number
- * of segments (*problem is NULL), or segments that cannot be the columns' (*problem says why). */
+/* Decodes the key columns. Returns false if the key is not a row of this table. *problem is then
+ * NULL if the key has a different number of segments, and otherwise says why a segment does not fit
+ * its column. */
 extern bool key_decode(const struct table *table, const char *key, int size, Datum *values,
                        const char **problem);
-/* A key for people: quoted, bytes outside printable ASCII and valid text as \xNN. palloc'd. */
+/* Returns the key quoted for a message, palloc'd. Bytes that are neither printable ASCII nor valid
+ * text are shown as \xNN. */
 extern char *key_quote(const char *key, int size);
-/* The smallest byte string above all that begin with prefix; size 0: there is none. In place;
- * returns the size. */
+/* Changes `prefix`, in place, to the smallest byte string above all strings that start with it.
+ * Returns the new size, or 0 if there is no such string. */
 extern int prefix_successor(char *prefix, int size);
 
 #endif

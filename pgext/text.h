@@ -4,15 +4,16 @@
 
 #include "cairn_fdw.h"
 
-/* The database's text as UTF-8, the same pointer where nothing changes. Raises 22P05 or 22021. */
+/* Converts text from the database's encoding to UTF-8. Returns `text` itself if nothing changes.
+ * Raises untranslatable_character (22P05) or character_not_in_repertoire (22021). */
 extern const char *text_to_cluster(const char *text, int size, int *out_size);
-/* The same for what was appended behind `from`. */
+/* Like text_to_cluster, but converts in place the part of `text` from offset `from` on. */
 extern void text_tail_to_cluster(StringInfo text, int from);
-/* The database's text for bytes of the cluster, the same pointer where nothing changes. NULL: they
- * are no text here, and *problem says why. */
+/* Converts bytes from the cluster to the database's encoding. Returns `bytes` itself if nothing
+ * changes. Returns NULL and sets *problem if they are not valid text in this database. */
 extern const char *text_from_cluster(const char *bytes, int size, int *out_size,
                                      const char **problem);
-/* Do texts under COLLATE "C" sort as their keys do? */
+/* Returns true if texts under COLLATE "C" sort in the same order as their keys in the cluster. */
 extern bool text_order_is_cluster_order(void);
 
 #endif

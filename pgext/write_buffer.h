@@ -1,4 +1,7 @@
-/* write_buffer.h: the writes and row locks of a transaction, buffered until COMMIT. */
+/* write_buffer.h: the writes and row locks of a transaction, buffered until COMMIT.
+ *
+ * A row's *origin* is the key under which the cluster stores it. A row is *moved* if the
+ * transaction has given it a different key. */
 #ifndef PGEXT_WRITE_BUFFER_H
 #define PGEXT_WRITE_BUFFER_H
 
@@ -7,83 +10,90 @@
 
 enum write_kind { WRITE_PUT, WRITE_DELETE };
 
-/* One write. Newest first by key (older), and newest first over all (below), which is the stack
- * that subtransactions cut. */
+/* One write. It is in two lists, both newest first. `older` links the writes to the same key.
+ * `below` links all writes into a stack, which is cut back when a subtransaction aborts. */
 struct write {
     enum write_kind kind;
-    bool is_insert; /* made a row that was not there before */
-    bool is_upsert; /* and would have changed one: that there is one by now is no duplicate */
+    bool is_insert; /* it created a row that did not exist */
+    /* it would have updated an existing row, so finding one is no duplicate error */
+    bool is_upsert;
     CommandId cid;
-    int level; /* nesting of subtransactions */
-    char *value; /* see write_value */
+    int level; /* subtransaction nesting level */
+    char *value; /* NULL if the value is in the temporary file, at `place`; use write_value */
     int value_size;
-    uint32 number; /* of the load that it was given to (load.c) */
+    uint32 number; /* its position in the bulk load that it was sent with (load.c) */
     uint64 place;
     enum cairn_condition
-        condition; /* what must hold in the store; only the oldest write of a key counts */
+        condition; /* what must hold in the cluster; only that of a key's oldest write is used */
     uint64_t version;
-    uint64_t expires_at_us; /* of a put; 0: it stays */
-    bool is_end; /* of a put: the value is what the store has, only the row's end changes. So it is with all older ones */
-    bool is_intact; /* the row's value is still that of its origin */
-    Oid relid; /* of the table that wrote it, for messages */
-    struct write_key *origin; /* where the store has the row; NULL: the transaction has made it */
+    uint64_t expires_at_us; /* for a put; 0 if the row does not expire */
+    /* For a put: only the row's expiry changes, and the value is the one that the cluster has. The
+     * same then holds for all older writes to the key. */
+    bool is_end;
+    bool is_intact; /* the row still has the value of its origin */
+    Oid relid; /* the table that was written, for messages */
+    struct write_key *origin; /* NULL if the transaction created the row */
     struct write *older, *below;
     struct write_key *key;
 };
 
-/* The put of a row that the store has under another key. */
+/* Returns true for the put of a row that the cluster stores under a different key. */
 static inline bool write_is_moved(const struct write *write)
 {
     return write->kind == WRITE_PUT && write->origin != NULL && write->origin != write->key;
 }
 
-/* A large value that only gets another key: its bytes are not sent. */
+/* Returns true for a large value that only gets a new key. Its bytes are not sent. */
 static inline bool write_is_carried(const struct write *write)
 {
     return write->value_size > CAIRN_VALUE_BYTES_MAX && write->is_intact && write_is_moved(write);
 }
 
-/* Too large for requests and transactions: it goes by itself. */
+/* Returns true if the value is too large for a request or a transaction, and must be sent
+ * separately. */
 static inline bool write_is_large(const struct write *write)
 {
     return write->value_size > CAIRN_VALUE_BYTES_MAX && !write->is_end && !write_is_carried(write);
 }
 
 struct write_key {
-    struct write *newest; /* NULL: all were rolled back */
+    struct write *newest; /* NULL if all writes were rolled back */
     struct write_key *previous;
-    struct move *move; /* move.c's, during the commit; NULL: no row leaves it or arrives */
+    struct move *move; /* set by move.c at commit; NULL if no row moves from or to this key */
     int height, size;
     char *bytes;
     struct write_key *next[FLEXIBLE_ARRAY_MEMBER];
 };
 
-/* A row that SELECT … FOR UPDATE has read: it must still have this version at the commit. */
+/* A row that SELECT … FOR UPDATE has read. It must still have this version at commit. */
 struct row_lock {
-    struct row_lock *below; /* the one before; levels as of writes */
-    bool is_read; /* it was only read, by a serializable transaction: of no interest if that writes nothing */
+    struct row_lock *below; /* the previous lock; locks form a stack, as writes do */
+    /* The row was only read, by a SERIALIZABLE transaction. The lock is ignored if that transaction
+     * writes nothing. */
+    bool is_read;
     int level, size;
-    uint64_t version; /* 0: there was none */
+    uint64_t version; /* 0 if the row did not exist */
     char key[FLEXIBLE_ARRAY_MEMBER];
 };
 
 extern struct write_buffer *write_buffer_get(struct connection *connection);
 extern void write_buffer_lock(struct connection *connection, const char *key, int size,
                               uint64_t version, bool is_read);
-/* The newest lock; NULL: none. */
+/* Returns the newest lock, or NULL if there is none. */
 extern struct row_lock *write_buffer_locks(const struct write_buffer *buffer);
 extern struct write_key *write_buffer_find(struct write_buffer *buffer, const char *key, int size);
 extern struct write_key *write_buffer_first_at_least(struct write_buffer *buffer, const char *key,
                                                      int size);
 extern struct write_key *write_buffer_last_below(struct write_buffer *buffer, const char *key,
-                                                 int size); /* size 0: the last of all */
+                                                 int size); /* size 0 finds the last key */
 extern struct write_key *write_buffer_first(struct write_buffer *buffer);
-extern size_t write_buffer_count(const struct write_buffer *buffer); /* keys with writes */
+extern size_t write_buffer_count(const struct write_buffer *buffer); /* counts keys, not writes */
 extern uint64 write_buffer_bytes(const struct write_buffer *buffer);
-/* Some row's key was changed, even if that was rolled back. */
+/* Returns true if any row's key was changed, even if that was rolled back. */
 extern bool write_buffer_has_moves(const struct write_buffer *buffer);
 
-/* Appends one write; copies key and value. Raises 54000 beyond the server's write_bytes_max. */
+/* The argument of write_buffer_add, which appends one write and copies its key and value. It raises
+ * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max. */
 struct write_request {
     enum write_kind kind;
     const char *key;
@@ -95,23 +105,27 @@ struct write_request {
     enum cairn_condition condition;
     uint64_t version;
     uint64_t expires_at_us;
-    bool is_end; /* the row has this value already */
-    bool keeps_value; /* the same, whatever else changes */
-    const struct write *left; /* of an insert: the delete of the same row under its old key; NULL: it is new */
+    bool is_end; /* only the expiry changes */
+    bool keeps_value; /* the value stays the same, whatever else changes */
+    /* For the insert of a moved row: the delete of that row under its old key. NULL for a new
+     * row. */
+    const struct write *left;
     Oid relid;
 };
 extern void write_buffer_add(struct connection *connection, const struct write_request *request);
-/* The newest write to the key that a snapshot with this command id may see; NULL: none. */
+/* Returns the newest write to the key that is visible to a snapshot with this command id, or
+ * NULL. */
 extern struct write *write_visible(const struct write_key *key, CommandId curcid);
 extern struct write *write_oldest(const struct write_key *key);
-/* The value's bytes: in the buffer, or in the current memory context. */
+/* Returns the write's value. It points into the buffer, or is a copy in the current memory
+ * context. */
 extern char *write_value(const struct connection *connection, const struct write *write);
-/* The newest of all. */
+/* Returns the newest write in the buffer. */
 extern struct write *write_buffer_top(const struct write_buffer *buffer);
 extern void write_buffer_subtransaction_abort(struct write_buffer *buffer, int level);
 extern void write_buffer_subtransaction_commit(struct write_buffer *buffer, int level);
 
-/* Drops the transaction's writes; for connection_each. */
+/* Discards the transaction's writes. It is a callback for connection_each. */
 extern void write_buffer_forget(struct connection *connection, void *arg);
 
 #endif
