@@ -22,8 +22,8 @@ enum {
     GREET_MIN_US = 200 * 1000,
     GREET_MAX_US = 2 * 1000 * 1000,
     NOTICE_US = 600 * 1000 * 1000, /* before the same refusal is logged again */
-    /* A second process that keeps greeting for this long, while the first is still heard, is taken
-     * for a copy. */
+    /* A second process that keeps greeting for this long, while the first is still sending, is
+     * taken for a copy. */
     RIVAL_US = 1000 * 1000,
     RIVAL_GONE_US = 5 * 1000 * 1000,
     QUIET_US = 3 * 1000 * 1000, /* a link that is silent for this long is probed */

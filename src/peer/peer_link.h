@@ -6,9 +6,9 @@
  * called for 1.5 s, because the first may not know its current address. Both send a hello, and
  * repeat it on the open connection when its content has changed.
  *
- * A node is one process. If a second process greets while the first is connected and still heard,
- * it is refused permanently as a copy of the first one's data. A process that has exited is no
- * longer heard, so its successor is accepted.
+ * A node is one process. If a second process greets while the first is connected and still sending,
+ * it is refused permanently as a copy of the first one's data. A process that has exited
+ * sends nothing, so its successor is accepted.
  *
  * Life cycle: peer_links_add, peer_link_dial, the event `greeted`, peer_link_open (by the owner),
  * frames, the event `lost`, dialing again, and finally peer_link_end and peer_links_remove.
@@ -34,8 +34,8 @@ struct peer_link {
     uint64_t node_id;   /* 0: not known yet */
     uint64_t boot_id;   /* of the process that greeted last */
     uint32_t level;     /* highest feature level that it supports (base/level.h) */
-    /* Set by the owner: when the peer was last heard, the topology epoch that it reported, and the
-     * newest epoch sent to it. */
+    /* Set by the owner: when the peer was last heard from, the topology epoch that it reported, and
+     * the newest epoch sent to it. */
     uint64_t heard_us, epoch, sent_epoch;
     uint64_t asked_us; /* when the first request since heard_us was forwarded to it */
     uint64_t users_version, sent_users; /* version of the user list: reported by it, sent to it */
@@ -61,7 +61,7 @@ struct peer_link {
     uint64_t greet_us;  /* how long the next attempt waits for a greeting; 0: the minimum */
     unsigned attempts;  /* connection attempts since the last greeting */
     uint64_t nudged_us; /* when it was last probed */
-    uint64_t probed_us; /* when it was first probed after it was last heard */
+    uint64_t probed_us; /* when it was first probed after it was last heard from */
     struct buf cannot_reach; /* from its last hello: node ids, u64 each */
     struct peer_notice {
         uint64_t hash, told_us;

@@ -713,7 +713,7 @@ void replica_turn(struct replica *replica)
     CHECK_TURN(replica_check(replica));
 }
 
-/* Whether the member was heard recently, accepts entries, and is on a node that is fit to lead. */
+/* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. */
 static bool is_healthy(const struct replica *replica, const struct topology_replica *member,
                        uint64_t now_ms)
 {

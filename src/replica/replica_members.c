@@ -126,7 +126,7 @@ bool replica_is_wanted(const struct replica *replica)
 }
 
 /* The primary's assessment of its group. The target is a set of nodes. A member on one of those
- * nodes stays as long as it is heard, even if its replica id differs from the topology's. That
+ * nodes stays as long as it responds, even if its replica id differs from the topology's. That
  * happens when a replica was to leave and its node was then chosen again. */
 struct view {
     uint64_t learners[LIMIT_REPLICAS]; /* in the target, but not members yet */
@@ -208,8 +208,8 @@ static bool is_ready(const struct replica *replica, const struct raft_progress *
            !peer->episode && !peer->is_damaged;
 }
 
-/* Whether a member helps to commit. Being heard is not enough: a new primary counts every member as
- * heard at first, and the acknowledgements of a suspect member do not count. */
+/* Whether a member helps to commit. Recent contact is not enough: a new primary counts every member
+ * as in contact at first, and the acknowledgements of a suspect member do not count. */
 static bool is_working(const struct replica *replica, uint64_t id)
 {
     const struct raft_progress *peer = replica_find_progress(&replica->raft, id);

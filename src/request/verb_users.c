@@ -83,7 +83,7 @@ static struct span pack_secret(const uint8_t *secret, uint8_t out[SECRET_FIELD_B
 
 struct span users_without_secret(struct span packed)
 {
-    /* Most lists end with the field. Parsing tells it from a prefix that only looks like it. */
+    /* Most lists end with the field. Only parsing can rule out bytes that merely resemble it. */
     Cairn__Control__Users *users = cairn__control__users__unpack(NULL, packed.size, packed.data);
     if (users && users->ticket_secret.len == RIGHTS_SECRET_BYTES) {
         uint8_t room[SECRET_FIELD_BYTES_MAX];

@@ -702,8 +702,8 @@ bool tls_is_open(const struct tls_session *session)
     return session->is_open && !session->has_failed;
 }
 
-/* Tells TLS from plain text by the first byte received. A plain-text peer is sent a TLS alert, from
- * which Cairn's clients can report the mismatch. */
+/* Distinguishes TLS from plain text by the first byte received. A plain-text peer is sent a TLS
+ * alert, from which Cairn's clients can report the mismatch. */
 static int judge_beginning(struct tls_session *session, uint8_t first, struct err *err)
 {
     static const uint8_t alert[] = { RECORD_ALERT, 3, 3, 0, 2, 2, SSL_AD_PROTOCOL_VERSION };

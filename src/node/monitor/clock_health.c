@@ -182,7 +182,7 @@ static enum clock_news judge_split(struct clock_health *clocks, uint64_t now_us,
 }
 
 /* Nodes exchange frames only while one leads a group of the other. A verdict about a node that is
- * no longer heard lapses, because nothing else would ever correct it. */
+ * no longer heard from lapses, because nothing else would ever correct it. */
 static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     for (size_t i = 0; i < count; i++) {

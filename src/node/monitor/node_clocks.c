@@ -30,7 +30,7 @@ void node_tell_clock(struct node *node)
 
 struct clock_date node_date(struct node *node)
 {
-    /* The primary of a replicated partition always hears another node. */
+    /* The primary of a replicated partition always receives frames from another node. */
     bool needs_witness = node->groups.topology->partitions[1].replica_count > 1;
     uint64_t wall_us = env_wall_us(node->env);
     struct clock_date date = clock_health_date(&node->clocks, env_now_us(node->env), wall_us,
@@ -75,7 +75,7 @@ void node_check_clocks(struct node *node)
     if (node->ticks % CHECK_TICKS != 0) {
         return;
     }
-    node_date(node); /* detects a jump of the local clock even if no other node is heard */
+    node_date(node); /* detects a jump of the local clock even if no frames arrive */
     enum clock_news news =
         clock_health_update(&node->clocks, env_now_us(node->env), node->links.count);
     node->hlc.ahead_us = node->clocks.correct_us;
