@@ -394,7 +394,7 @@ void scan_start(ForeignScanState *node)
 
     scan_evaluate(node);
     state->is_started = true;
-    state->is_told = false;
+    state->has_returned_totals = false;
     state->runs++;
     state->curcid = node->ss.ps.state->es_snapshot->curcid;
     state->next_key = 0;
@@ -756,7 +756,7 @@ static TupleTableSlot *count_rows(ForeignScanState *node)
     uint64 rows, bytes;
 
     ExecClearTuple(slot);
-    if (state->is_told) {
+    if (state->has_returned_totals) {
         return slot;
     }
     if (!add_rows(node, &rows, &bytes)) {
@@ -765,7 +765,7 @@ static TupleTableSlot *count_rows(ForeignScanState *node)
         scan_start(node);
         add_rows(node, &rows, &bytes);
     }
-    state->is_told = true;
+    state->has_returned_totals = true;
     for (int i = 0; i < slot->tts_tupleDescriptor->natts; i++) {
         enum total total = list_nth_int(state->totals, i);
 

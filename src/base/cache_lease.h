@@ -36,21 +36,21 @@ enum {
 #define CACHE_LEASE_BELOW ((uint64_t)1)
 #define CACHE_LEASE_ALL ((uint64_t)0)
 
-static inline uint64_t promise_name(struct span name)
+static inline uint64_t cache_lease_name_hash(struct span name)
 {
     uint64_t hash = hash_bytes(name.data, name.size) & ~CACHE_LEASE_BELOW;
     return hash != CACHE_LEASE_ALL ? hash : 2;
 }
 
 /* Returns the hash of a directory, which is "" or a path that ends in a slash. */
-static inline uint64_t promise_folder(struct span folder)
+static inline uint64_t cache_lease_directory_hash(struct span directory)
 {
-    return hash_bytes(folder.data, folder.size);
+    return hash_bytes(directory.data, directory.size);
 }
 
 /* Iterates over the names that a write of `key` affects, from the root down. Set *at to 0 before
  * the first call. Returns false after the last name. */
-static inline bool promise_next(struct span key, size_t *at, struct span *folder, struct span *name,
+static inline bool cache_lease_next_name(struct span key, size_t *at, struct span *directory, struct span *name,
                                 bool *is_below)
 {
     if (*at > key.size) {
@@ -58,7 +58,7 @@ static inline bool promise_next(struct span key, size_t *at, struct span *folder
     }
     const uint8_t *slash = *at < key.size ? memchr(key.data + *at, '/', key.size - *at) : NULL;
     size_t end = slash ? (size_t)(slash - key.data) : key.size;
-    *folder = span_of(key.data, *at);
+    *directory = span_of(key.data, *at);
     *name = span_of(key.data, end);
     *is_below = end + 1 < key.size;
     *at = end + 1;
@@ -67,13 +67,13 @@ static inline bool promise_next(struct span key, size_t *at, struct span *folder
 
 /* Takes the next directory from a packed list (u16 size, then the bytes). Returns false at the end,
  * or if the list is malformed; in that case *rest is not empty. */
-static inline bool promise_next_folder(struct span *rest, struct span *folder)
+static inline bool cache_lease_next_directory(struct span *rest, struct span *directory)
 {
     size_t size = rest->size >= 2 ? get_u16(rest->data) : SIZE_MAX;
     if (size > rest->size - 2) {
         return false;
     }
-    *folder = span_of(rest->data + 2, size);
+    *directory = span_of(rest->data + 2, size);
     *rest = span_of(rest->data + 2 + size, rest->size - 2 - size);
     return true;
 }

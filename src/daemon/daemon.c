@@ -271,7 +271,7 @@ static void host_report(struct env_timer *timer)
     snprintf(facts.name, sizeof facts.name, "%s", node_name(node));
     node_list_unreachable(node, facts.unreachable, sizeof facts.unreachable);
     node_measure(node, &facts.counters, &facts.latencies);
-    door_thread_tell(host->door, &facts);
+    door_thread_update(host->door, &facts);
     env_timer_start(host->env, timer, REPORT_US);
 }
 

@@ -141,9 +141,9 @@ void door_thread_stop(struct door_thread *thread, void (*on_stopped)(void *ctx),
     env_uv_post(thread->env, stop, thread);
 }
 
-void door_thread_tell(struct door_thread *thread, const struct node_facts *facts)
+void door_thread_update(struct door_thread *thread, const struct node_facts *facts)
 {
-    node_report_tell(thread->report, facts);
+    node_report_update(thread->report, facts);
 }
 
 static void take_level(void *ctx)

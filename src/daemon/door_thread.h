@@ -14,7 +14,7 @@ void door_thread_stop(struct door_thread *thread, void (*on_stopped)(void *ctx),
 /* Passes the node's current state to the metrics and health pages. The node calls it
  * periodically. */
 struct node_facts;
-void door_thread_tell(struct door_thread *thread, const struct node_facts *facts);
+void door_thread_update(struct door_thread *thread, const struct node_facts *facts);
 /* Asks the gateway to reload its certificates. May be called from any thread. */
 void door_thread_reload_tls(struct door_thread *thread);
 /* Hands a copy to the TLS layer of the HTTP listener, if it has one. */

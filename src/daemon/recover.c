@@ -87,7 +87,7 @@ static int recover(struct salvage *salvage, struct directory *directories, char 
     }
     status = status == 0 ? salvage_plan(salvage, err) : status;
     if (status == 0) {
-        salvage_tell(salvage, &text);
+        salvage_report(salvage, &text);
         print(&text);
     }
     if (status == 0 && is_accepted) {

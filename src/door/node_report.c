@@ -27,7 +27,7 @@ void node_report_free(struct node_report *report)
     mem_free(report);
 }
 
-void node_report_tell(struct node_report *report, const struct node_facts *facts)
+void node_report_update(struct node_report *report, const struct node_facts *facts)
 {
     CHECK(pthread_mutex_lock(&report->mutex) == 0);
     report->facts = *facts;

@@ -25,7 +25,7 @@ struct node_report;
 struct node_report *node_report_new(void);
 void node_report_free(struct node_report *report);
 /* Copy the facts into or out of the report. Any thread may call these. */
-void node_report_tell(struct node_report *report, const struct node_facts *facts);
+void node_report_update(struct node_report *report, const struct node_facts *facts);
 void node_report_read(struct node_report *report, struct node_facts *out);
 /* Returns has_users without locking, so it is cheap enough to call for every request. */
 bool node_report_has_users(const struct node_report *report);

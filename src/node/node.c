@@ -362,8 +362,8 @@ static void node_turn(struct env_task *task)
     }
     requests_pin(&node->requests);
     look_behind_locks(node);
-    requests_tell_watchers(&node->requests);
-    requests_tell_holders(&node->requests);
+    requests_notify_watchers(&node->requests);
+    requests_notify_holders(&node->requests);
     read_index_ask(&node->reads);
     send_frames(node, now_us);
     store_turn_end(node->store);

@@ -138,7 +138,7 @@ static const char *told_address(const struct node *node, uint64_t node_id)
         return node_address(node)[0] ? node_address(node) : NULL;
     }
     const struct peer_link *link = peer_links_find(&node->links, node_id);
-    return link ? link->told : NULL;
+    return link ? link->advertised : NULL;
 }
 
 /* A group that stands changes its members only where all nodes know how, and says since when (I2). */

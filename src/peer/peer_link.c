@@ -180,9 +180,9 @@ static void settle_hello(struct peer_link *link, const Cairn__V1__Hello *hello)
     if (hello->cannot_reach.len > 0 && hello->cannot_reach.len <= (size_t)8 * LIMIT_NODES) {
         buf_append(&link->cannot_reach, hello->cannot_reach.data, hello->cannot_reach.len);
     }
-    if (hello->address[0] && (!link->told || strcmp(link->told, hello->address) != 0)) {
-        mem_free(link->told);
-        link->told = mem_strdup(hello->address);
+    if (hello->address[0] && (!link->advertised || strcmp(link->advertised, hello->address) != 0)) {
+        mem_free(link->advertised);
+        link->advertised = mem_strdup(hello->address);
         peer_link_move(link, hello->address);
     }
     env_timer_stop(links->env, &link->retry);
@@ -380,7 +380,7 @@ static int check_rival(struct peer_link *link, const Cairn__V1__Hello *hello, st
     return err_set(
         err, ERR_ALREADY_RUNS,
         "%s already runs at %s: this process was started on a copy of its data directory",
-        link->name, link->told ? link->told : link->address);
+        link->name, link->advertised ? link->advertised : link->address);
 }
 
 bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct frame *frame)
@@ -523,7 +523,7 @@ static void free_link(struct peer_link *link)
     mem_free(link->name);
     mem_free(link->address);
     mem_free(link->listed);
-    mem_free(link->told);
+    mem_free(link->advertised);
     mem_free(link);
 }
 

@@ -30,7 +30,7 @@ struct peer_link {
     size_t slot;
     char *name, *address;
     char *listed;       /* a second address, tried in turn with the first; NULL: none */
-    char *told;         /* the address that the peer advertises; NULL: none */
+    char *advertised;         /* the address that the peer advertises; NULL: none */
     uint64_t node_id;   /* 0: not known yet */
     uint64_t boot_id;   /* of the process that greeted last */
     uint32_t level;     /* highest feature level that it supports (base/level.h) */

@@ -211,14 +211,14 @@ static void scan_key(void *ctx, struct span key)
     struct key_scan *key_scan = ctx;
     const struct holder *holder = key_scan->holder;
     struct names *names = key_scan->names;
-    const struct hashtab *folders = holder ? &holder->folders : &key_scan->cache_leases->folders;
+    const struct hashtab *directories = holder ? &holder->directories : &key_scan->cache_leases->directories;
     struct span directory, name;
     bool is_below;
-    for (size_t at = 0; promise_next(key, &at, &directory, &name, &is_below);) {
-        if (!hashtab_find(folders, promise_folder(directory))) {
+    for (size_t at = 0; cache_lease_next_name(key, &at, &directory, &name, &is_below);) {
+        if (!hashtab_find(directories, cache_lease_directory_hash(directory))) {
             continue;
         }
-        uint64_t hash = promise_name(name);
+        uint64_t hash = cache_lease_name_hash(name);
         key_scan->is_held = true;
         if (holder && !(is_below && hashtab_find(&holder->muted, hash))) {
             names->are_all = names->are_all || names->count == CACHE_LEASE_NAMES_MAX;
@@ -233,7 +233,7 @@ void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_lease
                        struct span payload)
 {
     struct key_scan key_scan = { .cache_leases = cache_leases };
-    if (cache_leases->folders.count == 0) {
+    if (cache_leases->directories.count == 0) {
         return;
     }
     bool is_known = visit_written(payload, scan_key, &key_scan);
@@ -244,7 +244,7 @@ void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_lease
     LIST_FOR(at, &cache_leases->holders)
     {
         struct holder *holder = container_of(at, struct holder, link);
-        if (holder->folders.count == 0) {
+        if (holder->directories.count == 0) {
             continue;
         }
         if (!names) { /* H4 */
@@ -280,9 +280,9 @@ static bool is_over(const struct cache_leases *cache_leases, const struct holder
 
 static void count_directory(struct cache_leases *cache_leases, uint64_t directory, intptr_t by)
 {
-    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->folders, directory) + (uintptr_t)by;
+    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->directories, directory) + (uintptr_t)by;
     if (count > 0) { /* hashtab_take or holder_hold has made room */
-        hashtab_put(&cache_leases->folders, directory, (void *)count);
+        hashtab_put(&cache_leases->directories, directory, (void *)count);
     }
 }
 
@@ -318,12 +318,12 @@ void holder_end(struct cache_leases *cache_leases, struct holder *holder)
         holder->question->holder = NULL;
         holder->question = NULL;
     }
-    for (size_t at = 0; hashtab_next(&holder->folders, &at, &directory);) {
+    for (size_t at = 0; hashtab_next(&holder->directories, &at, &directory);) {
         count_directory(cache_leases, directory, -1);
     }
-    hashtab_fini(&holder->folders);
+    hashtab_fini(&holder->directories);
     hashtab_fini(&holder->muted);
-    holder->folders = holder->muted = (struct hashtab){ 0 };
+    holder->directories = holder->muted = (struct hashtab){ 0 };
     holder->until_us = 0;
     forget_recalls(cache_leases, holder);
     if (env_now_us(cache_leases->env) >= holder->refused_until_us) {
@@ -340,7 +340,7 @@ void cache_leases_fini(struct cache_leases *cache_leases)
         holder->refused_until_us = 0;
         holder_end(cache_leases, holder);
     }
-    hashtab_fini(&cache_leases->folders);
+    hashtab_fini(&cache_leases->directories);
 }
 
 static bool has_undropped(const struct holder *holder)
@@ -427,7 +427,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
     return 0;
 }
 
-int cache_leases_hear(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
+int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
                       uint64_t rights, struct holder **out)
 {
     uint64_t now_us = env_now_us(cache_leases->env);
@@ -471,37 +471,37 @@ void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint6
 int holder_hold(struct cache_leases *cache_leases, struct holder *holder, struct span directory)
 {
     struct mem_gate *gate = env_gate(cache_leases->env, MEM_REQUEST);
-    uint64_t hash = promise_folder(directory);
-    if (hashtab_find(&holder->folders, hash)) {
+    uint64_t hash = cache_lease_directory_hash(directory);
+    if (hashtab_find(&holder->directories, hash)) {
         return 0;
     }
-    if (holder->folders.count >= CACHE_LEASES_DIRECTORIES_MAX) {
+    if (holder->directories.count >= CACHE_LEASES_DIRECTORIES_MAX) {
         return ERR_LIMIT;
     }
-    if (!hashtab_try_reserve(&holder->folders, gate) ||
-        !hashtab_try_reserve(&cache_leases->folders, gate)) {
+    if (!hashtab_try_reserve(&holder->directories, gate) ||
+        !hashtab_try_reserve(&cache_leases->directories, gate)) {
         return ERR_NO_MEMORY;
     }
-    hashtab_put(&holder->folders, hash, holder);
+    hashtab_put(&holder->directories, hash, holder);
     count_directory(cache_leases, hash, 1);
     return 0;
 }
 
 void holder_leave(struct cache_leases *cache_leases, struct holder *holder, struct span directory)
 {
-    uint64_t hash = promise_folder(directory);
-    if (hashtab_take(&holder->folders, hash)) {
+    uint64_t hash = cache_lease_directory_hash(directory);
+    if (hashtab_take(&holder->directories, hash)) {
         count_directory(cache_leases, hash, -1);
     }
 }
 
-size_t holder_tell(struct holder *holder, uint8_t *names, size_t max)
+size_t holder_take_recalls(struct holder *holder, uint8_t *names, size_t max)
 {
     size_t count = 0;
     LIST_FOR(at, &holder->recalls)
     {
         const struct recall *recall = container_of(at, struct recall, in_holder);
-        if (recall->number <= holder->told) {
+        if (recall->number <= holder->sent) {
             continue;
         }
         if (count > 0 && count + recall->name_count > max) {
@@ -510,7 +510,7 @@ size_t holder_tell(struct holder *holder, uint8_t *names, size_t max)
         for (uint32_t i = 0; i < recall->name_count; i++) {
             put_u64(names + 8 * count++, recall->names[i]);
         }
-        holder->told = recall->number;
+        holder->sent = recall->number;
     }
     return count;
 }

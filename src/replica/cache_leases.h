@@ -44,7 +44,7 @@ struct cache_leases {
     struct list holders;
     size_t holder_count;
     size_t recall_count;
-    struct hashtab folders; /* number of holders, by hash of the directory */
+    struct hashtab directories; /* number of holders, by hash of the directory */
     struct list barred;
     /* metrics: recalls issued; leases that expired with a recall unanswered */
     uint64_t asked, lapsed;
@@ -71,8 +71,8 @@ struct holder {
     uint64_t refused_until_us; /* no renewal before this time; 0: not refused */
     /* Recalls by number. One stays until it is settled and that is reported to the holder. */
     struct list recalls;
-    uint64_t last, told, settled;
-    struct hashtab folders, muted;
+    uint64_t last, sent, settled;
+    struct hashtab directories, muted;
     struct holder_question *question; /* NULL: none */
 };
 
@@ -103,7 +103,7 @@ struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
 /* Starts or renews a holder's lease. A new period (`reign`) begins if the lease has expired, or if
  * `reign` or `rights` differs. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a
  * while or there are too many holders. */
-int cache_leases_hear(struct cache_leases *cache_leases, uint64_t id, uint64_t reign, uint64_t rights, struct holder **out);
+int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign, uint64_t rights, struct holder **out);
 /* Notes that the holder has dropped the names of all recalls up to this number. */
 void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, uint64_t number);
 /* Stops recalls of this name for writes to keys below it. */
@@ -117,11 +117,11 @@ void holder_end(struct cache_leases *cache_leases, struct holder *holder);
 /* Whether there are recalls that have not been sent yet. */
 static inline bool holder_has_news(const struct holder *holder)
 {
-    return holder->told < holder->last;
+    return holder->sent < holder->last;
 }
 /* Writes the name hashes of unsent recalls, u64 each and as many as fit, and marks those recalls as
  * sent. Returns the number of names. */
-size_t holder_tell(struct holder *holder, uint8_t *names, size_t max);
+size_t holder_take_recalls(struct holder *holder, uint8_t *names, size_t max);
 /* Returns the number up to which all recalls are settled (H3), and frees those recalls. */
 uint64_t holder_settled(struct cache_leases *cache_leases, struct holder *holder);
 

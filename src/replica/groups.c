@@ -21,7 +21,7 @@ void groups_note_leader(struct groups *groups, uint32_t group, uint64_t node_id)
     }
 }
 
-struct replica *groups_find_moment(const struct groups *groups, uint32_t group)
+struct replica *groups_find_snapshot_replica(const struct groups *groups, uint32_t group)
 {
     struct replica *replica = groups_find(groups, group);
     for (size_t i = 0; !replica && i < groups->former_count; i++) {

@@ -25,7 +25,7 @@ static inline struct replica *groups_find(const struct groups *groups, uint32_t 
 
 /* Returns the current or former replica that can serve a read snapshot of the group, or NULL. A
  * node has at most one replica of a group at a time. */
-struct replica *groups_find_moment(const struct groups *groups, uint32_t group);
+struct replica *groups_find_snapshot_replica(const struct groups *groups, uint32_t group);
 
 /* Returns the node id of the group's primary as far as this node knows, or 0 if it is unknown. */
 uint64_t groups_leader(const struct groups *groups, uint32_t group);

@@ -462,7 +462,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
     if (replica->group.group == 0) {
         return; /* clients do not cache the control group's keys */
     }
-    for (uint32_t i = 0; i < count && cache_leases->folders.count > 0; i++) {
+    for (uint32_t i = 0; i < count && cache_leases->directories.count > 0; i++) {
         lease_gate_recall(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
     }
 }

@@ -154,13 +154,13 @@ void requests_free_large(struct requests *requests);
 void requests_pin(struct requests *requests);
 /* Sends watchers the changes since the last call. Call at the end of a turn that applied
  * entries. */
-void requests_tell_watchers(struct requests *requests);
+void requests_notify_watchers(struct requests *requests);
 /* Sends waiting watchers their new positions, which stay valid across a restart. Call when a flush
  * begins. */
 void requests_advance_watchers(struct requests *requests);
 /* Sends pending recalls to the holders of cache leases (verb_promise.c). Call before outgoing
  * frames are sent, because writers wait for the holders' replies. */
-void requests_tell_holders(struct requests *requests);
+void requests_notify_holders(struct requests *requests);
 /* Frees the request structs that are kept for reuse. */
 void requests_trim(struct requests *requests);
 

@@ -58,7 +58,7 @@ bool kv_waits_for_lock(const struct operation *operation)
         return is_locked(operation) || waits_for_end(operation);
     }
     struct replica *replica =
-        groups_find_moment(operation->request->host->groups, operation->group);
+        groups_find_snapshot_replica(operation->request->host->groups, operation->group);
     const struct store_snapshot *moment =
         snapshot_local(operation->request, operation->max_staleness_ms);
     return replica && moment &&

@@ -44,7 +44,7 @@ static void read_record(struct operation *operation)
 {
     const struct request_host *host = operation->request->host;
     struct replica *replica = kv_is_snapshot_read(operation)
-                                  ? groups_find_moment(host->groups, operation->group)
+                                  ? groups_find_snapshot_replica(host->groups, operation->group)
                                   : groups_find(host->groups, operation->group);
     struct err err;
     if (!replica) { /* the group is gone since leave was given */

@@ -78,10 +78,10 @@ static void promise_answer(struct request *request)
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    size_t count = has_news ? holder_tell(holder, names, CACHE_LEASE_NAMES_MAX) : 0;
+    size_t count = has_news ? holder_take_recalls(holder, names, CACHE_LEASE_NAMES_MAX) : 0;
     response.names = (ProtobufCBinaryData){ 8 * count, names };
     response.reign = holder->reign;
-    response.asked = holder->told;
+    response.asked = holder->sent;
     response.settled = holder_settled(cache_leases, holder);
     response.spare = count_spare(request);
     request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
@@ -110,7 +110,7 @@ static struct holder *renew_lease(struct request *request, const Cairn__V1__Prom
         for (size_t at = 0; at + 8 <= asked->muted.len; at += 8) {
             holder_mute(cache_leases, holder, get_u64(asked->muted.data + at));
         }
-        holder->told = asked->heard < holder->told ? asked->heard : holder->told;
+        holder->sent = asked->heard < holder->sent ? asked->heard : holder->sent;
         holder_dropped(cache_leases, holder, asked->ends ? UINT64_MAX : asked->dropped);
     }
     if (holder && holder->question) {
@@ -118,7 +118,7 @@ static struct holder *renew_lease(struct request *request, const Cairn__V1__Prom
     }
     *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
-        *status = cache_leases_hear(cache_leases, asked->holder, asked->reign, rights_of(request),
+        *status = cache_leases_renew(cache_leases, asked->holder, asked->reign, rights_of(request),
                                     &holder);
     }
     return *status == 0 ? holder : NULL;
@@ -155,7 +155,7 @@ static void promise_start(struct request *request, const struct frame *frame)
     }
 }
 
-void requests_tell_holders(struct requests *requests)
+void requests_notify_holders(struct requests *requests)
 {
     struct cache_leases *cache_leases = requests->host.cache_leases;
     if (!cache_leases || !cache_leases_has_holders(cache_leases)) {
@@ -237,10 +237,10 @@ static int update_directories(struct request *request, const Cairn__V1__HoldRequ
     }
     struct span directory, left = span_of(asked->left.data, asked->left.len);
     struct span folders = span_of(asked->folders.data, asked->folders.len);
-    while (promise_next_folder(&left, &directory)) {
+    while (cache_lease_next_directory(&left, &directory)) {
         holder_leave(cache_leases, holder, directory);
     }
-    while (promise_next_folder(&folders, &directory)) {
+    while (cache_lease_next_directory(&folders, &directory)) {
         bool may = !request_is_judged(request) ||
                    rights_list_some(request->origin->principal->user, directory);
         int status = may ? holder_hold(cache_leases, holder, directory) : ERR_DENIED;

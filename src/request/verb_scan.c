@@ -192,7 +192,7 @@ static bool is_of_snapshot(const struct scan *scan)
 static struct replica *find_here(const struct request *request, uint32_t group)
 {
     const struct groups *groups = request->host->groups;
-    return is_of_snapshot(request->scan) ? groups_find_moment(groups, group)
+    return is_of_snapshot(request->scan) ? groups_find_snapshot_replica(groups, group)
                                          : groups_find(groups, group);
 }
 

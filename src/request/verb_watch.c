@@ -328,7 +328,7 @@ static void poll_changes(struct watching *watching)
     buf_fini(&page);
 }
 
-void requests_tell_watchers(struct requests *requests)
+void requests_notify_watchers(struct requests *requests)
 {
     if (list_is_empty(&requests->watching)) {
         return;

@@ -91,19 +91,19 @@ static bool set_serial(X509 *certificate)
     return is_good;
 }
 
-static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key, const struct tls_wish *wish,
+static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key, const struct tls_certificate_spec *spec,
                  const char *names)
 {
     X509_NAME *subject = X509_get_subject_name(certificate);
 
     return X509_set_version(certificate, X509_VERSION_3) && set_serial(certificate) &&
-           ASN1_TIME_set(X509_getm_notBefore(certificate), (time_t)(wish->from_us / 1000000)) &&
-           ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)(wish->to_us / 1000000)) &&
+           ASN1_TIME_set(X509_getm_notBefore(certificate), (time_t)(spec->from_us / 1000000)) &&
+           ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)(spec->to_us / 1000000)) &&
            X509_set_pubkey(certificate, key) &&
            X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_UTF8,
-                                      (const unsigned char *)wish->name, -1, -1, 0) &&
+                                      (const unsigned char *)spec->name, -1, -1, 0) &&
            X509_set_issuer_name(certificate, X509_get_subject_name(signer)) &&
-           add_extensions(certificate, signer, wish->purpose, names);
+           add_extensions(certificate, signer, spec->purpose, names);
 }
 
 /* Appends the contents of a memory BIO to `to`. */
@@ -151,22 +151,22 @@ static int read_signer(const struct tls_signer *signer, X509 **cert, EVP_PKEY **
     return 0;
 }
 
-int tls_issue(const struct tls_wish *wish, const struct tls_signer *signer, struct buf *cert,
+int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer, struct buf *cert,
               struct buf *key, struct err *err)
 {
     X509 *signer_cert = NULL, *made = NULL;
     EVP_PKEY *signer_key = NULL, *made_key = NULL;
-    char *names = wish->hosts ? alternative_names(wish->hosts) : NULL;
+    char *names = spec->hosts ? alternative_names(spec->hosts) : NULL;
     int status = 0;
 
     ERR_clear_error();
-    if (!wish->name[0] || strlen(wish->name) > NAME_BYTES) {
+    if (!spec->name[0] || strlen(spec->name) > NAME_BYTES) {
         status =
             err_set(err, ERR_USAGE, "a certificate's name must have 1 to %d bytes", NAME_BYTES);
-    } else if (wish->hosts && !names) {
+    } else if (spec->hosts && !names) {
         status = err_set(err, ERR_USAGE,
                          "\"%.80s\" is not a comma-separated list of host names or IP addresses",
-                         wish->hosts);
+                         spec->hosts);
     } else {
         status = read_signer(signer, &signer_cert, &signer_key, err);
     }
@@ -175,7 +175,7 @@ int tls_issue(const struct tls_wish *wish, const struct tls_signer *signer, stru
     }
     if (!status) {
         made = X509_new();
-        if (!made || !fill(made, signer_cert ? signer_cert : made, made_key, wish, names) ||
+        if (!made || !fill(made, signer_cert ? signer_cert : made, made_key, spec, names) ||
             !X509_sign(made, signer_key ? signer_key : made_key, EVP_sha256()) ||
             !write_out(made, made_key, cert, key)) {
             status = fail(err, "cannot create a certificate");

@@ -13,7 +13,7 @@ enum tls_purpose {
     TLS_CLIENT,    /* client authentication only */
 };
 
-struct tls_wish {
+struct tls_certificate_spec {
     enum tls_purpose purpose;
     const char *name;  /* the common name */
     const char *hosts; /* "HOST[,HOST…]": a node's DNS names and IP addresses; may be NULL */
@@ -27,6 +27,6 @@ struct tls_signer {
 
 /* Appends a new certificate to *cert and its key to *key, in PEM. Returns ERR_USAGE if the name, a
  * host or the signer is invalid. */
-int tls_issue(const struct tls_wish *wish, const struct tls_signer *signer, struct buf *cert, struct buf *key, struct err *err);
+int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer, struct buf *cert, struct buf *key, struct err *err);
 
 #endif

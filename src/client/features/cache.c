@@ -684,7 +684,7 @@ static void node_hold(struct cache_node *node)
 
 static struct keep_folder *get_directory(struct core_cache *cache, struct span name)
 {
-    uint64_t hash = promise_folder(name);
+    uint64_t hash = cache_lease_directory_hash(name);
     struct mem_gate *gate = cache->core->gate;
     struct keep_folder *directory = hashtab_find(&cache->by_directory, hash);
     if (directory || cache->directory_count == DIRECTORIES_MAX ||
@@ -758,7 +758,7 @@ void core_cache_stand(struct core_cache *cache, uint32_t drops_max)
 
 void core_cache_leave(struct core_cache *cache, struct span name, uint64_t now_us)
 {
-    struct keep_folder *directory = hashtab_find(&cache->by_directory, promise_folder(name));
+    struct keep_folder *directory = hashtab_find(&cache->by_directory, cache_lease_directory_hash(name));
     cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
     if (directory) {
         directory->barred_until_us = cache->core->now_us + BUSY_MAX_US;
@@ -847,7 +847,7 @@ uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry,
 {
     struct core *core = cache->core;
     struct keep_folder *directory = use_directory(cache, directory_name, now_us);
-    uint64_t hash = promise_name(name);
+    uint64_t hash = cache_lease_name_hash(name);
     if (!directory) {
         return 0;
     }
@@ -914,7 +914,7 @@ bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *entry, 
                        bool depends_below, uint64_t now_us)
 {
     struct core_cache *cache = listing->cache;
-    uint64_t hash = promise_name(name);
+    uint64_t hash = cache_lease_name_hash(name);
     if (!listing->directory || (depends_below && hashtab_find(&cache->muted, hash))) {
         return false;
     }

@@ -63,7 +63,7 @@ static void add_member(const struct node *node, const struct topology_node *memb
 {
     const struct peer_link *link = peer_links_find(&node->links, member->id);
     const char *current = member->id == node->id        ? node_address(node)
-                          : link && link->is_introduced ? link->told
+                          : link && link->is_introduced ? link->advertised
                                                         : NULL;
 
     tls_trust_add_address(out, member->address);

@@ -61,7 +61,7 @@ struct clock_health {
 /* Records that another node's clock showed wall_us when it sent the frame that arrives now.
  * connected_us is the own monotonic time at which the frame's connection was dialled or
  * accepted. */
-void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us, uint64_t own_wall_us,
+void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now_us, uint64_t own_wall_us,
                        uint64_t wall_us, uint64_t connected_us);
 
 /* Forgets a node that has left. The last of the `count` nodes takes its slot. */

@@ -310,7 +310,7 @@ static void report_partitions(const struct salvage *salvage, bool is_gone, const
     buf_fini(&names);
 }
 
-void salvage_tell(const struct salvage *salvage, struct buf *out)
+void salvage_report(const struct salvage *salvage, struct buf *out)
 {
     bool has_control = salvage->surveys[0].best.replica != NULL;
     report_nodes(salvage, out);

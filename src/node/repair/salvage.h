@@ -3,7 +3,7 @@
  * them is running.
  *
  * Call order: salvage_new, salvage_add for each data directory (with its node started with
- * is_offline), salvage_plan, salvage_tell, salvage_apply, salvage_free.
+ * is_offline), salvage_plan, salvage_report, salvage_apply, salvage_free.
  *
  * Nothing is changed before salvage_apply. Data that only the lost nodes had is lost, which may
  * include acknowledged writes. */
@@ -27,7 +27,7 @@ int salvage_add(struct salvage *salvage, struct node *node, struct err *err);
  * directories are not enough. */
 int salvage_plan(struct salvage *salvage, struct err *err);
 /* Appends a report for the operator: what survives, what is lost and what may be lost. */
-void salvage_tell(const struct salvage *salvage, struct buf *out);
+void salvage_report(const struct salvage *salvage, struct buf *out);
 /* Writes the plan to all data directories. After a failure, repeat the recovery with all of them.
  * After success, the nodes must be restarted. */
 int salvage_apply(struct salvage *salvage, struct err *err);

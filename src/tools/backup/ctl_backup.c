@@ -282,7 +282,7 @@ static int take(struct run *run, const struct cairn_entry *entry)
     run->end.bytes += meta.size;
     run->end.version_max =
         meta.version > run->end.version_max ? meta.version : run->end.version_max;
-    progress_tell(&run->progress, run->end.keys);
+    progress_update(&run->progress, run->end.keys);
     if (run->base.count == 0) {
         return take_first(run, key, &meta, entry);
     }

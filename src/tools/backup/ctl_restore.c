@@ -323,7 +323,7 @@ static int restore_keys(struct restore *restore)
     struct layer_record record;
     int exit_code = 0, got = 0;
     while (exit_code == 0 && (got = backup_walk_next(&restore->walk, &record, &err)) == 1) {
-        progress_tell(&restore->progress, ++restore->seen);
+        progress_update(&restore->progress, ++restore->seen);
         if (span_has_prefix(record.key, restore->prefix)) {
             exit_code = restore_key(restore, &record, &value, &err);
         }

@@ -20,7 +20,7 @@ int verify_open(struct backup_set *set, const char *directory)
 
 static void report_progress(void *ctx, uint64_t done)
 {
-    progress_tell(ctx, done);
+    progress_update(ctx, done);
 }
 
 int verify_layers(const struct backup_set *set, size_t from, size_t last, int *codes)

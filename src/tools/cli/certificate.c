@@ -97,7 +97,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
 {
     bool is_authority = certificate->purpose == TLS_AUTHORITY;
     uint64_t now_us = (uint64_t)time(NULL) * second_us;
-    struct tls_wish request = {
+    struct tls_certificate_spec request = {
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,

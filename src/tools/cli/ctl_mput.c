@@ -35,7 +35,7 @@ static int add_object(struct mput *mput, const json_t *object, const char *what,
         struct cairn_request *put = &mput->batch.requests[mput->batch.count - 1];
         struct err wrong;
         int code = table_take_attributes(object, &put->attributes, &xattrs, &wrong);
-        table_tell_strange(object, number, &mput->unknown_fields);
+        table_warn_unknown(object, number, &mput->unknown_fields);
         exit_code = code ? ctl_usage("%s %llu: %s", what, (unsigned long long)number, wrong.text)
                     : xattrs ? xattrs_store(mput->ctl, xattrs, put)
                              : 0;

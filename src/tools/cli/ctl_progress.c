@@ -34,7 +34,7 @@ static const char *format(const struct progress *progress, uint64_t number, char
     return units_format_bytes(number, out);
 }
 
-void progress_tell(struct progress *progress, uint64_t done)
+void progress_update(struct progress *progress, uint64_t done)
 {
     uint64_t now = now_us();
     char text[TEXT_BYTES], speed[TEXT_BYTES], bar[BAR + 1];

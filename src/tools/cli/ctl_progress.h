@@ -15,7 +15,7 @@ struct progress {
 
 void progress_begin(struct progress *progress, const char *doing, const char *unit, uint64_t total);
 /* Updates the line. It may be called at any rate; the line is redrawn at most every 200 ms. */
-void progress_tell(struct progress *progress, uint64_t done);
+void progress_update(struct progress *progress, uint64_t done);
 /* Erases the line. Call this before printing anything else. */
 void progress_end(struct progress *progress);
 

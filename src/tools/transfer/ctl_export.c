@@ -211,7 +211,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     }
     buf_clear(&export->last);
     buf_append(&export->last, entry->key, entry->key_size);
-    progress_tell(&export->progress, ++export->rows);
+    progress_update(&export->progress, ++export->rows);
     return 0;
 }
 

@@ -94,7 +94,7 @@ static int store_all(struct import *import, struct err *err)
     while (exit_code == 0 && (got = table_next(&import->reader, &row, err)) == 1) {
         exit_code = store(import, &row);
         table_row_fini(&row);
-        progress_tell(&import->progress, table_position(&import->reader));
+        progress_update(&import->progress, table_position(&import->reader));
         if (follow_is_over() && exit_code == 0) {
             exit_code = ctl_fail(CAIRN_CANCELLED, "interrupted");
         }

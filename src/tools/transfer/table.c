@@ -438,7 +438,7 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
                : 0;
 }
 
-void table_tell_strange(const json_t *row, uint64_t line, json_t **reported)
+void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported)
 {
     enum { REPORTED_MAX = 10 };
     const char *name;
@@ -522,7 +522,7 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
     if (code != 1) {
         return code;
     }
-    table_tell_strange(object, reader->line, &reader->unknown);
+    table_warn_unknown(object, reader->line, &reader->unknown);
     code = take_row(reader, object, row, err);
     json_decref(object);
     return code;

@@ -62,7 +62,7 @@ uint64_t table_position(const struct table_reader *reader);
 int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs, struct err *err);
 /* Warns once about each unknown field. *reported starts as NULL; the caller frees it with
  * json_decref. */
-void table_tell_strange(const json_t *row, uint64_t line, json_t **reported);
+void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported);
 void table_row_fini(struct table_row *row);
 void table_fini(struct table_reader *reader);
 

@@ -128,7 +128,7 @@ static void it_drops_what_a_node_names_and_keeps_nothing_new_before_that_is_sett
     struct core_cache *keep = open_keep(fake, &kept);
     uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     for (int i = 0; i < FAKE_NODES; i++) {
-        nodes.name[i] = promise_name(name);
+        nodes.name[i] = cache_lease_name_hash(name);
     }
     pass(fake, 100);
     assert_int_equal(nodes.drops, 1);
@@ -153,7 +153,7 @@ static void it_says_that_something_is_dropped_when_the_caller_does(void **state)
     struct cairn_kept kept = { 0 };
     struct core_cache *keep = open_keep(fake, &kept);
     nodes.is_slow = true;
-    nodes.name[1] = promise_name(name);
+    nodes.name[1] = cache_lease_name_hash(name);
     pass(fake, 100);
     assert_int_equal(nodes.tickets, 1);
     assert_int_equal(nodes.dropped[1], 0);
@@ -189,10 +189,10 @@ static void what_hangs_on_nothing_below_outlasts_writes_there(void **state)
     struct core_cache *keep = open_keep(fake, &kept);
     uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_true(core_cache_came(keep, &kept, turn, false));
-    nodes.name[0] = promise_name(name) | CACHE_LEASE_BELOW;
+    nodes.name[0] = cache_lease_name_hash(name) | CACHE_LEASE_BELOW;
     pass(fake, 100);
     assert_true(left_us(fake, keep, &kept) > 0);
-    assert_int_equal(nodes.muted, promise_name(name)); /* nobody need ask again */
+    assert_int_equal(nodes.muted, cache_lease_name_hash(name)); /* nobody need ask again */
     turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_false(core_cache_came(keep, &kept, turn, true)); /* for this isn't kept any more */
     core_cache_close(keep);
@@ -204,7 +204,7 @@ static void what_hangs_on_nothing_below_is_kept_before_writes_there_are_settled(
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 };
     struct core_cache *keep = open_keep(fake, &kept);
-    nodes.name[0] = nodes.name[1] = nodes.name[2] = promise_name(name) | CACHE_LEASE_BELOW;
+    nodes.name[0] = nodes.name[1] = nodes.name[2] = cache_lease_name_hash(name) | CACHE_LEASE_BELOW;
     pass(fake, 100);
     uint64_t turn = core_cache_begin(keep, &kept, folder, name, fake->now_us);
     assert_true(core_cache_came(keep, &kept, turn, false));
@@ -221,7 +221,7 @@ static void a_folder_is_not_left_for_changes_elsewhere(void **state)
     struct core_cache *keep = open_keep(fake, &kept);
     core_cache_stand(keep, 2);
     for (uint64_t i = 1; i <= 4; i++) {
-        nodes.name[0] = nodes.name[1] = nodes.name[2] = i < 4 ? 2 * i : promise_name(name);
+        nodes.name[0] = nodes.name[1] = nodes.name[2] = i < 4 ? 2 * i : cache_lease_name_hash(name);
         pass(fake, 100);
     }
     for (int i = 0; i < 4; i++) {
@@ -255,11 +255,11 @@ static void what_a_listing_shows_is_kept_but_for_what_changes_meanwhile(void **s
     struct fake *fake = fake_new();
     struct cairn_kept kept = { 0 }, kept_other = { 0 }, kept_third = { 0 };
     struct core_cache *keep = open_keep(fake, &kept);
-    nodes.name[0] = nodes.name[1] = promise_name(third); /* is in doubt on two nodes, and stays so */
+    nodes.name[0] = nodes.name[1] = cache_lease_name_hash(third); /* is in doubt on two nodes, and stays so */
     pass(fake, 100);
     struct cairn_listing *listing = core_cache_list(keep, folder, fake->now_us);
     assert_non_null(listing);
-    nodes.name[2] = promise_name(name); /* one node says what others haven't heard of yet */
+    nodes.name[2] = cache_lease_name_hash(name); /* one node says what others haven't heard of yet */
     pass(fake, 100);
     assert_false(core_cache_listed(listing, &kept, name, true, fake->now_us));
     assert_false(core_cache_listed(listing, &kept_third, third, true, fake->now_us));
@@ -267,7 +267,7 @@ static void what_a_listing_shows_is_kept_but_for_what_changes_meanwhile(void **s
     assert_int_equal(left_us(fake, keep, &kept), 0);
     assert_true(left_us(fake, keep, &kept_other) > 0);
     int drops = nodes.drops;
-    nodes.name[0] = promise_name(other);
+    nodes.name[0] = cache_lease_name_hash(other);
     pass(fake, 100);
     assert_int_equal(nodes.drops, drops + 1);
     core_cache_leave(keep, folder, fake->now_us);

@@ -39,7 +39,7 @@ static void pass(struct play *play, uint64_t us)
     for (uint64_t end_us = play->now_us + us; play->now_us < end_us; play->now_us += STEP_US) {
         for (size_t i = 0; i < play->count; i++) {
             if (!play->is_silent[i]) {
-                clock_health_hear(
+                clock_health_record(
                     &play->clocks, i, play->now_us, wall_us + play->now_us + (uint64_t)play->own_us,
                     wall_us + play->now_us + (uint64_t)play->off_us[i] - play->way_us[i],
                     play->connected_us);

@@ -56,7 +56,7 @@ static struct holder *hold(struct fixture *fixture, uint64_t id, const char *fol
 {
     struct holder *holder = cache_leases_find(&fixture->cache_leases, id);
     int status =
-        cache_leases_hear(&fixture->cache_leases, id, holder ? holder->reign : 0, 0, &holder);
+        cache_leases_renew(&fixture->cache_leases, id, holder ? holder->reign : 0, 0, &holder);
     assert_int_equal(status, 0);
     assert_int_equal(holder_hold(&fixture->cache_leases, holder, span_of_string(folder)), 0);
     return holder;
@@ -80,7 +80,7 @@ static void put(struct fixture *fixture, uint64_t index, const char *key)
 static uint64_t told(struct holder *holder)
 {
     uint8_t names[8];
-    return holder_tell(holder, names, 1) == 1 ? get_u64(names) : 1;
+    return holder_take_recalls(holder, names, 1) == 1 ? get_u64(names) : 1;
 }
 
 static uint64_t first(struct fixture *fixture)
@@ -101,8 +101,8 @@ static void an_entry_waits_for_those_who_hold_its_folder(void **state)
     put(&fixture, 4, "a/c");
     assert_int_equal(first(&fixture), 3);
     assert_false(holder_has_news(other));
-    assert_int_equal(told(one), promise_name(span_of_string("a/b")));
-    assert_int_equal(told(one), promise_name(span_of_string("a/c")));
+    assert_int_equal(told(one), cache_lease_name_hash(span_of_string("a/b")));
+    assert_int_equal(told(one), cache_lease_name_hash(span_of_string("a/c")));
     assert_int_equal(told(one), 1);
     holder_dropped(&fixture.cache_leases, one, 2);
     assert_int_equal(first(&fixture), 3); /* the second one keeps it still */
@@ -123,7 +123,7 @@ static void nobody_is_waited_for_when_his_time_is_over(void **state)
     fixture.now_us += CACHE_LEASE_US - 1;
     cache_leases_tick(&fixture.cache_leases);
     assert_int_equal(first(&fixture), 5);
-    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, holder->reign, 0, &holder),
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, holder->reign, 0, &holder),
                      ERR_BUSY);
     fixture.now_us += 1;
     cache_leases_tick(&fixture.cache_leases);
@@ -131,11 +131,11 @@ static void nobody_is_waited_for_when_his_time_is_over(void **state)
     assert_int_equal(fixture.cache_leases.lapsed, 1);
     put(&fixture, 6, "k"); /* not for the next write either, */
     assert_int_equal(first(&fixture), UINT64_MAX);
-    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder),
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, 0, 0, &holder),
                      ERR_BUSY); /* nor soon */
     fixture.now_us += CACHE_LEASE_PAUSE_US;
-    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, 0, 0, &holder), 0);
-    assert_int_equal(holder->folders.count, 0);
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, 0, 0, &holder), 0);
+    assert_int_equal(holder->directories.count, 0);
     end(&fixture);
 }
 
@@ -162,7 +162,7 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     struct fixture fixture;
     begin(&fixture);
     struct holder *holder = hold(&fixture, 1, "a/");
-    uint64_t name = promise_name(span_of_string("a/b"));
+    uint64_t name = cache_lease_name_hash(span_of_string("a/b"));
     put(&fixture, 1, "a/b/c/d");
     assert_int_equal(told(holder), name | CACHE_LEASE_BELOW);
     put(&fixture, 2, "a/b/"); /* the folder's own record */
@@ -201,9 +201,9 @@ static void a_transaction_asks_for_all_that_it_writes(void **state)
                                .value = span_of(value, (size_t)(at - value)) };
     append(&fixture, 1, &command);
     uint8_t names[4 * 8];
-    assert_int_equal(holder_tell(holder, names, 4), 2);
-    assert_int_equal(get_u64(names), promise_name(span_of_string("a/y")));
-    assert_int_equal(get_u64(names + 8), promise_name(span_of_string("a/z")));
+    assert_int_equal(holder_take_recalls(holder, names, 4), 2);
+    assert_int_equal(get_u64(names), cache_lease_name_hash(span_of_string("a/y")));
+    assert_int_equal(get_u64(names + 8), cache_lease_name_hash(span_of_string("a/z")));
     /* One whose writes were stored before: nobody knows which they are. */
     uint8_t staged[64], *end_of = txn_part_begin(staged, TXN_STAGED + TXN_PREPARE, 1);
     put_u32(end_of, 1);
@@ -238,12 +238,12 @@ static void who_has_other_rights_begins_anew(void **state)
     begin(&fixture);
     struct holder *holder = hold(&fixture, 1, "a/");
     uint64_t reign = holder->reign;
-    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, reign, 0, &holder), 0);
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, reign, 0, &holder), 0);
     assert_int_equal(holder->reign, reign);
-    assert_int_equal(cache_leases_hear(&fixture.cache_leases, 1, reign, 5, &holder), 0);
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, reign, 5, &holder), 0);
     assert_int_not_equal(holder->reign, reign);
-    assert_int_equal(holder->folders.count, 0);
-    assert_int_equal(fixture.cache_leases.folders.count, 0);
+    assert_int_equal(holder->directories.count, 0);
+    assert_int_equal(fixture.cache_leases.directories.count, 0);
     end(&fixture);
 }
 
