@@ -56,7 +56,7 @@ struct scan_state {
     bool is_counted; /* counted in connection->scans */
 
     /* The state of one run, from its first row to the next rescan. */
-    bool is_started, has_returned_totals; /* the second flag: the aggregate row has been returned */
+    bool is_started, has_returned_totals;
     CommandId curcid;
     struct key_set set;
 

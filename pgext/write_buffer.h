@@ -23,8 +23,8 @@ struct write {
     int value_size;
     uint32 number; /* its position in the bulk load that it was sent with (load.c) */
     uint64 place;
-    enum cairn_condition
-        condition; /* what must hold in the cluster; only that of a key's oldest write is used */
+    /* what must hold in the cluster; only the condition of a key's oldest write is used */
+    enum cairn_condition condition;
     uint64_t version;
     uint64_t expires_at_us; /* for a put; 0 if the row does not expire */
     /* For a put: only the row's expiry changes, and the value is the one that the cluster has. The

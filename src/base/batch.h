@@ -29,13 +29,19 @@
 enum batch_kind { BATCH_CHECK, BATCH_PUT, BATCH_DELETE, BATCH_SETATTR };
 
 /* The first four have the same numbers as the conditions in commands and messages. */
-enum batch_condition { BATCH_ALWAYS, BATCH_IF_ABSENT, BATCH_IF_VERSION, BATCH_IF_PRESENT, BATCH_IF_VALUE };
+enum batch_condition {
+    BATCH_ALWAYS,
+    BATCH_IF_ABSENT,
+    BATCH_IF_VERSION,
+    BATCH_IF_PRESENT,
+    BATCH_IF_VALUE
+};
 
 struct batch_item {
     uint8_t kind, condition;
     uint64_t version;
-    struct attributes attributes; /* for puts and setattrs; mask 0 if none */
-    uint64_t fence;               /* for writes; 0 if none */
+    struct attributes attributes;     /* for puts and setattrs; mask 0 if none */
+    uint64_t fence;                   /* for writes; 0 if none */
     struct span key, value, expected; /* borrowed */
     uint32_t checksum;
 };

@@ -50,8 +50,8 @@ static inline uint64_t cache_lease_directory_hash(struct span directory)
 
 /* Iterates over the names that a write of `key` affects, from the root down. Set *at to 0 before
  * the first call. Returns false after the last name. */
-static inline bool cache_lease_next_name(struct span key, size_t *at, struct span *directory, struct span *name,
-                                bool *is_below)
+static inline bool cache_lease_next_name(struct span key, size_t *at, struct span *directory,
+                                         struct span *name, bool *is_below)
 {
     if (*at > key.size) {
         return false;

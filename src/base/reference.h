@@ -62,7 +62,8 @@ struct reference_piece {
 
 /* Returns false if the bytes are not a valid reference. *out borrows from `bytes`. */
 bool reference_unpack(struct span bytes, struct reference *out);
-void reference_piece(const struct reference *reference, uint32_t index, struct reference_piece *out);
+void reference_piece(const struct reference *reference, uint32_t index,
+                     struct reference_piece *out);
 /* Write the head of a reference (reference->upload may be NULL), and one piece, at `at`. */
 void reference_pack_head(uint8_t *at, const struct reference *reference);
 void reference_pack_piece(uint8_t *at, const struct reference_piece *piece);

@@ -10,8 +10,9 @@ struct overview;
 /* Starts the requests. `done` is called once, from a later core_step, with status 0 and a JSON text
  * that it must free with free(3), or with an error if the topology could not be fetched. timeout_ms
  * limits the wait for the topology and then for each node; 0 uses the core's timeout. */
-int overview_begin(struct core *core, uint32_t timeout_ms, uint64_t now_us, void (*done)(void *arg, int status, char *text),
-                   void *arg, struct overview **out);
+int overview_begin(struct core *core, uint32_t timeout_ms, uint64_t now_us,
+                   void (*done)(void *arg, int status, char *text), void *arg,
+                   struct overview **out);
 /* Suppresses the callback. The overview frees itself when its requests have ended. */
 void overview_abandon(struct overview *overview);
 

@@ -50,7 +50,7 @@ struct rights {
     struct rights_user *users;
     size_t count;
     const uint8_t *ticket_secret; /* RIGHTS_SECRET_BYTES; NULL: the list has none yet */
-    void *message; /* holds names and prefixes */
+    void *message;                /* holds names and prefixes */
 };
 
 /* A client with neither token nor certificate acts as the user of this name, if it exists. */
@@ -70,7 +70,8 @@ void rights_free(struct rights *rights); /* NULL allowed */
 
 /* Both return the user, borrowed from `rights`, or NULL if there is none. */
 const struct rights_user *rights_find_name(const struct rights *rights, const char *name);
-const struct rights_user *rights_find_token(const struct rights *rights, const uint8_t hash[RIGHTS_HASH_BYTES]);
+const struct rights_user *rights_find_token(const struct rights *rights,
+                                            const uint8_t hash[RIGHTS_HASH_BYTES]);
 
 /* Returns whether the user may read or write (`kind`) the key. */
 bool rights_allow(const struct rights_user *user, enum rights_kind kind, struct span key);
@@ -93,6 +94,7 @@ uint64_t rights_mark(const struct rights_user *user, enum rights_kind kind);
  * where the following range begins (in reverse: ends), or is empty if there is none. Returns false
  * if the user may list nothing in the range. The results borrow from `user` and from the
  * arguments. */
-bool rights_narrow(const struct rights_user *user, bool is_reverse, struct span *from, struct span *to, struct span *next);
+bool rights_narrow(const struct rights_user *user, bool is_reverse, struct span *from,
+                   struct span *to, struct span *next);
 
 #endif

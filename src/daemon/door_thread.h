@@ -8,7 +8,8 @@
 struct door_thread;
 
 /* Opens the gateway and starts its thread. The logger is copied; its sink must be thread-safe. */
-int door_thread_start(const struct config *config, const struct logger *logger, struct door_thread **out, struct err *err);
+int door_thread_start(const struct config *config, const struct logger *logger,
+                      struct door_thread **out, struct err *err);
 /* Lets running requests finish, then calls on_stopped(ctx) on the gateway's thread. */
 void door_thread_stop(struct door_thread *thread, void (*on_stopped)(void *ctx), void *ctx);
 /* Passes the node's current state to the metrics and health pages. The node calls it

@@ -11,6 +11,7 @@
 void local_token_make(struct env *env, char out[SECRET_TEXT_BYTES]);
 /* Writes the token to a file that only its owner can read. If that fails, for example on a full
  * disk, it logs a warning and the node runs without the file. */
-void local_token_save(struct env *env, struct logger *logger, const char *directory, const char *token);
+void local_token_save(struct env *env, struct logger *logger, const char *directory,
+                      const char *token);
 
 #endif

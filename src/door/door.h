@@ -40,7 +40,8 @@ struct door_config {
 
 /* Starts listening. Copies the configuration, except for the report. Returns 0, ERR_USAGE if the
  * address is malformed, or ERR_IO if it is in use. */
-int door_open(struct env *env, struct logger *logger, const struct door_config *config, struct door **out, struct err *err);
+int door_open(struct env *env, struct logger *logger, const struct door_config *config,
+              struct door **out, struct err *err);
 /* Stops accepting connections and requests. Requests in progress may finish. */
 void door_stop(struct door *door);
 /* Closes the listener, all connections and all handles. The connections' close callbacks run when

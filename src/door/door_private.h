@@ -62,9 +62,9 @@ struct door {
     struct cluster_page {
         struct list waiting; /* /v1/status requests that wait for the nodes' replies */
         bool is_fetching;
-        char *text;          /* the cached response */
+        char *text; /* the cached response */
         size_t size;
-        uint64_t made_us;    /* when `text` was built */
+        uint64_t made_us; /* when `text` was built */
     } cluster;
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
@@ -73,7 +73,7 @@ struct door {
     char date[32];     /* see door_date */
     uint64_t date_s;   /* the time that `date` shows */
     bool is_stopping, is_stopped;
-    uint64_t stop_us;  /* deadline for stopping */
+    uint64_t stop_us; /* deadline for stopping */
     struct door_counters {
         uint64_t connections, connections_refused;
         uint64_t answers[6]; /* responses, by the first digit of their status */
@@ -94,7 +94,8 @@ void door_consider_end(struct door *door);
 /* --- writers.c */
 
 /* Like cairn_submit, with a handle of the exchange's principal. */
-int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done, void *arg);
+int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done,
+                void *arg);
 void writers_close(struct door_principal *principal);
 
 /* --- principal.c */
@@ -109,7 +110,8 @@ void principal_check(struct exchange *exchange);
  * failure. */
 struct door_principal *principal_new_anonymous(struct door *door, struct err *err);
 /* Opens a handle that authenticates as this principal. The caller closes it. */
-int principal_open_handle(const struct door_principal *principal, struct cairn **out, char *error_text);
+int principal_open_handle(const struct door_principal *principal, struct cairn **out,
+                          char *error_text);
 /* Closes principals that have been idle for 30 seconds. */
 void principals_tick(struct door *door);
 void principals_close(struct door *door);

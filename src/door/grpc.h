@@ -79,9 +79,11 @@ void grpc_fail(struct grpc_call *call, int code, const char *text);
 void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_done done);
 
 /* Converts metadata to its message. `to` may point to *attributes afterwards. */
-void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to, Cairn__V1__Attributes *attributes);
+void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
+               Cairn__V1__Attributes *attributes);
 
 /* The method tables, one per source file. Each ends with a NULL path. */
-extern const struct grpc_method grpc_kv_methods[], grpc_watch_methods[], grpc_text_methods[], grpc_node_methods[], grpc_reflection_methods[];
+extern const struct grpc_method grpc_kv_methods[], grpc_watch_methods[], grpc_text_methods[],
+    grpc_node_methods[], grpc_reflection_methods[];
 
 #endif

@@ -10,7 +10,8 @@
 
 /* Sent with every response. They stop a browser from guessing the content type, and stop other
  * sites from loading a response as an image or a script. */
-#define GUARD_HEADERS "x-content-type-options: nosniff\r\ncross-origin-resource-policy: same-origin\r\n"
+#define GUARD_HEADERS                                                                              \
+    "x-content-type-options: nosniff\r\ncross-origin-resource-policy: same-origin\r\n"
 
 /* Checks the Host and Origin headers. Returns false after responding with 403 or 400. */
 bool guard_admit(struct exchange *exchange);

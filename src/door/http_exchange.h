@@ -90,9 +90,9 @@ struct exchange {
     struct door *door;
     const struct exchange_carrier *carrier; /* NULL after the client has disconnected */
     void *carrier_ctx;
-    struct env_conn *raw; /* the connection; valid while `carrier` is set */
+    struct env_conn *raw;             /* the connection; valid while `carrier` is set */
     struct door_principal *principal; /* the sender; NULL until serve_head sets it */
-    struct list waiting; /* link in principal->waiting or door->cluster.waiting */
+    struct list waiting;              /* link in principal->waiting or door->cluster.waiting */
     bool is_http2;
 
     enum exchange_method method;
@@ -121,8 +121,8 @@ struct exchange {
     /* Trailer lines in the format of `head`, for HTTP/2 only. Without exchange_begin they are sent
      * with the header. */
     struct buf trailers;
-    size_t held;         /* this exchange's share of door->held_bytes */
-    size_t built_held;   /* the part of `held` that is in `built` */
+    size_t held;       /* this exchange's share of door->held_bytes */
+    size_t built_held; /* the part of `held` that is in `built` */
 };
 
 /* --- For carriers */
@@ -178,7 +178,8 @@ extern const char exchange_no_room_text[];
 /* Adds a response header. The name must be a lowercase string literal. It is followed by a printf
  * format, also a literal, and its arguments. */
 #define exchange_head(exchange, name, ...) exchange_head_((exchange), name ": ", __VA_ARGS__)
-#define exchange_head_(exchange, name, format, ...) buf_printf(&(exchange)->head, name format "\r\n", ##__VA_ARGS__)
+#define exchange_head_(exchange, name, format, ...)                                                \
+    buf_printf(&(exchange)->head, name format "\r\n", ##__VA_ARGS__)
 /* Sends the response with `built` as its content. */
 void exchange_answer(struct exchange *exchange, int status);
 /* Sends the response with `content`, which points into `owned`. Takes ownership of `owned` and
@@ -188,10 +189,10 @@ void exchange_answer_value(struct exchange *exchange, int status, void *owned, s
 void exchange_answer_size(struct exchange *exchange, int status, size_t size);
 /* Sends an error as problem+json (RFC 9457). exchange_refuse formats the detail like printf;
  * exchange_refuse_built takes it from `built`. */
-#define exchange_refuse(exchange, status, ...) \
-    do { \
-        buf_printf(&(exchange)->built, __VA_ARGS__); \
-        exchange_refuse_built((exchange), (status)); \
+#define exchange_refuse(exchange, status, ...)                                                     \
+    do {                                                                                           \
+        buf_printf(&(exchange)->built, __VA_ARGS__);                                               \
+        exchange_refuse_built((exchange), (status));                                               \
     } while (0)
 void exchange_refuse_built(struct exchange *exchange, int status);
 /* Sends the error `code` of tbl/errors.def with its HTTP status. `detail` may be NULL. */

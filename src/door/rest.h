@@ -21,11 +21,13 @@ struct rest_reading {
 };
 bool rest_reading_of(struct exchange *exchange, struct rest_reading *out);
 /* Adds the Cairn-Staleness-Ms header if the request asked for a stale read. */
-void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading, uint64_t staleness_ms);
+void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading,
+                        uint64_t staleness_ms);
 
 /* Streams a range of the large value that `result` refers to. The caller has set the response
  * headers, and its handler must use the next two functions as on_drained and on_gone. */
-void rest_send_content(struct exchange *exchange, int status, const struct cairn_result *result, uint64_t from, uint64_t size);
+void rest_send_content(struct exchange *exchange, int status, const struct cairn_result *result,
+                       uint64_t from, uint64_t size);
 void rest_content_drained(struct exchange *exchange);
 void rest_content_gone(struct exchange *exchange);
 
@@ -40,7 +42,8 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
  * the version that was read. Both return 0 or an error, and send no response. */
 bool rest_write_has_date(const struct exchange *exchange, const struct cairn_request *request);
 int rest_fetch_date(struct exchange *exchange, struct span key, cairn_done done, void *arg);
-int rest_apply_date(const struct exchange *exchange, const struct cairn_result *found, struct cairn_request *request);
+int rest_apply_date(const struct exchange *exchange, const struct cairn_result *found,
+                    struct cairn_request *request);
 /* Sends the error response for a failed write. */
 void rest_fail_write(struct exchange *exchange, int code);
 /* The completion callback of a write: sends the response. `arg` is the exchange. */

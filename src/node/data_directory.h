@@ -16,7 +16,8 @@ struct data_directory {
 
 /* Returns 0, ERR_NOT_FOUND if no cluster has been formed yet, or the error from reading the file.
  * Call data_directory_fini on *out only after success. */
-int data_directory_read(struct env *env, const char *data, struct data_directory *out, struct err *err);
+int data_directory_read(struct env *env, const char *data, struct data_directory *out,
+                        struct err *err);
 void data_directory_fini(struct data_directory *directory);
 
 #endif

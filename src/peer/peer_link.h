@@ -29,26 +29,26 @@ struct peer_link {
     struct peer_links *links;
     size_t slot;
     char *name, *address;
-    char *listed;       /* a second address, tried in turn with the first; NULL: none */
-    char *advertised;         /* the address that the peer advertises; NULL: none */
-    uint64_t node_id;   /* 0: not known yet */
-    uint64_t boot_id;   /* of the process that greeted last */
-    uint32_t level;     /* highest feature level that it supports (base/level.h) */
+    char *listed;     /* a second address, tried in turn with the first; NULL: none */
+    char *advertised; /* the address that the peer advertises; NULL: none */
+    uint64_t node_id; /* 0: not known yet */
+    uint64_t boot_id; /* of the process that greeted last */
+    uint32_t level;   /* highest feature level that it supports (base/level.h) */
     /* Set by the owner: when the peer was last heard from, the topology epoch that it reported, and
      * the newest epoch sent to it. */
     uint64_t heard_us, epoch, sent_epoch;
     uint64_t asked_us; /* when the first request since heard_us was forwarded to it */
     uint64_t users_version, sent_users; /* version of the user list: reported by it, sent to it */
-    struct buf needs;     /* nodes that its groups have as members, as of needs_epoch */
+    struct buf needs; /* nodes that its groups have as members, as of needs_epoch */
     uint64_t needs_epoch;
-    uint32_t reading;  /* from its hello: whether read snapshots are in use there */
-    uint64_t told_us;  /* when that hello arrived */
-    struct buf sizes; /* from its hello: sizes of the partitions that it leads */
-    char *zone, *host; /* NULL: not reported */
+    uint32_t reading;       /* from its hello: whether read snapshots are in use there */
+    uint64_t told_us;       /* when that hello arrived */
+    struct buf sizes;       /* from its hello: sizes of the partitions that it leads */
+    char *zone, *host;      /* NULL: not reported */
     uint32_t weight_option; /* from its hello */
-    uint64_t away_us;  /* set by the owner: since when it is away; 0: it is not */
-    struct peer peer;   /* peer.conn is set only while the link is open */
-    struct conn *conn;  /* set from dialing or accepting on, before the greeting */
+    uint64_t away_us;       /* set by the owner: since when it is away; 0: it is not */
+    struct peer peer;       /* peer.conn is set only while the link is open */
+    struct conn *conn;      /* set from dialing or accepting on, before the greeting */
     /* When conn was dialed or accepted. No Raft frame on it was sent before that. */
     uint64_t connected_us;
     bool dials;         /* this node is the one that dials */
@@ -58,10 +58,10 @@ struct peer_link {
     bool is_introduced; /* its hello has arrived on this connection */
     bool is_refused;    /* the connection is closing because one side refused the other */
     struct env_timer retry;
-    uint64_t greet_us;  /* how long the next attempt waits for a greeting; 0: the minimum */
-    unsigned attempts;  /* connection attempts since the last greeting */
-    uint64_t nudged_us; /* when it was last probed */
-    uint64_t probed_us; /* when it was first probed after it was last heard from */
+    uint64_t greet_us;       /* how long the next attempt waits for a greeting; 0: the minimum */
+    unsigned attempts;       /* connection attempts since the last greeting */
+    uint64_t nudged_us;      /* when it was last probed */
+    uint64_t probed_us;      /* when it was first probed after it was last heard from */
     struct buf cannot_reach; /* from its last hello: node ids, u64 each */
     struct peer_notice {
         uint64_t hash, told_us;
@@ -77,10 +77,12 @@ struct peer_link_events {
     /* Checks that the certificate on a link's connection may send this hello. Returns 0 or an
      * error. It is called before the other events. The caller of peer_links_accept must make this
      * check itself. May be NULL. */
-    int (*admit)(void *ctx, const struct conn *conn, const Cairn__V1__Hello *hello, struct err *err);
+    int (*admit)(void *ctx, const struct conn *conn, const Cairn__V1__Hello *hello,
+                 struct err *err);
     /* Judges the peer's hello. `refusal` is the status that the peer sent: 0, or its reason for
      * refusing this node. Returning 0 accepts the peer, and greeted() follows. */
-    int (*judge)(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello, int refusal, struct err *err);
+    int (*judge)(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello, int refusal,
+                 struct err *err);
     void (*greeted)(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello);
     /* Handles a join request. Sets `err` to a temporary or a permanent refusal. */
     void (*join)(void *ctx, const Cairn__V1__Hello *hello, struct err *err);
@@ -100,21 +102,22 @@ struct peer_links {
     struct env *env;
     struct logger *logger;
     const struct hlc *hlc; /* the node's hybrid logical clock */
-    uint64_t silence_us; /* a running peer is never silent for this long */
+    uint64_t silence_us;   /* a running peer is never silent for this long */
     const struct peer_link_events *events;
     void *ctx;
     size_t count;
     struct peer_link *items[LIMIT_NODES];
     struct peer_notice stranger; /* the last logged refusal of an unknown node */
-    uint64_t next_question; /* numbers this node's requests on all links */
+    uint64_t next_question;      /* numbers this node's requests on all links */
     /* Set by the owner: peers may have an outdated address for this node, so it dials all of
      * them. */
     bool has_moved;
-    bool is_stopped;        /* the node is stopping: do not dial or accept */
+    bool is_stopped; /* the node is stopping: do not dial or accept */
 };
 
 /* Adds a link. The order of `own_name` and `name` decides which side dials. */
-struct peer_link *peer_links_add(struct peer_links *links, const char *own_name, const char *name, const char *address);
+struct peer_link *peer_links_add(struct peer_links *links, const char *own_name, const char *name,
+                                 const char *address);
 /* Sets the peer's address. The previous address is still tried in turn. */
 void peer_link_move(struct peer_link *link, const char *address);
 /* Adds a link for which only the address is known. */

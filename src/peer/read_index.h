@@ -47,12 +47,12 @@ struct read_index {
     void *ctx;
 
     size_t group_room; /* capacity of the arrays by group, here and in each round */
-    bool *is_wanted;  /* by group number */
-    uint32_t *wanted; /* groups with reads that wait for a round */
+    bool *is_wanted;   /* by group number */
+    uint32_t *wanted;  /* groups with reads that wait for a round */
     size_t wanted_count;
-    size_t next_asked;     /* slot that the next round begins with */
-    struct env_timer hold; /* limits how long answered rounds wait for the others */
-    struct read_round *rounds; /* by link slot; NULL before read_index_fit */
+    size_t next_asked;                  /* slot that the next round begins with */
+    struct env_timer hold;              /* limits how long answered rounds wait for the others */
+    struct read_round *rounds;          /* by link slot; NULL before read_index_fit */
     struct list all_waiting, all_asked; /* struct read_all: waiting for a round, for its answers */
     size_t all_awaited;                 /* peers that still owe an answer for all_asked */
     struct read_cover {
@@ -81,7 +81,8 @@ void read_index_ask(struct read_index *reads);
  * from inside this call. The caller must enforce its own timeout. */
 void read_index_all(struct read_index *reads, struct read_all *read);
 /* Records the commit index that the primary on the peer sent in its answer. */
-void read_index_note_commit(struct read_index *reads, const struct peer_link *link, uint32_t group, uint64_t commit);
+void read_index_note_commit(struct read_index *reads, const struct peer_link *link, uint32_t group,
+                            uint64_t commit);
 /* Notes that the peer has answered the round. */
 void read_index_answered(struct read_index *reads, const struct peer_link *link);
 /* Abandons the peer's round, because the connection was closed or replaced. */

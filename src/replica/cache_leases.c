@@ -211,7 +211,8 @@ static void scan_key(void *ctx, struct span key)
     struct key_scan *key_scan = ctx;
     const struct holder *holder = key_scan->holder;
     struct names *names = key_scan->names;
-    const struct hashtab *directories = holder ? &holder->directories : &key_scan->cache_leases->directories;
+    const struct hashtab *directories =
+        holder ? &holder->directories : &key_scan->cache_leases->directories;
     struct span directory, name;
     bool is_below;
     for (size_t at = 0; cache_lease_next_name(key, &at, &directory, &name, &is_below);) {
@@ -280,7 +281,8 @@ static bool is_over(const struct cache_leases *cache_leases, const struct holder
 
 static void count_directory(struct cache_leases *cache_leases, uint64_t directory, intptr_t by)
 {
-    uintptr_t count = (uintptr_t)hashtab_take(&cache_leases->directories, directory) + (uintptr_t)by;
+    uintptr_t count =
+        (uintptr_t)hashtab_take(&cache_leases->directories, directory) + (uintptr_t)by;
     if (count > 0) { /* hashtab_take or holder_hold has made room */
         hashtab_put(&cache_leases->directories, directory, (void *)count);
     }
@@ -428,7 +430,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
 }
 
 int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
-                      uint64_t rights, struct holder **out)
+                       uint64_t rights, struct holder **out)
 {
     uint64_t now_us = env_now_us(cache_leases->env);
     struct holder *holder = find(cache_leases, id);

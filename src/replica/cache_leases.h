@@ -28,11 +28,11 @@ struct holder;
 
 /* Holds back the entries of one replica. It is embedded in struct replica. */
 struct lease_gate {
-    struct list recalls;       /* unsettled recalls, by log index */
+    struct list recalls; /* unsettled recalls, by log index */
     const struct raft *raft;
-    uint64_t barred_from;   /* H4: the first blocked entry; 0: none */
+    uint64_t barred_from; /* H4: the first blocked entry; 0: none */
     uint64_t barred_until_us;
-    struct list link;       /* in cache_leases->barred */
+    struct list link; /* in cache_leases->barred */
 };
 
 struct cache_leases {
@@ -53,7 +53,7 @@ struct cache_leases {
 enum {
     CACHE_LEASES_HOLDERS_MAX = 1024,
     CACHE_LEASES_DIRECTORIES_MAX = 16384, /* per holder; also limits muted names */
-    CACHE_LEASES_RECALLS_MAX = 65536,    /* unsettled recalls of all holders */
+    CACHE_LEASES_RECALLS_MAX = 65536,     /* unsettled recalls of all holders */
 };
 
 /* A request that waits for a holder's recalls. The request layer owns it. `holder` becomes NULL
@@ -66,7 +66,7 @@ struct holder {
     struct list link;
     /* The client's id, and a random id for its current period of uninterrupted lease. */
     uint64_t id, reign;
-    uint64_t rights;      /* identifies its read permissions */
+    uint64_t rights; /* identifies its read permissions */
     uint64_t until_us;
     uint64_t refused_until_us; /* no renewal before this time; 0: not refused */
     /* Recalls by number. One stays until it is settled and that is reported to the holder. */
@@ -76,7 +76,8 @@ struct holder {
     struct holder_question *question; /* NULL: none */
 };
 
-void cache_leases_init(struct cache_leases *cache_leases, struct env *env, void (*opened)(void *ctx, struct lease_gate *gate), void *ctx);
+void cache_leases_init(struct cache_leases *cache_leases, struct env *env,
+                       void (*opened)(void *ctx, struct lease_gate *gate), void *ctx);
 void cache_leases_fini(struct cache_leases *cache_leases);
 static inline bool cache_leases_has_holders(const struct cache_leases *cache_leases)
 {
@@ -92,7 +93,8 @@ void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
 /* Notes that the entries from `first` on were replaced or removed. */
 void lease_gate_cut(struct lease_gate *gate, uint64_t first);
 /* Issues the recalls for an entry that enters the log. */
-void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index, struct span payload);
+void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
+                       struct span payload);
 /* Returns the first entry that must not be acknowledged yet, or UINT64_MAX if there is none. */
 uint64_t lease_gate_first(struct lease_gate *gate);
 
@@ -103,7 +105,8 @@ struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
 /* Starts or renews a holder's lease. A new period (`reign`) begins if the lease has expired, or if
  * `reign` or `rights` differs. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a
  * while or there are too many holders. */
-int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign, uint64_t rights, struct holder **out);
+int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
+                       uint64_t rights, struct holder **out);
 /* Notes that the holder has dropped the names of all recalls up to this number. */
 void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, uint64_t number);
 /* Stops recalls of this name for writes to keys below it. */

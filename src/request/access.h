@@ -31,7 +31,7 @@ struct principal {
     const char *from; /* the client's address, for the log; borrowed */
     /* the name in the certificate; "" if there is none or it is too long for a user name */
     char certificate[LIMIT_NAME_BYTES + 1];
-    bool is_node;                           /* the certificate is a node's */
+    bool is_node; /* the certificate is a node's */
     bool has_token;
     uint8_t token[RIGHTS_HASH_BYTES];
     /* the user to act as; "" for the user that the credentials identify */
@@ -63,6 +63,7 @@ struct access_refusal {
     struct span key;  /* the key concerned; empty if there is none */
     int status;
 };
-void access_log_refusal(struct access *access, struct env *env, struct logger *logger, const struct principal *principal, const struct access_refusal *refusal);
+void access_log_refusal(struct access *access, struct env *env, struct logger *logger,
+                        const struct principal *principal, const struct access_refusal *refusal);
 
 #endif

@@ -20,14 +20,15 @@
 
 /* The sender of requests. The owner of a connection embeds one. */
 struct request_origin {
-    bool is_node; /* another node of the cluster */
+    bool is_node;   /* another node of the cluster */
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
     size_t count, bytes; /* unanswered requests, and the size of their values */
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */
-    void (*respond)(struct request_origin *origin, const struct frame *frame, const struct conn_piece *pieces, size_t count);
+    void (*respond)(struct request_origin *origin, const struct frame *frame,
+                    const struct conn_piece *pieces, size_t count);
     /* Reserves space in a frame that several answers share; see conn_extend. If this is NULL, gets
      * that arrived together are answered one by one. */
     uint8_t *(*extend)(struct request_origin *origin, const struct frame *head, size_t size);
@@ -71,7 +72,8 @@ struct request_host {
     /* Executes the admin request of VERB_NODE. Returns 0 and appends a description of what will
      * happen to *text, or returns an error. Unless the request only asks for a plan, success means
      * that a new topology has been proposed and that no other proposal is pending. */
-    int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text, struct err *err);
+    int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text,
+                       struct err *err);
     const struct publications *publications;
     struct cache_leases *cache_leases; /* the leases granted to clients */
     /* call before granting one; returns 0, or why none can be granted */
@@ -103,7 +105,7 @@ struct requests {
     struct list patient;
     struct list waiting; /* steps that wait for locks here, oldest first */
     uint64_t freed;      /* counts the steps that have left either list, which may unblock others */
-    uint32_t freeing;     /* rounds of freeing chunks that are in progress (verb_large.c) */
+    uint32_t freeing;    /* rounds of freeing chunks that are in progress (verb_large.c) */
     struct list watching; /* watch requests that wait for a change (verb_watch.c) */
     uint64_t watched;     /* they have seen all changes up to here; see changes_end */
     /* Requests from and to each other node, indexed by the slot of its link. */
@@ -115,9 +117,9 @@ struct requests {
         uint16_t verb;       /* its verb */
         uint32_t group;      /* its partition; 0 for none or several */
     } slow;
-    struct snapshots *snapshots; /* snapshot.h */
+    struct snapshots *snapshots;     /* snapshot.h */
     struct count_memos *count_memos; /* count_memo.h */
-    struct access access; /* set by the owner with access_take */
+    struct access access;            /* set by the owner with access_take */
     /* 0, or the error with which new requests are refused, and its message. The error is
      * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */
     int refusal;
@@ -169,15 +171,18 @@ void request_check(const struct requests *requests);
 
 /* Starts the request in a FRAME_REQUEST. The answer goes to origin->respond, either later or during
  * this call (for errors that are found at once). */
-void request_start(struct requests *requests, struct request_origin *origin, const struct frame *frame);
+void request_start(struct requests *requests, struct request_origin *origin,
+                   const struct frame *frame);
 /* Call when a sender is gone. Its requests are no longer answered, but writes that have begun
  * continue. */
 void request_origin_gone(struct request_origin *origin);
 
 /* Events on the link to another node: it sent a request; it answered a forwarded request; the link
  * was lost (`was_open` says whether it had been established). */
-void request_from_peer(struct requests *requests, struct peer_link *link, const struct frame *frame);
-void request_forward_answered(struct requests *requests, struct peer_link *link, const struct frame *frame);
+void request_from_peer(struct requests *requests, struct peer_link *link,
+                       const struct frame *frame);
+void request_forward_answered(struct requests *requests, struct peer_link *link,
+                              const struct frame *frame);
 void request_peer_lost(struct requests *requests, struct peer_link *link, bool was_open);
 
 #endif

@@ -37,7 +37,11 @@ struct snapshots;
 /* An id identifies the snapshot, one of its readers, and the coordinator, so that a node that does
  * not know the snapshot can forward a request for it. The coordinator is given by the low bits of
  * its node id, because its position in the topology changes when other nodes leave. */
-enum { SNAPSHOT_NODE_BITS = 16, SNAPSHOT_READER_BITS = 10, SNAPSHOT_READERS = 1 << SNAPSHOT_READER_BITS };
+enum {
+    SNAPSHOT_NODE_BITS = 16,
+    SNAPSHOT_READER_BITS = 10,
+    SNAPSHOT_READERS = 1 << SNAPSHOT_READER_BITS
+};
 static inline uint64_t snapshot_of_id(uint64_t id)
 {
     return id & ~((uint64_t)(SNAPSHOT_READERS - 1) << SNAPSHOT_NODE_BITS);

@@ -119,7 +119,7 @@ static struct holder *renew_lease(struct request *request, const Cairn__V1__Prom
     *status = request->host->record_lease(request->host->ctx);
     if (*status == 0) {
         *status = cache_leases_renew(cache_leases, asked->holder, asked->reign, rights_of(request),
-                                    &holder);
+                                     &holder);
     }
     return *status == 0 ? holder : NULL;
 }

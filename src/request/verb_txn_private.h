@@ -26,8 +26,8 @@ struct txn_step {
     struct request *request;
     uint32_t group;
     enum step_state state;
-    bool is_patient;      /* waits if other transactions have locked its keys */
-    bool is_blocked;      /* is waiting for keys now */
+    bool is_patient; /* waits if other transactions have locked its keys */
+    bool is_blocked; /* is waiting for keys now */
     bool maybe_applied;
     struct list patient_link; /* in requests->patient */
     struct list waiting_link; /* in requests->waiting */
@@ -94,8 +94,10 @@ void txn_end_own(struct request *request);
  * `client_time` is the transaction's, or 0 if the caller's partition holds one of its locks. In
  * that case home is sure to remember a commit. Other callers get ERR_LATE if the transaction is so
  * old that home may have forgotten it. */
-struct blob *txn_make_abort(const struct request *request, const struct txn_id *id, uint64_t client_time);
-struct blob *txn_make_settle(const struct request *request, const struct txn_id *ids, size_t count, enum txn_verdict verdict);
+struct blob *txn_make_abort(const struct request *request, const struct txn_id *id,
+                            uint64_t client_time);
+struct blob *txn_make_settle(const struct request *request, const struct txn_id *ids, size_t count,
+                             enum txn_verdict verdict);
 
 /* --- verb_txn_settle.c */
 

@@ -154,7 +154,8 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
     LIST_FOR(link, &txns->staged)
     {
         struct txn_staged *staged = container_of(link, struct txn_staged, link);
-        if (staged->prepared_count == 0 && is_due(&staged->seen_ms, now_ms, is_primary, STAGED_MS)) {
+        if (staged->prepared_count == 0 &&
+            is_due(&staged->seen_ms, now_ms, is_primary, STAGED_MS)) {
             forget(requests, group, &staged->id, 1, TXN_UNSTAGED);
         }
     }

@@ -23,7 +23,12 @@
 struct changes;
 struct overlay_entry; /* overlay.h */
 
-enum change_kind { CHANGE_PUT = 1, CHANGE_DELETE = 2, CHANGE_SETATTR = 3, CHANGE_EXPIRE = 4 /* the key expired */ };
+enum change_kind {
+    CHANGE_PUT = 1,
+    CHANGE_DELETE = 2,
+    CHANGE_SETATTR = 3,
+    CHANGE_EXPIRE = 4 /* the key expired */
+};
 
 struct change {
     uint32_t group;
@@ -48,8 +53,8 @@ void changes_begin(struct changes *changes, uint32_t group, uint64_t index);
  * is copied except the value's blob, which gets another reference. changes_begin must have been
  * called for the group. This cannot fail: if out of memory, the change counts as already dropped
  * from the ring. */
-void changes_note(struct changes *changes, uint32_t group, enum change_kind kind, struct span key, const struct overlay_entry *entry,
-                  const struct attributes *attributes);
+void changes_note(struct changes *changes, uint32_t group, enum change_kind kind, struct span key,
+                  const struct overlay_entry *entry, const struct attributes *attributes);
 
 /* Returns the offset of the next change. Offsets only grow. */
 uint64_t changes_end(const struct changes *changes);
@@ -62,7 +67,8 @@ uint64_t changes_begun(const struct changes *changes);
 /* Sets *at to the offset of the group's first change at or after (index, ordinal), or to
  * changes_end if there is none yet. Returns false if changes after that position have been dropped
  * or were never in this ring. */
-bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index, uint32_t ordinal, uint64_t *at);
+bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index, uint32_t ordinal,
+                  uint64_t *at);
 /* Whether the group has a change at or after offset `at`. */
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at);
 /* Returns in *out the first change that remains at or after *at, and advances *at. Its key and

@@ -27,7 +27,8 @@ struct directory_index {
 
 /* Allocates an index of about `bytes` bytes for the group numbers below `groups`. Returns false if
  * out of memory. */
-bool directory_index_init(struct directory_index *index, struct mem_gate *gate, uint32_t groups, size_t bytes);
+bool directory_index_init(struct directory_index *index, struct mem_gate *gate, uint32_t groups,
+                          size_t bytes);
 void directory_index_fini(struct directory_index *index);
 
 /* Sets the group's bit for every directory that contains this key. */
@@ -36,6 +37,7 @@ void directory_index_set_known(struct directory_index *index, uint32_t group, bo
 bool directory_index_is_known(const struct directory_index *index, uint32_t group);
 /* Clears in the bitmap `groups` the groups that certainly have no key with the prefix `directory`,
  * which must end in '/'. */
-void directory_index_find(const struct directory_index *index, struct span directory, uint64_t *groups, size_t words);
+void directory_index_find(const struct directory_index *index, struct span directory,
+                          uint64_t *groups, size_t words);
 
 #endif

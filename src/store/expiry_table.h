@@ -27,13 +27,13 @@
 enum { EXPIRY_MARGIN_US = 250 * 1000 };
 
 struct expiry {
-    struct expiry *next;    /* in its bucket */
+    struct expiry *next; /* in its bucket */
     uint64_t hash;
-    size_t heap_at;         /* position in the heap, unless due_us is EXPIRY_NEVER */
-    uint64_t due_us;        /* on this node's monotonic clock, or EXPIRY_NEVER */
-    bool is_dated;          /* due_us is derived from expires_at_us and the wall clock */
-    bool is_exact;          /* the client gave the date, so EXPIRY_MARGIN_US is not added */
-    uint64_t latest_us;     /* upper bound for due_us */
+    size_t heap_at;     /* position in the heap, unless due_us is EXPIRY_NEVER */
+    uint64_t due_us;    /* on this node's monotonic clock, or EXPIRY_NEVER */
+    bool is_dated;      /* due_us is derived from expires_at_us and the wall clock */
+    bool is_exact;      /* the client gave the date, so EXPIRY_MARGIN_US is not added */
+    uint64_t latest_us; /* upper bound for due_us */
     /* The fields below are replicated. */
     bool is_gone;           /* the key was deleted; only its fence is kept, until the expiry */
     uint64_t index;         /* of the entry that set the expiry */
@@ -84,7 +84,8 @@ static inline uint64_t expiry_table_next_us(const struct expiry_table *table)
 }
 /* Visits the entries that are due by `by_us`, in no particular order, until `visit` returns
  * false. */
-void expiry_table_visit(const struct expiry_table *table, uint64_t by_us, bool (*visit)(void *ctx, const struct expiry *expiry), void *ctx);
+void expiry_table_visit(const struct expiry_table *table, uint64_t by_us,
+                        bool (*visit)(void *ctx, const struct expiry *expiry), void *ctx);
 /* Recomputes the due times of dated entries after the wall clock has changed. `date_us` is the wall
  * clock minus the monotonic clock. */
 void expiry_table_date(struct expiry_table *table, int64_t date_us);

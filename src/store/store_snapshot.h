@@ -27,18 +27,25 @@ void store_snapshot_close(struct store_snapshot *snapshot);
 
 /* Whether the replica's part can be read completely even if the replica applies no more entries.
  * That is not so while a transaction of the snapshot has yet to write there. */
-bool store_snapshot_is_settled(const struct store_snapshot *snapshot, const struct store_replica *replica);
+bool store_snapshot_is_settled(const struct store_snapshot *snapshot,
+                               const struct store_replica *replica);
 /* Like store_get. Returns ERR_SNAPSHOT_LOST if the snapshot is lost or does not include the
  * replica. */
-int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica, struct span key, struct record *out, struct err *err);
+int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
+                       struct span key, struct record *out, struct err *err);
 /* Identifies the state that store_snapshot_cursor shows; see struct store_view. */
-struct store_view store_snapshot_view(const struct store_snapshot *snapshot, const struct store_replica *replica);
+struct store_view store_snapshot_view(const struct store_snapshot *snapshot,
+                                      const struct store_replica *replica);
 /* Whether a transaction of the snapshot has yet to write a key in [from, to). An empty bound means
  * unbounded. */
-bool store_snapshot_is_locked(const struct store_snapshot *snapshot, const struct store_replica *replica, struct span from, struct span to);
-bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot, const struct store_replica *replica, struct span key);
+bool store_snapshot_is_locked(const struct store_snapshot *snapshot,
+                              const struct store_replica *replica, struct span from,
+                              struct span to);
+bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot,
+                                  const struct store_replica *replica, struct span key);
 /* Like store_cursor_open, but reads the snapshot. */
-int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica *replica, struct span from, struct span to, bool reverse,
-                        struct store_cursor **out, struct err *err);
+int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica *replica,
+                          struct span from, struct span to, bool reverse, struct store_cursor **out,
+                          struct err *err);
 
 #endif

@@ -36,7 +36,7 @@ struct txn_prepared {
     uint64_t index;   /* of the entry that prepared it */
     uint64_t seen_ms; /* local: when this node first saw it; 0 at first */
     uint32_t home;
-    struct blob *bytes; /* holds the part */
+    struct blob *bytes;   /* holds the part */
     struct txn_part part; /* includes the items, even if they were staged */
     size_t lock_count;
     struct txn_lock locks[];
@@ -47,8 +47,8 @@ struct txn_staged {
     struct txn_node node;
     struct list link;
     struct txn_id id;
-    uint32_t pieces; /* the highest piece number received, plus 1 */
-    uint64_t seen_ms; /* local; reset to 0 by each new piece */
+    uint32_t pieces;         /* the highest piece number received, plus 1 */
+    uint64_t seen_ms;        /* local; reset to 0 by each new piece */
     uint32_t prepared_count; /* prepared transactions that use the pieces */
 };
 
@@ -93,8 +93,8 @@ void txn_table_join(struct txn_table *table, size_t *all);
 
 /* Returns a prepared part for txn_table_add, or NULL if out of memory. `value` is the value of a
  * prepare and must be well formed (CHECK). It lies in `bytes`, which gets another reference. */
-struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id, uint64_t index,
-                                      struct blob *bytes, struct span value);
+struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id,
+                                      uint64_t index, struct blob *bytes, struct span value);
 void txn_prepared_free(struct txn_prepared *prepared); /* NULL allowed */
 /* Returns a decision for txn_table_add_decision, or NULL if out of memory. `groups` holds `count`
  * packed group numbers. */
@@ -122,10 +122,12 @@ struct large_item *txn_table_find_item(const struct txn_table *table, struct spa
 void txn_table_remove_item(struct txn_table *table, struct large_item *item);
 
 struct txn_prepared *txn_table_find(const struct txn_table *table, const struct txn_id *id);
-struct txn_decision *txn_table_find_decision(const struct txn_table *table, const struct txn_id *id);
+struct txn_decision *txn_table_find_decision(const struct txn_table *table,
+                                             const struct txn_id *id);
 
 /* Whether a transaction prepared at or before `index` blocks access to the key. Any lock blocks a
  * write (`is_write`); only an exclusive lock blocks a read. */
-bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is_write, uint64_t index);
+bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is_write,
+                         uint64_t index);
 
 #endif

@@ -23,7 +23,8 @@ static inline void attributes_message_pack(const struct attributes *from, Cairn_
 }
 
 /* Ignores attributes that this build does not know. If `from` is NULL, *to is unchanged. */
-static inline void attributes_message_unpack(const Cairn__V1__Attributes *from, struct attributes *to)
+static inline void attributes_message_unpack(const Cairn__V1__Attributes *from,
+                                             struct attributes *to)
 {
     if (from) {
         *to = (struct attributes){

@@ -15,7 +15,12 @@
 
 #include "wire/scan_page.h"
 
-enum change_page_kind { CHANGE_PAGE_PUT = 1, CHANGE_PAGE_DELETE = 2, CHANGE_PAGE_SETATTR = 3, CHANGE_PAGE_EXPIRE = 4 /* the key expired */ };
+enum change_page_kind {
+    CHANGE_PAGE_PUT = 1,
+    CHANGE_PAGE_DELETE = 2,
+    CHANGE_PAGE_SETATTR = 3,
+    CHANGE_PAGE_EXPIRE = 4 /* the key expired */
+};
 
 struct change_page_entry {
     uint8_t kind;

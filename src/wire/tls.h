@@ -26,7 +26,7 @@ enum {
 
 /* PEM texts, borrowed for the call. */
 struct tls_material {
-    struct span ca;        /* the certificates of the trusted CAs */
+    struct span ca; /* the certificates of the trusted CAs */
     /* this side's certificate followed by any intermediates, and its key; both empty if it has
      * none */
     struct span cert, key;
@@ -57,7 +57,8 @@ int tls_check_node(const struct tls *tls, const struct tls *current, const char 
 /* These create a client or a server session, and return NULL if out of memory. The server's
  * certificate must be valid for `host`, the host of the dialed address. Certificate dates are
  * checked against `wall_us`. A client's first bytes to send are in tls_out. */
-struct tls_session *tls_session_connect(struct tls *tls, struct mem_gate *gate, const char *host, uint64_t wall_us);
+struct tls_session *tls_session_connect(struct tls *tls, struct mem_gate *gate, const char *host,
+                                        uint64_t wall_us);
 struct tls_session *tls_session_accept(struct tls *tls, struct mem_gate *gate, uint64_t wall_us);
 /* Lets the client of an accepted session complete the handshake without a certificate. One that it
  * does send must still be valid. Call before the first tls_receive. */

@@ -19,7 +19,8 @@
 struct tls_env;
 
 /* Creates the env. Call before the event loop of `below` runs. Errors are as for tls_files_open. */
-int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths, struct tls_env **out, struct err *err);
+int tls_env_new(struct env *below, struct logger *logger, const struct tls_paths *paths,
+                struct tls_env **out, struct err *err);
 /* Returns the env to use for encrypted connections. Its listeners belong to the env below. */
 struct env *tls_env_base(struct tls_env *env);
 /* Takes a copy of `trust`, and returns whether it differs from the last one. Loop thread only. */

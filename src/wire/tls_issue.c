@@ -91,8 +91,8 @@ static bool set_serial(X509 *certificate)
     return is_good;
 }
 
-static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key, const struct tls_certificate_spec *spec,
-                 const char *names)
+static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key,
+                 const struct tls_certificate_spec *spec, const char *names)
 {
     X509_NAME *subject = X509_get_subject_name(certificate);
 
@@ -151,8 +151,8 @@ static int read_signer(const struct tls_signer *signer, X509 **cert, EVP_PKEY **
     return 0;
 }
 
-int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer, struct buf *cert,
-              struct buf *key, struct err *err)
+int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer,
+              struct buf *cert, struct buf *key, struct err *err)
 {
     X509 *signer_cert = NULL, *made = NULL;
     EVP_PKEY *signer_key = NULL, *made_key = NULL;

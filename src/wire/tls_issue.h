@@ -27,6 +27,7 @@ struct tls_signer {
 
 /* Appends a new certificate to *cert and its key to *key, in PEM. Returns ERR_USAGE if the name, a
  * host or the signer is invalid. */
-int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer, struct buf *cert, struct buf *key, struct err *err);
+int tls_issue(const struct tls_certificate_spec *spec, const struct tls_signer *signer,
+              struct buf *cert, struct buf *key, struct err *err);
 
 #endif

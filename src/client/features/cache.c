@@ -758,7 +758,8 @@ void core_cache_stand(struct core_cache *cache, uint32_t drops_max)
 
 void core_cache_leave(struct core_cache *cache, struct span name, uint64_t now_us)
 {
-    struct keep_folder *directory = hashtab_find(&cache->by_directory, cache_lease_directory_hash(name));
+    struct keep_folder *directory =
+        hashtab_find(&cache->by_directory, cache_lease_directory_hash(name));
     cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
     if (directory) {
         directory->barred_until_us = cache->core->now_us + BUSY_MAX_US;

@@ -14,14 +14,16 @@ struct core_content;
 /* Opens a content from `value` as a get returned it: the bytes, or a reference if is_reference. An
  * empty value starts a new one. `key` is where it will be stored; an empty key makes it read-only.
  * Both are copied. Returns 0, ERR_PROTOCOL for a malformed reference, or ERR_NO_MEMORY. */
-int core_content_open(struct core *core, struct span key, struct span value, bool is_reference, struct core_content **out);
+int core_content_open(struct core *core, struct span key, struct span value, bool is_reference,
+                      struct core_content **out);
 /* Frees the content at any time, and discards changes that were not stored. Accepts NULL. */
 void core_content_close(struct core_content *content);
 uint64_t core_content_size(const struct core_content *content);
 /* Both return the number of bytes transferred, which is often less than `size`. A read returns 0 at
  * the end. They return ERR_BUSY or another error otherwise, and may then be retried. */
 int64_t core_content_read(struct core_content *content, uint64_t offset, void *out, size_t size);
-int64_t core_content_write(struct core_content *content, uint64_t offset, const void *data, size_t size);
+int64_t core_content_write(struct core_content *content, uint64_t offset, const void *data,
+                           size_t size);
 /* Truncates the value, or extends it with zeroes that use no space. Returns 0, ERR_BUSY or another
  * error. */
 int core_content_resize(struct core_content *content, uint64_t size);
@@ -34,7 +36,8 @@ void core_content_fetch(struct core_content *content, void (*moved)(void *arg), 
  * read-only. The result is ERR_ABORTED if another client has changed the value that the content was
  * opened from, or the upload was idle for too long. After any other failure the store may be
  * retried. */
-int core_content_store(struct core_content *content, const struct cairn_request *request, cairn_done done, void *arg);
+int core_content_store(struct core_content *content, const struct cairn_request *request,
+                       cairn_done done, void *arg);
 /* Compares a value that a later get with attributes.form = CAIRN_LARGE returned with the one that
  * this content was opened from or last stored. Returns a CAIRN_CONTENT_… constant. */
 int core_content_compare(const struct core_content *content, struct span value, bool is_reference);

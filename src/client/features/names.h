@@ -28,7 +28,8 @@ struct txn_names;
  * called from a later step. With status 0, txn_names_batch then returns the batch to send instead;
  * ERR_LINKED means that the transaction cannot be applied to hard links. Returns NULL if out of
  * memory. */
-struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t timeout_ms, void (*done)(void *arg, int status), void *arg);
+struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t timeout_ms,
+                                 void (*done)(void *arg, int status), void *arg);
 struct span txn_names_batch(const struct txn_names *names);
 /* Returns whether item `failed` has a condition that the rewrite added, not one of the caller's. If
  * so, the links have changed and must be resolved again. */

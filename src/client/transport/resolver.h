@@ -42,7 +42,8 @@ void resolver_fini(struct resolver *resolver);
 /* Returns the entry for a host name or numeric address, or NULL if out of memory. The resolver owns
  * the entry. While `count` is 0 and `fd` is not -1, the lookup is still running. *is_asked is set
  * if this call started a lookup; the caller must then poll `fd`. */
-struct host *resolver_find(struct resolver *resolver, const char *name, uint64_t now_us, bool *is_asked);
+struct host *resolver_find(struct resolver *resolver, const char *name, uint64_t now_us,
+                           bool *is_asked);
 /* Returns the host whose lookup uses `fd`, or NULL. */
 struct host *resolver_find_fd(const struct resolver *resolver, int fd);
 /* Reads the result and closes host->fd. Call it when that descriptor is readable. If the lookup

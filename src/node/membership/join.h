@@ -21,7 +21,8 @@ int join_begin(struct join *join, struct err *err);
 bool join_is_under_way(const struct join *join);
 /* Processes a member's greeting. `refusal` is the status that the member sent. Always returns an
  * error, because the link cannot open before this node is a member. */
-int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err);
+int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int refusal,
+                         struct err *err);
 /* Enters the cluster once it has accepted this node. Afterwards logs how many replicas have
  * arrived. */
 void join_tick(struct join *join);

@@ -21,7 +21,8 @@ struct alarm {
 
 /* Turns the alarm on after `is_bad` has been true for `on_us`, and off after it has been false for
  * `off_us`. Returns whether is_on changed. */
-bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us, uint64_t off_us);
+bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us,
+                  uint64_t off_us);
 
 struct alarms {
     uint64_t checked_us;

@@ -64,7 +64,7 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
 }
 
 void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now_us,
-                       uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us)
+                         uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us)
 {
     note_leap(clocks, now_us, own_wall_us);
     CHECK(other < LIMIT_NODES && connected_us <= now_us);

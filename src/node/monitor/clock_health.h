@@ -49,20 +49,20 @@ struct clock_health {
     struct clock_verdict split; /* clocks differ and no majority agrees */
     /* How far the local clock is ahead of the majority or, without one, of the furthest clock. */
     int64_t off_us;
-    bool agrees[LIMIT_NODES];   /* the clocks that off_us refers to */
+    bool agrees[LIMIT_NODES]; /* the clocks that off_us refers to */
     /* What to subtract from the local clock to get the majority's time; 0 if it agrees with
      * them. */
     int64_t correct_us;
-    struct clock_date agreed;   /* the range of the last majority that agreed; zeroed: none yet */
-    bool is_confirmed; /* the local clock agreed with a majority and has not jumped since */
-    int64_t last_latest_us; /* the last result of clock_health_date */
+    struct clock_date agreed; /* the range of the last majority that agreed; zeroed: none yet */
+    bool is_confirmed;        /* the local clock agreed with a majority and has not jumped since */
+    int64_t last_latest_us;   /* the last result of clock_health_date */
 };
 
 /* Records that another node's clock showed wall_us when it sent the frame that arrives now.
  * connected_us is the own monotonic time at which the frame's connection was dialled or
  * accepted. */
-void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now_us, uint64_t own_wall_us,
-                       uint64_t wall_us, uint64_t connected_us);
+void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now_us,
+                         uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us);
 
 /* Forgets a node that has left. The last of the `count` nodes takes its slot. */
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count);

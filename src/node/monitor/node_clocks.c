@@ -12,7 +12,7 @@ enum {
 void node_hear_clock(struct node *node, const struct peer_link *link, uint64_t wall_us)
 {
     clock_health_record(&node->clocks, link->slot, env_now_us(node->env), env_wall_us(node->env),
-                      wall_us, link->connected_us);
+                        wall_us, link->connected_us);
     /* Update this at once, because the local clock may just have been corrected. */
     node->hlc.ahead_us = node->clocks.correct_us;
 }

@@ -21,6 +21,7 @@ struct follow_variable {
  * passed in the environment, never on the shell's command line. If one cannot be set, the command
  * is not run. Returns the exit status as a shell would. If the command could not be run, prints an
  * error and returns 127. */
-int follow_run(const char *command, const struct follow_variable *variables, const void *input, size_t input_size);
+int follow_run(const char *command, const struct follow_variable *variables, const void *input,
+               size_t input_size);
 
 #endif

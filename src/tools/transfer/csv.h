@@ -14,7 +14,7 @@ struct csv {
     uint64_t next;     /* line on which the next row starts */
     size_t count;      /* cells in the row */
     size_t capacity;
-    size_t *ends;      /* end offset of each cell in `bytes` */
+    size_t *ends; /* end offset of each cell in `bytes` */
     struct buf bytes;
 };
 
@@ -27,7 +27,8 @@ int csv_next(struct csv *csv, struct err *err);
 static inline struct span csv_cell(const struct csv *csv, size_t at)
 {
     size_t from = at > 0 ? csv->ends[at - 1] : 0;
-    return at < csv->count ? span_of(csv->bytes.data + from, csv->ends[at] - from) : span_of(NULL, 0);
+    return at < csv->count ? span_of(csv->bytes.data + from, csv->ends[at] - from)
+                           : span_of(NULL, 0);
 }
 void csv_fini(struct csv *csv);
 

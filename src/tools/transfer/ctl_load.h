@@ -31,7 +31,8 @@ int load_put(struct load *load, const struct cairn_request *put);
  *   number   identifies the file: equal for all its links, different for other files
  *   mode     as in stat(2); only the file type is used
  *   content  the put that creates the inode (its key is ignored); NULL after the first link */
-int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode, const struct cairn_request *content);
+int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode,
+              const struct cairn_request *content);
 /* Sends the queued puts. */
 int load_flush(struct load *load);
 void load_fini(struct load *load);

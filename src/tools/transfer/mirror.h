@@ -14,7 +14,8 @@ struct mirror;
 /* Opens a mirror, and creates the directory if necessary. `prefix` is stripped from all keys; it is
  * "" or ends in '/'. With takes_over, conflicting files from other programs are replaced. On
  * failure, returns NULL and writes a message to error_text (256 bytes). */
-struct mirror *mirror_open(const char *directory, const char *prefix, bool takes_over, char *error_text);
+struct mirror *mirror_open(const char *directory, const char *prefix, bool takes_over,
+                           char *error_text);
 void mirror_close(struct mirror *mirror);
 
 /* These functions and mirror_end return 1 if the directory changed, 0 if it did not, and -1 on

@@ -34,13 +34,13 @@ struct table_reader {
     enum table_format format;
     struct input input;
     struct csv csv;
-    const char **names;              /* of the columns; NULL for an ignored column */
+    const char **names; /* of the columns; NULL for an ignored column */
     size_t name_count;
     const char *key_name, *value_name; /* from --key and --value; NULL for the default */
     const char *encoding;              /* as in struct input */
-    uint64_t from_line;              /* earlier rows are skipped, even invalid ones */
-    uint64_t line;                   /* line on which the current row starts */
-    json_t *unknown;                 /* unknown fields that have been reported */
+    uint64_t from_line;                /* earlier rows are skipped, even invalid ones */
+    uint64_t line;                     /* line on which the current row starts */
+    json_t *unknown;                   /* unknown fields that have been reported */
 };
 
 struct table_row {
@@ -59,7 +59,8 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
 uint64_t table_position(const struct table_reader *reader);
 /* Reads a key's attributes from a JSON object. *xattrs is borrowed, or NULL. Returns 0, or
  * ERR_USAGE with a text that names the field. */
-int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs, struct err *err);
+int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs,
+                          struct err *err);
 /* Warns once about each unknown field. *reported starts as NULL; the caller frees it with
  * json_decref. */
 void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported);
