@@ -1,5 +1,6 @@
-# How a daemon starts where something is not as its options say: a port that is taken, a folder of another node or of a cluster, options
-# that count for a new cluster only, variables that are none, few descriptors.
+# Shows how cairnd starts when its options do not match its surroundings: the port is in use, the
+# data directory belongs to another node or cluster, an option applies only to a new cluster, an
+# environment variable is unknown, or few file descriptors are available.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -68,7 +69,7 @@ sub stop {
     is(ends($_), 0, 'stops') for @_;
 }
 
-# --- A port that is taken leaves no data behind
+# --- A start that fails because the port is in use leaves no data behind
 my $taken = IO::Socket::INET->new(Listen => 1, LocalAddr => '127.0.0.1:0') or die;
 my $port  = $taken->sockport;
 is(ends(start("$temp/log", $cairnd, '--standalone', '--data', "$temp/none", '--listen', "127.0.0.1:$port")), 1 << 8, 'a taken port: exit 1');
@@ -76,7 +77,7 @@ like(slurp("$temp/log"), qr/127\.0\.0\.1:$port: the port is in use/, 'that is wh
 ok(!-e "$temp/none", 'and nothing was made');
 close $taken;
 
-# --- Three nodes, one with options of its own
+# --- Three nodes, one of them with different options
 my @ports     = free_ports(3);
 my $bootstrap = join ',', map { "n$_=127.0.0.1:$ports[$_ - 1]" } 1 .. 3;
 my @arguments = map { [ $cairnd, '--name', "n$_", '--data', "$temp/n$_", '--listen', "127.0.0.1:$ports[$_ - 1]", '--bootstrap', $bootstrap ] } 1 .. 3;
@@ -102,7 +103,7 @@ like(slurp("$temp/log"), qr/can't start/, 'in the log');
 my ($exit, $out, $err) = run_command([ $cairnd, '--standalone', '--data', "$temp/n2", '--check-config' ]);
 like($err, qr/--name n2 --bootstrap \Q$bootstrap\E/, 'and how that folder\'s node starts');
 
-# --- One node: what counts for a new cluster only, and variables that are none
+# --- One node: options that apply only to a new cluster, and unknown environment variables
 ($port) = free_ports(1);
 my @one = ('--standalone', '--data', "$temp/one", '--listen', "localhost:$port");
 my $pid = start("$temp/log", $cairnd, @one, '--name', 'single', '--partitions', 16);
@@ -128,7 +129,7 @@ for my $host ('127.0.0.1', 'localhost') {
 }
 stop($pid);
 
-# --- Few descriptors: clients are turned away, the node goes on, and says so once
+# --- Few descriptors: the node refuses clients, keeps running, and logs that once
 $pid = start("$temp/log", 'sh', '-c', 'ulimit -n 72; exec "$@"', 'sh', $cairnd, @one);
 ok(logged("$temp/log", qr/ready/), 'with 72 descriptors');
 my @health;

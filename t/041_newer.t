@@ -1,6 +1,8 @@
-# A cluster is upgraded, and somebody starts the old build again. The build to come (mk/next.mk) reads what today's wrote and writes newer
-# formats, once all nodes know them; today's then stops with a clear line and changes no byte of the folder, but LMDB's lock.mdb. Nothing was healed away: the newer
-# build goes on with all of it.
+# Shows that starting an old build on upgraded data does no harm. A simulated future build
+# (mk/next.mk) reads the current build's data, and writes newer formats once all nodes support them.
+# The current build then exits with a clear message and changes no byte of the data directory,
+# except in LMDB's lock.mdb. It does not mistake the newer data for damage: the future build still
+# finds all of it.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -80,7 +82,7 @@ sub cairn {
     return $out;
 }
 
-# Names and contents of all files of a node.
+# Returns the names and contents of all files of a node.
 sub sums {
     my ($folder) = @_;
     my %sums;
@@ -88,7 +90,7 @@ sub sums {
     return \%sums;
 }
 
-# An older build ends with a line that says why, and leaves the folders as they are.
+# Checks that an older build exits with the reason, and leaves the data directories unchanged.
 sub refuses {
     my ($program, $why) = @_;
     for my $n (1 .. 3) {
@@ -112,7 +114,7 @@ SKIP: {
 is(cairn('get', 'old/7'), 'before 7', 'the newer build reads what the older one wrote');
 ok(within(sub { 3 == grep { slurp("$temp/n$_.log") =~ /event=feature_level now=$coming before=$known/ } 1 .. 3 }), 'all know the newer formats, and use them');
 cairn('put', "new/$_", "after $_") for 1 .. 20;
-sleep 0.5;    # the idle flush: the store has newer records, too
+sleep 0.5;    # wait for the idle flush, so that the store has newer records too
 kill 'TERM', $pids[0];
 is(ends($pids[0]), 0, 'one node stops in order');
 kill 'KILL', @pids[ 1, 2 ];

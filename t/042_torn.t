@@ -1,5 +1,6 @@
-# A disk that loses power while it writes may spoil a whole block of 4 KiB, with what stood there before. A single node starts again all the
-# same, and lacks at most what was being written; what is spoiled elsewhere is damage, and told.
+# Shows that a single node restarts after a torn write. A disk that loses power during a write may
+# corrupt a whole 4 KiB block, including its earlier contents. The node loses at most what was being
+# written. Corruption anywhere else is reported as damage.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -8,7 +9,7 @@ use Cairn::Cluster qw(wait_until);
 
 use constant BLOCK => 4096;
 
-# The newest segment's file and the offset of its last block that is in use.
+# Returns the file of the newest log segment, and the offset of its last used block.
 sub last_block {
     my ($log) = @_;
     my ($file, $offset) = ('', 0);
@@ -17,7 +18,7 @@ sub last_block {
         my ($at, $found, $bytes) = (0, 0);
         while (read $in, $bytes, BLOCK) {
             $found = $at if $bytes =~ /[^\0]/;
-            last if $found < $at;    # a fresh segment is zeroes from there on
+            last if $found < $at;    # the rest of a fresh segment is zeroes
             $at += BLOCK;
         }
         ($file, $offset) = ($path, $found) if $found > 0;

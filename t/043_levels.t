@@ -1,7 +1,12 @@
-# Builds of different versions in one cluster. First the build to come (mk/next.mk), which knows one more feature level: it joins two of
-# today's, its level is not used, and it goes back; when all three are such, the level rises, and a node of today's that was away is told so and
-# stops. Then a loaded cluster goes node by node from each released build to today's, without an error or a lost write, while builds repair each
-# other's stores; when it has arrived the released build starts no more.
+# Shows that builds of different versions work together in one cluster.
+#
+# The first part uses a simulated future build (mk/next.mk) that supports one more feature level.
+# While it runs beside two current nodes, its level is not used and it can be downgraded. Once all
+# three nodes run it, the level rises, and a current node that missed this learns of it and exits.
+#
+# The second part upgrades a cluster under load, node by node, from each release to the current
+# build. There must be no error and no lost write, and the builds must repair each other's stores.
+# After the upgrade, the released build refuses to start.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -37,7 +42,7 @@ sub restart {
 sub put_and_get {
     my ($cluster, $name) = @_;
     my $wrong = 0;
-    for my $i (1 .. 8) {    # whoever leads them
+    for my $i (1 .. 8) {    # several keys, to reach different primaries
         my ($put) = $cluster->cairn('put', "$name/$i", "$name $i");
         my (undef, $value) = $cluster->cairn('get', "$name/$i");
         $wrong++ if $put ne '0' || $value ne "$name $i";
@@ -45,7 +50,7 @@ sub put_and_get {
     is($wrong, 0, "writes go on: $name");
 }
 
-# Records whose copies are going to rot, flushed on all nodes.
+# Writes the records that will be corrupted, and lets all nodes flush them.
 sub write_victims {
     my ($cluster) = @_;
     my %versions = map { $_ => ($cluster->cairn('put', "victim/$_", "a value that rots on n$_"))[1] } $cluster->nodes;
@@ -58,7 +63,8 @@ sub write_victims {
 
 sub slurp_store { my ($cluster, $n) = @_; open my $file, '<:raw', $cluster->folder($n) . '/store/data.mdb' or die $!; local $/; return scalar <$file>; }
 
-# Spoils a node's copy while it is down. A write has to look at it: that finds it, and the node gets an image of the partition.
+# Corrupts a node's copy of a record while the node is down. A conditional write then reads the
+# record and detects the damage, and the node receives a replica snapshot of the partition.
 sub spoil_and_mend {
     my ($cluster, $n, $version) = @_;
     is($cluster->stop($n), 0, "n$n stops");
@@ -73,7 +79,7 @@ sub spoil_and_mend {
     wait_until("n$n to be repaired", sub { $cluster->log_text($n) =~ /damaged store was repaired| whole again/ });
 }
 
-# What each node said last; $first if it said nothing.
+# Returns the feature level that each node logged last, or $first if it logged none.
 sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_text($_) =~ /event=feature_level now=(\d+)/g)[-1]) // $first } 1 .. 3; }
 
 {
@@ -93,7 +99,7 @@ sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_
     wait_until('the level to rise', sub { levels($cluster, $known) eq "$coming $coming $coming" });
     put_and_get($cluster, 'next');
 
-    # The folder knows nothing of the level: the others tell.
+    # The data directory does not record the new level; the node learns it from the others.
     is($cluster->stop(3), 0, 'n3 stops');
     is(system('mv', $cluster->folder(3), $cluster->folder(3) . '.after'), 0, 'its folder is put back');
     is(system('mv', $cluster->folder(3) . '.before', $cluster->folder(3)), 0, 'to the state before');
@@ -113,7 +119,7 @@ for my $release (@releases) { SKIP: {
     $cluster->wait_ready;
     my %versions = write_victims($cluster);
     restart($cluster, 1, undef);
-    spoil_and_mend($cluster, 1, $versions{1});    # by the released build
+    spoil_and_mend($cluster, 1, $versions{1});    # repaired by the released build
 
     my ($end, $out) = map { $cluster->folder . "/$_" } qw(end written);
     $writer = fork // die;
@@ -126,7 +132,7 @@ for my $release (@releases) { SKIP: {
         POSIX::_exit(0);
     }
     restart($cluster, 2, undef);
-    spoil_and_mend($cluster, 3, $versions{3});    # by today's
+    spoil_and_mend($cluster, 3, $versions{3});    # repaired by the current build
     is(levels($cluster, $level), "$level $level $level", "while a node of $commit is there, nothing newer is used");
     like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* 0\.1\.0  /ms, 'the status shows which nodes are upgraded');
     restart($cluster, 2, $released);

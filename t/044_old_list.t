@@ -1,5 +1,5 @@
-# The list that a cluster was formed by may be out of date later: a node starts with one that names a node of old and lacks another, says
-# so, and finds them all by the topology.
+# Shows that a node can start with an outdated bootstrap list, which names a former node and lacks a
+# current one. The node reports this and finds all nodes through the topology.
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that the command line takes what people, editors and Windows write, and says what it means: mput's formats, a dash as value,
-# sizes and durations, names of commands, keys with control bytes on a terminal, values beyond the limit.
+# Shows that the command line accepts input as people, editors and Windows write it, and that its
+# messages are clear. It covers the formats of mput, a dash as a value, sizes and durations, command
+# names, keys with control bytes on a terminal, and values over the size limit.
 use strict;
 use warnings;
 use Test::More;
@@ -10,7 +11,7 @@ use Cairn::Cluster qw(run_command bin wait_until);
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--value-bytes', '16MB']);
 
-# Exit code and stdout of a command in one text, and stderr apart.
+# Runs a command. Returns its exit code and stdout as one string, and stderr separately.
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", $err) }
 
 # --- Help
@@ -47,7 +48,7 @@ sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", 
         for 'debug', 'debug x', 'topology undo';
 }
 
-# --- What is no plain file
+# --- Keys that are not regular files
 my @special = ([qw(fifo fifo)], ['null', 'character device', '1:3'], [qw(link symlink there)]);
 cairn('import', '--prefix', 'types/', '-', { input => join '',
     (map { encode_json({ key => $_->[0], type => $_->[1], value => $_->[2] // '', mode => '0644' }) . "\n" } @special),
@@ -171,7 +172,7 @@ is("0 cairn $json->{version}\n", $version, 'and as JSON');
 is(decode_json(($cluster->cairn('-o', 'json', 'locate', 'a'))[1])->{primary}, 'n1', 'locate as JSON');
 {
     local $ENV{CAIRN_ENDPOINT} = $cluster->endpoints;
-    local $ENV{CAIRN_SERVICE_HOST} = '10.0.0.1'; # as Kubernetes names it for a service called cairn
+    local $ENV{CAIRN_SERVICE_HOST} = '10.0.0.1'; # Kubernetes sets this for a service named cairn
     (undef, undef, $err) = run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'get', 'dash']);
     is($err, '', 'with --endpoints no variable matters');
     local $ENV{CAIRN_ENDPOINTS};

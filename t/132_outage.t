@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows what an outage looks like to who runs the cluster: health and status tell what is down, and a write that could not be applied
-# says that it was not. Three nodes, of which two are killed; a store that is full.
+# Shows what an operator sees during an outage: `cairn health` and `cairn status` report what is
+# down, and a write that could not be applied says so. The test kills two of three nodes, and fills
+# a store.
 use strict;
 use warnings;
 use Test::More;
@@ -35,7 +36,7 @@ like($out, qr/^n1: no majority/m, 'and where');
 my $health = decode_json(($cluster->cairn('--timeout', '2s', '-o', 'json', 'health'))[1]);
 is($health->{status}, 'down', 'as JSON, too');
 
-# The node that is left keeps a write until its deadline: that must come before the client's own.
+# The surviving node holds a write until its deadline, which must come before the client's timeout.
 for my $timeout ('1s', '2s') {
     my $begin = time;
     ($exit, $out, $err) = $cluster->cairn('--timeout', $timeout, 'put', 'b', $timeout);
@@ -69,7 +70,7 @@ is(scalar(grep { $cluster->stop($_) != 0 } 1 .. 3), 0, 'all stop in order');
 is($exit, 5, 'no node at all: exit 5');
 like($err, qr/no node could be reached: 127\.0\.0\.1:\d+: Connection refused/, 'with an address and the cause');
 
-# A node that waits for others says so to clients.
+# A node that is waiting for other nodes reports that to clients.
 my $young = Cairn::Cluster->new(nodes => 3, start => 0);
 $young->start(1);
 wait_until('n1 to listen', sub { ($young->cairn('--timeout', '300ms', 'get', 'a'))[2] =~ /not formed/ });

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows what bash offers at the end of a line that begins with cairn, by the script that `cairn completion bash` prints; and the table of
-# commands as JSON.
+# Shows which completions bash offers for cairn, using the script that `cairn completion bash`
+# prints. Also checks the command table in JSON.
 use strict;
 use warnings;
 use Test::More;
@@ -14,7 +14,7 @@ $cluster->cairn('put', $_, 'x') for 'fruit/apple', 'fruit/apricot', 'fruit/berry
 my ($exit, $script) = run_command([$program, 'completion', 'bash']);
 is($exit, 0, 'the script is printed');
 
-# The choices for the last of these words, as bash would cut the line.
+# Returns the completions for the last of these words, which are split as bash splits a line.
 sub choices {
     my $line = join ' ', map { "'$_'" } $program, @_;
     my $at   = @_;

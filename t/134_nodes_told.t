@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Shows what nodes say, and do, when something about the cluster itself is wrong: one that is missing while it forms, one with another list,
-# one too many, a copy of a node's data beside the original, a majority that is gone, a node that comes back at another address.
+# Shows what nodes log and do when the cluster itself is set up wrongly or broken. The cases are: a
+# node is missing while the cluster forms, a node has a different bootstrap list, there is one node
+# too many, a copy of a node's data runs beside the original, the majority is lost, and a node
+# returns at a different address.
 use strict;
 use warnings;
 use Test::More;
@@ -14,7 +16,8 @@ sub count_lines { my ($n, $pattern) = @_; return scalar grep { /$pattern/ } spli
 sub wait_for_line { my ($n, $pattern) = @_; return eval { wait_until("n$n to say $pattern", sub { count_lines($n, $pattern) }, 20) }; }
 sub is_known_at { return scalar(($cluster->cairn('--timeout', '2s', 'status'))[1] =~ /^$_[0] +\Q$_[1]\E +up /m); }
 
-# A node that the others don't have in their lists, or whose data isn't its own, ends by itself: (exit code, log).
+# Runs a node that is expected to exit, because the others do not list it or because its data is not
+# its own. Returns (exit code, log).
 sub run_node {
     my ($name, $folder, $address, $list) = @_;
     my ($exit, $out, $err) = run_command([bin('cairnd'), '--name', $name, '--data', $folder, '--listen', $address, '--bootstrap', $list], timeout => 20);
@@ -51,7 +54,8 @@ my ($spare, $moved) = map { "127.0.0.1:$_" } free_ports(2);
 is($exit, 1, 'a fourth node beside three ends');
 like($err, qr/n4: cluster 'cairn' was formed without this node/, 'and says why');
 
-# --- Copies: of a node that calls the others, and of one that is called. The listings of data are taken while the original runs.
+# --- Copied data directories: of a node that dials the others, and of one that they dial. The
+#     copies are made while the original runs.
 for my $n (1, 3) {
     my $copy = $cluster->folder . "/copy$n";
     run_command(['cp', '-a', $cluster->folder($n), $copy]);
@@ -64,7 +68,7 @@ for my $n (1, 3) {
 }
 is(($cluster->cairn('put', 'a', '2'))[0], 0, 'and the cluster goes on');
 
-# A process that follows a dead one at once is no copy.
+# A process that starts right after its predecessor died is not mistaken for a copy.
 my $begin = time;
 $cluster->kill9(2);
 $cluster->start(2);
@@ -72,7 +76,8 @@ ok(wait_until('n2 to be back', sub { (() = $cluster->log_text(2) =~ /peer=\w+ up
 timing_ok(time - $begin, '<', 5, 'at once') or diag $cluster->log_text(2);
 is(count_lines(2, 'stopped: '), 0, 'and is taken for no copy');
 
-# --- The majority. On a busy machine the first elections may have been slow enough to be logged, too.
+# --- Loss of the majority. On a busy machine, the first elections may have been slow enough to be
+#     logged too.
 wait_until('primaries', sub { count_lines(1, 'majority_lost') == count_lines(1, 'majority_found') });
 my $earlier = count_lines(1, 'majority_lost');
 $cluster->kill9($_) for 2, 3;
@@ -88,7 +93,7 @@ ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2 \(sile
 $cluster->resume(2);
 ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') == $earlier + 2 }, 20) }, 'and goes on');
 
-# --- Another address
+# --- A different address
 my $port = $cluster->{ports}[2];
 $cluster->{ports}[2] = ($moved =~ /(\d+)$/)[0];
 $cluster->start(3);

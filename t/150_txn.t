@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Transactions from the command line: their two ways of writing them, conditions, what is read instead, outcomes. Then transfers from several
-# processes while each node in turn is killed: whoever looks at all accounts at one moment finds the same sum, and no lock is left behind.
+# Shows transactions on the command line: both input syntaxes, conditions, the reads of the `else`
+# branch, and outcomes. Then several processes transfer money while each node in turn is killed.
+# Every atomic read of all accounts must find the same sum, and no lock may be left behind.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -15,7 +16,7 @@ sub cairn { return $cluster->cairn(@_) }
 sub txn { my ($text, @options) = @_; return cairn('txn', @options, { input => $text }) }
 sub value { my ($exit, $value) = cairn('get', $_[0]); return $exit eq '0' ? $value : undef }
 
-# --- Words
+# --- Syntax
 
 is((txn("if a absent\nput a 1\nput b two words\nput c\t\n"))[0], 2, 'tabs and spaces are not mixed');
 is((txn("if a absent\nput a 1\nput b two words\nput\tc d\t\n"))[0], 0, 'a transaction of three keys');
@@ -55,7 +56,7 @@ is((cairn('txn', '--outcome', 'nonsense'))[0], 2, 'no id');
 is((cairn('mput', '--atomic', { input => join '', map { "many/$_\t$_\n" } 1 .. 5000 }))[1], "5000\n", 'mput --atomic');
 is(scalar(() = (cairn('ls', '-R', 'many/'))[1] =~ /\n/g), 5000, 'all are there');
 
-# More than an entry of the log, or a frame, can hold.
+# A transaction that is larger than a log entry or a frame.
 my $large = join '', map { "large/$_\t" . ($_ x (6000 / length)) . "\n" } 1 .. 2000;
 is((cairn('mput', '--atomic', { input => $large }))[1], "2000\n", 'a transaction of 12 MB');
 my $wrong_ones = grep { value("large/$_") ne $_ x (6000 / length) } 1, 77, 1024, 2000;
@@ -64,7 +65,7 @@ is(scalar(() = (cairn('ls', '-R', 'large/'))[1] =~ /\n/g), 2000, 'and all are th
 is((txn("if large/1 absent\n" . join '', map { "put larger/$_ " . ('x' x 6000) . "\n" } 1 .. 1000))[0], 4, 'a condition stops it');
 is((cairn('ls', '-R', 'larger/'))[1], '', 'and nothing is written');
 
-# Whatever a put takes fits a transaction: the largest values under the longest keys.
+# Anything that a put accepts also fits in a transaction: the largest values with the longest keys.
 my ($most, $first, $second) = (8 << 20, map { $_ x 511 } 'y', 'z');
 is((txn("if $first absent\nput $first " . ('1' x $most) . "\nput $second " . ('2' x $most) . "\n"))[0], 0, 'the largest values');
 ok(value($first) eq '1' x $most, 'as they were');
@@ -75,7 +76,7 @@ is((txn("put $second " . ('2' x ($most + 1)) . "\n"))[0], 1, 'larger ones are re
 my ($accounts, $each) = (50, 100);
 txn(join '', map { "put account/$_ $each\n" } 0 .. $accounts - 1);
 
-# The sum at one moment: a condition that never holds.
+# Reads all accounts atomically, in the `else` branch of a condition that is never true.
 sub sum {
     my ($code, $text, $why) = txn("if nobody present\n" . join '', map { "else account/$_\n" } 0 .. $accounts - 1);
     return "exit $code: $why" if $code ne '4';
@@ -103,7 +104,7 @@ while (time < $end) {
     $cluster->start($victim);
     $cluster->wait_ready;
     my $sum = sum();
-    next if $sum =~ /^exit 5/;    # they did not stand still for long enough
+    next if $sum =~ /^exit 5/;    # the accounts kept changing until the timeout
     $seen++;
     $wrong++, diag $sum if $sum ne $accounts * $each;
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Snapshots over all partitions: from the command line; then sums over accounts between which others transfer money, while primaries are killed and a
-# node that takes snapshots stands still.
+# Shows read snapshots across all partitions, first on the command line. Then it sums accounts while
+# other clients transfer money between them, primaries are killed, and a node that takes snapshots
+# is paused.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -12,7 +13,7 @@ use Cairn::Timing qw(timing_ok);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 sub cairn { return $cluster->cairn(@_) }
 
-# --- Words
+# --- The command line
 
 cairn('mput', { input => join '', map { "folder/$_\t$_\n" } 1 .. 300 });
 is((cairn('scan', '--snapshot', 'folder/', '--limit', 2))[1], "folder/1\t1\nfolder/10\t10\n", 'scan --snapshot');
@@ -77,7 +78,7 @@ for my $name (sort keys %reader) {
     cmp_ok($got{seen}, '>', 20, 'and there were some');
 }
 
-# --- What is given back is gone
+# --- After the snapshots have been released
 
 my ($status) = (cairn('status', 'n1', '-o', 'json'))[1];
 like($status, qr/"snapshots"/, 'they are counted');

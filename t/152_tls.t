@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Three nodes that speak TLS among themselves and to clients: the command line, a mount, SQL and HTTP's own client serve by certificates of
-# `cairn cert`; whoever shows a wrong one, an old one or none is refused with the cause; certificates are replaced while all runs.
+# Shows three nodes that use TLS between themselves and with clients. The command line, a mount, SQL
+# and the HTTP gateway's internal client work with certificates from `cairn cert`. A wrong, expired
+# or missing certificate is refused with the reason. Certificates can be replaced without a restart.
 use strict;
 use warnings;
 use Test::More;
@@ -16,14 +17,14 @@ my $pki = tempdir('cairn-tls-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 sub cert { return run_command([bin('cairn'), 'cert', @_]); }
 sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
-# The options that name one pair's files, for both programs.
+# Returns the options that name a certificate and its key, for both cairn and cairnd.
 sub files {
     my ($name, $folder) = @_;
     $folder //= $pki;
     return ('--tls-ca', "$folder/ca.crt", '--tls-cert', "$folder/$name.crt", '--tls-key', "$folder/$name.key");
 }
 
-# A certificate that has expired: the tool makes none.
+# Makes an expired certificate, which `cairn cert` cannot do.
 sub make_old {
     my ($name) = @_;
     open my $file, '>', "$pki/names" or die;
@@ -78,7 +79,7 @@ subtest 'every door' => sub {
         is((alice('get', 'users/43'))[1], 'Grace', 'and back');
         $mount->unmount;
     }
-    # PostgreSQL may run as another user, who gets a pair of its own.
+    # PostgreSQL may run as a different user, so it gets its own certificate and key.
     is((cert('client', 'sql', '--dir', $pki))[0], 0, 'a certificate for SQL');
     chmod 0755, $pki;
     chown scalar(getpwnam 'postgres'), -1, "$pki/sql.key" if $> == 0;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Users and their rights by prefix, on all doors: the command line, a mount, SQL, HTTP, gRPC. What lies outside is refused, and missing in listings;
-# changes hold on every node at once, also for who is connected; and nobody is locked out by surprise.
+# Shows that users and their grants by prefix are enforced on all interfaces: the command line, a
+# mount, SQL, HTTP and gRPC. Keys outside a grant are refused and left out of listings. Changes take
+# effect on every node at once, even for connected clients. No user is locked out by accident.
 use strict;
 use warnings;
 use Test::More;
@@ -16,14 +17,14 @@ my %token;
 
 sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
-# Four nodes and three copies: one node has none of the list of users.
+# With four nodes and three replicas, one node has no replica of the user list.
 my $cluster = Cairn::Cluster->new(nodes => 4, start => 0);
 my @http = free_ports(4);
 $cluster->start($_, '--http', "127.0.0.1:$http[$_ - 1]") for $cluster->nodes;
 $cluster->wait_ready;
 $cluster->wait_settled;
 
-# As this user, by the command line: the exit code, then what it printed.
+# Runs the command line as this user. Returns the exit code, then the output.
 sub as { my ($user, @words) = @_; return $cluster->cairn($user ? ('--token-file', "$folder/$user") : (), @words); }
 sub exit_of { return (as(@_))[0]; }
 sub out_of  { my (undef, $out) = as(@_); chomp $out; return $out; }
@@ -101,7 +102,7 @@ subtest 'the command line' => sub {
     like(($cluster->cairn('--token-file', "$folder/alice", 'txn', { input => "put users/alice/5 x\nput users/bob/5 x\n" }))[2],
         qr{permission denied: users/bob/5 \(ERR_DENIED\)}, 'and says which it was');
     like((as('alice', 'scan', 'users/bob/'))[2], qr{permission denied: users/bob/ \(ERR_DENIED\)}, 'as a scan does');
-    my $large = 'x' x 3_000_000; # twice: more than goes in one frame
+    my $large = 'x' x 3_000_000; # two of these exceed one frame
     is($txn->("put\tusers/alice/5\t$large\nput\tusers/bob/5\t$large\n"), 1, 'nor does a large one');
     is(exit_of('root', 'get', 'users/bob/5'), 3, 'in pieces');
     is(lines('root', '--user', 'alice', 'ls', '-R', 'public/'), 'public/1', 'an administrator tries what a user may');
@@ -164,7 +165,7 @@ subtest 'a mount' => sub {
     ok(!open($file, '>', $mount->path("public/$_")), "or writing where she only reads: $_") for 1, 2;
     is($! + 0, 13, 'which is denied before anything is written');
     is(exit_of('root', 'get', 'public/2'), 3, 'and leaves nothing');
-    # The connection stands while rights change.
+    # The connection stays open while the grants change.
     as('root', 'user', 'revoke', 'alice', '--read', 'public/');
     ok(!open($file, '<', $mount->path('public/1')), 'a right that was taken ends for the mount');
     as('root', 'user', 'grant', 'alice', '--read', 'public/');
@@ -198,7 +199,7 @@ subtest 'SQL' => sub {
     is($postgres->value("SET ROLE plain; CREATE USER MAPPING FOR plain SERVER cairn OPTIONS (token '$token{alice}')"), '', 'but a token');
 };
 
-# The status, and the content.
+# Returns the HTTP status and the body.
 sub curl {
     my ($path, @options) = @_;
     my (undef, $out) = run_command(['curl', '-s', '-w', "\n%{http_code}", @options, "http://127.0.0.1:$http[0]$path"]);
@@ -222,7 +223,8 @@ subtest 'HTTP' => sub {
     is(join(' ', $status, $list =~ /"key":"([^"]+)"/g), '200 users/bob/1', 'a listing');
     is(scalar curl('/v1/kv?prefix=public/', bearer('bob')), 403, 'one outside');
     is(scalar curl($_), 200, "$_ is open") for qw(/healthz /);
-    ok(eval { wait_until('the node to be ready', sub { (scalar curl('/readyz')) == 200 }, 30) }, '/readyz is open'); # not while a primary changes
+    # Not ready while a primary changes.
+    ok(eval { wait_until('the node to be ready', sub { (scalar curl('/readyz')) == 200 }, 30) }, '/readyz is open');
     is(scalar curl($_), 401, "$_ is for users") for qw(/metrics /v1/status);
     is(scalar curl($_, bearer('bob')), 200, "$_ for any") for qw(/metrics /v1/status);
 };
@@ -249,7 +251,7 @@ subtest 'certificates' => sub {
     my $files = sub { return ('--tls-ca', "$folder/ca.crt", '--tls-cert', "$folder/$_[0].crt", '--tls-key', "$folder/$_[0].key") };
     my ($plain, $safe) = free_ports(2);
     my $tls = Cairn::Cluster->new(nodes => 2, start => 0);
-    # The second has a client's certificate: it is no node.
+    # The second node has a client certificate, so it is not accepted as a node.
     $tls->start(1, $files->('node'), '--http', "127.0.0.1:$plain");
     $tls->start(2, $files->('carol'));
     wait_until('the impostor to be refused', sub { $tls->log_text(1) =~ /has a client's certificate/ }, 60);

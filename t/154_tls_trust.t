@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Which certificates are nodes', who may join, and how trust ends: by revocation, by the removal of
-# a node, by expiry, and by a reload without the CA. Real nodes on loopback addresses.
+# Shows which certificates count as node certificates and which nodes may join. Also shows how trust
+# ends: by revocation, by the removal of a node, by expiry, and by a reload without the CA. It uses
+# real nodes on loopback addresses.
 use strict;
 use warnings;
 use Test::More;
@@ -36,7 +37,7 @@ sub files {
         '--tls-key', "$pki/$name.key");
 }
 
-# A certificate as another CA's tools make it. Options: cn, by, extensions, until (Unix time).
+# Makes a certificate as another CA's tools would. Options: cn, by, extensions, until (Unix time).
 sub sign {
     my ($name, %how) = @_;
     my $by = "$pki/" . ($how{by} // 'ca');

@@ -33,7 +33,8 @@ sub curl {
 }
 sub status { return curl(@_) =~ m{^HTTP/\S+ (\d+)} ? $1 : 'none' }
 sub grpc {
-    # After an early refusal curl sometimes waits until its time limit although it has the status, so the first limit is short.
+    # After an early refusal, curl sometimes waits until its time limit although it has the status.
+    # So the first limit is short.
     for my $seconds (2, 30) {
         my $answer = curl(@_, '--max-time', $seconds, '--http2', '-H', 'content-type: application/grpc', '--data-binary', '@-', \"\0\0\0\0\0");
         return $1 if $answer =~ /grpc-status: (\d+)/;

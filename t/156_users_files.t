@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Hard links, extended attributes and locks are judged by the rights on the file's name. No user
-# here needs a grant on .cairn-, and such a grant shows nothing in listings.
+# Shows that access to hard links, extended attributes and locks depends on the grants for the
+# file's name. No user here needs a grant on .cairn-, and such a grant adds nothing to listings.
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# A TLS cluster of 0.1.0 is upgraded node by node. n1 has a certificate without extensions, and n2
-# and n3 share one with a subject alternative name. All stay nodes; other plain certificates do not.
+# Shows a node-by-node upgrade of a 0.1.0 cluster that uses TLS. n1 has a certificate without
+# extensions, and n2 and n3 share one with a subject alternative name. All three remain accepted as
+# nodes, but other plain certificates are not.
 use strict;
 use warnings;
 use Test::More;

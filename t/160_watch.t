@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Watches from the command line and over HTTP: each key's changes in order, none missing and none twice, while nodes are killed, stand still and start
-# again; tokens that resume, and those that are too old; many watchers, and one that stands still and harms nobody.
+# Shows watches on the command line and over HTTP. Each key's changes arrive in order, with none
+# missing or repeated, while nodes are killed, paused and restarted. Tokens resume a watch unless
+# they are too old. Many watchers can run at once, and a paused one does not affect the others.
 use strict;
 use warnings;
 use Test::More;
@@ -18,7 +19,7 @@ $cluster->wait_ready;
 $cluster->wait_settled;
 sub cairn { return $cluster->cairn(@_) }
 
-# A watch in the background; its lines go to a file.
+# Starts a watch in the background, with its output in a file.
 my (@running, %ended);
 my $owner = $$;
 END { kill 'KILL', grep { !$ended{$_} } @running if $owner && $$ == $owner }
@@ -47,7 +48,7 @@ sub end {
     return $? >> 8;
 }
 
-# --- What it tells
+# --- What a watch reports
 
 cairn('put', 'a/1', 'before');
 my $all = watch('a/', '-o', 'jsonl');
@@ -92,7 +93,7 @@ is_deeply([ $events =~ /"kind":"(\w+)"/g ], [qw(ready put delete put)], 'server-
 like($events, qr/^id: [\w-]+\ndata: \{/m, 'each has its token');
 is(`curl -s -o /dev/null -w '%{http_code}' 'http://127.0.0.1:$ports[1]/v1/watch?since=x'`, '400', 'a wrong one is refused');
 
-# --- Nodes die, one after the other, and one stands still; a watcher does, too
+# --- Nodes are killed in turn and one is paused; a watcher is paused too
 
 my $stopped = watch('load/', '-o', 'jsonl');
 ready($stopped);
@@ -134,7 +135,7 @@ for my $watch (@many, $stopped) {
 is($wrong, 0, 'through the death of every node, 21 watchers are told all, in order, once; also the one that stood still');
 end($_) for @many, $stopped, $all, $first;
 
-# --- All nodes at once, and a history that is gone
+# --- All nodes restart at once, and the history of changes is lost
 
 my $survivor = watch('c/', '-o', 'jsonl');
 ready($survivor);

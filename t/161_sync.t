@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# cairn sync: a folder that follows the keys below a prefix. Names as a mount has them, files that appear whole, what others put there, links that lead
-# out, outages, a process that dies, and programs that wait by inotify.
+# Shows `cairn sync`, which mirrors the keys below a prefix into a local directory. It covers file
+# names (the same as on a mount), atomic replacement of files, files that other programs put there,
+# symbolic links that point outside, outages, a killed process, and programs that use inotify.
 use strict;
 use warnings;
 use Test::More;
@@ -31,7 +32,8 @@ sub start {
 
 sub slurp { open my $in, '<:raw', $_[0] or return undef; local $/; return readline($in) // '' }
 
-# The files of the mirror with their content, folders with undef; not its journal.
+# Returns the mirror's files with their contents, and its directories with undef. The journal is
+# left out.
 sub tree {
     my ($root) = @_;
     my %found;
@@ -49,7 +51,7 @@ sub becomes {
     is_deeply(tree($root), $expected, $name);
 }
 
-# --- All that is there
+# --- The initial copy
 
 my $m = "$folder/m";
 cairn('put', 'cfg/a', 'one');
@@ -72,7 +74,7 @@ my %expected = ('/a' => 'one', '/d' => undef, '/d/b' => 'two', '/d/%V' => 'both'
 is_deeply(tree($m), \%expected, 'names as in a mount; what others put there stays');
 is_deeply([ glob "$folder/outside/*" ], [], 'no link leads out');
 
-# --- What changes
+# --- Later changes
 
 my $pid = start('cfg', $m, '--exec', 'echo "changed $CAIRN_CHANGES"');
 cairn('put', 'cfg/a', 'new');
@@ -87,7 +89,7 @@ $expected{'/d'} = 'both';
 becomes($m, \%expected, 'folders go with their last key, and one that was a key is a file again');
 isnt((cairn('sync', '--once', 'cfg', $m))[0], 0, 'two at once are refused');
 
-# Whoever looks sees old or new, never a part.
+# A reader sees the old or the new contents, never a partial file.
 my $large = 'x' x 3_000_000;
 my $reader = fork // die;
 if ($reader == 0) {
@@ -105,7 +107,7 @@ waitpid $reader, 0;
 is($?, 0, 'files appear whole');
 becomes($m, \%expected, 'and the last one stays');
 
-# --- An outage, and a process that dies
+# --- An outage, and a killed process
 
 $cluster->kill9($_) for $cluster->nodes;
 wait_until('it says so', sub { (slurp("$folder/err") // '') =~ /cluster is unreachable/ });

@@ -1,6 +1,10 @@
 #!/usr/bin/perl
-# Many watchers at once, ten of which hear of each put: one stands still, a node is killed and comes back. All of them hear exactly what was written, and
-# the daemons stay small. WATCHERS=1000 WATCHERS_PUTS=500 WATCHERS_SECONDS=30 is the measurement; the short form shows the same with fewer.
+# Shows many watchers at once, ten of which receive each put. One watcher is paused, and a node is
+# killed and restarted. Every watcher must receive exactly what was written, and the daemons' memory
+# must stay small.
+#
+# For the full measurement, set WATCHERS=1000 WATCHERS_PUTS=500 WATCHERS_SECONDS=30. The default is
+# a smaller run of the same test.
 use strict;
 use warnings;
 use Test::More;
@@ -23,13 +27,14 @@ sub memory {
     return ($size // 0) / 1024;
 }
 
-# The same writes without watchers, so that only these count.
+# Do the same writes without watchers first, so that only the watchers' cost is measured.
 is((run_command([$program, $cluster->endpoints, 0, $groups, $puts * 2, $seconds / 2]))[0], 0, 'writes alone');
 my %before = map { $_ => memory($_) } $cluster->nodes;
 my $victim = $cluster->primary_of('w/000/0');
 my %most;
 
-# In a session of its own: the kernel shares the processor out among sessions, and the nodes are to have their part.
+# Run in a separate session. The kernel divides CPU time among sessions, and the nodes need their
+# share.
 open my $out, '-|', 'setsid', '--wait', $program, $cluster->endpoints, $watchers, $groups, $puts, $seconds or die;
 my ($alone) = readline($out) =~ /^alone (\d+)/;
 like(readline($out), qr/^ready $watchers$/, "$watchers watchers");

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Keys that end: for every reader at once, and on time whatever the nodes' wall clocks show, while primaries die, and after a restart of all. None comes
-# back. The clocks are moved by a library preloaded into the daemons (t/lib/shim.c).
+# Shows that keys with a TTL expire for all readers at once and on time, and never reappear. That
+# holds with wrong wall clocks, while primaries are killed, and after all nodes restart. A library
+# that is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
 use strict;
 use warnings;
 use Test::More;
@@ -16,7 +17,7 @@ $cluster->wait_settled;
 sub cairn { return $cluster->cairn(@_) }
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
-# --- What people see
+# --- What users see
 
 my $events = tempdir(CLEANUP => 1) . '/events';
 my $watcher = fork // die;
@@ -73,7 +74,7 @@ is(join(' ', map { $_->{kind} . ($_->{expired} ? '!' : '') } @told), 'put delete
 kill 'INT', $watcher;
 waitpid $watcher, 0;
 
-# --- Clocks a day off, before and while the keys live, and a primary that dies
+# --- Clocks are a day off, before and during the keys' lifetime, and a primary is killed
 
 my (%sent, %end, %gone, %late, $count);
 my $ttl = 4;
@@ -128,7 +129,7 @@ for my $offset ($day, -$day) {
     }
     wait_until('the lock is held', sub { -e $held });
     $cluster->clock_offset(1, $offset);
-    sleep 1.5;    # it is kept alive meanwhile
+    sleep 1.5;    # the holder renews the lock meanwhile
     is((cairn('lock', '--wait', '0s', 'lock', '--', 'true'))[0], 125, 'a lock is held, though a clock has leapt');
     kill 'KILL', $holder;
     waitpid $holder, 0;
@@ -141,7 +142,7 @@ for my $offset ($day, -$day) {
 }
 $cluster->clock_offset(1, 0);
 
-# --- All nodes are down when a key's end comes
+# --- All nodes are down when a key expires
 
 cairn('put', 'c/short', 'x', '--ttl', '2s');
 cairn('put', 'c/long', 'x', '--ttl', '1h');

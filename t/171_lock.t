@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# `cairn lock` between processes: one at a time, also while a primary dies; who stood still for too long has lost the lock, its command is ended, and its
-# late writes are refused; signals, statuses, and that nothing of a command outlives the lock, whoever is killed. t/172_lock_terminal.t has terminals.
+# Shows that `cairn lock` admits one process at a time, even while a primary is killed. A holder
+# that is paused for too long loses the lock: its command is terminated and its late writes are
+# refused. The test also covers signals and exit statuses, and shows that no process of the command
+# outlives the lock, whichever process is killed. t/172_lock_terminal.t covers terminals.
 use strict;
 use warnings;
 use Test::More;
@@ -18,7 +20,7 @@ $ENV{PATH} = bin('cairn') =~ s{/[^/]*$}{}r . ":$ENV{PATH}";
 sub cairn { return $cluster->cairn(@_) }
 sub slurp { open my $in, '<', "$folder/$_[0]" or return ''; local $/; return readline($in) // '' }
 
-# `cairn lock` in the background, in a process group of its own; the command is a shell's.
+# Starts `cairn lock` with a shell command, in the background and in its own process group.
 sub lock {
     my ($name, $script, @options) = @_;
     my $pid = fork // die;
@@ -32,7 +34,7 @@ sub lock {
 }
 sub status_of { waitpid $_[0], 0; return $? & 127 ? 'signal ' . ($? & 127) : $? >> 8 }
 
-# --- Statuses and signals
+# --- Exit statuses and signals
 
 is(status_of(lock('a', 'exit 7')), 7, "the command's status");
 is((cairn('get', 'a'))[0], 3, 'the lock is given back');
@@ -58,7 +60,7 @@ is((cairn('put', 'data', 'x'))[0], 0, 'a key that is no lock');
 is(status_of(lock('data', 'true')), 125, '... can not be locked');
 is(status_of(lock('a', 'cairn lock --shared b -- cairn lock --shared b -- true')), 0, 'a shared lock is shared');
 
-# --- What a command has started
+# --- Child processes of the command
 
 my $parts = 'sh -c "echo \$\$ > left; exec sleep 100" | sh -c "echo \$\$ > right; exec sleep 100"';
 sub is_running { open my $stat, '<', "/proc/$_[0]/stat" or return 0; return readline($stat) !~ /\) Z/ }
@@ -87,7 +89,7 @@ is(parts_left(), 0, 'ends them, too');
 is(status_of(lock('parts', '(sleep 0.5; cairn get parts > later) & exit 6')), 6, "what runs in the background doesn't change the status");
 like(slurp('later'), qr/^exclusive /, '... and has the lock until it ends');
 
-# --- Stopped beyond its time
+# --- A holder that is paused for longer than its TTL
 
 my $stopped = lock('job', <<'SH', '--ttl', '2s');
 echo $$ > job; echo $CAIRN_FENCE > fence1
@@ -118,7 +120,7 @@ is((cairn('get', 'result'))[0], 3, 'nothing came of it');
 
 my $late = slurp('fence1') =~ s/\n//r;
 cairn('put', 'result', 'fenced', '--fence', $late + 1000);
-for my $other (map { "with/$_" } 1 .. 4) {    # in the same partition, and in others
+for my $other (map { "with/$_" } 1 .. 4) {    # keys in the same partition and in others
     my ($exit, undef, $said) = cairn('txn', '--fence', $late, { input => "put\t$other\tx\nput\tresult\tlate\n" });
     is("$exit " . (cairn('get', $other))[0], '4 3', "nothing of a transaction that comes too late ($other)");
     like($said, qr/: result \(ERR_FENCED\)/, '... and it says which key');
@@ -129,7 +131,7 @@ for my $other (map { "with/$_" } 1 .. 4) {    # in the same partition, and in ot
 is((cairn('txn', { input => '{"then": [{"key": "json", "value": "x", "ttl": "1h"}]}' }))[0], 0, 'the same as JSON');
 unlike((cairn('ttl', 'json'))[1], qr/never/, 'with a time to live');
 
-# --- One at a time, while a primary dies
+# --- Mutual exclusion while a primary is killed
 
 my ($workers, $rounds) = (4, 6);
 cairn('put', 'count', '0');

@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# `cairn lock` on a terminal, under an interactive shell: its command reads keys, stops by Ctrl-Z and goes on by `fg`, and Ctrl-C ends all that it would end
+# Shows `cairn lock` on a terminal, under an interactive shell. Its command can read from the
+# keyboard, Ctrl-Z suspends it and `fg` resumes it. Ctrl-C ends the same processes as it would
 # without `cairn lock`.
 use strict;
 use warnings;
@@ -20,7 +21,7 @@ my $seen = '';
 END { my $status = $?; kill 'KILL', $shell if $shell; $? = $status }    # the terminal goes with it, and its processes hear SIGHUP
 
 sub type { syswrite $keys, $_[0] or die }
-# Waits until the screen shows it, and returns what came before.
+# Waits until the terminal shows the given output, and returns what came before it.
 sub shown {
     my ($pattern, $name) = @_;
     my $until = time + 20;
@@ -39,7 +40,7 @@ sub shown {
     }
 }
 
-# Types a command when the shell asks for one.
+# Waits for the shell's prompt and types a command.
 sub run {
     my ($command) = @_;
     my $before = shown('ready>');

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that values of any size go through the command line in bounded memory and come back as they were, also by ranges and after appends;
-# that a limit is kept; that what is replaced, deleted or left half-way gives its room back; and that nodes may be killed meanwhile.
+# Shows that the command line stores and returns values of any size unchanged and in bounded memory,
+# including ranges and appends. The size limit is enforced. Replaced, deleted and half-written
+# values free their space. Nodes may be killed during a transfer.
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);
@@ -59,7 +60,7 @@ like((run_command(['sh', '-c', 'ulimit -f 1; trap "" XFSZ; exec "$0" --endpoints
 ($exit) = $cluster->cairn('put', 'big', '--if-absent', '--file', $first);
 is($exit, 4, 'conditions hold for large values, too');
 
-# Appends, some at a time.
+# Several appends at the same time.
 open my $log, '>>:raw', $first or die $!;
 for my $n (1 .. 20) {
     ($exit, undef, $err) = $cluster->cairn('append', 'big', '--', "line $n\n");
@@ -75,7 +76,7 @@ like($err, qr/ERR_VALUE_TOO_LARGE/, 'by name');
 ($exit) = $cluster->cairn('get', 'over');
 is($exit, 3, 'and leaves no key');
 
-# A node dies while a value is brought, another one while it is read.
+# One node is killed while a value is written, and another while it is read.
 my $second = make_file('second', 60_000_000, 3);
 my $writer = fork // die $!;
 if ($writer == 0) {

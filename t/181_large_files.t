@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that files of any size work on a mount: copied, read, appended to, changed in the middle, cut off, lengthened and renamed, alone and with
-# their folder; that two hosts that append to one lose nothing; and that the mount's memory stays small.
+# Shows that files of any size work on a mount. They are copied, read, appended to, changed in the
+# middle, truncated, extended and renamed, alone and with their directory. Two hosts that append to
+# one file lose nothing, and the mount's memory stays small.
 use strict;
 use warnings;
 use Digest::SHA;
@@ -19,7 +20,7 @@ my $file = $mount->path('file');
 
 sub sum { return Digest::SHA->new(256)->addfile($_[0], 'b')->hexdigest }
 
-# Does the same to the file here and on the mount.
+# Applies the same operation to the local file and to the file on the mount.
 sub both {
     my ($code, @paths) = @_;
     for my $path ($own, @paths) {
@@ -45,7 +46,7 @@ is(both(sub { truncate $_[0], 30_000_001 }, $file), 'ok', 'cut off');
 is(both(sub { truncate $_[0], 50_000_000 }, $file), 'ok', 'and lengthened');
 is(sum($file), sum($own), 'as on a disk');
 
-# Two hosts append at the same time: neither knows of the other's line when it writes its own.
+# Two hosts append at the same time, and neither has seen the other's line when it writes.
 open my $one, '>>', $file or die $!;
 open my $two, '>>', $other->path('file') or die $!;
 syswrite $one, "one\n";

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# A chunk of a large value rots on one node's disk, and nobody reads it: the scrub finds that, and the others' copy takes its place. Until then and afterwards
-# every reader gets what was stored.
+# Shows that the scrub finds a corrupt chunk of a large value that no client reads, and replaces it
+# with another node's copy. Readers get the correct value before and after the repair.
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);
@@ -17,7 +17,7 @@ sub counter {
     return ($status->{nodes} ? $status->{nodes}[0] : $status)->{counters}{$name} // 0;
 }
 
-# Where the text stands in a node's store.
+# Returns the offsets of the text in a node's store.
 sub places {
     my ($n, $text) = @_;
     open my $file, '<:raw', $cluster->folder($n) . '/store/data.mdb' or return;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows what a value that is larger than the log's budget costs the nodes: little memory while it is written, and no image for one that was away
-# meanwhile, though its chunks lie in all partitions.
+# Shows what a value larger than the log's size budget costs the nodes. They use little memory while
+# it is written. A node that was down meanwhile needs no replica snapshot, although the value has
+# chunks in all partitions.
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a store that was filled beyond --map-bytes in one go (many writes are admitted before the first of them is applied) takes writes
-# again once keys were deleted, without a restart.
+# Shows that a store that was filled beyond --map-bytes accepts writes again after keys are deleted,
+# without a restart. The store is overfilled in one burst, in which many writes are admitted before
+# the first is applied.
 use strict;
 use warnings;
 use Test::More;
@@ -13,7 +14,7 @@ my ($exit, $out, $err) = $cluster->cairn('mput', { input => join '', map { "f/$_
 is($exit, 5, 'more than fits is refused') or diag $err;
 like($err, qr/ERR_STORE_FULL/, 'by name');
 my @used;
-wait_until('the log to say so', sub { # a node tells of it once it has been full for a while
+wait_until('the log to say so', sub { # a node logs this after it has been full for a while
     @used = join('', map { $cluster->log_text($_) } 1 .. 3) =~ /event=store_full used_bytes=(\d+) of/g;
 }, 30);
 ok(!grep({ $_ < 16 << 20 } @used), 'and the log says how full it is, with what is in memory') or diag "@used";

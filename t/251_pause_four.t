@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows that nobody but the clock notices when one of four nodes stands still (SIGSTOP): each partition has its majority, so programs on a
-# mount, scans and transactions get no error, and wait about as long as an election takes, once. The fourth node makes the difference: not every node
-# has a replica of each partition, so some hear of a new primary only by asking.
+# Shows that pausing one of four nodes (SIGSTOP) causes a delay but no errors. Each partition keeps
+# its majority, so programs on a mount, scans and transactions wait once, for about as long as an
+# election takes. With four nodes, not every node has a replica of each partition, so some learn of
+# a new primary only by asking.
 use strict;
 use warnings;
 use Test::More;
@@ -16,7 +17,7 @@ my $cluster = Cairn::Cluster->new(nodes => 4, args => ['--partitions', '32']);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);
 my $number = 0;
 
-# Each names itself where it fails.
+# Returns the steps of one round. Each has a name, for reporting a failure.
 sub work {
     my $name = 'file' . $number++;
     return (
@@ -31,7 +32,7 @@ sub work {
     );
 }
 
-# For so many seconds: errors, and how long each took, longest first.
+# Runs rounds for this many seconds. Returns the errors and the steps' durations, longest first.
 sub go_on {
     my ($seconds) = @_;
     my (@errors, @took);

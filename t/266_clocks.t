@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows what wrong wall clocks do to a cluster of real processes: who is off a majority says so, hands its primaries over, and gets them back
-# when it is right again; whatever time the cluster went through, what is written afterwards shows the right one. The clocks are moved
-# by a library preloaded into the daemons (t/lib/shim.c).
+# Shows how a cluster of real processes handles wrong wall clocks. A node whose clock differs from
+# the majority's reports that and hands over its primaries. It gets them back when its clock is
+# right again. Whatever the clocks showed earlier, later writes get the correct time. A library that
+# is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
 use strict;
 use warnings;
 use Test::More;
@@ -19,7 +20,7 @@ sub json {
     return $status eq '0' ? eval { decode_json($out) } : undef;
 }
 
-# How many partitions a node leads; undef while that can't be told of one of them.
+# Returns how many partitions a node is primary of, or undef while any primary is unknown.
 sub led {
     my ($node) = @_;
     my @data = grep { $_->{group} } @{ json('partition', 'list') // [] };
@@ -27,7 +28,7 @@ sub led {
     return scalar grep { $_->{primary} eq $node } @data;
 }
 
-# Writes to all partitions; by how many seconds the times that are shown are off, at most.
+# Writes to all partitions, and returns the largest error of the write times, in seconds.
 my $round = 0;
 sub shown_error {
     $round++;

@@ -1,8 +1,10 @@
 #!/usr/bin/perl
-# Shows that kill -9 at any moment harms nothing while partitions move: one node after the other is drained and filled again, meanwhile any node is killed
-# and started anew, again and again. Concurrent clients' history stays linearizable, no key is lost, and at last every partition has its three copies.
+# Shows that kill -9 at any time does no harm while partitions move. The nodes are drained and
+# refilled in turn, while random nodes are killed and restarted repeatedly. The history of
+# concurrent clients must be linearizable, no key may be lost, and every partition must end up with
+# three replicas.
 #
-# KILLS=100 (or FAULTS_SECONDS, make faults) goes on for longer.
+# For a longer run, set KILLS=100 or FAULTS_SECONDS (as `make faults` does).
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that `cairn health`, /readyz and the status page's data tell a cut link from a lost
-# majority, and name the nodes. Each node has a network namespace, and packets between them vanish.
+# Shows that `cairn health`, /readyz and the status page's data distinguish a cut link from a lost
+# majority, and name the nodes. Each node runs in its own network namespace, and the test drops
+# packets between them.
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Partitions move between nodes while others read snapshots, watch keys and transfer money: sums stay right, and no change is missed or told twice. With
-# users only administrators move anything, and a node that joins knows the users before it lets anybody in.
+# Shows that partitions can move between nodes while clients read snapshots, watch keys and transfer
+# money. Sums stay correct, and no change is missed or reported twice. In a cluster with users, only
+# administrators can move partitions, and a joining node loads the users before it admits any
+# client.
 use strict;
 use warnings;
 use Test::More;
@@ -17,7 +19,7 @@ my ($accounts, $each, $seconds) = (50, 100, 25);
 
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
-# In the background, with its output in a file.
+# Starts a command in the background, with its output in a file.
 sub run_beside {
     my ($name, @command) = @_;
     my $pid = fork // die;
@@ -40,7 +42,7 @@ sub change {
 
 sub wait_filled { my ($n) = @_; wait_until("n$n to be filled", sub { $cluster->log_text($n) =~ /event=filled/ }) }
 
-# --- While all are at work
+# --- Moves while all clients are running
 
 $cluster->cairn('txn', { input => join '', map { "put account/$_ $each\n" } 0 .. $accounts - 1 });
 my $watch = run_beside('watch', bin('cairn'), '--endpoints', $first, 'watch', 'told/', '-o', 'jsonl');

@@ -1,7 +1,9 @@
 #!/usr/bin/perl
-# Shows that what is left of a cluster takes writes again after its majority is lost for good, by `cairnd recover` as docs/operations/membership.md says: of one of
-# three nodes, with all that was written long before; of two of five, whose lost partitions are named. It asks first, refuses folders in use and of
-# other clusters, and nodes that were lost can't come back into it.
+# Shows that `cairnd recover` makes the surviving nodes accept writes again after the majority is
+# permanently lost, as docs/operations/recovery.md describes. One survivor of three keeps everything
+# that was written well before the loss. With two survivors of five, the lost partitions are listed.
+# The command asks for confirmation, and refuses data directories that are in use or belong to
+# another cluster. The lost nodes cannot rejoin.
 use strict;
 use warnings;
 use Test::More;
@@ -23,7 +25,7 @@ sub count_keys {
     return scalar(() = $out =~ /^\Q$name\E/mg);
 }
 
-# --- One of three
+# --- One survivor of three
 {
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
     put_keys($cluster, 'kept');
@@ -56,7 +58,7 @@ sub count_keys {
     $cluster->wait_ready;
     is(count_keys($cluster, 'new'), 500, 'what was written since outlasts a crash');
 
-    # The lost nodes come back with their old data. Together they would be the old cluster.
+    # The lost nodes come back with their old data. Together they could form the old cluster.
     $cluster->start($_) for 2, 3;
     for my $n (2, 3) {
         is(eval { $cluster->reap($n, 20) }, 1, "n$n ends, with its old folder") or diag $cluster->log_text($n);
@@ -74,7 +76,7 @@ sub count_keys {
     is(count_keys($cluster, 'kept'), 501, 'and have everything when the one that was left dies');
 }
 
-# --- Two of five
+# --- Two survivors of five
 {
     my $cluster = Cairn::Cluster->new(nodes => 5, args => [ '--partitions', '64' ]);
     put_keys($cluster, 'kept');

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Shows what people decide of where partitions are: a node that joins with weight 0 takes nothing before `topology apply`, whose plan is shown before, with
-# bytes and steps; one partition is moved by hand; zones keep copies apart. What can't be is refused, and says why.
+# Shows how an operator controls where partitions are placed. A node that joins with weight 0 gets
+# no replicas before `topology apply`, whose plan can be previewed with its bytes and steps. One
+# partition is moved manually. Zones keep replicas apart. An impossible request is refused with the
+# reason.
 use strict;
 use warnings;
 use Test::More;
@@ -9,7 +11,7 @@ use Cairn::Cluster qw(wait_until bin);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
 
-# Nodes by partition.
+# Returns the nodes of each partition.
 sub partitions {
     my ($exit, $out) = $cluster->cairn('partition', 'list', '-o', 'json');
     return $exit eq '0' ? map { $_->{group} => join ' ', sort map { $_->{node} } @{ $_->{replicas} } } grep { $_->{group} } @{ decode_json($out) } : ();
@@ -23,7 +25,7 @@ sub filled {
 my $value = 'x' x 1_000_000;
 is(($cluster->cairn('put', "large/$_", '-', { input => $value }))[0], 0, "1 MB is in large/$_") for 1 .. 20;
 
-# --- A node that waits
+# --- A node that joins with weight 0
 $cluster->join_node(4, '--weight', '0');
 ok(eval { wait_until('n4 to join', sub { ($cluster->cairn('node', 'list'))[1] =~ /\bn4\b/ }, 30) }, 'n4 joins');
 my ($exit, $out, $err);
@@ -46,7 +48,7 @@ is($exit, 0, 'it is applied') or diag $err;
 unlike(($cluster->cairn('partition', 'list'))[1] =~ s/^ +0 .*//mr, qr/coming|going/, 'and waited for');
 ok(eval { wait_until('n4 to hold its share', sub { count_on('n4') >= 10 && filled(4) }, 60) }, 'n4 takes its share');
 
-# --- By hand
+# --- A manual move
 my %nodes = partitions();
 my ($group) = grep { $nodes{$_} !~ /n4/ } sort keys %nodes;
 my ($from) = $nodes{$group} =~ /(n\d)/;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that others take the place of a node that is away for --replace-after-ms, and that it gets its share back when it returns; that nothing
-# happens where there are too few others, or while the topology is paused; and that health says each.
+# Shows that other nodes take over the replicas of a node that is down for --replace-after-ms, and
+# that it gets its share back when it returns. Nothing moves if there are too few other nodes, or
+# while the topology is paused. `cairn health` reports each of these states.
 use strict;
 use warnings;
 use Test::More;
@@ -9,7 +10,7 @@ use Cairn::Cluster qw(wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '2s' ]);
 
-# How many partitions name the node; the fewest copies that one has.
+# Returns how many partitions list the node, and the smallest replica count of any partition.
 sub copies {
     my ($name) = @_;
     my ($exit, $out) = $cluster->cairn('--timeout', '5s', 'partition', 'list', '-o', 'json');
@@ -18,7 +19,7 @@ sub copies {
     my ($fewest) = sort { $a <=> $b } map { scalar @$_ } @nodes;
     return (scalar(grep { grep { $_ eq $name } @$_ } @nodes), $fewest);
 }
-# Partitions that have completed a move, as their primaries say: the removal is its last step.
+# Counts the partitions whose primaries report a completed move. The removal is a move's last step.
 sub changed {
     my %parts = map { $_ => 1 } map { $cluster->log_text($_) =~ /event=members part=([1-9]\d*) index=\d+ removed=/g } 1 .. 4;
     return scalar keys %parts;
@@ -35,7 +36,7 @@ is(($cluster->cairn('topology', 'pause', '--undo'))[0], 0, 'not any more');
 ok(eval { wait_until('n2 to be replaced', sub { my ($count, $fewest) = copies('n2'); $count == 0 && $fewest == 3 && changed() == 12 }, 60) }, 'the others have three copies of everything');
 like(($cluster->cairn('health'))[1], qr/n2: replaced/, 'health says so');
 
-$cluster->kill9(3);    # now there are two for three copies
+$cluster->kill9(3);    # two nodes are left for three replicas
 sleep 4;    # twice --replace-after-ms
 my ($count, $fewest) = copies('n3');
 is("$count $fewest", '16 3', 'where too few are left nobody is replaced');

@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# Shows that no order takes copies from partitions unless it is forced, and that `cairn health` and `status` tell when they have too few.
+# Shows that no admin request leaves partitions with too few replicas unless it is forced, and that
+# `cairn health` and `cairn status` report partitions that have too few.
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a node which died while it joined becomes part of the cluster when it begins again, at another address: the others look for it at the earlier
-# one, and it was told of one of them only.
+# Shows that a node that died while joining becomes a member when it restarts at a different
+# address. The other nodes still look for it at its old address, and it was given the address of
+# only one of them.
 use strict;
 use warnings;
 use Test::More;
@@ -19,7 +20,8 @@ sub join_by_first {
     $cluster->start($n);
 }
 
-# It dies between the moment when the cluster has taken it and the one when it hears so: a tenth of a second.
+# Kill the node after the cluster has added it, but before it learns that. The window is about 0.1
+# s.
 my ($n, $is_caught) = (3, 0);
 while (!$is_caught && $n < 8) {
     join_by_first(++$n);

@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# Shows that a node joins although the one that leads the control group, which alone can take it in, got another address after the new node was told of it.
+# Shows that a node can join even if the control group's primary changes its address after the new
+# node has learned it. Only that primary can admit a node.
 use strict;
 use warnings;
 use Test::More;
@@ -12,7 +13,7 @@ my ($exit, $out) = $cluster->cairn('partition', 'list', '-o', 'json');
 my ($control) = grep { !$_->{group} } @{ decode_json($out) };
 my ($leader, $other, $asked) = map { $_->{node} =~ /(\d)/ } @{ $control->{replicas} };
 
-# Without a majority nobody takes it in, but it hears who is there.
+# Without a majority the node cannot be admitted, but it learns who the members are.
 $cluster->kill9($_) for $leader, $other;
 $cluster->{count} = 4;
 push @{ $cluster->{ports} }, free_ports(1);

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Whoever reads a snapshot reads it to its end, by SQL and by `cairn scan --snapshot`, though its partitions move away meanwhile: nodes join, are drained and
-# removed. One that nobody reads any more holds no removal up, nor does a node that stands still.
+# Shows that a read snapshot can be read to its end, through SQL and `cairn scan --snapshot`, while
+# its partitions move because nodes join, are drained and are removed. Neither an abandoned snapshot
+# nor a paused node delays a removal.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -21,7 +22,7 @@ my $sum = $accounts * $each;
 
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
-# In the background, with its output in a file.
+# Starts a command in the background, with its output in a file.
 sub beside {
     my ($name, $what) = @_;
     my $pid = fork // die;
@@ -33,13 +34,13 @@ sub beside {
     POSIX::_exit(0);
 }
 
-# Between the accounts lies so much else that a scan needs many pages.
+# Put enough other keys between the accounts that a scan needs many pages.
 my $pad = 'x' x 2000;
 my ($exit, undef, $err) = $cluster->cairn('mput', { timeout => 120,
     input => join '', map { my $name = "account/$_"; ("$name\t$each\n", map { "$name.$_\t$pad\n" } 1 .. $beside) } 0 .. $accounts - 1 });
 is($exit, 0, 'rows are there') or diag $err;
 
-# --- While all are read
+# --- Moves while the snapshots are being read
 
 my @scan = (bin('cairn'), '--endpoints', $first, qw(scan --snapshot -o jsonl));
 my %readers = (
@@ -87,7 +88,7 @@ for my $reader (sort keys %readers) {
 waitpid $bank, 0;
 like(slurp("$folder/bank"), qr/^done [1-9]/, 'while money was moved');
 
-# --- One that nobody reads
+# --- An abandoned snapshot
 
 my $pid = open my $idle, '-|', qw(sh -c), 'exec "$@" 2>/dev/null', 'sh', @scan or die;
 readline $idle;

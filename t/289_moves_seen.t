@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows what is seen of copies that take their time, here by a low --image-bytes-per-second: a move keeps to that rate, is shown, and waits during
-# `topology pause`; a node that is behind is named, and so are the partitions that can't do without it. And that a cluster which grew from --standalone
-# starts again with that word.
+# Shows what an operator sees while replicas are copied slowly, here because of a low
+# --image-bytes-per-second. A move keeps to that rate, is displayed, and waits during `topology
+# pause`. A lagging node is named, and so are the partitions that depend on it. Also shows that a
+# cluster that grew from --standalone can restart with that option.
 use strict;
 use warnings;
 use Test::More;
@@ -32,7 +33,8 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     sleep 2;
     $cluster->start(1);
     $cluster->wait_ready;
-    cmp_ok(moving($cluster), '>=', $last - 4, 'also while a node is down');    # an image that was open may have arrived
+    # A replica snapshot that was already in transfer may have arrived.
+    cmp_ok(moving($cluster), '>=', $last - 4, 'also while a node is down');
     is(($cluster->cairn(qw(topology apply --wait)))[0], 0, 'until they are applied');
     is(moving($cluster), 0, 'then all have moved');
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows what `cairn backup`, `verify` and `restore` keep and refuse: all that is known of keys, only changes on disk, every flipped bit noticed, runs that
-# die or meet, and versions from before that match nothing any more.
+# Shows what `cairn backup`, `verify` and `restore` preserve and what they refuse. Keys keep all
+# their metadata, a later backup stores only the changes, and every flipped bit is detected. Runs
+# may be killed or overlap. A version obtained before a restore never matches afterwards.
 use strict;
 use warnings;
 use Test::More;
@@ -27,7 +28,8 @@ sub dump_of {
     return { map { my $one = decode_json($_); ($one->{key} // $one->{key_b64} => $one) } split /\n/, $out };
 }
 
-# --- What is there: any bytes, nothing, a large value, a folder's marker, mode and owner as a program that is a client has them.
+# --- The test data: binary bytes, an empty value, a large value, a directory marker, and files with
+#     a mode and an owner
 cairn('mput', { input => join '', map { "k/$_\tvalue $_\n" } 1 .. 3000 });
 cairn('mput', '--format', 'jsonl', { input => qq({"key_b64":"/wA=","value_b64":"AP8N"}\n{"key":"empty","value":""}\n) });
 cairn('put', 'large', { input => join('', map { chr($_ * 7 % 256) } 1 .. 150_000) });
@@ -52,7 +54,7 @@ my $third = backup();
 is("$third->{changed} $third->{gone} $third->{bytes_added}", '1 3 3', 'then what has changed');
 cairn('put', 'k/1', 'of later');
 
-# --- Two at once; one that dies
+# --- Two backups at once, and one that is killed
 {
     open my $lock, '<', "$backups/lock" or die;
     flock $lock, 2 or die;
@@ -76,7 +78,7 @@ cmp_ok($deaths, '>', 3, 'some runs died in the middle');
 is((local_cairn('verify', $backups))[0], 0, 'the others are whole');
 is(backup()->{keys}, $third->{keys}, 'and the next one goes on');
 
-# --- Into another shape
+# --- Restoring into a cluster with different numbers of nodes and partitions
 my $other = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 32)]);
 my ($exit, $out, $err) = $other->cairn('restore', $backups, '--at', $third->{number});
 is($exit, 0, 'restored into one node with twice the partitions') or diag $err;
@@ -125,12 +127,12 @@ is(($third_cluster->cairn('get', 'k/1'))[0], 1, 'who shows nothing is refused th
 is(($third_cluster->cairn('--token-file', "$folder/alice.token", 'get', 'k/1'))[1], 'of later', 'alice reads by her old token');
 is(($third_cluster->cairn('--token-file', "$folder/alice.token", 'get', 'large'))[0], 1, 'what she may');
 
-# --- Old ones go
+# --- Removing old backups
 is((local_cairn('restore', '--list', $backups))[1] =~ tr/\n//, 3, 'two are kept');
 is((local_cairn('verify', $backups))[0], 0, 'which are whole');
 is(($third_cluster->cairn('--token-file', $token, 'restore', '--merge', '--at', ((local_cairn('restore', '--list', $backups))[1] =~ /^(\d+)/m)[0], $backups, 'k/2'))[1], "1111\n", 'the older one, too');
 
-# --- Flipped bits. All of them: t/unit/tools/test_backup.c
+# --- Flipped bits. t/unit/tools/test_backup.c tries all of them.
 my $small = "$folder/small";
 my $tiny = Cairn::Cluster->new(nodes => 1, standalone => 1);
 $tiny->cairn('put', 'a', 'some value');
@@ -165,7 +167,7 @@ is($flips, 48, 'bits were flipped, one after the other');
 is("@unnoticed[0 .. ($#unnoticed > 5 ? 5 : $#unnoticed)]", '', 'each was noticed, and the file named');
 is((local_cairn('verify', $small))[0], 0, 'whole again');
 
-# --- Which ones are good, and what is to be done
+# --- Which backups `verify` reports as good, and what it advises
 sub verdict { my $said = decode_json((local_cairn('-o', 'json', 'verify', $small))[1]); return ($said->{whole} ? 'whole' : 'not whole') . " good @{ $said->{good} } damaged @{ $said->{damaged} }" }
 is(verdict(), 'whole good 1 2 damaged ', 'verify speaks JSON');
 rename "$small/000002.keys", "$small/keys.part";
@@ -173,7 +175,7 @@ is(verdict(), 'whole good 1 damaged ', 'what a run that has died leaves is no da
 rename "$small/keys.part", "$folder/away";
 is(verdict(), 'not whole good 1 damaged 2', 'values that have lost their keys are');
 like(($tiny->cairn('restore', '--merge', $small))[2], qr/000002\.keys.*--at chooses an older/, 'restore takes no older backup in its place');
-symlink '000002.keys', "$small/000002.keys" or die;    # root, too, can't open that
+symlink '000002.keys', "$small/000002.keys" or die;    # even root cannot open a link to itself
 is(join(' ', (local_cairn('verify', $small))[0, 1]), '1 ', 'what cannot be read is not offered for deletion');
 rename "$folder/away", "$small/000002.keys";
 truncate((glob "$small/000001-*")[0], 3);
@@ -184,7 +186,7 @@ is($needless, '000001* 000002*', 'after a full one it says what to delete');
 unlink map { glob "$small/$_" } split ' ', $needless;
 is(verdict(), 'whole good 3 damaged ', 'and that helps');
 
-# --- What is left of a damaged one
+# --- What can be saved from a damaged backup
 my $hurt = "$folder/hurt";
 $tiny->cairn('mput', { input => join '', map { sprintf "v/%02d\t%s\n", $_, $_ x 10_000 } 10 .. 59 });
 $tiny->cairn('backup', $hurt);

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that `cairn export` and `cairn import` bring keys into text files and back, and that files as people and spreadsheets save them are read, or refused
-# with their line.
+# Shows that `cairn export` and `cairn import` copy keys to text files and back. Files as people and
+# spreadsheets save them are either read, or refused with the line number.
 use strict;
 use warnings;
 use Test::More;
@@ -14,7 +14,7 @@ my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1);
 sub cairn { return $cluster->cairn(@_) }
 sub content { open my $in, '<:raw', $_[0] or return; local $/; return scalar <$in> }
 
-# Imports the text below its own prefix: (exit code, "key=value …", stderr).
+# Imports the text below a prefix of its own. Returns (exit code, "key=value …", stderr).
 my $number = 0;
 sub import_text {
     my ($text, @options) = @_;
@@ -38,7 +38,7 @@ sub refuses {
     like($err, $why, 'and it says why');
 }
 
-# --- As people save them
+# --- Files as people save them
 takes("key,value\na,1\nb,2\n", 'a=1 b=2', 'plain CSV');
 takes("\xef\xbb\xbfKey;Value\r\na;1,5\r\nb;\"x;\"\"y\"\"\"\r\n;\r\n\r\n", 'a=1,5 b=x;"y"', 'a spreadsheet\'s, with its semicolons, byte order mark and empty rows');
 takes("key\tvalue\na\t1", 'a=1', 'tabs, and no end of the last line');
@@ -96,7 +96,7 @@ takes("key,value\na,1\nb,2\n,3\nd,4\n", 'd=4', 'and one goes on behind it', '--f
 ($exit, $out) = import_text("key,value\na,1\n", '--check');
 is("$exit $out", '0 ', '--check stores nothing');
 
-# --- There and back
+# --- Round trips
 my $prefix = 'there/';
 cairn('mput', '--format', 'jsonl', { input => join '', map { "$_\n" } (
     qq({"key":"there/plain","value":"text"}), qq({"key":"there/a\\tb, \\"c\\"","value":" \\"quoted\\", with\\r\\nlines;\\n"}),
@@ -153,7 +153,7 @@ like(join(' ', (cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local dis
     }
 }
 
-# --- Interrupted
+# --- Interrupted runs
 my $many = 60_000;
 cairn('mput', { input => join '', map { sprintf "many/%06d\tvalue, \\n%d\n", $_, $_ } 1 .. $many });
 for my $format (qw(jsonl csv)) {
@@ -169,7 +169,7 @@ for my $format (qw(jsonl csv)) {
     waitpid $pid, 0;
     SKIP: {
         skip 'it was too fast', 6 if -e $path;
-        truncate "$path.part", (-s "$path.part") - 5;    # as a full disk or a crash leaves it
+        truncate "$path.part", (-s "$path.part") - 5;    # as after a full disk or a crash
         my $part = content("$path.part");
         for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
             like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");

@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# Shows that a backup goes on where it was when a node dies in the middle, and the next run where one was interrupted: values are fetched once.
+# Shows that a backup continues where it was when a node dies, and that the next run resumes an
+# interrupted one. Each value is fetched only once.
 use strict;
 use warnings;
 use Test::More;
@@ -13,7 +14,8 @@ my $keys    = 60_000;
 my $value   = 'x' x 300;
 $cluster->cairn('mput', { input => join '', map { "k/$_\t$value\n" } 1 .. $keys });
 
-# Begins a backup, and does something when it has stored some values. What it says at last; undef: it was done before that.
+# Starts a backup, and runs the given code once some values are stored. Returns the backup's final
+# output, or undef if it finished too early.
 sub disturb {
     my ($name, $what) = @_;
     my $pid = fork // die;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that values that are too large for one piece go through backup, restore, export and import as others do: whole, and into a backup only when they
-# have changed.
+# Shows that large values survive backup, restore, export and import intact, like other values. A
+# backup stores them again only if they have changed.
 use strict;
 use warnings;
 use Test::More;
@@ -49,7 +49,7 @@ holds($other, $_, $values{$_}, "$_ is what it was") for sort keys %values;
 is($exit, 0, 'the first moment over that') or diag $err;
 holds($other, 'b', substr($values{b}, 0, 9_000_000), 'b has not grown yet');
 
-# --- Tables
+# --- Export and import
 for my $format (qw(csv jsonl)) {
     my $file = "$folder/all.$format";
     ($exit, undef, $err) = $cluster->cairn('export', $file);

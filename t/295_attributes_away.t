@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Extended attributes of files go where their files go: into backups of which a part is restored, into text files and back, by mput; and with a key that is
-# deleted. Locks aren't restored. Values that make very long lines come back.
+# Shows that extended attributes follow their files through partial restores, export, import and
+# mput, and are deleted with their key. Locks are not restored. Values that make very long lines
+# survive a round trip.
 use strict;
 use warnings;
 use Test::More;
@@ -30,7 +31,7 @@ os.setxattr(m + "/p", "user.folder", b"1"); os.setxattr(m + "/q", "user.other", 
 my $all = q{user.bytes=b'\xff\x00' user.color=b'red, "dark"'};
 is(attributes("$m/p/f"), $all, 'as they are');
 
-# --- A part of a backup
+# --- A partial restore
 my $lock = fork // die;
 if ($lock == 0) {
     open STDOUT, '>', "$folder/lock" or die;
@@ -46,7 +47,8 @@ is(attributes("$n/p"), q{user.folder=b'1'}, '... and folders');
 is(records($other), 2, '... and no others');
 is(($other->cairn('get', 'p/lock'))[0], 3, 'a lock is not restored');
 
-# --- Into the same cluster: what is restored shares nothing with the file that was saved, which has another name by now.
+# --- Restoring into the same cluster. The original file has been renamed, and the restored file
+#     must share nothing with it.
 rename "$m/p/f", "$m/p/moved" or die;
 is((run_command(['python3', '-c', 'import os, sys; os.setxattr(sys.argv[1], "user.color", b"blue")', "$m/p/moved"]))[0], 0, 'a file gets another name and color');
 is((cairn('restore', '--merge', "$folder/backup"))[0], 0, 'the old one is restored');

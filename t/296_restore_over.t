@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# What is restored or imported over a cluster's keys is there as it was saved, whatever stands under these keys by now: a symbolic link, another file's name,
-# another mode.
+# Shows that restoring or importing over existing keys gives exactly what was saved, even if a key
+# has since become a symbolic link or a hard link to another file, or has a different mode.
 use strict;
 use warnings;
 use Test::More;

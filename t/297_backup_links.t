@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Files with several names are one file in backups and JSON lines, and come back as one, with all of their names: into another cluster, over what is there by then,
-# and in part. Nothing is missing at any moment while they take the place of others.
+# Shows that a file with several hard links is stored once in backups and JSON lines, and is
+# restored as one file with all its links. It is restored into another cluster, over existing keys,
+# and in part. No key is missing at any time while existing files are replaced.
 use strict;
 use warnings;
 use Test::More;
@@ -17,7 +18,8 @@ my $other = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 32)]);
 my ($m, $n) = map { Cairn::Mount->new(source => $_->endpoints)->root } $cluster, $other;
 my ($megabyte, $large) = map { my $size = $_; join '', map { chr($_ * 31 % 256) } 1 .. $size } 1 << 20, 9 << 20;
 
-# Which names are of one file, and how many it says that it has: "a b:2 c:1". Symbolic links are not followed.
+# Returns which names are links to the same file, with its link count: "a b:2 c:1". Symbolic links
+# are not followed.
 sub names {
     my ($root) = @_;
     my %of;
@@ -32,7 +34,7 @@ sub backup {
     is($exit, 0, 'a backup') or diag $err;
     return decode_json($out);
 }
-# No name says more than there are, and none less.
+# Returns the stored link counts, which must match the numbers of names exactly.
 sub counts {
     my ($in) = @_;
     return join ' ', sort map { ($in->cairn('get', $_))[1] } grep { /names$/ } split /\n/, ($in->cairn('ls', '.cairn-links/'))[1];
@@ -49,7 +51,7 @@ unlink "$m/d/gone" or die;
 my $all = '-first last:2 a b below/c:3 alone:1 large large2:2 medium medium2:2 sym sym2:2';
 is(names("$m/d"), $all, 'files with several names');
 
-# --- Once
+# --- The contents are stored once
 my $second = backup();
 cmp_ok($second->{bytes}, '<', $first->{bytes} + 1000, 'what they hold is there once');
 write_bytes("$m/d/medium2", $megabyte . 'x');
@@ -65,7 +67,8 @@ is(sprintf('%o', (stat "$n/d/below/c")[2] & 07777) . readlink "$n/d/sym2", '640a
 write_bytes("$n/d/b", 'through one');
 is(read_bytes("$n/d/below/c"), 'through one', 'it is one file');
 
-# --- Over what is there by then. Whoever watches never sees a key go. (Into another cluster versions are lifted, which ends watches.)
+# --- Over existing keys. A watcher never sees a key disappear. (A restore into another cluster
+#     raises the versions, which ends watches.)
 sub over {
     my ($in, $name, @command) = @_;
     my $pid = fork // die;
@@ -109,14 +112,14 @@ for ([ $cluster, $m ], [ $other, $n ]) {
     is(counts($in), '1 2 2 2 2 3', 'leaves nothing behind');
 }
 
-# --- A part
+# --- A partial restore
 is(($other->cairn('restore', '--merge', "$folder/backup", 'd/b'))[1], "3\n", 'a part of the names, and their folder');
 is(names("$n/d") =~ /\bb below\/c:2/, 1, 'are of one file');
 is(($other->cairn('restore', '--merge', "$folder/backup", 'd/large2'))[1], "1\n", 'one of them');
 is(names("$n/d") =~ /large2:1/ && read_bytes("$n/d/large2") eq $large, 1, 'is a file of its own');
 is(($other->cairn('ttl', '--set', '1h', 'd/large2'))[0], 0, 'like others');
 
-# --- As text
+# --- Export and import
 is(($cluster->cairn('export', "$folder/$_", 'd/'))[0], 0, "export as $_") for 'd.jsonl', 'd.csv';
 unlink "$n/d/extra" or die;
 change($n);

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that a restore does not weaken what protects a cluster's keys. Fences are backed up and never
-# lowered, locks still work afterwards, and removed users stay out unless --users is given.
+# Shows that a restore does not weaken what protects a cluster's keys. Fences are backed up and
+# never lowered, locks still work afterwards, and removed users stay out unless --users is given.
 use strict;
 use warnings;
 use Test::More;
@@ -24,7 +24,7 @@ sub link_names {
     my $rows = join '', map { qq({"key":"$_","value":"x","link":"00000000000000aa"}\n) } @keys;
     succeeds($cluster, 'import', '-', { input => $rows });
 }
-# The key refuses a smaller fence and accepts this one.
+# Checks that the key refuses a smaller fence and accepts this one.
 sub has_fence {
     my ($cluster, $key, $fence, $name) = @_;
     my @exits = map { ($cluster->cairn('put', '--fence', $_, $key, 'probe'))[0] } $fence - 1, $fence;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that files which two hosts and several processes use at once keep what each of them wrote: two mounts of one cluster stand for
-# two hosts, and every result is one that a local disk could have given, or better.
+# Shows that no write is lost when two hosts and several processes use a file at once. Two mounts of
+# one cluster stand for the two hosts. Every result must be one that a local disk could give, or a
+# safer one.
 use strict;
 use warnings;
 use Test::More;
@@ -20,7 +21,8 @@ my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 $ENV{M} = $m->root;
 $ENV{N} = $n->root;
 
-# begin FILE COMMAND: a program that has written to the file and keeps it open until finish.
+# The shell function `begin FILE COMMAND` starts a program that writes to the file and keeps it open
+# until `finish`.
 my $functions = <<'END';
 begin() {
     local ready; ready=$(mktemp -u)
@@ -31,7 +33,7 @@ begin() {
 finish() { kill $writer; wait $writer 2>/dev/null || true; }
 END
 
-# A shell command: its output and what it said, "exit N" behind when it failed.
+# Runs a shell command. Returns its stdout and stderr, followed by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
     my ($exit, $out, $err) = run_command(['bash', '-c', $functions . $command]);
@@ -53,7 +55,8 @@ sub next_bytes {
     return $bytes;
 }
 
-# --- A service's log, followed elsewhere; looked at again at the end, since it takes five seconds
+# --- A service's log is followed from another host. This takes five seconds, so the result is
+#     checked at the end.
 my $service = opened($m->path('service'), O_WRONLY | O_CREAT | O_APPEND);
 syswrite $service, "started\n";
 my $replacing = do { write_bytes($m->path('whole'), 'old'); opened($m->path('whole'), O_WRONLY | O_TRUNC) };
@@ -61,7 +64,8 @@ syswrite $replacing, 'half';
 my $new = opened($m->path('report'), O_WRONLY | O_CREAT | O_TRUNC);
 syswrite $new, 'first page';
 my $written = time;
-# Its child sees when the log gets there; that it inherits the open files and ends must not matter.
+# A child process measures when the log appears there. It inherits the open files and then exits,
+# which must have no effect on them.
 pipe my $found, my $finder or die;
 if (!(my $child = fork // die)) {
     sleep 0.1 while read_bytes($n->path('service')) ne "started\n" && time < $written + 30;
@@ -70,7 +74,7 @@ if (!(my $child = fork // die)) {
 }
 close $finder;
 
-# --- Programs that are replaced by others close their files on the way
+# --- A program that calls execve closes its files
 is(sh('for run in $(seq 10); do for who in 1 2 3 4; do perl -e \'open F, ">", "$ENV{M}/exec$ARGV[0]" or die; syswrite F, $ARGV[1]; exec "true"\' $who $run & done; wait; done
     cat $M/exec?'), '10101010', 'execve closes files');
 
@@ -87,7 +91,7 @@ SKIP: {
         "four loggers open the day's file");
 }
 
-# --- Whole or not at all. seen() is what another host has read meanwhile.
+# --- Files are replaced atomically. seen() returns what another host has read meanwhile.
 sub seen {
     my ($key, $command) = @_;
     write_bytes($m->path($key), "old\n");
@@ -127,7 +131,8 @@ is(seen('apart', 'exec 7>$M/apart; echo a >&7; (echo b >> $M/apart); /bin/true; 
 is(sh('head -c 9000000 /dev/zero 2>/dev/null > $M/shell; cat $M/shell'), "head\nmiddle\ntail\n", 'what is too large leaves the old file');
 like(sh('head -c 9000000 /dev/zero > $M/toolarge; ls $M/toolarge'), qr/No such file/, 'or none');
 
-# On the writer's own host, too: only the program that writes a file, and what it starts, reads it before it is stored.
+# The same holds on the writer's host. Before a file is stored, only the writing program and its
+# children can read the new contents.
 is(sh('echo old > $M/own; { echo new; cat $M/own; } > $M/own2; cat $M/own2'), "new\nold\n", 'a file is read while another is written');
 is(sh('echo old > $M/own; (exec > $M/own; echo new; cat $M/own >&2; stat -c "%s %h" $M/own >&2)'), "new\n4 1\n", 'a program reads what it has written');
 is(sh('echo old > $M/own; begin $M/own "echo new"; cat $M/own; finish; cat $M/own'), "old\nnew\n", 'others read what is stored');
@@ -136,7 +141,7 @@ is(sh('echo old > $M/own; begin $M/own "echo new"; rm $M/own; finish; ls $M/own'
 is(sh('echo old > $M/own; begin $M/own "echo new"; mv $M/own $M/moved; finish; cat $M/moved; ls $M/own 2>/dev/null'), "new\nexit 2", 'what is moved meanwhile goes on');
 is(sh('(for i in $(seq 60); do echo x > $M/busy; done) & for i in $(seq 60); do cat $M/busy $N/busy; done 2>&1 | sort | uniq -c | grep -cv " x$\|No such"; wait'), "0\n", 'never nothing, never an error');
 
-# Locks hold between all who open a file on one host, however they do.
+# Locks work between all processes that open a file on one host, however they open it.
 my $taker = 'import fcntl,sys; f=open(sys.argv[1],chr(119)); fcntl.flock(f,fcntl.LOCK_EX|fcntl.LOCK_NB); print(4)';
 is(sh('echo old > $M/lock; exec 8>$M/lock; flock -n 8; echo $$ >&8
     (flock -n 9 && echo 1) 9>$M/lock; flock -n $M/lock echo 2; (flock -n 9 && echo 3) 9>>$M/lock; python3 -c "' . $taker . '" $M/lock 2>/dev/null
@@ -171,7 +176,7 @@ for my $how (['by rename', sub { write_bytes($m->path('next'), $_[0]) == 1 && re
     $file = opened($n->path('log'), O_RDONLY);
     next_bytes($file);
     sh('echo again >> $N/log; cat $N/log >/dev/null; echo and again >> $M/log');
-    sleep 0.02;    # for so long a size that was just asked for is good
+    sleep 0.02;    # a size that was just fetched is cached this long
     is(next_bytes($file), "again\nand again\n", 'and from both');
     $cluster->cairn('del', 'log');
     is((stat $file)[7], 27, 'deleted elsewhere it can still be asked');
@@ -183,7 +188,8 @@ for my $how (['by rename', sub { write_bytes($m->path('next'), $_[0]) == 1 && re
     is(stored('log'), 'new', 'and is stored');
 }
 
-# --- Who reads on the writer's own host has the stored value, too, whatever sizes the writer asks for
+# --- A reader on the writer's host also gets the stored value, even if the writer asks for the
+#     file's size
 is(sh('printf "old value" >$M/anew; exec 5<$M/anew 6<$M/anew; begin $M/anew "sleep .02; stat -L /dev/stdout >/dev/null"; cat <&5
     cat $M/anew; finish'), 'old valueold value', 'a file that is being written anew is not empty for others');
 is(sh('printf old >$M/anew; exec 5<$M/anew; begin $M/anew "echo a longer one; stat -L /dev/stdout >/dev/null"; cat <&5; finish; cat $M/anew'),
@@ -209,7 +215,7 @@ with open(sys.argv[1], "r+b") as f:
     is(stored('anew'), 'new', 'and gets no zeros in front');
 }
 
-# --- A new file whose name another host gives to another one before its maker writes
+# --- Another host gives a new file's name to a different file before the creator writes
 {
     my $made = opened($m->path('made'), O_WRONLY | O_CREAT | O_EXCL);
     write_bytes($n->path('arriving'), 'a longer text');
@@ -244,7 +250,7 @@ with open(sys.argv[1], "r+b") as f:
     is(read_bytes($n->path('rotated')), "newest\n", 'the name is that of the new log');
 }
 
-# --- Without a pause, and where versions of two keys are likely to be the same number
+# --- The same without a pause, and where two keys are likely to have the same version number
 {
     my @sizes;
     for my $name (map { "quick$_" } 1 .. 100) {
@@ -258,7 +264,7 @@ with open(sys.argv[1], "r+b") as f:
     is("@{[ grep { $_ != 9 } @sizes ]}", '', 'fstat right behind a read sees what came before the rotation');
 }
 
-# --- Flags
+# --- Open flags
 {
     my $file = opened($m->path('sync'), O_WRONLY | O_CREAT | O_APPEND | O_SYNC);
     syswrite $file, "1\n";
@@ -271,7 +277,7 @@ with open(sys.argv[1], "r+b") as f:
     is(stored('sync'), '', 'O_RDONLY and O_TRUNC truncate');
 }
 
-# --- By time
+# --- Open files are stored after a time
 my $seconds = do { local $/; <$found> };
 cmp_ok($seconds, '>', 4, 'a log is stored while it is open, not at once');
 cmp_ok($seconds, '<', 30, 'before it is closed');

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that names and attributes on two mounts of one cluster, as on two hosts, behave as on a disk: signals, one winner for each name,
-# times, groups, links, extended attributes, where a mount is made and how it ends.
+# Shows that names and attributes behave as on a local disk, using two mounts of one cluster that
+# stand for two hosts. It covers signals, races for a name, times, groups, links, extended
+# attributes, mount points and unmounting.
 use strict;
 use warnings;
 use Test::More;
@@ -17,14 +18,15 @@ my $cluster = Cairn::Cluster->new(nodes => 3);
 my ($mount, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($root, $there) = ($mount->root, $other->root);
 
-# A shell command with M and N, the two mounts: its output and what it said, "exit N" behind when it failed.
+# Runs a shell command with M and N set to the two mounts. Returns its stdout and stderr, followed
+# by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
     my ($exit, $out, $err) = run_command(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
     return $out . $err . ($exit eq '0' ? '' : "exit $exit");
 }
 
-# Runs the code in a child; its exit status.
+# Runs the code in a child process, which exits with its result. Returns the pid.
 sub in_child {
     my ($code) = @_;
     my $pid = fork // die "fork: $!";
@@ -32,12 +34,12 @@ sub in_child {
     return $pid;
 }
 
-# So that two processes begin together.
+# Sleeps until the given time, so that two processes can start together.
 sub await_time { my $left = $_[0] - time; sleep $left if $left > 0 }
 
 sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) // '' }
 
-# --- Signals that a program survives end no operation
+# --- A signal that the program survives interrupts no operation
 {
     my ($signals, @wrong) = 0;
     local $SIG{ALRM} = sub { $signals++ };
@@ -54,12 +56,13 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     sh('rm -f once* twice*');
 }
 
-# A caller that is killed while the cluster doesn't answer is gone at once, also when it had another signal before.
+# A caller that is killed while the cluster does not answer exits at once, even if it received
+# another signal before.
 {
     my $patient = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
     $cluster->pause($_) for $cluster->nodes;
     for my $signal (qw(KILL TERM QUIT)) {
-        local $SIG{USR1} = sub { };    # the child has the handler from its start
+        local $SIG{USR1} = sub { };    # the child inherits the handler
         my $pid = in_child(sub { $SIG{QUIT} = $SIG{TERM} = 'DEFAULT'; -e $patient->path('x'); 3 });
         sleep 0.2;
         kill 'USR1', $pid;
@@ -76,7 +79,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is($patient->unmount, 0, 'umount');
 }
 
-# --- One winner for each rename, whoever asks where
+# --- Of competing renames exactly one succeeds, on whichever hosts they run
 {
     my $rounds = 60;
     sh("mkdir -p q/a q/b; for i in \$(seq $rounds); do echo \$i > q/job\$i; echo \$i > q/one\$i; done; echo old > q/same");
@@ -112,7 +115,8 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is(sh('ls -d q/*/folder* | wc -l'), "20\n", 'and stand once');
 }
 
-# Three files are moved about among five names by four processes on two hosts, never over another one: they stay three.
+# Four processes on two hosts rename three files among five names, never replacing a file. Three
+# files must remain.
 {
     mkdir "$root/about";
     write_bytes("$root/about/$_", "value $_") for 1 .. 3;
@@ -133,7 +137,8 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is(join(', ', sort map { read_bytes("$root/about/$_") } split ' ', names("$root/about")), 'value 1, value 2, value 3', 'loses and doubles nothing');
 }
 
-# Two files change places at the same moment: one moves over the other and is moved back, in some order, as on one disk.
+# Two files are renamed to each other's name at the same time. As on a local disk, one replaces the
+# other and is then renamed back, in either order.
 {
     my $odd = '';
     for my $round (1 .. 15) {
@@ -151,7 +156,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     sh('rm -f cross1 cross2');
 }
 
-# One host moves a file, the other removes it: one of them has it.
+# One host renames a file while the other removes it. Exactly one of them succeeds.
 {
     my $odd = '';
     for my $round (1 .. 15) {
@@ -166,7 +171,8 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is($odd, '', 'of mv and rm one wins');
 }
 
-# A mover that died: its claim is waited for, then taken over. Other programs see the file as ever.
+# If a host dies during a rename, the next rename waits for its claim and then takes it over. Other
+# programs see the file as usual.
 {
     my $claimed = (1 << 62) | 1_600_000_000_000_000;
     write_bytes("$root/claimed", 'kept');
@@ -184,7 +190,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
     is(write_bytes("$there/claimed", 'new'), 1, 'or written to');
     is(sh('rm claimed'), '', 'or removed');
 
-    # Another host is moving the destination away.
+    # Another host is renaming the destination.
     write_bytes("$root/arriving", 'new');
     sh("$claim freed");
     my $mover = in_child(sub { rename("$there/arriving", "$there/freed") ? 0 : 1 });
@@ -238,7 +244,7 @@ is(sh('mkdir -m 700 p; mkdir -m 755 r; chown 5:6 p; mv -T p r; stat -c "%a %u:%g
 is(sh('t=$(stat -c %Y .); chown 5:1001 . && chmod 2770 . && stat -c "%a %u:%g" . && [ $(stat -c %Y .) = $t ] && touch new && stat -c %g new && rm new; chown 0:0 .; chmod 755 .'),
     "2770 5:1001\n1001\n", 'the top of the keyspace has an owner and a mode');
 
-# --- Extended attributes: what can't be set isn't listed
+# --- Extended attributes: one that cannot be set is not listed
 {
     my $bytes = "\0" x 64;
     my $path = "$root/freed";
@@ -248,7 +254,8 @@ is(sh('t=$(stat -c %Y .); chown 5:1001 . && chmod 2770 . && stat -c "%a %u:%g" .
 
 is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"; done; cat a; rm a b'), "b\n", 'a program that reads its own output finds it empty');
 
-# --- Many names of a listing are looked up one after the other: their folder is read again, and no answer is older than a moment
+# --- Many names from a listing are looked up in turn. Their directory is read again, so that no
+#     answer is more than briefly out of date.
 {
     my $lines = join '', map { "put\tlisted/$_\tvalue\n" } 1 .. 2000;
     is((run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'], input => $lines))[0], 0, '2,000 files');
@@ -268,7 +275,7 @@ is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"
     sh('rm -r listed');
 }
 
-# --- Directories are read on where they were, whatever was deleted meanwhile
+# --- Reading a directory continues at the right place, whatever was deleted meanwhile
 {
     sh('mkdir many && cd many && seq 300 | xargs touch');
     opendir my $listing, "$root/many" or die;
@@ -281,7 +288,7 @@ is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"
     sh('rm -r many');
 }
 
-# --- Where it is mounted
+# --- Mount points
 {
     my $folder = File::Temp::tempdir('cairn-relative-XXXXXX', DIR => '/tmp', CLEANUP => 1);
     mkdir "$folder/data" or die;
@@ -295,7 +302,7 @@ is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"
     ok(opendir(my $listing, "$folder/data"), 'SIGTERM leaves no dead mount behind');
 }
 
-# What somebody mounted over it stays.
+# A file system that was mounted on top of the mount stays mounted.
 {
     my $over = Cairn::Mount->new(source => $cluster->endpoints);
     is(system('mount', '-t', 'tmpfs', 'tmpfs', $over->root), 0, 'a tmpfs over a mount');
@@ -306,7 +313,8 @@ is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"
     system 'umount', $over->root;
 }
 
-# A line as in /etc/fstab, mounted, found mounted, and unmounted by mount(8); and its exit codes.
+# With a line as in /etc/fstab, mount(8) mounts, detects the existing mount, and unmounts. Its exit
+# codes are checked too.
 SKIP: {
     skip 'no mount.fuse here', 6 unless -x '/sbin/mount.fuse';
     my $folder = File::Temp::tempdir('cairn-fstab-XXXXXX', DIR => '/tmp', CLEANUP => 1);

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a rename on the mount is one step for everybody: files and folders with all below them, on two mounts of one cluster as on two hosts,
-# in turn and at once, also while nodes are killed.
+# Shows that a rename on a mount is atomic for all clients, for files and for directories with all
+# their contents. Two mounts of one cluster stand for two hosts. Renames run in turn, concurrently,
+# and while nodes are killed.
 use strict;
 use warnings;
 use Test::More;
@@ -18,7 +19,8 @@ my ($mount, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1
 my ($root, $there) = ($mount->root, $other->root);
 use constant { NOREPLACE => 1, EXCHANGE => 2 };
 
-# A shell command with M and N, the two mounts: its output and what it said, "exit N" behind when it failed.
+# Runs a shell command with M and N set to the two mounts. Returns its stdout and stderr, followed
+# by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
     my ($exit, $out, $err) = run_command(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
@@ -44,7 +46,7 @@ sub rename_how {
     return syscall(316, -100, $from, -100, $to, $how) == 0;    # renameat2
 }
 
-# --- Folders with all that is in them
+# --- Directories with their contents
 {
     sh('mkdir -p tree/sub/deep tree/empty && echo 1 >tree/sub/deep/x && echo 2 >tree/y && chmod 600 tree/y && touch -d @1000000000 tree/y');
     sh('chmod 2750 tree/sub && chown 5:6 tree/sub && touch -d @1100000000 tree/sub && umask 077 && mkdir tree/own');
@@ -58,7 +60,7 @@ sub rename_how {
     ok(rename("$there/tree", "$there/wood"), 'is renamed') or diag $!;
     is(sh("cd wood && $shown"), $before, 'and has everything: names, modes, owners, sizes, times');
     ok(!-e "$there/tree", 'and no old name');
-    sleep 0.11;    # so long another mount may go by what it knew of a folder
+    sleep 0.11;    # another mount may cache a directory this long
     ok(!-e "$root/tree", 'elsewhere neither');
     is(($cluster->cairn('get', "wood/$long"))[1], 'a long name', 'keys follow');
     is(($cluster->cairn('get', 'wood'))[1], 'the value of a folder', 'so does the folder\'s value');
@@ -73,12 +75,13 @@ sub rename_how {
     is(sh('rmdir a 2>&1 | grep -c "not empty"; rm -r a full; ls'), "1\n", 'and can be removed');
 }
 
-# The last thing leaves a folder that nobody made by mkdir: it stays.
+# A directory that was not created by mkdir stays when its last entry is moved out.
 $cluster->cairn('put', 'implicit/d/x', '1');
 ok(rename("$root/implicit/d", "$root/d"), 'a folder leaves one without a record');
 is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty');
 
-# --- What is stored below the old name afterwards is there at once, on the host that renamed the folder and on one that knew it
+# --- A file that is stored below the old name after the rename is visible at once, both on the host
+#     that renamed the directory and on one that had it cached
 {
     sh('mkdir was; touch was/x; ls $N/was; mv was is');
     $cluster->cairn('put', 'was/y', 'new');
@@ -87,7 +90,8 @@ is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty'
     $cluster->cairn('put', 'was2/y', 'new');
     is(sh('rm -rf was was2; ls'), "is\n", 'and removed');
 
-    # A mount of a prefix has no folder to look for, so its files stay, though they look like those that came too late.
+    # A mount of a prefix has no root directory to check for. So its files stay, although they look
+    # like files that were written too late for the rename.
     my $below = Cairn::Mount->new(source => $cluster->endpoints . '/is');
     sh('mv is was');
     write_bytes($below->path('y'), 'new');
@@ -101,7 +105,7 @@ is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty'
     sh('rm -r was');
 }
 
-# --- Open files and working directories go along
+# --- Open files and working directories follow a rename
 {
     mkdir "$root/home" or die;
     write_bytes("$root/home/log", "one\n");
@@ -123,7 +127,7 @@ is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty'
     is(sh('ls $N; cat $N/house/log $N/house/new; ls $N/house; rm -r house'), "house\none\ntwo\nthree\nnot stored yetlate\nlog\nnew\n", 'all of it under the new name');
 }
 
-# Who writes on another host follows the file, wherever it goes.
+# A writer on another host follows the file to its new name.
 for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one is begun', 'mv logs/app logs/old; echo new >logs/app', 'logs/old'],
     ['into another folder', 'mv logs/app logs/more/x', 'logs/more/x'], ['with its folder', 'mv logs lags', 'lags/app']) {
     my ($name, $command, $place) = @$case;
@@ -141,7 +145,7 @@ for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one i
     sh('rm -r case');
 }
 
-# Of the greatest size that a file can have
+# A file of the maximum size
 {
     my $bytes = 'x' x (8 << 20);
     mkdir "$root/large" or die;
@@ -166,7 +170,7 @@ for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one i
     sh('rm -r a b d');
 }
 
-# --- Another host sees one of the names, never both and never none, in whichever order it looks
+# --- Another host sees exactly one of the two names, in whichever order it looks them up
 {
     my $rounds = 40;
     sh('mkdir -p see/d0; echo x >see/d0/in; echo x >see/f0');
@@ -198,7 +202,7 @@ for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one i
     sh('rm -r see');
 }
 
-# --- At once
+# --- Concurrent operations
 {
     my $odd = '';
     mkdir "$root/race" or die;
@@ -214,7 +218,8 @@ for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one i
     is($odd, '', 'of two hosts that rename a folder one wins, the other gets ENOENT');
 }
 
-# One host makes names in a folder while another renames it: all that were acknowledged are in the renamed one, and the old one doesn't come back.
+# One host creates files in a directory while another renames it. All acknowledged files must be in
+# the renamed directory, and the old directory must not reappear.
 for my $way ('by path', 'inside') {
     my $odd = '';
     mkdir "$root/$way" or die;
@@ -247,9 +252,9 @@ for my $way ('by path', 'inside') {
 }
 is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
-# A file that another host writes to all the time doesn't keep its folder where it is.
+# A file that another host writes continuously does not prevent the rename of its directory.
 {
-    mkdir "$root/busy" or die;    # a folder without a marker may come back, see fuse/README.md
+    mkdir "$root/busy" or die;    # a directory without a marker may reappear; see fuse/README.md
     fill('busy', 3000);
     my $writer = in_child(sub {
         my $i = 0;
@@ -263,7 +268,8 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
     my @lines = split /\n/, read_bytes("$there/calm/log");
     is(join(' ', @lines), join(' ', 0 .. $#lines), 'and no line is missing between');
     is(sh('ls'), "calm\n", 'the old folder is gone');
-    $cluster->cairn('del', '--prefix', 'calm/');    # by rm, one by one, 3,000 files can take more than a minute on a busy machine
+    # Removing 3,000 files with rm can take over a minute on a busy machine.
+    $cluster->cairn('del', '--prefix', 'calm/');
 }
 
 # --- Many files, and too many
@@ -278,7 +284,7 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
     is(names($root), 'moved', 'and stay');
 }
 
-# --- Nodes are killed meanwhile: renames take longer, and do what they say.
+# --- Nodes are killed meanwhile: renames take longer, but their results are accurate
 {
     sh('mkdir -p k; mkdir k/d0; echo x >k/d0/in; echo x >k/f0');
     my $mover = in_child(sub {
@@ -305,7 +311,7 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
 is($_->unmount, 0, 'umount') for $mount, $other;
 
-# --- A cluster that doesn't know transactions: of the released build
+# --- A cluster of the released build, which has no transactions
 SKIP: {
     my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
     skip 'the released build is not there', 7 unless -x $released;

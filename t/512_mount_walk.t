@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that folders which are read ahead of a process that lists one after the other show what that process has just done to them, and what
-# others did before another process looks; and that the nodes read far fewer pages for it.
+# Shows the read-ahead of directories for a process that walks a tree. Prefetched directories
+# reflect that process's own changes, and another process sees changes that others made before it
+# looked. The nodes read far fewer pages for the walk.
 use strict;
 use warnings;
 use Test::More;
@@ -18,7 +19,7 @@ srand $seed;
 diag "SEED=$seed";
 
 my $moved = 0;
-my %model;    # folder → name → size
+my %model;    # directory → name → size
 mkdir $mount->path('t') or die "mkdir: $!";
 for my $d (1 .. $folders) {
     mkdir $mount->path('t', "d$d") or die "mkdir: $!";
@@ -38,14 +39,14 @@ sub pages {
     return $sum;
 }
 
-# --- Few pages
+# --- The walk reads few pages
 my $before = pages();
 my ($exit, $out) = run_command(['ls', '-lR', $mount->path('t')]);
 my $taken = pages() - $before;
 is(scalar(() = $out =~ /^-/mg), $folders * $files, 'ls -lR shows every file');
 cmp_ok($taken, '<', 2 * $folders, "in fewer pages than one from each node for each folder: $taken");
 
-# --- Own changes
+# --- The walking process's own changes
 sub change {
     my ($folder) = @_;
     my $path = $mount->path('t', $folder);
@@ -94,7 +95,7 @@ for my $round (1 .. 6) {
 }
 is($wrong, 0, 'who changes folders that he is about to list sees it');
 
-# --- Others' changes
+# --- Changes by others
 $wrong = 0;
 names($mount->path('t', "d$_")) for 1 .. 3;
 for my $d (10 .. 30) {

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that names are looked up by one question to each node, and not by scans of all partitions; that what was stored or removed elsewhere a moment ago is
-# seen, also while nodes die and come back; and that it goes on when a node is gone.
+# Shows that a name is looked up with one request to each node instead of a scan of all partitions.
+# A key that was just stored or removed elsewhere is seen, even while nodes are killed and
+# restarted. Lookups keep working when a node is down.
 use strict;
 use warnings;
 use Test::More;
@@ -25,10 +26,11 @@ sub counters {
     return \%sum;
 }
 
-# What `count` names that aren't there cost.
+# Returns the cost of looking up `count` names that do not exist.
 sub cost {
     my ($count, $name) = @_;
-    -e $mount->path("$name$_") for 1 .. 20;    # the first ones may meet partitions that can't say yet
+    # The first lookups may reach partitions that cannot answer yet.
+    -e $mount->path("$name$_") for 1 .. 20;
     my $before = counters();
     -e $mount->path("$name-$_") for 1 .. $count;
     my $after = counters();
@@ -39,7 +41,7 @@ my ($looks, $scans) = cost(300, 'absent');
 cmp_ok($looks, '>', 600, "names are looked for: $looks");
 cmp_ok($scans, '<', 300, "and hardly scanned for: $scans");
 
-# --- What others do is seen at once
+# --- Changes by others are visible at once
 sub wrong {
     my ($rounds, $name) = @_;
     my $wrong = 0;
@@ -48,7 +50,7 @@ sub wrong {
         $wrong++ unless -d $mount->path($name, $i);
         $wrong++ unless -s $mount->path($name, $i, 'deep', 'file') == 1;
         $cluster->cairn('del', "$name/$i/deep/file");
-        sleep 0.11;    # what is known of a folder is good for so long
+        sleep 0.11;    # a directory is cached this long
         $wrong++ if -e $mount->path($name, $i);
     }
     return $wrong;

@@ -1,15 +1,19 @@
 #!/usr/bin/perl
 # Shows that two hosts that mount the same keys see one file system.
 #
-# In turn: random operations, each on one of two mounts, a tenth of a second after the last one in the same folder (so long a listing may
-# answer for sizes), have the results of a local disk, and leave its tree, its order of modification times included. Many folders go on side
-# by side, so that the pauses cost little.
+# Sequential part: random operations run one at a time, each on one of two mounts. Each waits 0.1 s
+# after the previous one in the same directory, because sizes may be served from a listing for that
+# long. The results and the final tree must match those of a local disk, including the order of
+# modification times. Many directories are tested side by side, so that the pauses cost little.
 #
-# At once: two to four operations on the same few names, by processes on both mounts, have results that some order of them has on a local
-# disk, and leave what that order leaves.
+# Concurrent part: processes on both mounts run two to four operations on the same few names at
+# once. Their results and the final tree must match those of some order of the operations on a local
+# disk.
 #
-# SEED=n repeats a run; SECONDS=n goes on so long with each part. Each folder has a seed of its own, which a failure names: with FOLDERS=1 only
-# that one runs, and with REPEAT=n what happens at once is tried so many times. CALLS='rename unlink' tries only these at once, and nothing else.
+# SEED=n repeats a run, and SECONDS=n sets the duration of each part. Each directory has its own
+# seed, which a failure prints. With FOLDERS=1 only that directory runs. REPEAT=n tries each
+# concurrent case n times. CALLS='rename unlink' limits the concurrent part to these calls and skips
+# everything else.
 use strict;
 use warnings;
 use Test::More;
@@ -36,15 +40,15 @@ my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--partitions', '16'
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
-# --- In turn
+# --- Sequential operations
 
 my %in_turn = (replace => 14, append => 10, exclusive => 4, touch => 3, change => 6, read => 8, truncate => 3, save => 6, unlink => 7, mkdir => 10, rmdir => 5,
     rename => 10, chmod => 4, team => 2, date => 3, stat => 8, list => 5);
 
 sub before { my ($a, $b, $least) = @_; return $b->{mtime} - $a->{mtime} > $least }
 
-# Files that another operation changed later are younger here, too; '' or the first two that are not. The time of a folder is written
-# at most once a second.
+# Checks that modification times are in the same order as on the local disk. Returns '', or the
+# first two files that are not. A directory's time is written at most once a second.
 sub wrong_order {
     my ($right, $came) = @_;
     for my $i (0 .. $#$right) {
@@ -57,7 +61,7 @@ sub wrong_order {
     return '';
 }
 
-# One folder on the mounts and its like on the disk.
+# A pair is a directory on the mounts and its counterpart on the local disk.
 sub new_pair {
     my ($name, $own_seed) = @_;
     begin_calls($own_seed);
@@ -68,7 +72,7 @@ sub new_pair {
     return { name => $name, seed => $own_seed, calls => \@calls, done => [], last => time };
 }
 
-# Does the next operation of a pair; what is wrong, or ''.
+# Runs the next operation of a pair. Returns a description of what is wrong, or ''.
 sub step {
     my ($pair) = @_;
     my ($which, $call) = @{ shift @{ $pair->{calls} } };
@@ -111,7 +115,7 @@ sub run_in_turn {
                 $pair->{is_wrong} = 1, $wrong++, complain($pair, $what) if $what;
             }
         }
-        sleep 1.2;    # until the times of folders are written
+        sleep 1.2;    # until the directories' times are written
         for my $pair (grep { !$_->{is_wrong} } @pairs) {
             my $what = check_trees($pair);
             $wrong++, complain($pair, $what) if $what;
@@ -121,7 +125,7 @@ sub run_in_turn {
     return is($wrong, 0, "$count operations in turn on two mounts: the results of a local disk");
 }
 
-# --- At once
+# --- Concurrent operations
 
 my %at_once = (replace => 12, append => 12, exclusive => 10, touch => 3, change => 3, read => 6, truncate => 3, unlink => 10, mkdir => 8, rmdir => 8, rename => 12);
 if (my %only = map { $_ => 1 } split ' ', $ENV{CALLS} // '') {
@@ -130,7 +134,8 @@ if (my %only = map { $_ => 1 } split ' ', $ENV{CALLS} // '') {
 my @start = ([mkdir => 'd', '', '', 1], [replace => 'a', '', '<was a>', 0], [replace => 'b', '', '<was b>', 0], [replace => 'd/a', '', '<was d/a>', 0],
     [mkdir => 'b', '', '', 1]);
 
-# A process that does what it is told on one of the mounts: lines in, outcomes out.
+# Starts a worker process on one of the mounts. It reads operations as lines and prints their
+# outcomes.
 sub new_worker {
     my ($mount) = @_;
     pipe(my $its_in, my $to) or die;
@@ -151,12 +156,14 @@ sub new_worker {
     return { to => $to, from => $from, pid => $pid };
 }
 
-# A change of a file that another host changed or removed while it was open is refused when it is closed; on its own host it may have been
-# seen before.
+# A write is refused at close if another host changed or removed the file while it was open. Readers
+# on the writer's own host may have seen the data before that.
 sub is_refused { my ($act) = @_; return $act->{came} =~ /ESTALE/ }
 
-# What says nothing: a refused renaming into a folder that has just become the source on its own host (as on a disk);
-# and a read that met a writer on its own host. It may have seen what was being written, and zeros where the kernel was cutting the file (as on a disk).
+# Returns true for two outcomes that prove nothing, and that a local disk also gives. One is a
+# refused rename into a directory that has just become the source on the same host. The other is a
+# read that overlapped a writer on the same host: it may have seen the data being written, or zeros
+# where the kernel was truncating the file.
 sub is_nothing {
     my ($act, @acts) = @_;
     my ($name, $path, $target) = @{ $act->{call} };
@@ -168,8 +175,10 @@ sub is_nothing {
     } @neighbours;
 }
 
-# A file and a folder of one name are two keys, and a folder's own key is another than those of its files: of two hosts that make both, or
-# that take a folder away while a file comes into it, both succeed, and both things are there.
+# Returns true for cases that are known to differ from a local disk. A file and a directory with the
+# same name are two keys, and a directory's key is separate from those of its files. So if two hosts
+# create both, or one removes a directory while the other creates a file in it, both calls succeed
+# and both objects exist.
 sub is_left_out {
     my ($start, @acts) = @_;
     my %is_folder = map { $_->[1] => 1 } grep { $_->[0] eq 'mkdir' } @$start, map { $_->{call} } @acts;
@@ -183,8 +192,10 @@ sub is_left_out {
     return 0;
 }
 
-# On one host, what a call does after its open(2) may come later than other calls, as on a disk; but nobody reads a file that is half
-# replaced. One made with O_EXCL is there, empty, for every host. Who appends follows a file that any host renames behind his open.
+# Returns true if a call may take effect in two steps: its open(2), and the rest. On one host, other
+# calls may come in between, as on a local disk, but no reader sees a half-replaced file. A file
+# created with O_EXCL exists, empty, for every host. An appender follows a file that any host
+# renames after the open.
 sub may_rest {
     my ($act, @acts) = @_;
     my ($name, $path) = @{ $act->{call} };
@@ -192,7 +203,7 @@ sub may_rest {
     return $name eq 'exclusive' || $name ne 'read' && grep { $_ != $act && $_->{worker} >> 1 == $act->{worker} >> 1 && $_->{call}[1] eq $path } @acts;
 }
 
-# All orders of the acts, those that may rest twice in each: [act, …].
+# Returns all orders of the acts, each as [act, …]. An act that may take two steps appears twice.
 sub orders {
     my ($left, $begun) = @_;
     return [] unless @$left || @$begun;
@@ -208,7 +219,8 @@ sub orders {
     return @orders;
 }
 
-# The call with the paths that it has after these acts: what a program finds in a folder goes along when its host renames the folder then.
+# Returns the call with the paths that it has after these acts. A path that a program has resolved
+# in a directory follows a rename of that directory on the same host.
 sub follow {
     my ($act, @before) = @_;
     my @call = @{ $act->{call} };
@@ -222,8 +234,9 @@ sub follow {
 
 my $scratches = 0;
 
-# Whether the disk says and has the same when the operations are done there in this order. What has once begun otherwise is noted in
-# $dead, for orders that begin the same.
+# Returns true if running the operations in this order on the local disk gives the same results and
+# the same tree. A prefix of the order that already differs is recorded in $dead, so that other
+# orders with that prefix are skipped.
 sub explains {
     my ($order, $try, $tree, $dead) = @_;
     my $begin = '';
@@ -238,7 +251,8 @@ sub explains {
         $begin .= "$act->{worker} ";
         my $came = $rest{$act} ? delete($rest{$act})->() : begin_call($root, follow($act, @before));
         push @before, $act;
-        next if ref $came && $act->{came} =~ /ESTALE/ && $act->{call}[0] eq 'exclusive';    # made, and another host was the first to write
+        # The file was created, but another host wrote to it first.
+        next if ref $came && $act->{came} =~ /ESTALE/ && $act->{call}[0] eq 'exclusive';
         $came = $came->() if ref $came && !$act->{may_rest};
         $rest{$act} = $came, next if ref $came;
         return !($dead->{$begin} = 1) if $came ne $act->{came} && !is_refused($act);
@@ -265,7 +279,7 @@ sub judge {
         . ($tree eq $other ? "no order of these gives it and leaves\n$tree" : "M has\n${tree}and N\n$other");
 }
 
-# Draws a few operations on few names, prepares them, and does them at once.
+# Picks a few random operations on a few names, prepares them, and runs them concurrently.
 sub try_at_once {
     my ($name, $own_seed, $workers) = @_;
     begin_calls($own_seed);
@@ -273,7 +287,7 @@ sub try_at_once {
     my @free = sort { $a->[0] <=> $b->[0] } map { [rand, $_] } 0 .. $#$workers;
     my $size = 2 + int rand 3;
     $try->{acts} = [];
-    for (1 .. 1000) {    # what one host does may leave nothing for the other
+    for (1 .. 1000) {    # one host's operations may leave none possible for the other
         last if @{ $try->{acts} } == $size;
         my $act = { call => draw_call(\%at_once, 'a', 'b', 'd', 'd/a'), worker => $free[0][1], delay => rand 2 < 1 ? 0 : rand 0.001 };
         next if is_left_out($try->{start}, @{ $try->{acts} }, $act);

@@ -1,8 +1,12 @@
 #!/usr/bin/perl
-# Shows that files, SQL and the client library are doors to one linearizable store: twelve clients, four through each door, read, write and delete
-# two keys at the same time, quietly and while nodes are killed; their one history is judged by the simulator's checker. Each client that uses files
-# has a mount of its own, as on a host of its own. Those that share a mount may see what is new before others do, as on a disk, but only whole
-# values. SEED=n draws the same operations, FAULTS_SECONDS=n goes on so long with each part.
+# Shows that files, SQL and the client library are interfaces to one linearizable store. Twelve
+# clients, four on each interface, read, write and delete two keys concurrently, first without
+# faults and then while nodes are killed. The simulator's checker verifies their combined history.
+#
+# Each client that uses files has its own mount, as if on its own host. Clients that share a mount
+# may see a new value before others do, as on a local disk, but they see only whole values.
+#
+# SEED=n repeats the same operations, and FAULTS_SECONDS=n sets the duration of each part.
 use strict;
 use warnings;
 use Test::More;
@@ -21,7 +25,8 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1 .. 4;
 
-# Runs all clients, those of files on these mounts, while the code makes trouble; their histories, and how they fared.
+# Runs all clients while the given code injects faults. The file clients use these mounts. Returns
+# the clients' histories and outcomes.
 sub run_clients {
     my ($name, $mounts, $trouble) = @_;
     my $folder = $cluster->folder . "/$name-doors";

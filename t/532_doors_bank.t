@@ -1,7 +1,9 @@
 #!/usr/bin/perl
-# Money moves between accounts through SQL, the command line and the client library at the same time, while files show them and each node in turn is
-# killed every two seconds, or as soon as the one before is back: whoever looks at all accounts at one moment finds the same sum, no program that reads a
-# file sees an error or half a balance, and in the end all doors show the same. FAULTS_SECONDS=n goes on so long.
+# Shows concurrent money transfers through SQL, the command line and the client library, while the
+# accounts are also read as files. The nodes are killed in turn, every two seconds or as soon as the
+# previous one is back. Every atomic read of all accounts must find the same sum. No reader of a
+# file may see an error or a partial balance. In the end, all interfaces must show the same
+# balances. FAULTS_SECONDS=n sets the duration.
 use strict;
 use warnings;
 use Test::More;
@@ -21,7 +23,7 @@ is(($cluster->cairn('txn', { input => join '', map { "put $_ $each\n" } @names }
 
 my $end = time + $seconds;
 
-# A client that counts what became of its turns until time is over.
+# Starts a client that runs until the time is up and counts the outcomes of its attempts.
 sub run_beside {
     my ($turn) = @_;
     pipe my $read, my $write or die;
@@ -79,7 +81,7 @@ my @library = map {
 } 1 .. 2;
 my %client = (sql => run_beside($by_sql), command => run_beside($by_command), files => run_beside($by_files));
 
-# All accounts at one moment.
+# Reads all accounts from one snapshot.
 sub sum {
     my ($exit, $text, $why) = $cluster->cairn('--timeout', '10s', 'scan', '--snapshot', 'account/');
     return "exit $exit: $why" if $exit ne '0';

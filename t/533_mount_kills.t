@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Programs make, read, change, link, move and remove files and folders on a mount while each node in turn is killed every two seconds, or as soon as the one
-# before is back: every call succeeds, and finds what the ones before it have done. FAULTS_SECONDS=n goes on so long.
+# Shows that programs on a mount do not notice node failures. They create, read, change, link,
+# rename and remove files and directories. Meanwhile the nodes are killed in turn, every two seconds
+# or as soon as the previous one is back. Every call must succeed and see the effects of the earlier
+# ones. FAULTS_SECONDS=n sets the duration.
 use strict;
 use warnings;
 use Fcntl;
@@ -17,7 +19,7 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);
 my $end = time + $seconds;
 
-# One file's life, call by call. Each says whether all is well.
+# The calls in the life of one file. Each returns true if its result is correct.
 sub calls {
     my ($folder, $number) = @_;
     my ($file, $old, $new) = map { "$folder/$_$number" } qw(file old new);
@@ -37,7 +39,7 @@ sub calls {
     );
 }
 
-# Prints what failed; at the end how many files it has been through.
+# Prints each failure, and at the end the number of files processed.
 sub work {
     my ($folder, $out) = @_;
     my $count = 0;

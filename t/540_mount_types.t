@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Symbolic links, fifos, sockets and devices on two mounts of one cluster: made, followed, renamed, replaced; what the command line, SQL and a mirror show
-# of them; a file that somebody is writing while another host puts a link in its place.
+# Shows symbolic links, FIFOs, sockets and devices on two mounts of one cluster. They are created,
+# followed, renamed and replaced. The test also checks how the command line, SQL and `cairn sync`
+# show them, and what happens when another host replaces a file that is being written with a link.
 use strict;
 use warnings;
 use Test::More;
@@ -22,7 +23,7 @@ my ($m, $n) = map { $_->root } @mounts;
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return $exit eq '0' ? $out : "exit $exit $err"; }
 sub sh { my ($exit, $out, $err) = run_command(['sh', '-c', "cd $m && $_[0]"]); return $out . $err . ($exit eq '0' ? '' : "exit $exit"); }
 
-# --- Links
+# --- Symbolic links
 write_bytes("$m/file", "content\n");
 is(sh('mkdir d && echo deep >d/x && ln -s file s && ln -s d sd && ln -s nowhere dangling && ln -s ../file d/up'), '', 'ln -s');
 is(join(' ', map { readlink "$n/$_" } qw(s sd dangling d/up)), 'file d nowhere ../file', 'another host reads their targets');
@@ -39,7 +40,7 @@ my $long = 'x' x 4095;
 is(sh("ln -s $long long && readlink long"), "$long\n", 'as long a target as there can be');
 is(sh('ls -F | tr "\n" " "'), 'dangling@ e/ file long@ sd@ ', 'a listing knows them');
 
-# --- The rest
+# --- FIFOs, sockets and devices
 is(sh('mkfifo -m 600 p && mknod null c 1 3 && mknod disk b 259 1048575 && (echo through >p & cat p)'), "through\n", 'a fifo joins two programs of a host');
 is(join(' ', map { sprintf '%o:%d', (lstat "$n/$_")[2, 6] } qw(p null)), '10600:0 20644:259', 'types and devices as another host sees them');
 is(sh('stat -c %t:%T disk'), "103:fffff\n", 'large numbers, too');
@@ -48,7 +49,7 @@ my $server = IO::Socket::UNIX->new(Local => "$m/socket", Listen => 1) or diag $!
 ok(IO::Socket::UNIX->new(Peer => "$m/socket"), 'a socket');
 is(sh('rm p null disk socket; ls'), "dangling\ne\nfile\nlong\nsd\n", 'removed');
 
-# --- A name that changes its type under an open file
+# --- A name changes its type while the file is open
 sysopen my $writer, "$m/file", O_WRONLY | O_APPEND or die;
 sysopen my $fresh, "$m/fresh", O_WRONLY | O_CREAT or die;
 syswrite $fresh, "lost\n";
@@ -62,7 +63,7 @@ is(read_bytes("$m/file"), "deep\n", 'and is followed');
 is(sh('rm file && echo again >file && cat file'), "again\n", 'a file in its place');
 is(read_bytes("$n/file"), "again\n", 'is one everywhere');
 
-# --- Other doors
+# --- Other interfaces
 is(cairn('get', 'sd'), 'file', "a link's value is its target");
 like(cairn('get', '--meta', 'sd'), qr/^mode +0777\n.*^type +symlink\n.*^target +file$/ms, 'get --meta names type and target');
 my ($listed) = grep { ($_->{key} // '') eq 'sd' } map { decode_json($_) } split /\n/, cairn('-o', 'jsonl', 'ls', '-l');

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# flock and fcntl between two mounts that stand for two hosts: who waits, what the next one reads, when a lock ends; a mount that is killed, and one that
-# stood still for longer than its locks last; programs that count together, and sqlite.
+# Shows flock and fcntl locks between two mounts that stand for two hosts: which process waits, what
+# the next holder reads, and when a lock is released. It also covers a killed mount, a mount that is
+# paused until its locks expire, programs that share a counter, and sqlite.
 use strict;
 use warnings;
 use POSIX ();
@@ -19,7 +20,8 @@ my ($m, $n) = map { $_->root } @mounts;
 
 sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags // (O_RDWR | O_CREAT) or die "$path: $!"; return $file }
 
-# fcntl's lock of some bytes: 1, or the error's name. F_GETLK gives the type that is in the way.
+# Locks a byte range with fcntl. Returns 1 or the error's name. For F_GETLK, it returns the type of
+# the conflicting lock.
 sub fcntl_lock {
     my ($file, $verb, $type, $start, $size) = @_;
     my $lock = pack 's s x4 q q l x4', $type, SEEK_SET, $start // 0, $size // 0, 0;
@@ -27,7 +29,7 @@ sub fcntl_lock {
     return $error ne 'none' ? $error : $verb == F_GETLK ? (unpack 's', $lock)[0] : 1;
 }
 
-# --- Who has it
+# --- Which process holds the lock
 my ($a, $b) = map { opened("$_/lock") } $m, $n;
 ok(flock($a, LOCK_EX), 'one host locks');
 is(error_of(sub { flock $b, LOCK_EX | LOCK_NB }), 'EAGAIN', 'the other one can not');
@@ -43,7 +45,7 @@ is(error_of(sub { flock $b, LOCK_EX | LOCK_NB }), 'EAGAIN', 'until one wants it 
 close $_ for $a, $b;
 is(names($m), 'lock', 'what the mounts tell each other is no file');
 
-# --- What a lock is for
+# --- The data that a lock protects
 write_bytes("$m/data", 'old');
 my ($reader, $writer) = (opened("$n/data", O_RDONLY), opened("$m/data"));
 sysread $reader, my $bytes, 10;
@@ -105,7 +107,7 @@ for my $case ([$m, 'this'], [$n, 'another']) {
     waitpid $pid, 0;
 }
 
-# --- Together
+# --- Programs that share a file
 my $count = <<'P';
 import fcntl, os, sys
 for i in range(40):
@@ -134,7 +136,8 @@ is(read_bytes("$m/n"), 120, 'and miss nothing');
 is(at_once($sqlite, "$m/db", "$n/db"), '0 0', 'sqlite on two hosts');
 is((run_command(['python3', '-c', 'import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute("SELECT count(*), max(n) FROM t").fetchone(), *sqlite3.connect(sys.argv[1]).execute("PRAGMA integrity_check").fetchone())', "$n/db"]))[1], "40 39 ok\n", 'loses nothing');
 
-# The first link moves the file within the cluster, and sqlite refuses to write to one whose st_ino has changed.
+# The first hard link moves the file within the cluster, and sqlite refuses to write to a file whose
+# st_ino has changed.
 for my $first ('linked', 'snap') {
     is((run_command(['python3', '-c', <<'P', $m, $n, $first]))[1], "locked 1 3\n", "sqlite goes on when another host links its file, and '$first' is looked up first");
 import os, sqlite3, sys
@@ -154,7 +157,7 @@ P
     unlink "$m/linked", "$m/snap";
 }
 
-# --- A mount that is gone, and one that stood still
+# --- A killed mount, and a paused one
 ($a, $b) = map { opened("$_/held") } $m, $n;
 syswrite $a, 'kept';
 flock $a, LOCK_EX;

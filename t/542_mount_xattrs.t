@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Extended attributes on two mounts of one cluster: set, read, kept by whoever renames, copies or rewrites the file, gone with it; two hosts that set some at
-# the same moment; limits; what can't be set.
+# Shows extended attributes on two mounts of one cluster. They can be set and read, survive when the
+# file is renamed, copied or rewritten, and are deleted with it. The test also covers two hosts that
+# set attributes concurrently, the limits, and attributes that cannot be set.
 use strict;
 use warnings;
 use Test::More;
@@ -13,13 +14,14 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($m, $n) = map { $_->root } @mounts;
 
-# Python's os module, with m and n: what it prints, or the last line of what it says.
+# Runs Python code with the os module and the mounts m and n. Returns its output, or the last line
+# of its error.
 sub py {
     my ($exit, $out, $err) = run_command(['python3', '-c', "import os, sys; m, n = sys.argv[1:]\n$_[0]", $m, $n]);
     return $exit eq '0' ? $out : (split /\n/, $err)[-1];
 }
 sub sh { my ($exit, $out, $err) = run_command(['sh', '-c', "cd $m && $_[0]"]); return $out . $err . ($exit eq '0' ? '' : "exit $exit"); }
-# All attributes of a file as another host sees them.
+# Returns all attributes of a file, as another host sees them.
 sub all { return py("p = n + '/$_[0]'\nprint(*(a + '=' + os.getxattr(p, a).decode() for a in sorted(os.listxattr(p))), end='')"); }
 
 write_bytes("$m/f", 'content');
@@ -45,7 +47,7 @@ is(py("os.mkdir(m + '/d'); os.setxattr(m + '/d', 'user.d', b'folder'); open(m + 
 is(sh('chmod 700 d && mv d e && stat -c %a e'), "700\n", 'which is renamed');
 is(all('e') . ' | ' . all('e/x'), 'user.d=folder | user.x=', 'it and what is in it keep theirs');
 
-# A folder that is there for the keys below it gets a record, as by chmod.
+# A directory that exists only through the keys below it gets its own record, as with chmod.
 $cluster->cairn('put', $_, 'x') for qw(e/implied/x e/top/x e/taken/);
 like(py("os.removexattr(m + '/e/implied', 'user.i')"), qr/Errno 61/, 'a folder without a record has none');
 is(py("os.setxattr(m + '/e/implied', 'user.i', b'set')"), '', 'gets one');
@@ -69,7 +71,7 @@ is(py("p = m + '/g'\nprint(os.getxattr(p, 'user.cairn.size').decode())"), "4\n",
 is(py("f = os.open(m + '/open', os.O_RDWR | os.O_CREAT); os.fsync(f); os.setxattr(f, 'user.a', b'stays'); os.unlink(m + '/open'); os.listdir(m); print(os.getxattr(f, 'user.a').decode())"),
     "stays\n", 'an unlinked file keeps them while it is open');
 
-# Two hosts at once, also with the first one.
+# Two hosts set attributes concurrently, including a file's first attribute.
 is(py(<<'P'), "40\n", 'none is lost');
 import threading
 open(m + '/both', 'w').close()

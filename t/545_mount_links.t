@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Files with several names, on two mounts of one cluster and by the command line: what one name gets all have; names that come, move and go, also on two hosts at
-# once and with a host that is killed in the middle. In the end each file has as many names as it says, and what has none is gone.
+# Shows hard links on two mounts of one cluster and on the command line. A change through one name
+# is visible through all. Links are created, renamed and removed, also by two hosts at once and by a
+# host that is killed midway. In the end, each file's link count must match its names, and a file
+# without names must be gone.
 use strict;
 use warnings;
 use Test::More;
@@ -13,7 +15,7 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($m, $n) = map { $_->root } @mounts;
 
-# A shell in the first mount's folder; n is the other mount.
+# Runs a shell command in the first mount's directory; n is the other mount.
 sub sh {
     my ($exit, $out, $err) = run_command(['sh', '-c', "n=$n; cd $m && $_[0]"]);
     return $out . $err . ($exit eq '0' ? '' : "exit $exit");
@@ -23,7 +25,7 @@ sub py {
     return $exit eq '0' ? $out : (split /\n/, $err)[-1];
 }
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return $out . $err; }
-# What the cluster has, but for markers of folders.
+# Returns the cluster's keys, without directory markers.
 sub keys_left { return join ' ', grep { !m{^\.cairn-(?:locks|xattrs)} } map { split /\n/, ($cluster->cairn('ls', '-R', @$_))[1] } [], ['.cairn-links/']; }
 
 is(sh('echo one >a && ln a b && stat -c %h a b $n/a $n/b | uniq'), "2\n", 'a file gets another name');
@@ -91,7 +93,7 @@ is(keys_left(), '', 'nothing is left');
 
 is(sh('mkdir t && for i in 1 2 3; do echo $i >t/$i; done && cp -al t u && rm -r t && cat u/* && rm -r u'), "1\n2\n3\n", 'cp -al');
 
-# Other doors: transactions, large values, incremental changes.
+# Other interfaces: transactions, large values, incremental changes.
 is(sh('printf 1 >a && ln a b && printf 2 >z'), '', 'a file with two names');
 is(cairn('txn', { input => "if a value 1\nput b two\nput z three\n" }), '', 'a transaction with a condition on one name and a put by the other');
 is(sh('cat a b z'), 'twotwothree', 'writes the file');
@@ -107,7 +109,8 @@ link "$m/known", "$m/second" or die "link: $!";
 is(join(' ', map { (stat "$n/$_")[1, 3] } qw(known second)), "$known 2 $known 2", 'a file keeps its st_ino on a host that knew it before another one linked it');
 unlink "$n/known", "$n/second";
 
-# Two hosts, and one more that is killed in the middle of it, link, rename and remove names of a few files; at times with the file open.
+# Two hosts link, rename and remove names of a few files, sometimes while the file is open. A third
+# host does the same and is killed midway.
 my $storm = <<'P';
 import os, random, sys
 root, seed, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
@@ -152,7 +155,8 @@ P
 is(sh('rm -r w && ls'), '', 'all can be removed');
 is(keys_left(), '', 'and nothing is left');
 
-# Folders are counted for who asks for it, whoever made them.
+# With -o nlink, a directory's link count includes its subdirectories, whichever client created
+# them.
 my $counting = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,nlink');
 my $links = sub { my ($exit, $out) = run_command(['stat', '-c', '%h', map { $counting->path($_) } @_]); join ' ', split /\n/, $out };
 sh('mkdir -p a/b/c a/d && touch a/file');

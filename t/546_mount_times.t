@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Times of files and folders on a mount: a file has that of its last write, not of its close; a host whose clock is wrong dates nothing wrongly; times of access
-# can be set; nothing is dated into the future, however much is renamed and linked. And two large files change places in one step.
+# Shows the times of files and directories on a mount. A file's mtime is that of its last write, not
+# of its close. A host with a wrong clock stores no wrong times. Access times can be set. No time
+# lies in the future, however many renames and links there are. Also shows that two large files can
+# be exchanged atomically.
 use strict;
 use warnings;
 use Cwd qw(abs_path);
@@ -61,7 +63,8 @@ os.utime(m + '/first', ns=(7000, 9000))
 print(s.st_atime, s.st_mtime, os.stat(m + '/first').st_atime_ns // 1000)
 P
 
-# Each rename and each link is a transaction of several nodes, which tell each other the log's time. New files have that time.
+# Each rename and each link is a transaction across several nodes, which exchange the log's time.
+# New files get that time.
 {
     my $three = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
     my ($new, @busy) = map { Cairn::Mount->new(source => $three->endpoints) } 1 .. 3;

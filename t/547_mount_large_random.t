@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Shows that files of more than 100 MiB are on two mounts what they are on a disk: random writes, appends, cuts, holes, mappings, links and renames, each on one
-# of the mounts and on a local disk; reads on either find the same bytes, and so does a comparison of all of them at the end.
+# Shows that files of more than 100 MiB behave on two mounts as on a local disk. Random writes,
+# appends, truncations, holes, memory mappings, links and renames are each applied to one of the
+# mounts and to a local disk. Reads must return the same bytes from both, and so must a comparison
+# of all files at the end.
 #
 # SEED=n repeats a run, CALLS=n makes it longer.
 use strict;

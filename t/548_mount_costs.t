@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows how many questions it takes to make, write, rename and remove files: those that the kernel puts to the mount, and those that the mount puts to the
-# nodes. A time says nothing on a machine that does other things as well; these numbers do.
+# Shows how many requests it takes to create, write, rename and remove files. It counts the kernel's
+# requests to the mount, and the mount's requests to the nodes. Unlike elapsed time, these counts
+# are meaningful on a busy machine.
 use strict;
 use warnings;
 use Test::More;
@@ -16,8 +17,10 @@ my $cluster = Cairn::Cluster->new(nodes => 3);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d']);
 $cluster->wait_settled;
 
-# The mount caches a directory's attributes for so long (FRESH_LONG_US). In each such period it reads the directories of a path again, however few
-# operations run. So a budget has two parts, [per operation, per period]: load raises only the second, and an extra request in an operation exceeds the first.
+# The mount caches a directory's attributes for this long (FRESH_LONG_US). In each such period it
+# reads the directories of a path again, however few operations run. So a budget has two parts, [per
+# operation, per period]. Load raises only the second, and an extra request in an operation exceeds
+# the first.
 my $CACHE_SECONDS = 0.1;
 
 sub counters {
@@ -30,7 +33,9 @@ sub counters {
     return \%sum;
 }
 
-# Does something so many times, each with its number. What it took, of each kind, for one: the kernel's questions by their names in capitals, the nodes' in small letters.
+# Runs the code the given number of times, passing the iteration number. Returns the requests of
+# each kind per iteration. The kernel's requests have upper-case names, and the requests to the
+# nodes have lower-case names.
 sub cost {
     my ($count, $code) = @_;
     my ($before, $said) = (counters(), length $mount->log_text);
@@ -55,7 +60,8 @@ sub at_most {
     }
 }
 
-# Ten folders deep: each step of the path would cost a question for its name and one for its attributes.
+# Ten directories deep. Without caching, each path component would cost one request for its name and
+# one for its attributes.
 my $folder = $mount->root;
 mkdir $folder .= "/$_" or die "mkdir: $!" for 1 .. 5;
 my $deep = $folder;
@@ -71,16 +77,17 @@ sub make {
     close $file or die "$name: $!";
 }
 
-# One look at the name, one put that has one winner, one of the content, and one get to check that the directory still exists. The rest is the directory's time.
+# One lookup of the name, one put that only one creator can win, one put of the contents, and one
+# get to check that the directory still exists. The rest is for the directory's mtime.
 at_most(cost(100, sub { make("f$_[0]") }), 'making a file', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
 at_most(cost(50, sub { make("m$_[0]", 0640) }), 'making a file with another mode', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
 at_most(cost(100, sub { rename "$folder/f$_[0]", "$folder/g$_[0]" or die "rename: $!" }),
     'renaming it', txns => 1.1, looks => 10, scans => 0.5, gets => [1.3, 6]);
-# Perl looks whether it is a folder first.
+# Perl first checks whether the path is a directory.
 at_most(cost(100, sub { unlink "$folder/g$_[0]" or die "unlink: $!" }), 'removing it', deletes => [1.2, 1], puts => 0.3, looks => 7, scans => 0.5, gets => [0.3, 6]);
 at_most(cost(50, sub { mkdir "$folder/d$_[0]" or die "mkdir: $!" }), 'making a folder', puts => 1.3, looks => 4.5, scans => 0.5, gets => [1.3, 6]);
 
-# What is spared is asked where it matters.
+# The saved requests must not cost correctness.
 my $there = Cairn::Mount->new(source => $cluster->endpoints);
 my $theirs = $there->path(1 .. 5);
 is(sprintf('%o', (stat "$theirs/m1")[2]), '100640', 'the mode is stored with the content');
@@ -107,7 +114,8 @@ is(($cluster->cairn('get', '1/2/3/4/5/target'))[1], 'content', 'and takes its pl
 
 is($_->unmount, 0, 'unmounted') for $mount, $there;
 
-# With -o ac: a tree that this mount has just unpacked is kept as soon as it is looked at, and its making didn't wait for the mount.
+# With -o ac, a tree that this mount has just unpacked is cached as soon as it is looked up.
+# Creating it did not have to wait for the mount.
 $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d'], options => 'ac');
 $folder = $mount->path('tree');
 mkdir $folder or die "mkdir: $!";
@@ -116,12 +124,13 @@ at_most(cost(20, sub { my $d = shift; mkdir "$folder/$d" or die "mkdir: $!"; mak
 my @tree = map { my $d = $_; map { "$folder/$d/$_" } 1 .. 10 } 1 .. 20;
 wait_until('the tree to be kept', sub { my $cost = cost(scalar @tree, sub { stat $tree[ $_[0] - 1 ] }); $cost->{gets} + $cost->{looks} < 0.1 });
 
-# Its first listing can't be kept, since the folder isn't held yet. A second one is cheaper than a look at each name.
+# The first listing cannot be cached, because the mount has no cache lease on the directory yet. A
+# second listing is cheaper than a lookup of each name.
 my $round = 0;
 wait_until('a folder to be read again for ls -l', sub {
     my $cold = 'cold' . $round++;
     run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'], input => join '', map { "put\t$cold/$_\tx\n" } 1 .. 50);
-    sleep 0.3;    # nodes begin to hold a folder when they know all that was written to be committed
+    sleep 0.3;    # nodes grant a lease on a directory once they know that all writes are committed
     my $cost = cost(1, sub { stat $mount->path($cold, $_) for split ' ', names($mount->path($cold)) });
     return $cost->{looks} <= 30 && $cost->{scans} <= 12;
 });

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Logs that are large values, or become ones while they are open, on two mounts that stand for two hosts: readers see them grow, writers and readers follow
-# when they are rotated, and they keep their extended attributes.
+# Shows log files that are large values, or become large values while they are open, on two mounts
+# that stand for two hosts. Readers see them grow, writers and readers follow them when they are
+# rotated, and they keep their extended attributes.
 use strict;
 use warnings;
 use Test::More;
@@ -18,7 +19,7 @@ my ($m, $n) = map { $_->root } @mounts;
 sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
 sub append { return write_bytes($_[0], $_[1], O_WRONLY | O_APPEND) }
 
-# To the end, as tail does; 100 bytes at most.
+# Reads to the end of the file, as tail does, but at most 100 bytes.
 sub read_on {
     my ($file) = @_;
     my ($bytes, $count) = ('');
@@ -36,7 +37,8 @@ sub follower {
     return $file;
 }
 
-# The command line cuts a value of more than 1 MiB into pieces when it appends, so that these tests needn't move 8 MiB each.
+# When it appends, the command line splits a value of more than 1 MiB into chunks. So these tests
+# need not write 8 MiB each.
 my $size = 1_500_001;
 sub make_large {
     my ($name) = @_;
@@ -44,7 +46,7 @@ sub make_large {
     $cluster->cairn('append', $name, '.');
 }
 
-# --- It becomes large under a reader
+# --- The file becomes large while a reader has it open
 {
     write_bytes("$m/log", 'x' x ((8 << 20) - 2));
     my $reader = follower("$n/log");
@@ -65,7 +67,7 @@ sub make_large {
     is(read_on($reader), 'old', 'but keeps his file when a large one replaces it');
 }
 
-# --- An append costs its bytes, also below 8 MiB
+# --- An append sends only the new bytes, even below 8 MiB
 {
     sub written_by { open my $file, '<', "/proc/$_[0]/io" or die "io: $!"; return (map { /^wchar: (\d+)/ } <$file>)[0] }
     write_bytes("$m/middle", 'x' x $size);

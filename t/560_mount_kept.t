@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a mount which keeps names and attributes never shows an old one: what others have changed is seen by the next stat, whatever the kernel was told
-# before; that looking again costs the cluster nothing; and that whoever writes waits once, and shortly, for a mount that stands still.
+# Shows that a mount that caches names and attributes never returns stale ones. The next stat sees a
+# change by another client, whatever the kernel had cached. A repeated lookup costs no request to
+# the cluster. If a mount is paused, a writer waits for it only once, and briefly.
 use strict;
 use warnings;
 use POSIX ();
@@ -19,7 +20,7 @@ END { kill 'KILL', @readers if @readers }
 
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); die "cairn @_: $err" if $exit ne '0'; return $out; }
 
-# Processes that look at a path all the time, so that the kernel is told of it again and again.
+# Starts processes that stat a path in a loop, so that the kernel keeps caching it again.
 sub look_at {
     my (@paths) = @_;
     my $pid = fork // die "fork: $!";
@@ -43,7 +44,7 @@ sub requests {
     return $sum;
 }
 
-# --- What is kept costs nothing
+# --- Cached entries cost no requests
 mkdir $m->path('d') or die;
 write_bytes($m->path('d/f'), 'six by');
 is(-s $n->path('d/f'), 6, 'both mounts see a file');
@@ -58,7 +59,7 @@ wait_until('the kernel to answer by itself', sub {
 });
 cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
 
-# --- Bytes, too
+# --- File contents are cached too
 {
     my $bytes = 'a' x 60_000 . 'end';
     write_bytes($m->path("d/page$_"), "$bytes$_") for 1 .. 20;
@@ -72,7 +73,7 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     for my $round (1 .. 40) {
         my $path = 'd/page' . (1 + $round % 20);
         my ($there, $here) = map { $_->path($path) } $m, $n;
-        my $length = 66_000 + 500 * ($round % 9);    # the last page is another, or its end
+        my $length = 66_000 + 500 * ($round % 9);    # varies the last page, or where it ends
         my $new = chr(98 + $round % 24) x $length;
         my $by = $round % 4;
         if ($by == 0) { write_bytes($there, $new) }
@@ -85,7 +86,8 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     is($wrong, 0, 'whoever opens a file reads what others have just stored');
 }
 
-# A file that is open here keeps its node, and the kernel may still find that by the name.
+# A file that is open on this host keeps its inode, and the kernel may still find that inode by the
+# name.
 {
     my ($old, $lost, $mixed) = (0) x 3;
     for my $round (1 .. 40) {
@@ -106,17 +108,19 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     is($mixed, 0, 'and reads that to its end');
 }
 
-# Somebody writes a file anew that others on his host are reading: nobody sees what isn't stored, but he and what he has started.
+# A process rewrites a file that others on its host are reading. Only the writer and its children
+# may see data that is not yet stored.
 {
     my $path = $n->path('d/page3');
     write_bytes($path, 'old' x 5000);
-    sleep 1.5;                    # for the folder to be kept again
+    sleep 1.5;                    # until the directory is cached again
     read_bytes($path), sleep 0.1 for 1 .. 5;
     open my $file, '<', $path or die;
     read $file, my $begin, 100;
     my $writer = open(my $said, '-|') // die "fork: $!";
     if ($writer == 0) {
-        $SIG{TERM} = sub { POSIX::_exit(close(STDERR) ? 0 : 1) };    # what it has open is closed with it
+        # Its open files are closed when it exits.
+        $SIG{TERM} = sub { POSIX::_exit(close(STDERR) ? 0 : 1) };
         open STDERR, '>', $path or POSIX::_exit(1);
         syswrite STDERR, 'n' x 40_000;
         syswrite STDOUT, "written\n";
@@ -131,7 +135,7 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     is(read_bytes($path), 'n' x 40_000, 'whole');
 }
 
-# --- What was listed a moment ago
+# --- Entries that were just listed
 my $stale = 0;
 for my $i (1 .. 20) {
     cairn('put', 'd/listed', 'x');
@@ -150,7 +154,7 @@ for my $i (1 .. 20) {
 }
 is($stale, 0, 'nor a name for an empty file');
 
-# --- Others' changes
+# --- Changes by other clients
 look_at($n->path('d/f'), $n->path('d/gone'), $n->path('d'));
 look_at($n->path('d/f'), $n->path('d/gone'));
 my @old;
@@ -202,7 +206,7 @@ for (1 .. 40) {
 cmp_ok($rows, '<=', 40, 'comes and goes with its rows');
 look_no_more();
 
-# --- A mount that stands still
+# --- A paused mount
 stat $n->path('d/f') for 1 .. 100;
 kill 'STOP', $n->pid;
 my @took;
@@ -217,7 +221,7 @@ timing_ok(scalar @longer, '<=', 1, 'and once');
 kill 'CONT', $n->pid;
 is(-s $n->path('d/f'), 12, 'when it goes on, it shows what there is now');
 
-# --- A node that may have promised something rests after its start
+# --- A node that may have granted cache leases waits out the lease grace period when it starts
 ok(-e $cluster->folder(1) . '/vows', 'the nodes remember that they have promised something');
 $cluster->kill9($_) for $cluster->nodes;
 $cluster->start($_) for $cluster->nodes;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Databases in other encodings than UTF-8 write and read the same bytes as everybody else: keys, values, members, their names, prefixes, and
-# the bounds of searches. What an encoding cannot say is named, and hides nothing else.
+# Shows that databases in encodings other than UTF-8 write and read the same bytes as all other
+# clients. That covers keys, values, JSON members and their names, prefixes, and the bounds of
+# scans. Text that an encoding cannot represent is reported, and does not hide other data.
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Several sessions change the same rows: single statements are repeated on the row as it is now, with WHERE, triggers and RETURNING; what cannot
-# be repeated fails with nothing applied and 40001.
+# Shows what happens when several sessions change the same rows. A single statement is rerun on the
+# current row, including its WHERE clause, triggers and RETURNING. What cannot be rerun fails with
+# 40001, and nothing is applied.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -19,7 +20,7 @@ CREATE FUNCTION slow(int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sl
 INSERT INTO t VALUES (1, 0, 'a');
 SQL
 
-# One's statement reads the row, two changes it, one goes on.
+# Session one's statement reads the row, then session two changes it, then session one continues.
 sub meanwhile {
     my ($slow, $other) = @_;
     $one->send($slow);
@@ -162,7 +163,7 @@ subtest 'eight clients, one row that is not there yet' => sub {
     $postgres->value('DELETE FROM t WHERE id > 1');
 };
 
-# A row changes again and again while many are written.
+# One row changes repeatedly while a statement writes many rows.
 subtest 'many rows' => sub {
     $postgres->value("INSERT INTO t SELECT g, 0, 'x' FROM generate_series(2, 6000) g");
     my $pid = fork // die;
@@ -190,7 +191,7 @@ subtest 'many rows' => sub {
     is(join(' ', grep { !/^(none|40001)$/ } keys %seen), '', 'or none of them, and 40001 says so');
 };
 $_->close for $one, $two;
-# Deletes and updates that don't look at their row are told by the commit how many there were.
+# A DELETE or UPDATE that does not read its row gets its row count from the commit.
 subtest 'row counts of statements that write unseen' => sub {
     $postgres->value("DELETE FROM kv WHERE key IN ('once', 'never')");
     my $script = join '', map { <<'SQL' } 1 .. 150;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Foreign tables answer as native ones: random conditions on key columns of every type, with ORs, IN lists, ranges, patterns, odd values and
-# orders, are asked of both; also with writes of the same transaction, from generic plans, and as joins. What goes wrong names its seed.
+# Shows that foreign tables return the same rows as local tables. Both get the same random queries
+# on key columns of every type, with ORs, IN lists, ranges, patterns, unusual values and ORDER BY.
+# The queries also run after writes in the same transaction, from generic plans, and as joins. A
+# failure prints its seed.
 #
 #   SEED=n ROUNDS=n prove -v t/622_random_where.t
 use strict;
@@ -20,7 +22,7 @@ my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 
 sub pick { return $_[rand @_]; }
 
-# Values of each type, near each other so that conditions meet rows.
+# Values of each type. They are close together, so that conditions match rows.
 my %values = (
     int => sub { pick(-12, -3, 0, 1, 2, 9, 10, 11, 12, 99, 100, 101, 119, 120, 1000, 1001, 2_000_000_000, -2_147_483_648, int(rand 150), int(rand 1500)) },
     text => sub { "'" . pick('', '.', '..', '...', 'a', 'ab', 'abc', 'a/b', 'a%', 'b', 'B', '%41', '0', '10', "a\x{7f}", 'é', 'éa', ' a', 'a b', '~', '.a') . "'" },
@@ -33,7 +35,7 @@ my %values = (
 );
 my %infinite = (date => 1, timestamptz => 1);
 
-# name => key columns; "raw" has one whose bytes are the key.
+# name => key columns. The table "raw" has one key column, whose bytes are the key.
 my %tables = (
     raw  => ['text'],
     rawb => ['bytea'],
@@ -82,7 +84,7 @@ sub condition {
     return '(' . join(' AND ', map { condition($table, $depth - 1) } 1 .. 2 + rand 2) . ')';
 }
 
-# Both tables, with the same rows.
+# Create both tables with the same rows.
 my $setup = "SET client_min_messages = error;\n";
 for my $table (sort keys %tables) {
     my @columns = columns($table);
@@ -99,7 +101,7 @@ for my $table (sort keys %tables) {
 my ($exit, undef, $problem) = $postgres->run($setup);
 is($exit, 0, 'the tables are made') or diag $problem;
 
-# Asks both tables; the answers stand between marks.
+# Queries both tables. Markers separate the results in the output.
 sub compare {
     my ($what, $before, $after, @queries) = @_;
     my $script = "SET client_min_messages = error;\n$before";
@@ -162,7 +164,8 @@ sub join_query {
     return sub { "SELECT a.*, b.* FROM n_$table a $kind $_[0]_$table b ON $on$inner WHERE $where ORDER BY a, b" };
 }
 compare('joins', '', '', map { join_query() } 1 .. $rounds / 5);
-$postgres->run(join '', map { "ALTER FOREIGN TABLE f_$_ OPTIONS (ADD rows '10000000');\n" } keys %tables); # so that they are looked up
+# A high row estimate makes the planner look up keys.
+$postgres->run(join '', map { "ALTER FOREIGN TABLE f_$_ OPTIONS (ADD rows '10000000');\n" } keys %tables);
 compare('joins that look up', "SET enable_hashjoin = off; SET enable_mergejoin = off;\n", '', map { join_query() } 1 .. $rounds / 2);
 
 my $changes = "SET enable_hashjoin = off; SET enable_mergejoin = off;\nBEGIN;\n";

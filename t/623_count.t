@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# count(*) is counted by the nodes, over several answers, with directories and keys of others among the rows, and with own writes.
+# Shows that the nodes compute count(*) correctly: over several responses, with directories and
+# unrelated keys among the rows, and with the transaction's own writes.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -8,7 +9,7 @@ use Cairn::Mount qw(write_bytes);
 use Cairn::Postgres;
 use Test::More;
 
-my $rows     = 150_000; # more than a node looks at for one answer
+my $rows     = 150_000; # more than a node scans for one response
 my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 sub value { return $postgres->value("SET client_min_messages = error; $_[0]"); }
@@ -34,7 +35,8 @@ is(value("$own; SELECT count(*) FROM t"), $rows - 1, 'own writes count');
 is(value("$own; DELETE FROM t WHERE id BETWEEN 1000 AND 1099; SELECT count(*) FROM t"), $rows - 101, 'many as well');
 is(value("$own; SAVEPOINT a; DELETE FROM t WHERE id = 7; ROLLBACK TO a; SELECT count(*) FROM t"), $rows - 1, 'and those that were taken back do not');
 
-# What is counted again and again is remembered by partition and state, so it has to follow every change, and each transaction has to see its own moment.
+# Nodes cache a repeated count by partition and state. The count must still follow every change, and
+# each transaction must see its own snapshot.
 my $both   = 'SELECT count(*) = (SELECT count(id) FROM (SELECT * FROM t OFFSET 0) x) FROM t';
 my $reader = $postgres->session;
 my $seen   = 0;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# COMMIT over several keys is all or nothing: transfers between accounts in several partitions, from several sessions, while each node in turn is
-# killed; a COMMIT that is cancelled while nobody answers; large ones; and a cluster of the released build, which has no transactions.
+# Shows that a COMMIT of several keys is atomic. Several sessions transfer money between accounts in
+# different partitions while each node in turn is killed. The test also covers a COMMIT that is
+# cancelled while no node answers, large transactions, and a cluster of the released build, which
+# has no transactions.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -19,7 +21,7 @@ CREATE FOREIGN TABLE accounts (id int OPTIONS (key '1') NOT NULL, v int NOT NULL
 INSERT INTO accounts SELECT g, $each FROM generate_series(1, $accounts) g;
 SQL
 
-# All accounts at one moment: a condition that never holds.
+# Reads all accounts atomically, in the `else` branch of a condition that is never true.
 sub sum {
     my ($exit, $text, $why) = $cluster->cairn('--timeout', '10s', 'txn', { input => "if nobody present\n" . join '', map { "else accounts/$_\n" } 1 .. $accounts });
     return "exit $exit: $why" if $exit ne '4';
@@ -56,7 +58,7 @@ subtest 'transfers while nodes are killed' => sub {
         $cluster->start($victim);
         $cluster->wait_ready;
         my $sum = sum();
-        next if $sum =~ /^exit 5/;    # they did not stand still for long enough
+        next if $sum =~ /^exit 5/;    # the accounts kept changing until the timeout
         $looked++;
         is($sum, $accounts * $each, "n$victim was killed") if $sum ne $accounts * $each;
     }

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Bulk loads: what COPY and INSERT … SELECT write leaves while it is made, the backend's memory doesn't grow with the values, and all is one transaction: seen by
-# nobody before, all or nothing after, whatever else the transaction did with the rows.
+# Shows bulk loads. The rows that COPY and INSERT … SELECT write are sent while the statement runs,
+# and the backend's memory does not grow with the values. The load is still one transaction: it is
+# invisible before COMMIT and applied completely or not at all, whatever else the transaction did
+# with the rows.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -17,7 +19,7 @@ my ($rows, $width) = (20_000, 1000);
 my $new = "INSERT INTO t SELECT g, g, repeat('x', $width) FROM generate_series(1, $rows) g";
 is(value("CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int, pad text) SERVER cairn OPTIONS (prefix 't/', format 'json')"), '', 'a table');
 
-# The most that the backend had in memory, in MiB.
+# Returns the backend's peak memory, in MiB.
 my ($grown) = value(<<SQL) =~ /(\d+)\s*\z/;
 CREATE FUNCTION peak() RETURNS bigint LANGUAGE sql AS \$\$ SELECT substring(pg_read_file('/proc/self/status') FROM 'VmHWM:\\s+(\\d+)')::bigint / 1024 \$\$;
 SELECT peak() AS before \\gset

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# What a statement reads is of one moment, and under REPEATABLE READ what a transaction reads: sums while money is moved, SERIALIZABLE's checks at COMMIT, pg_dump, and a
-# TPC-B-like load whose four sums stay equal.
+# Shows that a statement reads from one snapshot, and that a whole transaction does under REPEATABLE
+# READ. It covers sums during money transfers, the checks of SERIALIZABLE at COMMIT, pg_dump, and a
+# load like TPC-B whose four sums must stay equal.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -66,7 +67,7 @@ subtest 'REPEATABLE READ' => sub {
 subtest 'SERIALIZABLE' => sub {
     my ($one, $other) = map { $postgres->session } 1, 2;
     value('UPDATE ac SET v = 1 WHERE id IN (11, 12)');
-    # Each sees the other's row on call, and leaves.
+    # Write skew: each session sees that the other's row is on call, and takes its own off call.
     for ([$one, 11, 12], [$other, 12, 11]) {
         my ($session, $own, $others) = @$_;
         $session->ask('BEGIN ISOLATION LEVEL SERIALIZABLE');

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# cairn_changes keeps a local copy of a table: each round takes what has changed and notes the next token in one transaction. Two writers, a killed node and
-# rounds that are rolled back take nothing from it. A token that is too old is an error of its own.
+# Shows that cairn_changes can maintain a local copy of a table. Each round applies the changes and
+# saves the next token in one transaction. No change is lost with two writers, a killed node, and
+# rounds that are rolled back. A token that is too old raises a distinct error.
 use strict;
 use warnings;
 use lib 't/lib';

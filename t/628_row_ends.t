@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# An UPDATE that changes nothing but when rows end writes no values: so it takes rows of any size, many at once, and together with others.
+# Shows that an UPDATE that changes only the expiry of rows writes no values. So it works on rows of
+# any size, on many at once, and together with other writes.
 use strict;
 use warnings;
 use lib 't/lib';

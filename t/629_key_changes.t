@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# An UPDATE of a key is a rename: the row takes along what no column shows. Files are made by import, and looked at by export, which tells type, mode, owner,
-# time, extended attributes, and which keys are names of one file.
+# Shows that an UPDATE of a key is a rename: the row keeps the metadata that no column shows. The
+# test creates files with `cairn import` and inspects them with `cairn export`, which prints type,
+# mode, owner, time, extended attributes and hard links.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -17,7 +18,7 @@ sub sql { return $postgres->value($_[0]) }
 sub make { $cluster->cairn('import', '-', { input => join '', map { $json->encode($_) . "\n" } @_ }) }
 sub rename_sql { return "UPDATE t SET key = '$_[1]' WHERE key = '$_[0]';" }
 
-# All that is known of a key but for its name and version.
+# Returns all data of a key except its name and version.
 sub file {
     my ($row) = grep { $_->{key} eq $_[0] } map { decode_json($_) } split /\n/, ($cluster->cairn('export', '-', $_[0]))[1];
     delete @$row{qw(key version modified_at)} if $row;
@@ -44,7 +45,7 @@ $session->ask($_) for 'BEGIN', rename_sql('old', 'late'), 'SELECT count(*) FROM 
 $cluster->cairn('put', 'old', 'of another');
 like($session->ask('COMMIT'), qr/40001/, 'who has changed the row meanwhile is heard of');
 
-# --- Several names
+# --- Hard links
 make(map { { key => "names/$_", %private, link => '00000000000000aa' } } qw(a b c));
 my $named = file('names/a');
 is(sql("UPDATE t SET key = key || '2' WHERE key IN ('names/a', 'names/b')"), '', 'two of three names change');
@@ -57,7 +58,7 @@ like($session->ask('COMMIT'), qr/40001/, 'a change by another name is heard of')
 $cluster->cairn('del', "names/$_") for qw(a2 b2 c);
 is(($cluster->cairn('ls', '-r', '.cairn-links/'))[1], '', 'the file goes with its last name');
 
-# --- Large values, and many
+# --- Large values, and many rows
 my $large = join('', map { chr(97 + $_ % 23) } 1 .. 1000) x 9000;
 make(map { { key => "large/$_", value => '', mode => '0600' } } qw(a b));
 $cluster->cairn('put', "large/$_", { input => $large }) for qw(a b);

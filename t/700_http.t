@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows keys and values over plain HTTP, as curl and browsers speak it: the lines of the stores that Cairn descends from, every byte
-# in a key, conditions, ranges, pages of keys, what is refused and how. Three nodes, each with its door.
+# Shows keys and values over plain HTTP, as curl and browsers use it. It covers the example commands
+# of the stores that Cairn descends from, every byte value in a key, conditions, ranges, paged
+# listings, and how requests are refused. Each of the three nodes runs an HTTP gateway.
 use strict;
 use warnings;
 use Test::More;
@@ -17,7 +18,7 @@ my $at = "127.0.0.1:$ports[0]";
 
 sub curl { return (run_command([ 'curl', '-sS', '--path-as-is', '--max-time', '30', @_ ]))[1] }
 
-# One request as it stands, on a connection of its own: (status, headers by name, body).
+# Sends one raw request on a new connection. Returns (status, headers by name, body).
 sub ask {
     my ($text, $port) = @_;
     my $socket = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port // $ports[0], Timeout => 10) or die "connect: $!";
@@ -168,7 +169,7 @@ subtest 'lives and fences' => sub {
     is((request('PUT', '/v1/kv/life', { 'Cairn-Ttl' => $_ }, 'x'))[0], 400, "no life: $_") for 'soon', '0s';
 };
 
-# All pages from a path on, as one list.
+# Fetches all pages, starting at a path, and returns them as one list.
 sub pages {
     my ($path) = @_;
     my (@entries, $count);

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows what monitors see: /metrics that Prometheus' own checker finds no fault with, whose counters and histograms count; /healthz and
-# /readyz, also of a node that waits for others, and of one whose loop stands still.
+# Shows what monitoring systems see. /metrics passes Prometheus' own checker, and its counters and
+# histograms advance. /healthz and /readyz are also checked on a node that is waiting for others,
+# and on one whose event loop is stalled.
 use strict;
 use warnings;
 use Test::More;
@@ -19,7 +20,7 @@ sub get {
     return ($status, $body);
 }
 
-# The samples of one node: name with labels → value.
+# Returns the samples of one node: name with labels → value.
 sub samples { return map { /^([^# ]\S*) (\S+)$/ ? ($1, $2) : () } split /\n/, (get($_[0], '/metrics'))[1] }
 
 start(1);

@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# Shows that files larger than 8 MiB go through HTTP whole, by ranges too, while the node holds only some MiB of them.
+# Shows that files larger than 8 MiB can be transferred over HTTP, whole and by ranges, while the
+# node holds only a few MiB of them in memory.
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that HTTP/2 serves what HTTP/1.1 does, on the same port: values, conditions, errors, limits, and a node that stops while a
-# connection is open. The client is curl, whose connections serve one request each here; t/730_grpc.t has many at once.
+# Shows that HTTP/2 serves the same as HTTP/1.1, on the same port: values, conditions, errors,
+# limits, and a node that stops while a connection is open. The client is curl, which sends one
+# request per connection here. t/730_grpc.t sends many at once.
 use strict;
 use warnings;
 use Test::More;
@@ -16,7 +17,7 @@ my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--http', "127.0.0.
 my $at      = "http://127.0.0.1:$port";
 my $folder  = tempdir(CLEANUP => 1);
 
-# (status, headers by name, body)
+# Returns (status, headers by name, body).
 sub curl {
     my ($exit, $out, $err) = run_command([ 'curl', '-sSi', '--http2-prior-knowledge', '--path-as-is', '--max-time', '20', @_ ]);
     my ($head, $body) = split /\r\n\r\n/, $out, 2;
@@ -46,7 +47,7 @@ is((curl("$at/v1/kv/a", map { ('-H', "X-$_: 1") } 1 .. 200))[0], 431, '200 field
 truncate "$folder/value", (1 << 30) + 1;
 is((curl('-T', "$folder/value", "$at/v1/kv/a"))[0], 413, 'a value that is too large');
 
-# Broken input, and a client that sends its first bytes one by one.
+# Malformed input, and a client that sends its first bytes one by one.
 my $socket = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port) or die;
 syswrite $socket, $_ for split //, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 syswrite $socket, "\0\0\0\4\0\0\0\0\0";    # SETTINGS

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows gRPC by a client that was not written here: Google's library for Python, with messages that protoc makes of proto/. What it asks
-# stands in t/lib/grpc_client.py.
+# Shows that gRPC works with an independent client: Google's library for Python, with messages that
+# protoc generates from proto/. The calls are in t/lib/grpc_client.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_client.py also bounds elapsed time.
 use strict;
 use warnings;

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that clients who write to partitions without a majority hold up nobody else at the same port: two of five nodes are dead, so three in
-# ten partitions of three copies take no writes. The client is t/lib/grpc_stuck.py.
+# Shows that clients that write to partitions without a majority do not delay other clients on the
+# same port. Two of five nodes are dead, so with three replicas about three in ten partitions accept
+# no writes. The client is t/lib/grpc_stuck.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_stuck.py also bounds elapsed time.
 use strict;
 use warnings;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
-# Shows the status page in a browser: nodes, partitions and load; a folder of 10,000 keys page by page; keys and values of any bytes, and
-# such that look like markup; a phone's width; a killed node within two seconds. CAIRN_PICTURES=FOLDER keeps pictures of it.
+# Shows the status page in a browser. It covers nodes, partitions and load, paging through a
+# directory of 10,000 keys, keys and values that are binary or look like markup, a phone's screen
+# width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR saves
+# screenshots.
 use strict;
 use warnings;
 use utf8;

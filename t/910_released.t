@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows that what a released version left with its users goes on: its data folders open, after an orderly stop, after SIGKILL and with
-# damage, with every key, value, version and attribute; and the scripts, the program and the SQL that people wrote for it give the same
-# results. t/released/README.md says what is there. The data's topology names its ports.
+# Shows that what users have from a released version keeps working. Its data directories open with
+# every key, value, version and attribute: after a clean stop, after SIGKILL, and with damage.
+# Scripts, a C program and SQL that were written for it give the same results. t/released/README.md
+# describes these files. The ports are fixed by the topology in the data.
 use strict;
 use warnings;
 use FindBin;
@@ -17,7 +18,7 @@ my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
 sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
-# '' or the first lines that differ.
+# Returns the first lines that differ, or ''.
 sub difference {
     my ($right, $came) = map { [split /\n/, $_, -1] } @_;
     my @said;
@@ -28,14 +29,14 @@ sub difference {
     return join "\n", splice @said, 0, 5;
 }
 
-# What a program may reach for must be there; more may have come.
+# Returns the expected lines that are missing. Additional lines are allowed.
 sub missing {
     my ($right, $came) = @_;
     my %there = map { $_ => 1 } split /\n/, $came;
     return join "\n", grep { !$there{$_} } split /\n/, $right;
 }
 
-# All at once; the number of those that did not end in order.
+# Stops all nodes at once. Returns how many did not exit cleanly.
 sub stop_all {
     my ($cluster) = @_;
     $cluster->signal($_, 'TERM') for $cluster->nodes;
@@ -50,7 +51,8 @@ sub counter {
 
 sub has_tree { return -e "$_[0].tree" && -e '/dev/fuse' }
 
-# A restore gives keys new versions and write times; everything else, a file's mtime included, must be as it was saved.
+# A restore gives keys new versions and write times. Everything else, including a file's mtime, must
+# be as it was saved.
 sub check_backup {
     my ($release, $name) = @_;
     system('tar', '-C', "$scratch/$name", '-xJf', "$release/backup.tar.xz") == 0 or die 'tar failed';
