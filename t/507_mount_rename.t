@@ -254,7 +254,8 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
 # A file that another host writes continuously does not prevent the rename of its directory.
 {
-    mkdir "$root/busy" or die;    # a directory without a marker may reappear; see fuse/README.md
+    # A directory without a marker may reappear; see docs/interfaces/mount.md.
+    mkdir "$root/busy" or die;
     fill('busy', 3000);
     my $writer = in_child(sub {
         my $i = 0;
