@@ -386,7 +386,7 @@ static void judge_placement(struct world *world)
     }
 }
 
-/* --- The timer, and the calls from world.c */
+/* --- The timer, and the calls from the rest of the simulator */
 
 static void run_look(struct schedule_event *event)
 {
