@@ -42,6 +42,7 @@ struct core_txn {
     struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
+    bool was_overtaken; /* others changed or locked its keys while it read or validated them */
     struct cairn_request *
         asked; /* the reads, then the conditions' other keys; borrows from `keys` and `batch` */
     size_t read_count, asked_count;
@@ -145,11 +146,13 @@ static void note_id(struct core_txn *txn)
 
 /* Returns whether a request may have failed only because the deadline was near. Nodes answer
  * slightly before it (operation_answer_due_us), and their error then, that no primary was elected
- * in time, is rarely the real cause. */
+ * in time, is rarely the real cause. A request can end up to 1 ms earlier still, because left_ms
+ * rounds its timeout down. */
 static bool is_time_over(const struct core_txn *txn)
 {
     uint64_t fifth = txn->timeout_us / 5;
-    return txn->core->now_us + (fifth < CORE_WORD_US ? fifth : CORE_WORD_US) >= txn->deadline_us;
+    uint64_t ahead_us = fifth < CORE_WORD_US ? fifth : CORE_WORD_US;
+    return txn->core->now_us + ahead_us + 1000 > txn->deadline_us;
 }
 
 /* Returns whether time ran out during repeated conflicts. A node returns ERR_LOCKED only when its
@@ -157,7 +160,7 @@ static bool is_time_over(const struct core_txn *txn)
 static bool is_crowded_out(const struct core_txn *txn, int status)
 {
     bool is_late = is_time_over(txn) && (status == ERR_UNAVAILABLE || status == ERR_TIMEOUT);
-    return txn->attempts > 0 && (is_late || status == ERR_LOCKED);
+    return (txn->attempts > 0 || txn->was_overtaken) && (is_late || status == ERR_LOCKED);
 }
 
 static void on_names(void *arg, int status)
@@ -315,6 +318,8 @@ static void on_judged(void *arg, struct cairn_result *result)
         finish(txn, txn->outcome.status);
     } else if ((is_refusal(result->status) || result->status == ERR_ABORTED) &&
                txn->core->now_us < txn->deadline_us) {
+        txn->was_overtaken = true;
+        cairn_outcome_free(&txn->outcome);
         read_else(txn);
     } else {
         /* The judgement writes nothing, so an unknown outcome is reported as a timeout. */
@@ -355,11 +360,12 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
     struct core_txn *txn = arg;
     for (size_t i = 0; i < count; i++) {
         if (results[i].status != 0 && results[i].status != ERR_NOT_FOUND) {
-            finish(txn, results[i].status);
+            finish(txn, is_crowded_out(txn, results[i].status) ? ERR_TIMEOUT : results[i].status);
             return;
         }
     }
     if (do_conditions_hold(txn, results)) { /* nothing was written, so it is safe to try again */
+        txn->was_overtaken = true;
         try(txn);
         return;
     }

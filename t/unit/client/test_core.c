@@ -440,6 +440,7 @@ static int refuse_pieces(struct fake *fake, int node, const struct frame *frame)
 
 static void transaction_done(void *arg, struct cairn_outcome *outcome)
 {
+    assert_null(outcome->reads); /* no transaction here ends with a failed condition */
     *(int *)arg = outcome->status;
 }
 
@@ -490,6 +491,68 @@ static void a_transaction_that_others_crowd_out_says_so(void **state)
     fake_run(fake, &never, 6000);
     assert_int_equal(status, CAIRN_ABORTED);
     fake_free(fake);
+}
+
+/* Serves `rule_state` transactions and reads, each in a time that is no whole number of
+ * milliseconds. Refuses all further ones at once, as a node does when the deadline is near. */
+static int serve_then_refuse(struct fake *fake, int node, const struct frame *frame)
+{
+    bool is_counted = frame->verb == VERB_TXN || frame->verb == VERB_GET ||
+                      frame->verb == VERB_GETS || frame->verb == VERB_MULTI;
+    bool is_refused = is_counted && fake->rule_state-- <= 0;
+    fake->answer_after_us = is_refused ? 0 : 20137;
+    return is_refused ? ERR_UNAVAILABLE : FAKE_SERVE;
+}
+
+/* Runs a transaction that puts the key "a" if it is absent, and otherwise reads `read_key`. The
+ * nodes answer its attempts with `txn_status`, and serve only `served` requests. Frees `fake`, and
+ * returns the transaction's status. */
+static int transact_until_refused(struct fake *fake, const char *read_key, int txn_status,
+                                  int served)
+{
+    struct cairn_request write = fake_request(CAIRN_PUT, "a", "1");
+    struct cairn_request read = fake_request(CAIRN_GET, read_key, NULL);
+    write.condition = CAIRN_IF_ABSENT;
+    struct cairn_transaction transaction = {
+        .writes = &write, .write_count = 1, .reads = &read, .read_count = 1
+    };
+    struct core_txn *txn;
+    int status = 1;
+    bool never = false;
+    fake->txn_status = txn_status;
+    fake->rule = serve_then_refuse;
+    fake->rule_state = served;
+    assert_int_equal(
+        core_transact(fake->core, &transaction, transaction_done, &status, fake->now_us, &txn), 0);
+    fake_run(fake, &never, 6000);
+    fake_free(fake);
+    return status;
+}
+
+/* A later request gets the remaining time in whole milliseconds, so it ends slightly early. */
+static void a_rounded_timeout_does_not_hide_conflicts(void **state)
+{
+    assert_int_equal(transact_until_refused(fake_new(), "a", ERR_ABORTED, 0), CAIRN_UNAVAILABLE);
+    for (int served = 1; served <= 4; served++) {
+        assert_int_equal(transact_until_refused(fake_new(), "a", ERR_ABORTED, served),
+                         CAIRN_ABORTED);
+    }
+}
+
+/* The condition fails, but holds again when its key is read. The next attempt runs out of time. */
+static void a_condition_that_keeps_changing_is_a_conflict(void **state)
+{
+    assert_int_equal(transact_until_refused(fake_new(), "a", ERR_EXISTS, 2), CAIRN_ABORTED);
+}
+
+/* Every validation fails. Time runs out during a read or a validation, depending on `served`. */
+static void reads_that_keep_changing_time_out(void **state)
+{
+    for (int served = 4; served <= 9; served++) {
+        struct fake *fake = fake_new();
+        assert_int_equal(fake_put(fake, "a", "0"), 0);
+        assert_int_equal(transact_until_refused(fake, "b", ERR_EXISTS, served), CAIRN_TIMEOUT);
+    }
 }
 
 static int lose_then_refuse(struct fake *fake, int node, const struct frame *frame)
@@ -1417,6 +1480,9 @@ int main(void)
         cmocka_unit_test(busy_is_repeated_with_growing_pauses),
         cmocka_unit_test(a_large_transaction_ends_when_nodes_stay_busy),
         cmocka_unit_test(a_transaction_that_others_crowd_out_says_so),
+        cmocka_unit_test(a_rounded_timeout_does_not_hide_conflicts),
+        cmocka_unit_test(a_condition_that_keeps_changing_is_a_conflict),
+        cmocka_unit_test(reads_that_keep_changing_time_out),
         cmocka_unit_test(a_refusal_says_nothing_of_an_earlier_attempt),
         cmocka_unit_test(without_a_majority_a_write_was_not_applied_and_says_so),
         cmocka_unit_test(what_a_node_says_explains_more_than_that_others_are_away),
