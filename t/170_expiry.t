@@ -27,15 +27,18 @@ if ($watcher == 0) {
 }
 wait_until('the watch is ready', sub { slurp($events) =~ /"ready"/ });
 
-my ($status) = cairn('put', 'a/1', 'x', '--ttl', '1s');
+# Each short TTL has to outlast only the next command, also on a busy machine.
+my $short_ttl = 4;
+cairn('put', 'a/2', 'x', '--ttl', "${short_ttl}s");
+is((cairn('ttl', 'a/2', '--set', '1h'))[0], 0, 'ttl --set');
+my ($status) = cairn('put', 'a/1', 'x', '--ttl', "${short_ttl}s");
+my $short_end = time + $short_ttl;
 is($status, 0, 'put --ttl');
-cairn('put', 'a/2', 'x', '--ttl', '1s');
-cairn('put', 'a/3', 'x', '--ttl', '1h');
 (undef, my $left) = cairn('ttl', 'a/1');
-like($left, qr/^[01]\.\d{3}s\n$/, 'ttl tells what is left');
+like($left, qr/^[0-$short_ttl]\.\d{3}s\n$/, 'ttl tells what is left');
+cairn('put', 'a/3', 'x', '--ttl', '1h');
 is((cairn('ttl', 'a/3', '--clear'))[0], 0, 'ttl --clear');
 is((cairn('ttl', 'a/3'))[1], "never\n", '... and the key stays');
-is((cairn('ttl', 'a/2', '--set', '1h'))[0], 0, 'ttl --set');
 is((cairn('ttl', 'none'))[0], 3, 'no such key');
 is((cairn('put', 'a/4', 'x', '--ttl', '0s'))[0], 2, 'a life of nothing is refused');
 is((cairn('put', 'a/6', 'x', '--ttl', '30d'))[0], 0, 'a life of a month');
@@ -60,7 +63,7 @@ SKIP: {
     is((cairn('ttl', 'c/file'))[1], "never\n", 'a file that is written anew stays');
     cairn('del', 'c/file');
 }
-sleep 1;
+sleep 0.05 while time < $short_end + 0.5;    # followers apply the put a little later
 for my $way (['get'], ['--consistency', 'lease', 'get'], ['--consistency', 'stale', 'get'], ['ttl']) {
     is((cairn(@$way, 'a/1'))[0], 3, "@$way doesn't see it any more");
 }
