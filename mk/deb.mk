@@ -1,16 +1,18 @@
-# Debian packages, by Debian's usual tools. They want a folder debian/ at the top of a source tree, so mk/debian is laid into a stage of its own;
-# its rules install from the build that is there (mk/install.mk). The version is src/base/version.h's, the date the last commit's, so the same
-# sources make the same packages.
+# Debian packages, built with Debian's usual tools. These expect a directory debian/ at the top of a
+# source tree, so mk/debian is copied into a staging tree. Its rules install a finished build
+# (mk/install.mk). The version comes from src/base/version.h and the date from the last commit, so the
+# same sources give the same packages.
 DEB       := $(BUILD)/deb
 DEB_STAGE := $(DEB)/cairn
 DEB_DATE   = $(shell git log -1 --format=%cD 2>/dev/null || date -R -r src/base/version.h)
 
 .PHONY: deb
-deb: release ## the Debian packages, into build/deb
+deb: ## build the Debian packages into build/deb
 	@mk/deps.sh deb
+	@$(MAKE) --no-print-directory release
 	@$(MAKE) --no-print-directory deb-built
 
-# Without building anything: FROM is any build, t/905_packages.t takes the one that it tests.
+# Packages the build in FROM without compiling anything. The tests pass the development build.
 .PHONY: deb-built
 deb-built:
 	@rm -rf $(DEB)
@@ -21,7 +23,7 @@ deb-built:
 	cd $(DEB_STAGE) && CAIRN_SOURCE=$(CURDIR) FROM=$(abspath $(FROM)) dpkg-buildpackage --build=binary --no-sign
 	@ls $(DEB)/*.deb
 
-# Apart from `make check`: it wants root and a mirror, and takes minutes.
+# Not part of the tests, because it needs root and a Debian mirror, and takes minutes.
 .PHONY: deb-check
 deb-check: ## install the packages of build/deb into a fresh Debian 12 and use them
 	@mk/deps.sh deb-check
