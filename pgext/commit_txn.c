@@ -1,24 +1,27 @@
-/* commit_txn.c: a server's writes as one transaction of the cluster.
+/* commit_txn.c: sends a server's writes as one Cairn transaction.
  *
- *   transact ──answer──▶ done, a conflict, an error: all of it or nothing was applied
- *      ▲ └──no answer, or a cancel──▶ ask for the outcome ──it was committed──▶ done
- *      │                                   │ └─nobody says──▶ 08007, with the id to ask by
- *      └───it was not, and time is left────┘
+ *   transact ──reply──▶ success, conflict or error: all or nothing was applied
+ *      ▲ └──no reply, or a cancel──▶ query the outcome ──committed──▶ success
+ *      │                                 │ └─no reply──▶ error 08007 with the transaction id
+ *      └──not committed, time remains────┘
  *
- * Who asks before there is an outcome aborts the transaction, so a cancel is told the truth: either nothing
- * was done, or all was and the cancel came too late. */
+ * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
+ * accurate result: either nothing was applied, or everything was and the cancel came too late. */
 #include "commit.h"
+#include "connection.h"
+#include "write_buffer.h"
 
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 enum {
-    CANCELLED_WAIT_MS = 1000, /* how long a client that has cancelled waits for the outcome */
-    STEP_BYTES = 8 << 20,     /* commit_timeout is for each so many */
+    CANCELLED_WAIT_MS = 1000, /* how long to wait for the outcome after a cancel */
+    STEP_BYTES = 8 << 20,     /* commit_timeout is granted once per this many bytes */
 };
 
-/* 0: it was committed. CAIRN_UNKNOWN_OUTCOME. All others: it was not, and never will be. */
-static int ask_outcome(struct connection *connection, const char *id, TimestampTz until)
+/* Returns 0 if the transaction was committed, or CAIRN_UNKNOWN_OUTCOME. Any other status means that
+ * it was not committed and never will be. */
+static int query_outcome(struct connection *connection, const char *id, TimestampTz until)
 {
     int status = CAIRN_UNKNOWN_OUTCOME;
 
@@ -35,7 +38,7 @@ static int ask_outcome(struct connection *connection, const char *id, TimestampT
                : CAIRN_UNKNOWN_OUTCOME;
 }
 
-/* Once, in one piece or many. */
+/* Makes one attempt, as a single request or as a bulk load. */
 static int transact_once(struct connection *connection, struct cairn_transaction *transaction,
                          struct cairn_outcome *outcome)
 {
@@ -45,7 +48,7 @@ static int transact_once(struct connection *connection, struct cairn_transaction
                : connection_transact(connection, transaction, outcome);
 }
 
-/* Until the outcome is known, or time is up. */
+/* Retries the transaction until its outcome is known or the timeout expires. */
 static int transact(struct connection *connection, struct cairn_transaction *transaction,
                     struct cairn_outcome *outcome)
 {
@@ -62,10 +65,10 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
         if (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL) {
             return status;
         }
-        status = ask_outcome(connection, outcome->id,
-                             TimestampTzPlusMilliseconds(
-                                 GetCurrentTimestamp(),
-                                 connection->pending != NULL ? CANCELLED_WAIT_MS : timeout_ms));
+        status = query_outcome(connection, outcome->id,
+                               TimestampTzPlusMilliseconds(
+                                   GetCurrentTimestamp(),
+                                   connection->pending != NULL ? CANCELLED_WAIT_MS : timeout_ms));
         if (status == 0 || status == CAIRN_UNKNOWN_OUTCOME || connection->pending != NULL ||
             GetCurrentTimestamp() >= end) {
             return status == 0 || status == CAIRN_UNKNOWN_OUTCOME ? status : CAIRN_ABORTED;
@@ -73,21 +76,22 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
     }
 }
 
-/* Whatever is not done: a conflict, or an error. */
-static void judge(struct connection *connection, struct failure *failure, const char *id,
-                  struct commit *commit)
+/* Handles a failed transaction: sets commit->conflict or raises an error. */
+static void report_failure(struct connection *connection, struct failure *failure, const char *id,
+                           struct commit *commit)
 {
     bool is_unknown = failure->status == CAIRN_UNKNOWN_OUTCOME;
     char *detail = NULL;
 
     if (is_unknown) {
-        detail = psprintf("All of it may have been applied, or nothing. \"cairn txn --outcome %s\" "
-                          "tells, for ten minutes.",
+        detail = psprintf("The transaction was applied either completely or not at all. To find "
+                          "out which, run \"cairn txn --outcome %s\" within ten minutes.",
                           id);
     }
     if (commit->applied > 0) { /* on another server */
-        detail =
-            psprintf("%zu of %zu writes were applied and stay.", commit->applied, commit->total);
+        detail = psprintf("%zu of %zu writes were applied and cannot be rolled "
+                          "back.",
+                          commit->applied, commit->total);
         if (connection->pending == NULL) {
             refuse_part(connection, failure, commit, detail);
         }
@@ -100,14 +104,15 @@ static void judge(struct connection *connection, struct failure *failure, const 
         commit->conflict = describe_failure(failure);
     } else if (failure->status == CAIRN_ABORTED) {
         commit->conflict = MemoryContextStrdup(
-            TopTransactionContext, "Other transactions on the same keys were faster each time.");
+            TopTransactionContext, "Every attempt conflicted with other transactions on the same "
+                                   "keys.");
     } else {
         connection_raise(connection, failure->status, detail);
     }
 }
 
-/* The writes, for one that goes in one piece. */
-static void name_writes(struct connection *connection, struct cairn_transaction *transaction,
+/* Lists the writes of a transaction that is sent as a single request. */
+static void list_writes(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
     struct cairn_request *writes = MemoryContextAllocHuge(context, sizeof *writes * (count + 1));
@@ -125,7 +130,7 @@ static void name_writes(struct connection *connection, struct cairn_transaction 
     transaction->writes = writes;
 }
 
-static void name_checks(struct connection *connection, struct cairn_transaction *transaction,
+static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
     struct cairn_check *checks = MemoryContextAllocHuge(context, sizeof *checks * (count + 1));
@@ -144,7 +149,8 @@ static void name_checks(struct connection *connection, struct cairn_transaction 
     transaction->checks = checks;
 }
 
-/* Whose condition failed: a write's, or a mere check. Of what goes in one piece checks are counted first, of a load last. */
+/* Finds the write or check with index `failed`. A single request numbers its checks before its
+ * writes; a bulk load numbers them after. */
 static void find_failed(struct write_buffer *buffer, const struct cairn_transaction *transaction,
                         size_t failed, struct failure *failure)
 {
@@ -175,13 +181,13 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
     struct failure failure = { .actual = VERSION_UNKNOWN };
     struct cairn_outcome outcome;
 
-    name_checks(connection, &transaction, locks, context);
+    list_checks(connection, &transaction, locks, context);
     if (!load_is_large(connection->buffer)) {
-        name_writes(connection, &transaction, count, context);
+        list_writes(connection, &transaction, count, context);
     }
     failure.status = transact(connection, &transaction, &outcome);
     if (failure.status == 0) {
-        connection->pending = NULL; /* a cancel that came too late: all is done */
+        connection->pending = NULL; /* ignore a cancel that came after the commit */
         connection->writes += count;
         commit->applied += count;
     } else if (connection->pending != NULL ||
@@ -190,7 +196,7 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
             failure.status == CAIRN_NOT_FOUND) {
             find_failed(connection->buffer, &transaction, outcome.failed, &failure);
         }
-        judge(connection, &failure, outcome.id, commit);
+        report_failure(connection, &failure, outcome.id, commit);
         failure.status = 0;
     }
     MemoryContextDelete(context);

@@ -1,18 +1,25 @@
-/* import.c: IMPORT FOREIGN SCHEMA looks at keys and values below a folder and proposes tables.
+/* import.c: IMPORT FOREIGN SCHEMA. It samples the keys and values below a directory and derives
+ * table definitions from them.
  *
  *   IMPORT FOREIGN SCHEMA "shop" FROM SERVER cairn INTO public;
  *
- *   shop/orders/17, shop/customers/ann     a table for each folder: orders, customers
- *   shop/17, shop/ann                      one table: shop
- *   shop/2026-01-02/17                     one table whose key has two columns: folders that are numbers,
- *                                          dates or UUIDs are values, not names
+ *   shop/orders/17, shop/customers/ann   one table per subdirectory: orders, customers
+ *   shop/17, shop/ann                    one table: shop
+ *   shop/2026-01-02/17                   one table with two key columns, because subdirectories
+ *                                        named by numbers, dates or UUIDs count as key values
  *
- * Options: tables 'one' or 'each' where that guess is wrong. The schema "/" is the whole cluster.
+ * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
- * A table's columns are guessed from its first rows: the narrowest type that all of them fit. What does
- * not look like JSON objects becomes a raw table. Who knows better alters the table, or writes his
- * own. */
+ * Each column gets the narrowest type that fits the table's first rows. If most values are not JSON
+ * objects, the table is a raw table. If a guess is wrong, the user can alter the table or define it
+ * by hand. */
 #include "cairn_fdw.h"
+#include "connection.h"
+#include "document.h"
+#include "member.h"
+#include "option.h"
+#include "segment.h"
+#include "text.h"
 
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
@@ -21,9 +28,9 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
-enum { FOLDERS_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
+enum { DIRECTORIES_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
 
-/* Types that text may be, narrowest first; the last takes all. */
+/* Candidate types for a string, narrowest first. The last one accepts anything. */
 static const struct text_type {
     Oid type;
     const char *name;
@@ -35,22 +42,22 @@ static const struct text_type {
 
 struct member_guess {
     char *name;       /* in the database's encoding */
-    const char *type; /* NULL: only nulls were seen */
+    const char *type; /* NULL if only nulls were seen */
 };
 
-/* What was seen below one prefix. */
+/* What the sample below one prefix has shown so far. */
 struct guess {
     const char *prefix;
     int rows, objects;
-    bool has_bytes; /* a value that is no text */
-    int parts;      /* segments of the first key; keys with others are left out */
+    bool has_bytes; /* some value is not valid text */
+    int parts;      /* segments in the first key; keys with another count are ignored */
     size_t part_types[KEY_COLUMNS_MAX]; /* index into text_types */
     List *members;                      /* struct member_guess * */
 };
 
 /* --- Types */
 
-/* Is the text one that a key column of the type would have? */
+/* Returns true if the text is a valid key segment for a column of this type. */
 static bool text_has_type(const char *text, int size, Oid type)
 {
     struct column column = { .role = ROLE_KEY, .name = "", .type = type, .declared = type };
@@ -67,7 +74,7 @@ static bool text_has_type(const char *text, int size, Oid type)
     return key_decode(&table, text, size, &value, &problem);
 }
 
-/* The narrowest type, from `from` on, that has the text. */
+/* Returns the index of the narrowest type that accepts the text, starting at index `from`. */
 static size_t type_of_text(const char *text, int size, size_t from)
 {
     while (from < lengthof(text_types) - 1 && !text_has_type(text, size, text_types[from].type)) {
@@ -76,7 +83,8 @@ static size_t type_of_text(const char *text, int size, size_t from)
     return from;
 }
 
-/* Of a member's value: what column shows it and writes it back as it was. */
+/* Returns the column type that reads this JSON value and writes it back unchanged, or NULL for
+ * null. */
 static const char *type_of_member(const char *json, int size)
 {
     const char *text;
@@ -89,7 +97,7 @@ static const char *type_of_member(const char *json, int size)
         return "boolean";
     case '"':
         text = text_types[type_of_text(json + 1, size - 2, 1)].name;
-        return size > 2 && text[0] != 't' ? text : "text"; /* times have many forms in JSON */
+        return size > 2 && text[0] != 't' ? text : "text"; /* timestamp formats vary in JSON */
     case '[':
     case '{':
         return "jsonb";
@@ -113,9 +121,9 @@ static const char *join_types(const char *a, const char *b)
                                                          : "jsonb";
 }
 
-/* --- Looking */
+/* --- Sampling */
 
-static void see_member(void *arg, const char *name, int name_size, const char *value, int size)
+static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
 {
     struct guess *guess = arg;
     const char *problem, *type = type_of_member(value, size);
@@ -152,7 +160,7 @@ static int count_parts(const char *key, int size)
     return parts;
 }
 
-static void see_row(struct guess *guess, const struct cairn_entry *entry)
+static void visit_row(struct guess *guess, const struct cairn_entry *entry)
 {
     const char *at = (const char *)entry->key + strlen(guess->prefix), *problem;
     const char *end = (const char *)entry->key + entry->key_size;
@@ -174,13 +182,13 @@ static void see_row(struct guess *guess, const struct cairn_entry *entry)
         at += size + 1;
     }
     guess->objects +=
-        document_each(entry->value, entry->value_size, see_member, guess) == NULL ? 1 : 0;
+        document_each(entry->value, entry->value_size, visit_member, guess) == NULL ? 1 : 0;
     guess->has_bytes |= text_from_cluster(entry->value, entry->value_size, &size, &problem) == NULL;
 }
 
-/* Calls `see` for keys that begin with the prefix, from `from` on, until it returns false. */
-static void look(struct connection *connection, struct cairn_scan_options options,
-                 bool (*see)(void *arg, const struct cairn_entry *entry), void *arg)
+/* Runs a scan and calls the callback for each entry, until it returns false. */
+static void scan_entries(struct connection *connection, struct cairn_scan_options options,
+                         bool (*visit)(void *arg, const struct cairn_entry *entry), void *arg)
 {
     struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
     struct cairn_entry entry;
@@ -188,7 +196,7 @@ static void look(struct connection *connection, struct cairn_scan_options option
     connection->scans++;
     PG_TRY();
     {
-        while (connection_scan_next(connection, scan, &entry) == 1 && see(arg, &entry)) {
+        while (connection_scan_next(connection, scan, &entry) == 1 && visit(arg, &entry)) {
             CHECK_FOR_INTERRUPTS();
         }
     }
@@ -205,32 +213,33 @@ struct sampling {
     uint64 seen, bytes;
 };
 
-static bool see_sampled(void *arg, const struct cairn_entry *entry)
+static bool visit_sampled(void *arg, const struct cairn_entry *entry)
 {
     struct sampling *sampling = arg;
 
-    see_row(sampling->guess, entry);
+    visit_row(sampling->guess, entry);
     sampling->bytes += entry->value_size;
     return ++sampling->seen < ROWS_SAMPLED && sampling->bytes < BYTES_SAMPLED;
 }
 
-static bool see_first(void *arg, const struct cairn_entry *entry)
+static bool visit_first(void *arg, const struct cairn_entry *entry)
 {
     appendBinaryStringInfo(arg, entry->key, entry->key_size);
     return false;
 }
 
-/* Names of the folders below the prefix; NIL: a row lies there, or a folder that is a value, or there are
- * too many: it is one table. */
-static List *find_folders(struct connection *connection, const char *prefix, bool any_name)
+/* Returns the names of the subdirectories of the prefix. Returns NIL if the prefix should be one
+ * table: a row lies directly in it, a subdirectory's name looks like a key value (unless any_name),
+ * or there are too many subdirectories. */
+static List *find_directories(struct connection *connection, const char *prefix, bool any_name)
 {
     int prefix_size = strlen(prefix), size;
-    List *folders = NIL;
+    List *directories = NIL;
     StringInfoData from;
     const char *problem;
 
     initStringInfo(&from);
-    while (list_length(folders) < FOLDERS_MAX) {
+    while (list_length(directories) < DIRECTORIES_MAX) {
         struct cairn_scan_options options = { .prefix = prefix,
                                               .prefix_size = prefix_size,
                                               .from = from.data,
@@ -241,12 +250,12 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
         const char *name, *slash;
 
         initStringInfo(&key);
-        look(connection, options, see_first, &key);
+        scan_entries(connection, options, visit_first, &key);
         if (key.len == 0) {
-            return folders;
+            return directories;
         }
         resetStringInfo(&from);
-        if (key.len == prefix_size) { /* the folder's own marker */
+        if (key.len == prefix_size) { /* the directory's own marker */
             appendBinaryStringInfo(&from, key.data, key.len);
             appendStringInfoChar(&from, '\0');
             continue;
@@ -264,13 +273,13 @@ static List *find_folders(struct connection *connection, const char *prefix, boo
         appendStringInfoChar(&from, '/' + 1);
         name = text_from_cluster(name, size, &size, &problem);
         if (name != NULL && size > 0) {
-            folders = lappend(folders, pnstrdup(name, size));
+            directories = lappend(directories, pnstrdup(name, size));
         }
     }
     return NIL;
 }
 
-/* --- Proposing */
+/* --- Table definitions */
 
 static bool name_is_taken(const List *names, const char *name)
 {
@@ -284,8 +293,8 @@ static bool name_is_taken(const List *names, const char *name)
     return false;
 }
 
-/* The name, or with a number behind it; added to the names. */
-static const char *free_name(List **names, const char *name)
+/* Returns the quoted name, with a numeric suffix if it is already taken, and adds it to *names. */
+static const char *unique_name(List **names, const char *name)
 {
     char *found = pstrdup(name);
 
@@ -307,12 +316,13 @@ static void append_keys(StringInfo out, const struct guess *guess, List **names)
                                              : "id";
 
         appendStringInfo(out, "%s\n    %s %s OPTIONS (key '%d')%s NOT NULL", i > 0 ? "," : "",
-                         free_name(names, name), text_types[guess->part_types[i]].name, i + 1,
+                         unique_name(names, name), text_types[guess->part_types[i]].name, i + 1,
                          type == TEXTOID ? " COLLATE \"C\"" : "");
     }
 }
 
-/* Members keep their names, so keys take what is left. */
+/* Appends the columns of a json table. Members are named first, so only key columns get a suffix
+ * when the two collide. */
 static void append_json(StringInfo out, const struct guess *guess)
 {
     StringInfoData members;
@@ -324,15 +334,15 @@ static void append_json(StringInfo out, const struct guess *guess)
         const struct member_guess *member = lfirst(cell);
 
         appendStringInfo(
-            &members, ",\n    %s %s OPTIONS (field %s)", free_name(&names, member->name),
+            &members, ",\n    %s %s OPTIONS (field %s)", unique_name(&names, member->name),
             member->type != NULL ? member->type : "text", quote_literal_cstr(member->name));
     }
     append_keys(out, guess, &names);
     appendStringInfoString(out, members.data);
 }
 
-static char *propose(struct connection *connection, const char *server, const char *prefix,
-                     const char *name)
+static char *define_table(struct connection *connection, const char *server, const char *prefix,
+                          const char *name)
 {
     struct guess guess = { .prefix = prefix };
     struct sampling sampling = { .guess = &guess };
@@ -342,7 +352,7 @@ static char *propose(struct connection *connection, const char *server, const ch
     bool is_json;
     int size;
 
-    look(connection, options, see_sampled, &sampling);
+    scan_entries(connection, options, visit_sampled, &sampling);
     if (guess.rows == 0) {
         return NULL;
     }
@@ -364,7 +374,7 @@ static char *propose(struct connection *connection, const char *server, const ch
     return out.data;
 }
 
-/* 0: as it looks; 'o': one, 'e': each. */
+/* Returns the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set. */
 static char read_options(List *options)
 {
     char tables = 0;
@@ -382,7 +392,8 @@ static char read_options(List *options)
         if (strcmp(value, "one") != 0 && strcmp(value, "each") != 0) {
             ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                             errmsg("invalid value for option \"tables\": \"%s\"", value),
-                            errhint("Valid values are \"one\" and \"each\" (folder).")));
+                            errhint("Valid values are \"one\" (a single table) and \"each\" (a "
+                                    "table per subdirectory).")));
         }
         tables = value[0];
     }
@@ -393,36 +404,36 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
 {
     struct connection *connection = connection_get(server_id, GetUserId());
     char tables = read_options(statement->options);
-    char *folder = pstrdup(statement->remote_schema), *command, *name;
-    List *folders = NIL, *commands = NIL;
+    char *directory = pstrdup(statement->remote_schema), *command, *name;
+    List *directories = NIL, *commands = NIL;
     const char *prefix;
     ListCell *cell;
-    int size = strlen(folder);
+    int size = strlen(directory);
 
-    while (size > 0 && folder[size - 1] == '/') {
-        folder[--size] = '\0';
+    while (size > 0 && directory[size - 1] == '/') {
+        directory[--size] = '\0';
     }
-    prefix = size > 0 ? psprintf("%s/", folder) : "";
+    prefix = size > 0 ? psprintf("%s/", directory) : "";
     prefix = text_to_cluster(prefix, strlen(prefix), &size);
     if (tables != 'o') {
-        folders = find_folders(connection, prefix, tables == 'e');
+        directories = find_directories(connection, prefix, tables == 'e');
     }
-    foreach (cell, folders) {
+    foreach (cell, directories) {
         name = lfirst(cell);
         if (!IsImportableForeignTable(name, statement)) {
             continue;
         }
-        command =
-            propose(connection, statement->server_name,
-                    psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), name);
+        command = define_table(
+            connection, statement->server_name,
+            psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), name);
         commands = command != NULL ? lappend(commands, command) : commands;
     }
-    if (folders == NIL) {
-        name = strrchr(folder, '/') != NULL ? strrchr(folder, '/') + 1 : folder;
-        command = propose(connection, statement->server_name, prefix, name[0] ? name : "kv");
+    if (directories == NIL) {
+        name = strrchr(directory, '/') != NULL ? strrchr(directory, '/') + 1 : directory;
+        command = define_table(connection, statement->server_name, prefix, name[0] ? name : "kv");
         commands = command != NULL ? lappend(commands, command) : commands;
     }
-    if (commands == NIL && folders == NIL) {
+    if (commands == NIL && directories == NIL) {
         ereport(ERROR, (errcode(ERRCODE_FDW_SCHEMA_NOT_FOUND),
                         errmsg("server \"%s\" has no keys below %s", statement->server_name,
                                key_quote(prefix, strlen(prefix)))));

@@ -6,6 +6,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(time);
 
@@ -99,7 +100,7 @@ SQL
     my $rows = 'SELECT string_agg(concat(key, value), $$ $$ ORDER BY key) FROM dumped';
     my ($before, $text) = (value($rows), (run_command([@dump], timeout => 60))[1]);
     value('DELETE FROM dumped');
-    like(($postgres->run($text))[2], qr/column "version" .* can only be read.*on_read_only/s, 'is refused, and says why');
+    like(($postgres->run($text))[2], qr/column "version" .* is read-only.*on_read_only/s, 'is refused, and says why');
     value("ALTER SERVER cairn OPTIONS (ADD on_read_only 'ignore')");
     is(($postgres->run($text))[2], '', 'is restored with the option');
     is(value($rows), $before, 'as it was');
@@ -141,7 +142,7 @@ subtest 'a node dies that holds a part of the snapshot' => sub {
     $cluster->kill9(2);
     my $began = time;
     like($session->ask('SELECT count(*) FROM ac'), qr/ERROR:  40001/, 'the transaction is to be repeated');
-    cmp_ok(time - $began, '<', 4, 'which is said soon');
+    timing_ok(time - $began, '<', 4, 'which is said soon');
     $session->ask('ROLLBACK');
     like($session->ask('SELECT count(*) FROM ac'), qr/^\d+$/, 'and then works');
     $session->close;

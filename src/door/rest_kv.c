@@ -1,4 +1,5 @@
-/* /v1/kv/KEY: one key's value as it is, its version as the entity tag. */
+/* /v1/kv/KEY: reads, writes and deletes one key. The body is the raw value, and the entity tag is
+ * the key's version. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -27,7 +28,9 @@ bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out
     if (http_text_decode_query(http_text_parameter(exchange->query, name), out)) {
         return true;
     }
-    exchange_refuse(exchange, 400, "%s: '%%' stands before two hexadecimal digits, itself as %%25",
+    exchange_refuse(exchange, 400,
+                    "invalid percent-encoding in parameter %s: '%%' must be "
+                    "followed by two hexadecimal digits; write a literal '%%' as %%25",
                     name);
     return false;
 }
@@ -43,19 +46,21 @@ bool rest_reading_of(struct exchange *exchange, struct rest_reading *out)
     } else if (http_text_equal(consistency, "stale")) {
         out->consistency = CAIRN_STALE;
     } else if (consistency.data && !http_text_equal(consistency, "linearizable")) {
-        exchange_refuse(exchange, 400, "consistency is linearizable, lease or stale");
+        exchange_refuse(exchange, 400, "consistency must be linearizable, lease or stale");
         return false;
     }
     if (most.data &&
         (out->consistency != CAIRN_STALE || !http_text_number(most, &out->max_staleness_ms))) {
-        exchange_refuse(exchange, 400, "max_staleness_ms is a number, with consistency=stale");
+        exchange_refuse(exchange, 400,
+                        "max_staleness_ms must be a number and requires "
+                        "consistency=stale");
         return false;
     }
     return true;
 }
 
-void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *reading,
-                         uint64_t staleness_ms)
+void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading,
+                        uint64_t staleness_ms)
 {
     if (reading->consistency != CAIRN_STALE) {
         return;
@@ -69,7 +74,7 @@ void rest_tell_staleness(struct exchange *exchange, const struct rest_reading *r
 
 /* --- Conditions */
 
-/* The key in the path, or in the query. False: it is answered. */
+/* Decodes the key from the path or the query. Returns false after sending an error. */
 static bool take_key(struct exchange *exchange, struct buf *key)
 {
     size_t skipped = sizeof kv_path - 1;
@@ -80,13 +85,14 @@ static bool take_key(struct exchange *exchange, struct buf *key)
     struct span text = span_of(exchange->path.data + skipped, exchange->path.size - skipped);
     if (!http_text_decode(text, key)) {
         exchange_refuse(exchange, 400,
-                        "the key: '%%' stands before two hexadecimal digits, itself as %%25");
+                        "invalid percent-encoding in the key: '%%' must be followed by two "
+                        "hexadecimal digits; write a literal '%%' as %%25");
         return false;
     }
     return true;
 }
 
-/* A write's condition, from If-Match or If-None-Match. False: it is answered. */
+/* Sets a write's condition from If-Match or If-None-Match. Returns false after sending an error. */
 static bool take_condition(struct exchange *exchange, struct cairn_request *request)
 {
     struct span match = exchange_field(exchange, "if-match");
@@ -95,15 +101,21 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
 
     if ((match.data && !http_text_tags(match, &tags)) ||
         (none.data && !http_text_tags(none, &tags))) {
-        exchange_refuse(exchange, 400, "a condition is * or a version in quotes: \"42\"");
+        exchange_refuse(exchange, 400,
+                        "If-Match and If-None-Match must be * or a version in "
+                        "quotes, such as \"42\"");
     } else if (match.data && none.data) {
-        exchange_refuse(exchange, 400, "one condition at a time");
+        exchange_refuse(exchange, 400, "a write cannot have both If-Match and If-None-Match");
     } else if (none.data && !tags.is_any) {
-        exchange_refuse(exchange, 501, "If-None-Match of a write is *: the key must not exist");
+        exchange_refuse(exchange, 501,
+                        "a write supports only If-None-Match: *, which requires "
+                        "that the key does not exist");
     } else if (match.data && tags.count > 1) {
-        exchange_refuse(exchange, 501, "If-Match of a write has one version");
+        exchange_refuse(exchange, 501, "a write supports only one version in If-Match");
     } else if (match.data && !tags.is_any && !tags.version) {
-        exchange_fail(exchange, ERR_CONDITION_FAILED, "no version of a key has this tag");
+        exchange_fail(exchange, ERR_CONDITION_FAILED,
+                      "the tag in If-Match can never match: it is "
+                      "weak or is not a version");
     } else {
         request->condition = none.data     ? CAIRN_IF_ABSENT
                              : !match.data ? CAIRN_ALWAYS
@@ -115,7 +127,8 @@ static bool take_condition(struct exchange *exchange, struct cairn_request *requ
     return false;
 }
 
-/* The date of If-Unmodified-Since. False: there is none, or it is to be ignored (RFC 9110, 13.1.4). */
+/* Reads If-Unmodified-Since. Returns false if it is absent or must be ignored (RFC 9110,
+ * 13.1.4). */
 static bool find_date_condition(const struct exchange *exchange, int64_t *seconds)
 {
     return http_text_parse_date(exchange_field(exchange, "if-unmodified-since"), seconds) &&
@@ -161,15 +174,15 @@ int rest_apply_date(const struct exchange *exchange, const struct cairn_result *
     return fails_date_condition(exchange, &found->meta) ? ERR_CONDITION_FAILED : 0;
 }
 
-static void tell_version(struct exchange *exchange, uint64_t version)
+static void add_etag(struct exchange *exchange, uint64_t version)
 {
     exchange_head(exchange, "etag", "\"%llu\"", (unsigned long long)version);
 }
 
 /* --- Reading */
 
-/* What the value's attributes and the request's conditions make of it. 0: the value is to be sent. */
-static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
+/* Evaluates a read's conditional headers. Returns 412, 304, or 0 if the value is to be sent. */
+static int check_read_conditions(struct exchange *exchange, const struct cairn_meta *meta)
 {
     struct span match = exchange_field(exchange, "if-match");
     struct span none = exchange_field(exchange, "if-none-match");
@@ -181,18 +194,19 @@ static int judge_read(struct exchange *exchange, const struct cairn_meta *meta)
     return none.data && http_text_tags_have(none, meta->version, HTTP_WEAK) ? 304 : 0;
 }
 
-static void tell_meta(struct exchange *exchange, const struct cairn_meta *meta)
+static void add_validators(struct exchange *exchange, const struct cairn_meta *meta)
 {
     char date[HTTP_DATE_BYTES];
     uint64_t now_us = env_wall_us(exchange->door->env);
 
-    /* Never later than Date, even if the primary's clock is ahead (RFC 9110, 8.8.2.1). */
+    /* Last-Modified must not be later than Date, even if the primary's clock is ahead (RFC 9110,
+     * 8.8.2.1). */
     http_text_date((meta->time_us < now_us ? meta->time_us : now_us) / 1000000, date);
-    tell_version(exchange, meta->version);
+    add_etag(exchange, meta->version);
     exchange_head(exchange, "last-modified", "%s", date);
 }
 
-/* Sends the value, or the part that was asked for. */
+/* Sends the value, or the requested range of it. */
 static void answer_value(struct exchange *exchange, struct cairn_result *result)
 {
     bool is_large = result->meta.attributes.form == CAIRN_LARGE;
@@ -206,7 +220,10 @@ static void answer_value(struct exchange *exchange, struct cairn_result *result)
 
     if (status == 416) {
         exchange_head(exchange, "content-range", "bytes */%llu", (unsigned long long)all);
-        exchange_refuse(exchange, 416, "the value has %llu bytes", (unsigned long long)all);
+        exchange_refuse(exchange, 416,
+                        "the range is outside the value, which has %llu "
+                        "bytes",
+                        (unsigned long long)all);
         return;
     }
     exchange_head(exchange, "content-type", "application/octet-stream");
@@ -233,9 +250,9 @@ static void read_done(void *arg, struct cairn_result *result)
     struct rest_reading reading;
 
     if (!rest_reading_of(exchange, &reading)) {
-        return; /* can't be: it was right before */
+        return; /* unreachable: read_run has parsed the same query */
     }
-    rest_tell_staleness(exchange, &reading, result->staleness_ms);
+    rest_add_staleness(exchange, &reading, result->staleness_ms);
     if (result->status) {
         exchange_fail(exchange, result->status, NULL);
         return;
@@ -244,8 +261,8 @@ static void read_done(void *arg, struct cairn_result *result)
         exchange_fail(exchange, ERR_BUSY, exchange_no_room_text);
         return;
     }
-    tell_meta(exchange, &result->meta);
-    int status = judge_read(exchange, &result->meta);
+    add_validators(exchange, &result->meta);
+    int status = check_read_conditions(exchange, &result->meta);
     if (status == 412) {
         exchange_fail(exchange, ERR_CONDITION_FAILED, NULL);
     } else if (status) {
@@ -303,18 +320,18 @@ void rest_write_done(void *arg, struct cairn_result *result)
     bool was_refused = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
 
     if (was_refused && result->meta.version) {
-        tell_version(exchange, result->meta.version); /* the present one */
+        add_etag(exchange, result->meta.version); /* the key's current version */
     }
     if (result->status == CAIRN_NOT_FOUND &&
         (!is_delete || exchange_field(exchange, "if-match").data)) {
-        exchange_fail(exchange, ERR_CONDITION_FAILED, "there is no such key");
+        exchange_fail(exchange, ERR_CONDITION_FAILED, "the key does not exist");
     } else if (result->status) {
         rest_fail_write(exchange, result->status);
     } else if (is_delete && !result->existed) {
         exchange_fail(exchange, ERR_NOT_FOUND, NULL);
     } else {
         if (!is_delete) {
-            tell_version(exchange, result->meta.version);
+            add_etag(exchange, result->meta.version);
         }
         exchange_answer_size(exchange, exchange_field(exchange, "if-none-match").data ? 201 : 204,
                              0);
@@ -327,14 +344,15 @@ static bool take_ack(struct exchange *exchange, struct cairn_request *request)
 
     request->ack = http_text_equal(ack, "all") ? CAIRN_ACK_ALL : CAIRN_ACK_MAJORITY;
     if (ack.data && request->ack != CAIRN_ACK_ALL && !http_text_equal(ack, "majority")) {
-        exchange_refuse(exchange, 400, "ack is majority or all");
+        exchange_refuse(exchange, 400, "ack must be majority or all");
         return false;
     }
     return true;
 }
 
-/* Cairn-Ttl: a duration, Cairn-Fence: a lock's number. False: it is answered. */
-static bool take_life(struct exchange *exchange, struct cairn_request *request)
+/* Parses the headers Cairn-Ttl (a duration) and Cairn-Fence (a lock's fencing token). Returns false
+ * after sending an error. */
+static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *request)
 {
     struct span ttl = exchange_field(exchange, "cairn-ttl");
     struct span fence = exchange_field(exchange, "cairn-fence");
@@ -346,11 +364,13 @@ static bool take_life(struct exchange *exchange, struct cairn_request *request)
     }
     if (ttl.data && (request->verb != CAIRN_PUT || !units_parse_ms(text, 1000, &ms) || ms == 0 ||
                      ms > UINT64_MAX / 1000)) {
-        exchange_refuse(exchange, 400, "Cairn-Ttl is a duration (30s, 12h), of a PUT");
+        exchange_refuse(exchange, 400,
+                        "Cairn-Ttl must be a positive duration, such as 30s or 12h, "
+                        "and is allowed only with PUT");
         return false;
     }
     if (fence.data && !http_text_number(fence, &request->fence)) {
-        exchange_refuse(exchange, 400, "Cairn-Fence is a number");
+        exchange_refuse(exchange, 400, "Cairn-Fence must be a number: the fencing token of a lock");
         return false;
     }
     if (ms > 0) {
@@ -363,11 +383,13 @@ static bool take_life(struct exchange *exchange, struct cairn_request *request)
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key)
 {
     if (exchange_field(exchange, "content-range").data) {
-        exchange_refuse(exchange, 400, "a value is stored whole, not a Content-Range of it");
+        exchange_refuse(exchange, 400,
+                        "Content-Range is not supported for writes: send the whole "
+                        "value");
         return false;
     }
     if (!take_key(exchange, key) || !take_condition(exchange, request) ||
-        !take_ack(exchange, request) || !take_life(exchange, request)) {
+        !take_ack(exchange, request) || !take_ttl_and_fence(exchange, request)) {
         return false;
     }
     request->key = key->data;
@@ -377,7 +399,8 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
 
 static void date_fetched(void *arg, struct cairn_result *found);
 
-/* found: the result of rest_fetch_date; NULL before that. */
+/* Submits a PUT or DELETE. With If-Unmodified-Since this runs twice: first with `found` NULL, then
+ * with the result of rest_fetch_date. */
 static void submit_write(struct exchange *exchange, const struct cairn_result *found)
 {
     struct buf key = { 0 };

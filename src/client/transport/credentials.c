@@ -1,4 +1,4 @@
-/* See credentials.h. */
+/* Loads and reloads a client's TLS files. See credentials.h. */
 #include "client/transport/credentials.h"
 
 #include <errno.h>
@@ -15,17 +15,17 @@
 
 enum {
     FILES = 3,
-    LOOK_US = 1000 * 1000, /* seldom enough for who connects again and again */
+    RELOAD_US = 1000 * 1000, /* limits rereading when a client reconnects in a loop */
 };
 static const char *const options[FILES] = { "tls-ca", "tls-cert", "tls-key" };
 
 struct credentials {
     uint32_t owners;
-    char *paths[FILES]; /* NULL: none */
+    char *paths[FILES]; /* CA, certificate and key; NULL if not given */
     struct buf texts[FILES];
     struct tls *tls;
-    uint64_t looked_us;
-    char *first_address; /* that was dialled; NULL: none yet */
+    uint64_t reloaded_us;
+    char *first_address; /* the first address that was dialled; NULL before that */
 };
 
 static void texts_fini(struct buf *texts)
@@ -50,7 +50,9 @@ static int read_file(const char *path, struct buf *out, struct err *err)
     }
     int status = 0;
     if (!S_ISREG(stat.st_mode) || stat.st_size > TLS_FILE_BYTES) {
-        status = err_set(err, ERR_USAGE, "%.150s is no file of certificates or keys", path);
+        status =
+            err_set(err, ERR_USAGE,
+                    "%.150s is not a regular file, or is too large for a certificate or key", path);
     } else if (!buf_try_reserve(out, NULL, (size_t)stat.st_size + 1)) {
         status = err_set(err, ERR_NO_MEMORY, "out of memory");
     }
@@ -65,12 +67,13 @@ static int read_file(const char *path, struct buf *out, struct err *err)
     return status;
 }
 
-/* Programs that go to the background change their folder. */
+/* Returns an allocated absolute path, because a program that daemonizes changes its working
+ * directory. */
 static char *absolute(const char *path)
 {
-    char *folder = path[0] == '/' ? NULL : getcwd(NULL, 0);
-    char *out = folder ? mem_printf("%s/%s", folder, path) : mem_strdup(path);
-    free(folder);
+    char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
+    char *out = directory ? mem_printf("%s/%s", directory, path) : mem_strdup(path);
+    free(directory);
     return out;
 }
 
@@ -96,8 +99,8 @@ static bool is_changed(const struct credentials *credentials, const struct buf *
     return !is_same;
 }
 
-/* The HTTP interface of a node is a client that uses the node's files and dials that node first. It
- * must keep a working certificate whenever the node does (wire/tls_files.h). */
+/* A node's HTTP gateway is a client that uses the node's files and dials that node first. It must
+ * keep a working certificate whenever the node does (wire/tls_files.h). */
 static int check_replacement(const struct credentials *credentials, const struct tls *tls,
                              struct err *err)
 {
@@ -112,8 +115,8 @@ static int check_replacement(const struct credentials *credentials, const struct
                : err_set(err, ERR_USAGE, "tls-cert: the file is empty");
 }
 
-/* Reads the files, and takes them where they are new and right. */
-static int look(struct credentials *credentials, struct err *err)
+/* Reads the files, and replaces the TLS context if they have changed and are valid. */
+static int reload(struct credentials *credentials, struct err *err)
 {
     struct buf texts[FILES] = { 0 };
     struct tls *tls = NULL;
@@ -144,7 +147,9 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
     const char *const paths[FILES] = { files->ca, files->cert, files->key };
 
     if (!files->ca || !files->ca[0]) {
-        return err_set(err, ERR_USAGE, "tls-ca is needed: whom to believe");
+        return err_set(
+            err, ERR_USAGE,
+            "TLS requires tls-ca, the certificate of the CA that signed the nodes' certificates");
     }
     struct credentials *credentials = MEM_NEW(struct credentials);
     credentials->owners = 1;
@@ -152,8 +157,8 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
         credentials->paths[i] = paths[i] && paths[i][0] ? absolute(paths[i]) : NULL;
     }
     int status = !credentials->paths[1] != !credentials->paths[2]
-                     ? err_set(err, ERR_USAGE, "tls-cert and tls-key go together")
-                     : look(credentials, err);
+                     ? err_set(err, ERR_USAGE, "tls-cert and tls-key must be given together")
+                     : reload(credentials, err);
     if (status) {
         credentials_close(credentials);
         return status;
@@ -190,9 +195,9 @@ struct tls *credentials_tls(struct credentials *credentials, const char *host, u
     if (!credentials->first_address) {
         credentials->first_address = mem_printf("[%s]:0", host);
     }
-    if (now_us - credentials->looked_us >= LOOK_US) {
-        credentials->looked_us = now_us;
-        look(credentials, &ignored);
+    if (now_us - credentials->reloaded_us >= RELOAD_US) {
+        credentials->reloaded_us = now_us;
+        reload(credentials, &ignored);
     }
     return credentials->tls;
 }

@@ -1,17 +1,22 @@
-/* Nodes that come and go: see join.h.
+/* Adds nodes to the cluster and removes them; see join.h.
  *
- * Coming. The new node has an id of its own and knows an address or more. It greets there, and says that it wants to join; whoever answers refuses it
- * for now, but says in the refusal how the cluster began and who is in it: so the new node finds all others, and the one among them that leads the
- * control group, which adds it to the topology once it has reached it at its address (join_probe.h). As soon as an answer has a topology with its own id it keeps that, and is a node like any other: replicas
- * come to it by the plan (cluster/plan.h). Nothing of this is written down but the topology; after any crash it is begun anew, with the same id.
+ * Joining. The new node has its own id and at least one address from --join. It greets that address
+ * with a join request. The member refuses it for now, but includes the genesis and the topology in
+ * the refusal. The new node thus finds all members, including the primary of the control group. The
+ * primary checks the node's advertised address (join_probe.h) and then adds it to the topology.
+ * When the new node receives a topology with its own id, it saves it and becomes an ordinary node.
+ * The placement plan then moves replicas to it (cluster/plan.h). Only the topology is stored. After
+ * a crash the procedure restarts with the same id.
  *
- * A name belongs to one node, whether that runs or not, and so does an address: whoever asks for them is refused for good. Only somebody who knows
- * can tell a node that is down from one that has lost its disk: who says that it is to leave. While that goes on it gets another name, and the new
- * one takes its place.
+ * A name or an address belongs to one node, even while that node is down. A join request for either
+ * is refused permanently. The cluster cannot distinguish a node that is down from one that has lost
+ * its disk, so the operator must run `cairn node remove` first. While the removal is in progress,
+ * the old node is renamed and the new node takes its name.
  *
- * Going. A node that is to leave gets weight 0, so that the plan moves all that it holds. Each node tells in its greeting which nodes the groups
- * here have as members. When nobody names the leaving one any more, and it says itself that nobody reads snapshots there, it is taken out of the
- * topology; when it hears of that, or greets, it ends. */
+ * Leaving. A leaving node gets weight 0, so the plan moves all its replicas away. Each node reports
+ * in its greeting which nodes its groups have as members. The leaving node is removed from the
+ * topology when no node reports it any more, and it reports itself that no read snapshots are in
+ * use there. It exits when it learns of the removal, at the latest when it next greets a member. */
 #include "node/membership/join.h"
 
 #include <stdio.h>
@@ -22,15 +27,16 @@
 #include "request/snapshot.h"
 
 enum {
-    WISHES_MAX = 8,
-    WISH_US = 5 * 1000 * 1000, /* who doesn't ask again has gone */
-    TELL_US = 2 * 1000 * 1000,
-    /* A node that leaves repeats so often that snapshots are read there; who is silent for so long isn't waited for: it stands still. */
+    REQUESTS_MAX = 8,
+    REQUEST_TTL_US = 5 * 1000 * 1000, /* a request that is not repeated expires */
+    PROGRESS_US = 2 * 1000 * 1000,
+    /* A leaving node repeats every READING_US that read snapshots are in use there. After SILENT_US
+     * without a greeting it is considered hung, and is no longer waited for. */
     READING_US = 2 * 1000 * 1000,
     SILENT_US = 10 * 1000 * 1000,
 };
 
-struct wish {
+struct request {
     uint64_t id, boot_id, asked_us;
     uint32_t weight, weight_option;
     struct join_probe probe;
@@ -39,16 +45,16 @@ struct wish {
 
 struct join {
     struct node *node;
-    bool is_under_way;            /* this node joins */
-    struct buf genesis, topology; /* that it will take */
-    struct buf needs;             /* that the others were told last, and for which epoch */
-    uint64_t met_epoch;           /* of the newest topology by which others were looked for */
+    bool is_under_way;            /* this node is joining */
+    struct buf genesis, topology; /* received, to be adopted at the next tick */
+    struct buf needs;             /* the needed nodes and the epoch, as last reported */
+    uint64_t met_epoch;           /* newest topology whose members were dialed */
     uint64_t told_us;
-    size_t told_missing;
-    uint64_t filled_epoch; /* of the newest topology for which nothing was missing */
+    size_t logged_missing;
+    uint64_t filled_epoch; /* newest topology for which no replica was missing */
     uint64_t asked_epoch,
-        asked_us; /* of the newest by which a node is to leave: since when its word is waited for */
-    struct wish wishes[WISHES_MAX];
+        asked_us; /* newest topology with a leaving node, and when the wait for its report began */
+    struct request join_requests[REQUESTS_MAX];
     char renamed[LIMIT_NODES][LIMIT_NAME_BYTES + 1];
 };
 
@@ -59,17 +65,17 @@ struct join *join_new(struct node *node)
     return join;
 }
 
-static void forget_wish(struct wish *wish)
+static void forget_request(struct request *request)
 {
-    join_probe_reset(&wish->probe);
-    *wish = (struct wish){ 0 };
+    join_probe_reset(&request->probe);
+    *request = (struct request){ 0 };
 }
 
 void join_free(struct join *join)
 {
     if (join) {
-        for (size_t i = 0; i < WISHES_MAX; i++) {
-            forget_wish(&join->wishes[i]);
+        for (size_t i = 0; i < REQUESTS_MAX; i++) {
+            forget_request(&join->join_requests[i]);
         }
         buf_fini(&join->genesis);
         buf_fini(&join->topology);
@@ -78,7 +84,7 @@ void join_free(struct join *join)
     }
 }
 
-/* --- The node with the empty folder */
+/* --- The joining node */
 
 int join_begin(struct join *join, struct err *err)
 {
@@ -95,13 +101,13 @@ int join_begin(struct join *join, struct err *err)
     }
     mem_free(text);
     if (status == 0 && node->links.count == 0) {
-        status =
-            err_set(err, ERR_USAGE,
-                    "--join names only this node itself (%s): it needs one that is in the cluster",
-                    node_address(node));
+        status = err_set(err, ERR_USAGE,
+                         "--join names only this node itself (%s): give the address of a node that "
+                         "is in the cluster",
+                         node_address(node));
     }
     join->is_under_way = status == 0;
-    node->links.has_moved = true; /* it calls, whatever its name */
+    node->links.has_moved = true; /* dial all nodes, regardless of name order */
     LOG_INFO(node->logger, "event=joining asked=%s", node->config.join);
     return status;
 }
@@ -123,8 +129,8 @@ static struct peer_link *find_link(const struct node *node, const struct topolog
     return link;
 }
 
-/* Who else is there, and where: one of them leads the control group. */
-static void meet_others(struct join *join, const struct topology *topology)
+/* Dials all members of the topology, because one of them is the primary of the control group. */
+static void dial_members(struct join *join, const struct topology *topology)
 {
     struct node *node = join->node;
     if (topology->epoch < join->met_epoch) {
@@ -138,7 +144,7 @@ static void meet_others(struct join *join, const struct topology *topology)
         }
         struct peer_link *link = find_link(node, other);
         if (link && !link->conn) {
-            peer_link_move(link, other->address); /* it may have moved since it was met */
+            peer_link_move(link, other->address); /* its address may have changed */
         } else if (!link && node->links.count < LIMIT_NODES) {
             link = node_add_link(node, other->name, other->address);
             link->node_id = other->id;
@@ -147,13 +153,15 @@ static void meet_others(struct join *join, const struct topology *topology)
     }
 }
 
-int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, struct err *err)
+int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int refusal,
+                         struct err *err)
 {
     struct node *node = join->node;
     struct topology *topology;
     if (refusal != 0 && refusal != ERR_BUSY) {
         err_set(err, refusal, "%s",
-                hello->refusal[0] ? hello->refusal : "the cluster does not take this node");
+                hello->refusal[0] ? hello->refusal
+                                  : "the cluster refused this node's join request");
         node_fail(node, err);
         return refusal;
     }
@@ -170,7 +178,7 @@ int join_hear(struct join *join, const Cairn__V1__Hello *hello, int refusal, str
         buf_append(&join->topology, hello->topology.data, hello->topology.len);
         buf_append(&join->genesis, hello->genesis.data, hello->genesis.len);
     } else {
-        meet_others(join, topology);
+        dial_members(join, topology);
     }
     topology_unref(topology);
     return err_set(err, ERR_BUSY, "this node is joining");
@@ -191,7 +199,7 @@ static void enter(struct join *join)
     }
     node->has_joined = true;
     genesis_adopt(node);
-    /* Some were not met while it asked, and may look for this node at an earlier address. */
+    /* Some members were not reached while joining, and may dial this node at an earlier address. */
     for (size_t i = 0; !node->has_failed && i < node->links.count; i++) {
         peer_link_dial(node->links.items[i]);
     }
@@ -202,7 +210,8 @@ static void enter(struct join *join)
     }
 }
 
-/* Replicas that are to be here and don't count yet. */
+/* Counts the replicas that the topology places on this node and that are not yet members of their
+ * groups. Sets *wanted to the number of all replicas placed here. */
 static size_t count_missing(const struct node *node, size_t *wanted)
 {
     size_t missing = 0;
@@ -223,26 +232,27 @@ static size_t count_missing(const struct node *node, size_t *wanted)
     return missing;
 }
 
-static void tell_progress(struct join *join)
+static void log_progress(struct join *join)
 {
     struct node *node = join->node;
     uint64_t now_us = env_now_us(node->env);
     uint64_t epoch = node_epoch(node);
-    if (!node->log || join->filled_epoch == epoch || now_us - join->told_us < TELL_US) {
+    if (!node->log || join->filled_epoch == epoch || now_us - join->told_us < PROGRESS_US) {
         return;
     }
     size_t wanted, missing = count_missing(node, &wanted);
     join->told_us = now_us;
     join->filled_epoch = missing ? 0 : epoch;
-    if (missing != join->told_missing) {
+    if (missing != join->logged_missing) {
         LOG_INFO(node->logger, "event=%s partitions=%zu of=%zu", missing ? "filling" : "filled",
                  wanted - missing, wanted);
-        join->told_missing = missing;
+        join->logged_missing = missing;
     }
 }
 
-/* The others wait for this word where a node is to leave. */
-static void tell_needs(struct join *join)
+/* While a node is leaving, greets the peers again whenever the set of needed nodes changes. The
+ * removal waits for these reports. */
+static void report_needs(struct join *join)
 {
     struct node *node = join->node;
     const struct topology *topology = node->groups.topology;
@@ -254,7 +264,7 @@ static void tell_needs(struct join *join)
     }
     struct buf needs = { 0 };
     if (is_one_leaving) {
-        join_tell_needs(node, &needs);
+        join_pack_needs(node, &needs);
         put_u64(buf_extend(&needs, 8), topology->epoch);
         put_u64(buf_extend(&needs, 8), is_read ? env_now_us(node->env) / READING_US : 0);
     }
@@ -266,31 +276,32 @@ static void tell_needs(struct join *join)
     join->needs = needs;
 }
 
-/* A wish that outlived its node's stay would bring back one that has been removed, and ended. */
-static void forget_old_wishes(struct join *join)
+/* Drops requests that were granted or have expired. A leftover request could add a node again after
+ * it has been removed and has exited. */
+static void forget_old_requests(struct join *join)
 {
     const struct node *node = join->node;
-    for (size_t i = 0; node->log && i < WISHES_MAX; i++) {
-        struct wish *wish = &join->wishes[i];
-        if (wish->id != 0 && (topology_find_node(node->groups.topology, wish->id) ||
-                              env_now_us(node->env) - wish->asked_us >= WISH_US)) {
-            forget_wish(wish);
+    for (size_t i = 0; node->log && i < REQUESTS_MAX; i++) {
+        struct request *request = &join->join_requests[i];
+        if (request->id != 0 && (topology_find_node(node->groups.topology, request->id) ||
+                                 env_now_us(node->env) - request->asked_us >= REQUEST_TTL_US)) {
+            forget_request(request);
         }
     }
 }
 
 void join_tick(struct join *join)
 {
-    forget_old_wishes(join);
-    tell_needs(join);
+    forget_old_requests(join);
+    report_needs(join);
     if (join->is_under_way && join->topology.size > 0) {
         enter(join);
     } else if (!join->is_under_way) {
-        tell_progress(join);
+        log_progress(join);
     }
 }
 
-/* --- The cluster */
+/* --- The members */
 
 static bool is_good_name(const char *name)
 {
@@ -300,37 +311,41 @@ static bool is_good_name(const char *name)
                size;
 }
 
-/* Whether name and address are free: 0, ERR_BUSY (it asks again) or why they never are. */
-static int judge_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+/* Checks that the requested name and address are free. Returns 0, ERR_BUSY if the node should ask
+ * again, or a permanent error. */
+static int check_claim(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
     const struct topology_node *same = topology_find_name(topology, hello->name);
     if (topology_find_node(topology, hello->node_id)) {
-        return err_set(err, ERR_BUSY, "%s has just joined", hello->name); /* its link comes soon */
+        /* its link follows soon */
+        return err_set(err, ERR_BUSY, "%s has just joined", hello->name);
     }
     for (size_t i = 0; i < topology->node_count; i++) {
         const struct topology_node *other = &topology->nodes[i];
         if (other != same && !other->is_leaving && strcmp(other->address, hello->address) == 0) {
             return err_set(err, ERR_CLUSTER_MISMATCH,
-                           "%s is at %s already: give this node a --listen or --advertise of its "
-                           "own",
+                           "%s already uses the address %s: give this node a different --listen or "
+                           "--advertise",
                            other->name, hello->address);
         }
     }
     if (same && node_is_connected(node, same->id)) {
         return same->is_leaving
-                   ? err_set(err, ERR_BUSY, "%s is about to leave", same->name)
+                   ? err_set(err, ERR_BUSY, "%s is being removed from the cluster", same->name)
                    : err_set(err, ERR_CLUSTER_MISMATCH,
-                             "the cluster '%s' has a node of the name %s, and it runs: choose "
-                             "another name",
+                             "the cluster '%s' already has a running node named %s: choose another "
+                             "--name",
                              topology->cluster_name, same->name);
     }
     const struct replica *control = groups_find(&node->groups, 0);
-    if (same && !same->is_leaving) { /* one that is behind may not know that it has left */
+    if (same && !same->is_leaving) {
+        /* Only the primary refuses permanently. Another node may not know yet that the old node has
+         * left. */
         return err_set(err,
                        control && replica_is_primary(control) ? ERR_CLUSTER_MISMATCH : ERR_BUSY,
                        "the cluster '%s' has a node %s, which is down: start it with its own data "
-                       "folder. If that is lost, say `cairn node remove %s` first",
+                       "directory. If that is lost, run `cairn node remove %s` first",
                        topology->cluster_name, same->name, same->name);
     }
     return 0;
@@ -342,47 +357,50 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
     const struct topology *topology = node->groups.topology;
     uint64_t now_us = env_now_us(node->env);
     if (!node->log) {
-        err_set(err, ERR_BUSY, "the cluster isn't formed yet");
+        err_set(err, ERR_BUSY, "the cluster is not formed yet");
         return;
     }
     if (!is_good_name(hello->name) || hello->node_id == 0 || !hello->address[0] ||
-        strlen(hello->address) >= sizeof join->wishes[0].address) {
-        err_set(err, ERR_USAGE, "a node needs a name and an address that others can reach");
-    } else if (judge_claim(node, hello, err) != 0) {
+        strlen(hello->address) >= sizeof join->join_requests[0].address) {
+        err_set(err, ERR_USAGE,
+                "cannot join: a node needs a valid --name and an --advertise address that the "
+                "other nodes can reach");
+    } else if (check_claim(node, hello, err) != 0) {
         return;
     } else if (topology->feature_level < LEVEL_MEMBERS) {
-        err_set(err, ERR_BUSY, /* it asks again */
-                "the cluster '%s' takes no nodes before all that it has run this version of Cairn",
+        err_set(err, ERR_BUSY, /* the node asks again */
+                "the cluster '%s' accepts no new nodes until all its nodes run Cairn 0.1.0 or "
+                "later: finish the upgrade",
                 topology->cluster_name);
     } else {
-        struct wish *wish = &join->wishes[0];
-        for (size_t i = 0; i < WISHES_MAX; i++) {
-            struct wish *other = &join->wishes[i];
+        struct request *request = &join->join_requests[0];
+        for (size_t i = 0; i < REQUESTS_MAX; i++) {
+            struct request *other = &join->join_requests[i];
             if (other->id == hello->node_id) {
-                wish = other;
+                request = other;
                 break;
             }
-            wish = other->asked_us < wish->asked_us ? other : wish;
+            request = other->asked_us < request->asked_us ? other : request;
         }
-        if (wish->id != hello->node_id || wish->boot_id != hello->boot_id) {
-            forget_wish(wish);
-            *wish = (struct wish){ .id = hello->node_id,
-                                   .boot_id = hello->boot_id,
-                                   .weight = hello->weight ? hello->weight - 1 : 1,
-                                   .weight_option = hello->weight_option };
-            snprintf(wish->name, sizeof wish->name, "%s", hello->name);
-            snprintf(wish->address, sizeof wish->address, "%s", hello->address);
+        if (request->id != hello->node_id || request->boot_id != hello->boot_id) {
+            forget_request(request);
+            *request = (struct request){ .id = hello->node_id,
+                                         .boot_id = hello->boot_id,
+                                         .weight = hello->weight ? hello->weight - 1 : 1,
+                                         .weight_option = hello->weight_option };
+            snprintf(request->name, sizeof request->name, "%s", hello->name);
+            snprintf(request->address, sizeof request->address, "%s", hello->address);
         }
-        wish->asked_us = now_us;
+        request->asked_us = now_us;
         const struct replica *control = groups_find(&node->groups, 0);
         if (!control || !replica_is_primary(control) ||
-            join_probe_poll(&wish->probe, node->env, wish->id, wish->address, err) == 0) {
+            join_probe_poll(&request->probe, node->env, request->id, request->address, err) == 0) {
             err_set(err, ERR_BUSY, "%s is about to join", hello->name);
         }
     }
 }
 
-void join_tell_needs(const struct node *node, struct buf *out)
+void join_pack_needs(const struct node *node, struct buf *out)
 {
     const struct topology *topology = node->groups.topology;
     for (size_t i = 0; topology && i < topology->node_count; i++) {
@@ -397,7 +415,8 @@ void join_tell_needs(const struct node *node, struct buf *out)
     }
 }
 
-/* While partitions are led here snapshots come and go, and not each of them is worth a greeting. */
+/* While this node has replicas, read snapshots come and go, and a greeting for each one would be
+ * wasteful. */
 bool join_is_read(const struct node *node)
 {
     return node->log && snapshots_are_read(node->requests.snapshots, node_has_replicas(node),
@@ -414,7 +433,9 @@ static bool names(struct span needs, uint64_t id)
     return false;
 }
 
-/* By its own word, if it runs and knows that question: it must have been said since it is to leave. */
+/* Whether read snapshots may still be in use on the leaving node. Only the node's own report, made
+ * for the current topology, rules that out. A node that is disconnected, hung, or too old to report
+ * is not waited for. */
 static bool may_be_read(const struct node *node, const struct topology *topology, uint64_t id)
 {
     const struct peer_link *link = peer_links_find(&node->links, id);
@@ -429,11 +450,12 @@ static bool may_be_read(const struct node *node, const struct topology *topology
            (now_us < join->asked_us + SILENT_US || now_us < link->told_us + SILENT_US);
 }
 
-/* No group has it as a member, as all others say that stay, and nobody reads there. */
+/* Whether the leaving node can be removed: all remaining nodes report that no group has it as a
+ * member, and no read snapshots are in use there. */
 static bool is_needless(const struct node *node, const struct topology *topology, uint64_t id)
 {
     struct buf own = { 0 };
-    join_tell_needs(node, &own);
+    join_pack_needs(node, &own);
     bool is_needed = names(buf_span(&own), id) || may_be_read(node, topology, id);
     buf_fini(&own);
     for (size_t i = 0; i < topology->partition_count; i++) {
@@ -456,10 +478,10 @@ bool join_has_requests(const struct join *join)
     const struct topology *topology = join->node->groups.topology;
     uint64_t now_us = env_now_us(join->node->env);
     bool has = false;
-    for (size_t i = 0; i < WISHES_MAX; i++) {
-        const struct wish *wish = &join->wishes[i];
-        has |= wish->probe.is_reached && now_us - wish->asked_us < WISH_US &&
-               !topology_find_node(topology, wish->id);
+    for (size_t i = 0; i < REQUESTS_MAX; i++) {
+        const struct request *request = &join->join_requests[i];
+        has |= request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
+               !topology_find_node(topology, request->id);
     }
     for (size_t i = 0; i < topology->node_count; i++) {
         has |= topology->nodes[i].is_leaving;
@@ -467,31 +489,31 @@ bool join_has_requests(const struct join *join)
     return has;
 }
 
-/* Another one may have come since it asked. */
-static bool is_free(const struct topology *topology, const struct wish *wish)
+/* Checks id and name again, because another node may have joined since the request arrived. */
+static bool is_free(const struct topology *topology, const struct request *request)
 {
-    const struct topology_node *same = topology_find_name(topology, wish->name);
-    return !topology_find_node(topology, wish->id) && (!same || same->is_leaving);
+    const struct topology_node *same = topology_find_name(topology, request->name);
+    return !topology_find_node(topology, request->id) && (!same || same->is_leaving);
 }
 
-static void add_node(struct join *join, struct topology *changed, struct wish *wish)
+static void add_node(struct join *join, struct topology *changed, struct request *request)
 {
     for (size_t i = 0; i < changed->node_count; i++) {
         struct topology_node *same = &changed->nodes[i];
-        if (strcmp(same->name, wish->name) == 0) {
-            snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", wish->name,
+        if (strcmp(same->name, request->name) == 0) {
+            snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", request->name,
                      same->id & 0xffffff);
             same->name = join->renamed[i];
         }
     }
     changed->nodes[changed->node_count++] =
-        (struct topology_node){ .id = wish->id,
-                                .weight_option = wish->weight_option,
-                                .name = wish->name,
-                                .address = wish->address,
+        (struct topology_node){ .id = request->id,
+                                .weight_option = request->weight_option,
+                                .name = request->name,
+                                .address = request->address,
                                 .host = "",
                                 .zone = "",
-                                .weight = wish->weight };
+                                .weight = request->weight };
 }
 
 bool join_change(struct join *join, struct topology *changed)
@@ -511,10 +533,11 @@ bool join_change(struct join *join, struct topology *changed)
         }
     }
     changed->node_count = kept;
-    for (size_t i = 0; i < WISHES_MAX && changed->node_count < LIMIT_NODES; i++) {
-        struct wish *wish = &join->wishes[i];
-        if (wish->probe.is_reached && now_us - wish->asked_us < WISH_US && is_free(changed, wish)) {
-            add_node(join, changed, wish);
+    for (size_t i = 0; i < REQUESTS_MAX && changed->node_count < LIMIT_NODES; i++) {
+        struct request *request = &join->join_requests[i];
+        if (request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
+            is_free(changed, request)) {
+            add_node(join, changed, request);
             is_changed = true;
         }
     }

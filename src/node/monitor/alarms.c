@@ -1,4 +1,4 @@
-/* What the log says when something goes wrong: see alarms.h. */
+/* Logs when a problem begins and when it ends; see alarms.h. */
 #include "node/monitor/alarms.h"
 
 #include <stdio.h>
@@ -7,11 +7,13 @@
 #include "node/monitor/reach.h"
 
 enum {
-    LOOK_US = 250 * 1000,
-    /* Primaries change many at a time: one line when no more have followed for so long, or after so long at last. */
+    CHECK_US = 250 * 1000,
+    /* Primaries change in bursts. A burst is logged as one line, BURST_END_US after its last change
+     * or BURST_MAX_US after its first. */
     BURST_END_US = 500 * 1000,
     BURST_MAX_US = 5 * 1000 * 1000,
-    /* A full store or disk has room for a moment with each flush. */
+    /* A full store or disk briefly has room after each flush, so the alarm ends only after
+     * ROOM_US. */
     FULL_US = 250 * 1000,
     ROOM_US = 3 * 1000 * 1000,
     WAITING_FIRST_US = 500 * 1000,
@@ -39,7 +41,8 @@ bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on
 
 /* --- The majority */
 
-/* Names of the nodes that are missing: "n2, n3 (silent)". One that is paused, or behind a broken network, keeps its connection. */
+/* Writes the names of the missing nodes: "n2, n3 (silent)". A silent node is still connected, but
+ * is paused or behind a broken network. */
 static void list_missing(const struct node *node, uint64_t now_us, char *out, size_t size)
 {
     size_t at = 0;
@@ -54,24 +57,23 @@ static void list_missing(const struct node *node, uint64_t now_us, char *out, si
     }
 }
 
-static void look_at_majority(struct node *node, uint64_t now_us)
+static void check_majority(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     struct alarm *alarm = &alarms->majority;
     size_t count = reach_count_without_majority(node);
     reach_tick(node);
-    /* An election takes up to twice its timeout, and those after a start begin late. */
+    /* An election takes up to twice the election timeout, and begins late after a start. */
     uint64_t patience_us = 3000 * (uint64_t)node->config.election_timeout_ms;
     uint64_t lost_us = alarm->changed_us;
     if (alarm_update(alarm, count > 0, now_us, patience_us, 0)) {
         char missing[160];
         list_missing(node, now_us, missing, sizeof missing);
         if (alarm->is_on) {
-            LOG_WARN(
-                node->logger,
-                "event=majority_lost partitions=%zu not connected: %s (no writes there, no reads "
-                "but stale ones)",
-                count, missing[0] ? missing : "none");
+            LOG_WARN(node->logger,
+                     "event=majority_lost partitions=%zu not connected: %s (these partitions take "
+                     "no writes and serve only stale reads; check those nodes and the network)",
+                     count, missing[0] ? missing : "none");
         } else {
             LOG_INFO(node->logger, "event=majority_found after_ms=%lu", (now_us - lost_us) / 1000);
         }
@@ -92,7 +94,7 @@ void alarms_primary(struct node *node)
     alarms->first_us = alarms->first_us ? alarms->first_us : alarms->last_us;
 }
 
-static void tell_primaries(struct node *node)
+static void log_primaries(struct node *node)
 {
     struct alarms *alarms = &node->alarms;
     size_t count = 0;
@@ -106,25 +108,25 @@ static void tell_primaries(struct node *node)
     alarms->first_us = 0;
 }
 
-static void look_at_primaries(struct node *node, uint64_t now_us)
+static void check_primaries(struct node *node, uint64_t now_us)
 {
     const struct alarms *alarms = &node->alarms;
     if (alarms->first_us != 0 &&
         (now_us - alarms->last_us >= BURST_END_US || now_us - alarms->first_us >= BURST_MAX_US)) {
-        tell_primaries(node);
+        log_primaries(node);
     }
 }
 
 void alarms_end(struct node *node)
 {
     if (node->alarms.first_us != 0) {
-        tell_primaries(node);
+        log_primaries(node);
     }
 }
 
-/* --- Room */
+/* --- Free space */
 
-static void look_at_room(struct node *node, uint64_t now_us)
+static void check_space(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     struct counters counters;
@@ -135,8 +137,7 @@ static void look_at_room(struct node *node, uint64_t now_us)
         if (alarms->store.is_on) {
             LOG_WARN(node->logger,
                      "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
-                     "something "
-                     "is deleted, or --map-bytes is larger",
+                     "keys are deleted or it is restarted with a larger --map-bytes",
                      used, stats->quota_bytes);
         } else {
             LOG_INFO(node->logger, "event=store_has_room used_bytes=%lu of %lu", used,
@@ -147,8 +148,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
         uint64_t room = disk_reserve_room(node->reserve);
         if (alarms->disk.is_on) {
             LOG_WARN(node->logger,
-                     "event=disk_full free_bytes=%lu: this node stores no new data until its disk "
-                     "has room",
+                     "event=disk_full free_bytes=%lu: this node stores no new data until space is "
+                     "freed on its disk",
                      room);
         } else {
             LOG_INFO(node->logger, "event=disk_has_room free_bytes=%lu", room);
@@ -158,11 +159,12 @@ static void look_at_room(struct node *node, uint64_t now_us)
 
 /* --- No cluster yet */
 
-/* Who has not been heard: "n2 (HOST:PORT), n3 (HOST:PORT)"; else the founder, who has not heard all. */
+/* Writes the nodes that have not greeted yet: "n2 (HOST:PORT), n3 (HOST:PORT)". If all have, it
+ * names the founder, which is still waiting for some of them. */
 static void list_awaited(const struct node *node, char *out, size_t size)
 {
     size_t at = 0;
-    const struct peer_link *founder = node->links.items[0]; /* links are by name */
+    const struct peer_link *founder = node->links.items[0]; /* links are sorted by name */
     for (size_t i = 0; i < node->links.count && at < size; i++) {
         const struct peer_link *link = node->links.items[i];
         if (!link->is_introduced) {
@@ -172,12 +174,12 @@ static void list_awaited(const struct node *node, char *out, size_t size)
         }
     }
     if (at == 0) {
-        snprintf(out, size, "%s (%s), which does not hear all others yet", founder->name,
+        snprintf(out, size, "%s (%s), which has not reached all other nodes yet", founder->name,
                  founder->address);
     }
 }
 
-static void look_for_cluster(struct node *node, uint64_t now_us)
+static void log_waiting(struct node *node, uint64_t now_us)
 {
     struct alarms *alarms = &node->alarms;
     char awaited[sizeof alarms->missing - 72], text[sizeof alarms->missing];
@@ -187,12 +189,12 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
     list_awaited(node, awaited, sizeof awaited);
     snprintf(text, sizeof text, "%s %s",
              join_is_under_way(node->join)
-                 ? "not taken in yet, which needs most of the cluster: waiting for"
+                 ? "not joined yet (joining needs a majority of the cluster): waiting for"
                  : "the cluster is not formed yet: waiting for",
              awaited);
-    if (strcmp(text, alarms->missing) != 0 || now_us - alarms->told_us >= WAITING_AGAIN_US) {
+    if (strcmp(text, alarms->missing) != 0 || now_us - alarms->logged_us >= WAITING_AGAIN_US) {
         memcpy(alarms->missing, text, sizeof text);
-        alarms->told_us = now_us;
+        alarms->logged_us = now_us;
         LOG_INFO(node->logger, "%s", text);
         requests_admit(&node->requests, ERR_UNAVAILABLE, alarms->missing);
     }
@@ -201,16 +203,16 @@ static void look_for_cluster(struct node *node, uint64_t now_us)
 void alarms_tick(struct node *node)
 {
     uint64_t now_us = env_now_us(node->env);
-    if (node->is_stopped || node->is_stopping || now_us - node->alarms.looked_us < LOOK_US) {
+    if (node->is_stopped || node->is_stopping || now_us - node->alarms.checked_us < CHECK_US) {
         return;
     }
-    node->alarms.looked_us = now_us;
+    node->alarms.checked_us = now_us;
     if (node->log) {
-        look_at_majority(node, now_us);
-        look_at_primaries(node, now_us);
-        look_at_room(node, now_us);
+        check_majority(node, now_us);
+        check_primaries(node, now_us);
+        check_space(node, now_us);
         node_update_topology(node);
     } else if (!node->genesis) {
-        look_for_cluster(node, now_us);
+        log_waiting(node, now_us);
     }
 }

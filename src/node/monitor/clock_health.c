@@ -1,14 +1,19 @@
-/* The nodes' wall clocks compared: see clock_health.h.
+/* Compares the nodes' wall clocks; see clock_health.h.
  *
- * What is heard of another clock is too old by the way that it took, so the other one always looks further behind than it is. The
- * least of a few seconds is good to a millisecond or so, and what waited for a paused process, a hung link or a suspended machine is
- * forgotten with the first frame that did not. When the own clock leaps, all that was heard is void at once. No round trip is measured: a way that takes a second each time, for seconds, is
- * none that a cluster could work over.
+ * A reported clock is too old by the frame's transit time, so the other clock always looks further
+ * behind than it is. The smallest difference of the last few seconds is accurate to about a
+ * millisecond. Frames that waited for a paused process, a hung link or a suspended machine stop
+ * counting with the first frame that did not wait. When the local clock jumps, all samples are
+ * discarded. Round trips are not measured: a cluster cannot work over a link that keeps delaying
+ * every frame by a second.
  *
- * A majority agrees if so many clocks, of all the cluster's nodes, lie within AGREE_US of each other. What lies farther than FAR_US from
- * its middle looks wrong; what lies between, as a clock does that is being slewed, stays what it was. With two nodes both must agree, so
- * neither is ever wrong. Two times keep leadership from going to and fro, as with disks (slow_disk.c): a clock that leaps every few
- * seconds stays wrong. */
+ * A majority agrees if the clocks of a majority of all nodes lie within AGREE_US of each other. A
+ * clock further than FAR_US from their middle looks wrong. A clock between the two limits, such as
+ * one that is being slewed, keeps its verdict. With two nodes both must agree, so neither is ever
+ * wrong.
+ *
+ * A verdict changes only after WRONG_US or RIGHT_US, as for disks (slow_disk.c). That keeps
+ * primaries from moving back and forth: a clock that jumps every few seconds stays wrong. */
 #include "node/monitor/clock_health.h"
 
 #include <string.h>
@@ -21,25 +26,25 @@ enum {
     FAR_US = 2 * 1000 * 1000,
     WRONG_US = 1000 * 1000,
     RIGHT_US = 5 * 1000 * 1000,
-    LEAP_US = 200 * 1000, /* of the own clock: slewing does less between two frames */
+    LEAP_US = 200 * 1000, /* a jump; slewing moves a clock less between two frames */
 };
 
-/* One clock as seen from here, relative to the own one. */
-struct sight {
+/* One clock's offset from the local clock. */
+struct offset {
     int64_t at_us;
-    size_t other; /* LIMIT_NODES: the own */
+    size_t other; /* the node's slot; LIMIT_NODES for this node */
 };
 
-static void turn_period(struct clock_ear *ear, uint64_t now_us)
+static void turn_period(struct clock_samples *samples, uint64_t now_us)
 {
-    if (now_us - ear->begun_us < PERIOD_US) {
+    if (now_us - samples->begun_us < PERIOD_US) {
         return;
     }
-    bool is_next = now_us - ear->begun_us < 2ul * PERIOD_US;
-    ear->least_us[1] = ear->least_us[0];
-    ear->is_known[1] = ear->is_known[0] && is_next;
-    ear->is_known[0] = false;
-    ear->begun_us = now_us;
+    bool is_next = now_us - samples->begun_us < 2ul * PERIOD_US;
+    samples->least_us[1] = samples->least_us[0];
+    samples->is_known[1] = samples->is_known[0] && is_next;
+    samples->is_known[0] = false;
+    samples->begun_us = now_us;
 }
 
 static int64_t distance(int64_t a, int64_t b)
@@ -51,8 +56,8 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
 {
     uint64_t began_us = own_wall_us - now_us;
     if (distance((int64_t)began_us, (int64_t)clocks->own_began_us) > LEAP_US) {
-        memset(clocks->ears, 0, sizeof clocks->ears);
-        clocks->correct_us = 0; /* perhaps it was put right */
+        memset(clocks->samples, 0, sizeof clocks->samples);
+        clocks->correct_us = 0; /* the jump may have corrected the clock */
         clocks->is_confirmed = false;
     }
     clocks->own_began_us = began_us;
@@ -67,61 +72,62 @@ void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_u
     if (clocks->ceilings_us[other] == 0 || ceiling_us < clocks->ceilings_us[other]) {
         clocks->ceilings_us[other] = ceiling_us;
     }
-    struct clock_ear *ear = &clocks->ears[other];
+    struct clock_samples *samples = &clocks->samples[other];
     int64_t behind_us = (int64_t)(own_wall_us - wall_us);
-    turn_period(ear, now_us);
-    ear->last_us = behind_us;
-    if (!ear->is_known[0] || behind_us < ear->least_us[0]) {
-        ear->least_us[0] = behind_us;
-        ear->is_known[0] = true;
+    turn_period(samples, now_us);
+    samples->last_us = behind_us;
+    if (!samples->is_known[0] || behind_us < samples->least_us[0]) {
+        samples->least_us[0] = behind_us;
+        samples->is_known[0] = true;
     }
 }
 
-static bool is_heard(const struct clock_ear *ear)
+static bool is_heard(const struct clock_samples *samples)
 {
-    return ear->is_known[0] || ear->is_known[1];
+    return samples->is_known[0] || samples->is_known[1];
 }
 
-static int64_t least(const struct clock_ear *ear)
+static int64_t least(const struct clock_samples *samples)
 {
-    return !ear->is_known[1]                     ? ear->least_us[0]
-           : !ear->is_known[0]                   ? ear->least_us[1]
-           : ear->least_us[0] < ear->least_us[1] ? ear->least_us[0]
-                                                 : ear->least_us[1];
+    return !samples->is_known[1]                         ? samples->least_us[0]
+           : !samples->is_known[0]                       ? samples->least_us[1]
+           : samples->least_us[0] < samples->least_us[1] ? samples->least_us[0]
+                                                         : samples->least_us[1];
 }
 
-/* All clocks of which something is known, in order; the own one is 0. */
-static size_t sort_sights(struct clock_health *clocks, uint64_t now_us, size_t count,
-                          struct sight sights[LIMIT_NODES + 1])
+/* Lists all known clocks by offset, including the local one at 0. Returns their number. */
+static size_t sort_offsets(struct clock_health *clocks, uint64_t now_us, size_t count,
+                           struct offset offsets[LIMIT_NODES + 1])
 {
     size_t known = 0;
     CHECK(count <= LIMIT_NODES);
     for (size_t i = 0; i <= count; i++) {
-        struct sight sight = { 0, LIMIT_NODES };
+        struct offset offset = { 0, LIMIT_NODES };
         if (i < count) {
-            struct clock_ear *ear = &clocks->ears[i];
-            turn_period(ear, now_us);
-            if (!is_heard(ear)) {
+            struct clock_samples *samples = &clocks->samples[i];
+            turn_period(samples, now_us);
+            if (!is_heard(samples)) {
                 continue;
             }
-            sight = (struct sight){ -least(ear), i };
+            offset = (struct offset){ -least(samples), i };
         }
         size_t at = known++;
-        for (; at > 0 && sights[at - 1].at_us > sight.at_us; at--) {
-            sights[at] = sights[at - 1];
+        for (; at > 0 && offsets[at - 1].at_us > offset.at_us; at--) {
+            offsets[at] = offsets[at - 1];
         }
-        sights[at] = sight;
+        offsets[at] = offset;
     }
     return known;
 }
 
-/* Where the closest `majority` neighbours begin; `known`: they don't agree, or are too few. */
-static size_t find_majority(const struct sight *sights, size_t known, size_t majority)
+/* Returns the index of the first of the `majority` closest clocks. Returns `known` if they do not
+ * agree or are too few. */
+static size_t find_majority(const struct offset *offsets, size_t known, size_t majority)
 {
     int64_t closest_us = AGREE_US;
     size_t found = known;
     for (size_t i = 0; i + majority <= known; i++) {
-        int64_t span_us = sights[i + majority - 1].at_us - sights[i].at_us;
+        int64_t span_us = offsets[i + majority - 1].at_us - offsets[i].at_us;
         if (span_us <= closest_us) {
             closest_us = span_us;
             found = i;
@@ -130,7 +136,7 @@ static size_t find_majority(const struct sight *sights, size_t known, size_t maj
     return found;
 }
 
-/* True: is_wrong has changed. */
+/* Returns true if is_wrong has changed. */
 static bool judge(struct clock_verdict *verdict, uint64_t now_us, bool looks_wrong)
 {
     if (looks_wrong == verdict->is_wrong) {
@@ -154,12 +160,13 @@ static bool judge_distance(struct clock_verdict *verdict, uint64_t now_us, int64
     return judge(verdict, now_us, is_between ? verdict->is_wrong : off_us > FAR_US);
 }
 
-/* Nobody is wrong for want of a majority; who was stays so until one says otherwise, or all others are as far from each other. */
-static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_us,
-                                     const struct sight *sights, size_t known)
+/* Handles clocks without an agreeing majority. No clock can be shown to be wrong then, so all
+ * verdicts lapse. The split is reported if the clocks are more than FAR_US apart. */
+static enum clock_news judge_split(struct clock_health *clocks, uint64_t now_us,
+                                   const struct offset *offsets, size_t known)
 {
-    const struct sight *first = &sights[0], *last = &sights[known - 1];
-    const struct sight *far = distance(first->at_us, 0) > distance(last->at_us, 0) ? first : last;
+    const struct offset *first = &offsets[0], *last = &offsets[known - 1];
+    const struct offset *far = distance(first->at_us, 0) > distance(last->at_us, 0) ? first : last;
     bool was_wrong = clocks->own.is_wrong;
     clocks->off_us = -far->at_us;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
@@ -179,7 +186,7 @@ static enum clock_news look_at_split(struct clock_health *clocks, uint64_t now_u
 static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (!is_heard(&clocks->ears[i])) {
+        if (!is_heard(&clocks->samples[i])) {
             judge(&clocks->others[i], now_us, false);
         }
     }
@@ -188,11 +195,11 @@ static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t 
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count)
 {
     size_t last = count - 1;
-    clocks->ears[other] = clocks->ears[last];
+    clocks->samples[other] = clocks->samples[last];
     clocks->others[other] = clocks->others[last];
     clocks->agrees[other] = clocks->agrees[last];
     clocks->ceilings_us[other] = clocks->ceilings_us[last];
-    clocks->ears[last] = (struct clock_ear){ 0 };
+    clocks->samples[last] = (struct clock_samples){ 0 };
     clocks->others[last] = (struct clock_verdict){ 0 };
     clocks->agrees[last] = false;
     clocks->ceilings_us[last] = 0;
@@ -213,20 +220,20 @@ static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_
 
 enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
-    struct sight sights[LIMIT_NODES + 1];
-    size_t known = sort_sights(clocks, now_us, count, sights), majority = (count + 1) / 2 + 1;
-    size_t first = find_majority(sights, known, majority);
+    struct offset offsets[LIMIT_NODES + 1];
+    size_t known = sort_offsets(clocks, now_us, count, offsets), majority = (count + 1) / 2 + 1;
+    size_t first = find_majority(offsets, known, majority);
     forget_unheard(clocks, now_us, count);
     if (first == known) {
-        return known > 1 ? look_at_split(clocks, now_us, sights, known) : CLOCK_NO_NEWS;
+        return known > 1 ? judge_split(clocks, now_us, offsets, known) : CLOCK_NO_NEWS;
     }
-    note_agreement(clocks, sights[first].at_us, sights[first + majority - 1].at_us);
-    int64_t middle_us = sights[first + majority / 2].at_us;
+    note_agreement(clocks, offsets[first].at_us, offsets[first + majority - 1].at_us);
+    int64_t middle_us = offsets[first + majority / 2].at_us;
     for (size_t i = 0; i < known; i++) {
-        if (sights[i].other < LIMIT_NODES) {
-            int64_t off_us = distance(sights[i].at_us, middle_us);
-            clocks->agrees[sights[i].other] = off_us <= AGREE_US;
-            judge_distance(&clocks->others[sights[i].other], now_us, off_us);
+        if (offsets[i].other < LIMIT_NODES) {
+            int64_t off_us = distance(offsets[i].at_us, middle_us);
+            clocks->agrees[offsets[i].other] = off_us <= AGREE_US;
+            judge_distance(&clocks->others[offsets[i].other], now_us, off_us);
         }
     }
     clocks->off_us = -middle_us;
@@ -273,16 +280,16 @@ static int64_t later(int64_t a, int64_t b)
 
 /* A frame that looks much older than the ones before it was delayed, or its sender's clock was set
  * back. The two bounds cover both cases. */
-static struct clock_date date_heard(const struct clock_ear *ear, int64_t own_us)
+static struct clock_date date_heard(const struct clock_samples *samples, int64_t own_us)
 {
-    int64_t least_us = least(ear);
-    int64_t most_us = ear->last_us > least_us + LEAP_US ? ear->last_us : least_us;
+    int64_t least_us = least(samples);
+    int64_t most_us = samples->last_us > least_us + LEAP_US ? samples->last_us : least_us;
     return (struct clock_date){ own_us - most_us, own_us - least_us };
 }
 
-/* The own clock is in doubt, so it is one vote among the clocks that are heard and the last
- * agreement. More than half of the votes are at or after the earliest date, and more than half are
- * at or before the latest, so a minority cannot move either bound to the unsafe side. */
+/* The local clock is in doubt, so it is one vote among the other clocks and the last agreement.
+ * More than half of the votes are at or after the earliest date, and more than half are at or
+ * before the latest, so a minority cannot move either bound to the unsafe side. */
 static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_us, size_t count,
                                       bool needs_witness)
 {
@@ -294,21 +301,21 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
         vote(&votes, clocks->agreed);
     }
     for (size_t i = 0; i < count; i++) {
-        struct clock_ear *ear = &clocks->ears[i];
-        turn_period(ear, now_us);
-        if (!is_heard(ear)) {
+        struct clock_samples *samples = &clocks->samples[i];
+        turn_period(samples, now_us);
+        if (!is_heard(samples)) {
             continue;
         }
-        struct clock_date date = date_heard(ear, own_us);
+        struct clock_date date = date_heard(samples, own_us);
         if (!has_agreed) {
-            /* Delayed frames make a clock look slow. It may be as late as the own one, unless its
+            /* Delayed frames make a clock look slow. It may be as late as the local one, unless its
              * ceiling proves otherwise. */
             date.latest_us = later(date.latest_us, earlier(own_us, clocks->ceilings_us[i]));
         }
         vote(&votes, date);
     }
     if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
-        return (struct clock_date){ 0, later(own_us, clocks->told_latest_us) };
+        return (struct clock_date){ 0, later(own_us, clocks->last_latest_us) };
     }
     return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
                                 votes.latest_us[votes.count / 2] };
@@ -327,6 +334,6 @@ struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us
     } else {
         date = date_by_vote(clocks, now_us, count, needs_witness);
     }
-    clocks->told_latest_us = date.latest_us;
+    clocks->last_latest_us = date.latest_us;
     return date;
 }

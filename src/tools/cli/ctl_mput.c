@@ -1,7 +1,7 @@
-/* mput: many keys from stdin, as lines KEY<TAB>VALUE or as JSON.
+/* `cairn mput`: stores many keys from standard input, given as lines of KEY<TAB>VALUE or as JSON.
  *
- * Blank lines are skipped. In the middle of a table they get a warning, because they may be the end of
- * a value whose line feed was not escaped. */
+ * Blank lines are skipped. A blank line in the middle of a table causes a warning, because it may
+ * be the end of a value whose newline was not escaped. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,10 +18,11 @@ struct mput {
     struct ctl *ctl;
     struct batch batch;
     uint64_t stored;
-    json_t *strange; /* fields that were told to be left out */
+    json_t *unknown_fields; /* unknown fields that have already caused a warning */
 };
 
-/* By the same reader as `cairn import`. 0 or an exit code; `what` and `number` say where it stood. */
+/* Adds a JSON object to the batch, parsing its attributes as `cairn import` does. `what` and
+ * `number` give its position for errors, such as "line 3". Returns 0 or an exit code. */
 static int add_object(struct mput *mput, const json_t *object, const char *what, uint64_t number)
 {
     size_t key_size = 0, value_size = 0;
@@ -34,7 +35,7 @@ static int add_object(struct mput *mput, const json_t *object, const char *what,
         struct cairn_request *put = &mput->batch.requests[mput->batch.count - 1];
         struct err wrong;
         int code = table_take_attributes(object, &put->attributes, &xattrs, &wrong);
-        table_tell_strange(object, number, &mput->strange);
+        table_tell_strange(object, number, &mput->unknown_fields);
         exit_code = code ? ctl_usage("%s %llu: %s", what, (unsigned long long)number, wrong.text)
                     : xattrs ? xattrs_store(mput->ctl, xattrs, put)
                              : 0;
@@ -74,7 +75,8 @@ static bool add_tsv_line(struct batch *batch, char *line, size_t size)
 
 /* --- Storing */
 
-/* What was added last: checked, and sent with the others when they are many. `what` and `number` say where it stood. */
+/* Checks the request that was added last, and sends the batch if it is full. `what` and `number`
+ * are as for add_object. Returns 0 or an exit code. */
 static int mput_added(struct mput *mput, const char *what, uint64_t number)
 {
     const struct cairn_request *request = &mput->batch.requests[mput->batch.count - 1];
@@ -85,7 +87,7 @@ static int mput_added(struct mput *mput, const char *what, uint64_t number)
     if (code) {
         return ctl_fail(
             code, "%s %llu: %s%s", what, (unsigned long long)number, cairn_error(code)->text,
-            code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB in mput; put and import take larger ones"
+            code == CAIRN_VALUE_TOO_LARGE ? ": 8 MiB in mput; use put or import for larger values"
                                           : "");
     }
     int exit_code = 0;
@@ -116,9 +118,9 @@ static bool is_quoted(const char *text, size_t size)
     return size >= 2 && text[0] == '"' && text[size - 1] == '"';
 }
 
-/* What a spreadsheet or an editor may have added to this line; NULL: nothing. Keys and values are
- * arbitrary bytes, so the line is stored as it stands. */
-static const char *find_doubt(struct span line, bool is_first, bool follows_blank)
+/* Returns a warning if a spreadsheet or an editor seems to have altered this line, or else NULL.
+ * The line is stored unchanged either way, because keys and values may be arbitrary bytes. */
+static const char *find_warning(struct span line, bool is_first, bool follows_blank)
 {
     static const char head[] = "key\tvalue";
     const char *text = (const char *)line.data, *tab = memchr(text, '\t', line.size);
@@ -134,7 +136,7 @@ static const char *find_doubt(struct span line, bool is_first, bool follows_blan
         return "is quoted like CSV, but the quotes are stored too; `cairn import` removes them";
     }
     if (memchr(tab + 1, '\t', value_size)) {
-        return "has more than two columns; all after the first tab is stored as the value";
+        return "has more than two columns; everything after the first tab is stored as the value";
     }
     if (key_size > 0 && (text[0] == ' ' || text[key_size - 1] == ' ')) {
         return "has a space at the start or end of its key, which is stored as part of the key";
@@ -155,11 +157,11 @@ static int mput_lines(struct mput *mput, struct input *input, bool is_json)
     int exit_code = 0, got = 0;
     while (exit_code == 0 && (got = input_line(input, &line, &size, &err)) == 1) {
         struct span text = span_of(line, size);
-        const char *doubt =
-            has_warned ? NULL : find_doubt(text, previous == 0, input->line > previous + 1);
-        if (doubt) {
+        const char *warning =
+            has_warned ? NULL : find_warning(text, previous == 0, input->line > previous + 1);
+        if (warning) {
             fprintf(stderr, "cairn: warning: line %llu %s\n", (unsigned long long)input->line,
-                    doubt);
+                    warning);
             has_warned = true;
         }
         previous = input->line;
@@ -175,7 +177,7 @@ static int mput_lines(struct mput *mput, struct input *input, bool is_json)
     return got < 0 ? ctl_usage("%s", err.text) : exit_code;
 }
 
-/* One document: an array of objects, as scan -o json prints it, or one object. */
+/* Reads one JSON document: an array of objects, as `scan -o json` prints it, or a single object. */
 static int mput_document(struct mput *mput, struct input *input)
 {
     struct err err;
@@ -200,7 +202,7 @@ int ctl_mput(struct ctl *ctl)
     bool is_lines = format && strcmp(format, "jsonl") == 0;
     bool is_json = is_lines || (format && strcmp(format, "json") == 0);
     if (format && !is_json && strcmp(format, "tsv") != 0) {
-        return ctl_usage("--format: \"%s\" is none of tsv, jsonl, json", format);
+        return ctl_usage("--format: \"%s\" is not valid; use tsv, jsonl or json", format);
     }
     struct mput mput = { .ctl = ctl };
     struct input input = { .file = stdin,
@@ -216,14 +218,14 @@ int ctl_mput(struct ctl *ctl)
                         : mput_lines(&mput, &input, is_json);
     }
     if (exit_code == 0 && ferror(stdin)) {
-        exit_code = ctl_fail(-4, "reading stdin: %s", strerror(errno));
+        exit_code = ctl_fail(-4, "cannot read standard input: %s", strerror(errno));
     }
     if (exit_code == 0) {
         exit_code = mput.batch.is_whole ? batch_send_whole(ctl, &mput.batch, &mput.stored)
                                         : batch_send(ctl, &mput.batch, &mput.stored);
     }
     input_fini(&input);
-    json_decref(mput.strange);
+    json_decref(mput.unknown_fields);
     batch_fini(&mput.batch);
     return ctl_print_count(ctl, "stored", mput.stored, exit_code);
 }

@@ -1,5 +1,6 @@
-/* node drain, node remove: say what is to be, then wait until the cluster has made it so. topology plan, apply and pause, partition move: say
- * what moves. */
+/* The commands that change the cluster: node drain and remove, topology plan, apply and pause, and
+ * partition move. Each sends an admin request. Those that wait then poll the cluster's status until
+ * the replicas have moved. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,10 +13,11 @@
 #include "tools/cli/ctl_outage.h"
 #include "tools/dev/dev_process.h"
 
-enum { LOOK_US = 500 * 1000 };
+enum { POLL_US = 500 * 1000 };
 
-/* How many partitions the node holds, of those that are members of anything; -1: the cluster has no such node. *is_up: it says so itself. */
-static long long count_held(const json_t *status, const char *name, bool *is_up)
+/* Returns the number of replicas on the node, or -1 if it is not a member of the cluster. Sets
+ * *is_up if the node answered; otherwise its count is unknown and 0 is returned. */
+static long long count_replicas(const json_t *status, const char *name, bool *is_up)
 {
     size_t i;
     json_t *member;
@@ -29,8 +31,9 @@ static long long count_held(const json_t *status, const char *name, bool *is_up)
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
-/* What holds the moves up, other than the node `but`; told when it has changed since *told. */
-static void tell_hindrance(const json_t *status, const char *but, struct buf *told)
+/* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
+ * `but`. *printed holds the previous text, so that the same text is not printed twice in a row. */
+static void report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };
     size_t i;
@@ -41,23 +44,23 @@ static void tell_hindrance(const json_t *status, const char *but, struct buf *to
     json_array_foreach(json_object_get(status, "members"), i, member)
     {
         const char *name = cluster_text(member, "name");
-        if (strcmp(name, but) != 0 && !cluster_node(status, name) &&
+        if (strcmp(name, except) != 0 && !cluster_node(status, name) &&
             !json_is_true(json_object_get(member, "leaving"))) {
             buf_printf(&text,
-                       "this may wait for %s, which doesn't answer: start it, or say "
+                       "the moves may be waiting for %s, which does not answer: start it, or run "
                        "`cairn node remove %s`\n",
                        name, name);
         }
     }
-    if (!span_equal(buf_span(&text), buf_span(told)) && text.size > 0) {
+    if (!span_equal(buf_span(&text), buf_span(printed)) && text.size > 0) {
         fwrite(text.data, 1, text.size, stderr);
     }
-    buf_fini(told);
-    *told = text;
+    buf_fini(printed);
+    *printed = text;
 }
 
-/* Another operator has said that it is to stay. */
-static bool is_called_off(const json_t *status, const char *name, bool leaves)
+/* Whether another command has cancelled the drain or removal of the node. */
+static bool is_cancelled(const json_t *status, const char *name, bool leaves)
 {
     size_t i;
     json_t *member;
@@ -71,28 +74,32 @@ static bool is_called_off(const json_t *status, const char *name, bool leaves)
     return false;
 }
 
-/* Until the node holds nothing or, if it leaves, is gone; name "": until nothing moves. */
+/* Waits until the node holds no replicas or, if `leaves` is set, has left the cluster. If `name` is
+ * "", waits until all moves have finished. Returns an exit code. */
 static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
 {
-    struct buf hindrance = { 0 };
+    struct buf blockers = { 0 };
     int exit_code;
     json_t *status;
-    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(LOOK_US)) {
+    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(POLL_US)) {
         bool is_up;
         size_t lost, moving = cluster_count_moving(status);
-        long long held = count_held(status, name, &is_up);
+        long long held = count_replicas(status, name, &is_up);
         bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
                                : moving == 0 && cluster_count_orphans(status, &lost) == 0;
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
-            tell_hindrance(status, name, &hindrance);
+            report_blockers(status, name, &blockers);
         }
-        bool is_off = is_called_off(status, name, leaves);
+        bool was_cancelled = is_cancelled(status, name, leaves);
         json_decref(status);
-        if (is_off) {
-            exit_code = ctl_fail(CAIRN_FAILED, "somebody has undone that: %s stays", name);
+        if (was_cancelled) {
+            exit_code = ctl_fail(CAIRN_FAILED,
+                                 "another command cancelled the request: %s stays "
+                                 "in service",
+                                 name);
         }
-        if (is_done || is_off) {
+        if (is_done || was_cancelled) {
             break;
         }
         if (left != before && is_up) {
@@ -102,11 +109,12 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         }
         before = left;
     }
-    buf_fini(&hindrance);
+    buf_fini(&blockers);
     return exit_code;
 }
 
-/* Soon there is a new primary after a node was lost, or the other change is done. All but a move may be said twice. */
+/* Whether to retry the request. These errors pass once a new primary is elected or a concurrent
+ * change has finished. After an unknown outcome, every request except a move is safe to repeat. */
 static bool may_try_again(int status, unsigned what)
 {
     bool is_move = (what & (CAIRN_CHANGE_FORCED - 1)) == CAIRN_PARTITION_MOVE;
@@ -121,13 +129,14 @@ int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char
     int status = cairn_change_node(ctl_open(ctl), subject, what, text);
     while (may_try_again(status, what) && process_now_ms() < end_ms) {
         may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
-        usleep(LOOK_US);
+        usleep(POLL_US);
         status = cairn_change_node(ctl_open(ctl), subject, what, text);
     }
     if (may_have_happened && may_try_again(status, what)) {
         return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
-                        "most nodes of the control group are away, so this may hold or not: say "
-                        "it again when they are back");
+                        "the change may or may not have been applied, because a majority of the "
+                        "control group is unreachable; run the command again when the nodes are "
+                        "back");
     }
     return status ? outage_fail(ctl, status) : 0;
 }
@@ -137,7 +146,8 @@ static unsigned forced(const struct ctl *ctl)
     return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
 }
 
-/* `done`: what it waits for, in words; NULL: it doesn't wait. */
+/* Sends an admin request about a node. Unless `done` is NULL, waits for the moves and then prints
+ * the node's name followed by `done`. */
 static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
 {
     char *text = NULL;
@@ -181,8 +191,8 @@ int ctl_topology_pause(struct ctl *ctl)
                        NULL);
 }
 
-/* All arguments as one text. */
-static int change_by_words(struct ctl *ctl, unsigned what, const char *between, bool waits)
+/* Sends an admin request whose subject is the command's arguments, joined by `between`. */
+static int change_with_arguments(struct ctl *ctl, unsigned what, const char *between, bool waits)
 {
     struct buf words = { 0 };
     char *text = NULL;
@@ -197,7 +207,7 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
         return exit_code;
     }
     json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
-    if (ctl_is_json(ctl)) { /* an older node answers in words */
+    if (ctl_is_json(ctl)) { /* an older node answers with plain text */
         ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
     } else {
         printf("%s\n", text ? text : "");
@@ -209,15 +219,16 @@ static int change_by_words(struct ctl *ctl, unsigned what, const char *between, 
 
 int ctl_topology_plan(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
 }
 
 int ctl_topology_apply(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",", ctl_flag(ctl, "wait"));
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",",
+                                 ctl_flag(ctl, "wait"));
 }
 
 int ctl_partition_move(struct ctl *ctl)
 {
-    return change_by_words(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
+    return change_with_arguments(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
 }

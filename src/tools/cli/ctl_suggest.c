@@ -1,4 +1,4 @@
-/* What was meant by a command that doesn't exist, and by a variable that nobody reads. */
+/* Suggests corrections for unknown commands and misspelt environment variables. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -6,7 +6,7 @@
 #include "base/nearest.h"
 #include "tools/cli/ctl.h"
 
-/* As other stores, and shells, call it. */
+/* Maps a command name from other stores or from the shell to Cairn's name, or returns NULL. */
 static const char *synonym(const char *word)
 {
     static const char *const words[][2] = {
@@ -42,15 +42,31 @@ static const char *synonym(const char *word)
     return NULL;
 }
 
+int ctl_refuse_planned(const char *name)
+{
+    if (strcmp(name, "debug") == 0) {
+        return ctl_fail(CAIRN_UNSUPPORTED,
+                        "there is no command \"debug\"; use `cairn status NODE` for a node's "
+                        "state, or `cairn inspect` for its log files");
+    }
+    if (strcmp(name, "topology undo") == 0) {
+        return ctl_fail(CAIRN_UNSUPPORTED,
+                        "there is no command \"topology undo\"; use `cairn topology apply` with "
+                        "the old weights, or --undo with `node drain` or `topology pause`");
+    }
+    return 0;
+}
+
 int ctl_unknown_command(const char *word)
 {
+    int exit_code = ctl_refuse_planned(word);
+    if (exit_code) {
+        return exit_code;
+    }
     struct nearest nearest = nearest_to(word);
     char family[256] = "";
     size_t size = strlen(word);
     for (const struct ctl_command *row = ctl_commands; row->name; row++) {
-        if (!row->run) {
-            continue;
-        }
         nearest_weigh(&nearest, row->name);
         if (strncmp(row->name, word, size) == 0 && row->name[size] == ' ') {
             size_t at = strlen(family);
@@ -58,14 +74,15 @@ int ctl_unknown_command(const char *word)
         }
     }
     if (family[0]) {
-        return ctl_usage("\"%s\" needs another word: %s", word, family);
+        return ctl_usage("\"%s\" needs a subcommand: %s", word, family);
     }
     const char *meant = synonym(word) ? synonym(word) : nearest.name;
     if (meant) {
-        return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists them", word,
-                         meant);
+        return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists the "
+                         "commands",
+                         word, meant);
     }
-    return ctl_usage("unknown command \"%s\"; `cairn help` lists them", word);
+    return ctl_usage("unknown command \"%s\"; `cairn help` lists the commands", word);
 }
 
 void ctl_warn_of_variables(void)
@@ -75,13 +92,16 @@ void ctl_warn_of_variables(void)
         char name[sizeof known + 2] = "";
         size_t size = strcspn(*at, "=");
         if (size >= sizeof name || strncmp(*at, "CAIRN_", 6) != 0) {
-            continue; /* others, such as those that Kubernetes makes of a service's name, are no typos */
+            /* Much longer names are not typos. Kubernetes, for example, derives such variables from
+             * the name of a service. */
+            continue;
         }
         memcpy(name, *at, size);
         struct nearest nearest = { .typed = name, .distance = 3 };
         nearest_weigh(&nearest, known);
         if (nearest.name && nearest.distance > 0) {
-            fprintf(stderr, "cairn: %s is no variable of Cairn; did you mean %s?\n", name, known);
+            fprintf(stderr, "cairn: unknown environment variable %s; did you mean %s?\n", name,
+                    known);
         }
     }
 }
