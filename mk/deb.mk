@@ -25,6 +25,6 @@ deb-built:
 
 # Not part of the tests, because it needs root and a Debian mirror, and takes minutes.
 .PHONY: deb-check
-deb-check: ## install the packages of build/deb into a fresh Debian 12 and use them
+deb-check: ## install the packages of build/deb into a fresh Debian 12 and test them
 	@mk/deps.sh deb-check
 	@mk/deb-check.sh $(DEB)
