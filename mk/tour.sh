@@ -1,12 +1,13 @@
 #!/bin/sh
-# The tour: starts a cluster with a mount and a private PostgreSQL, then shows each way in. Every line that it prints behind a prompt
-# has just been executed; it stops at the first that fails. Leaves everything running.
+# The tour of `make run`: starts a cluster with a mount and a private PostgreSQL, then uses each
+# interface. It prints each command before running it, stops at the first failure, and leaves
+# everything running. t/900_tour.t checks that docs/start/tour.md shows the same commands.
 set -eu
 dir=${1:-.cairn}
 bin=$(dirname "$0")/../build/bin
 "$bin/cairn" dev up --dir "$dir" --mount --pg
 
-# From here on as a user would: with the environment that `dev up` wrote.
+# Continue as a user would, with the environment that `dev up` wrote.
 . "$dir/env"
 mnt=$dir/mnt
 
@@ -20,7 +21,7 @@ show() {
     sh -c "$1"
 }
 
-# A second tour begins like the first.
+# Remove the keys of an earlier tour.
 cairn del --prefix tour/ >/dev/null
 
 echo
@@ -30,7 +31,7 @@ show "cat $mnt/tour/hello; echo"
 
 echo
 echo "== Write a file, and read it as a row in PostgreSQL."
-show "echo 'from a file' > $mnt/tour/file"
+show "printf 'from a file' > $mnt/tour/file"
 show "psql -X -c \"SELECT key, value, version FROM kv WHERE key LIKE 'tour/%' ORDER BY key\""
 
 echo
@@ -40,7 +41,7 @@ show "cairn get tour/row; echo"
 
 echo
 echo "== Read a key over HTTP. The status page is at $CAIRN_URL/"
-# shellcheck disable=SC2016 # the line is to be seen as it is typed
+# shellcheck disable=SC2016 # the command is shown with its variable unexpanded
 show 'curl -sS $CAIRN_URL/v1/kv/tour/hello; echo'
 
 echo
