@@ -1,12 +1,14 @@
 #!/usr/bin/perl
-# Builds the Debian packages from the programs that are being tested and shows that they hold what they should, that the programs in them run,
-# and that C programs build and run with the library in them. `make deb-check` installs them into a system of their own.
+# Checks the Debian packages of the build under test: their contents, that their programs run, and
+# that C programs build against their library. Also runs `make install` into a scratch directory.
+# t/906_three_machines.t and `make deb-check` install the packages.
 use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP;
 use Cairn::Cluster qw(run_command);
+use Cairn::Packages;
 
 my $build = $ENV{BUILD} // 'build';
 
@@ -26,17 +28,25 @@ my %shown = map { $_ => 1 } text('src/client/cairn.map') =~ /^\s+(cairn_\w+);/mg
 is(join(' ', grep { !$shown{$_} } sort keys %declared), '', 'src/client/cairn.map names every function of cairn.h');
 is(join(' ', grep { !$declared{$_} } sort keys %shown), '', 'and no other');
 
-if ($build =~ /san-/ || !-x '/usr/bin/dh') {
-    SKIP: { skip $build =~ /san-/ ? 'programs with sanitizers are not packaged' : 'debhelper is not installed (mk/deps.sh deb)', 1 }
+# --- `make install` and `make deb`, with the build under test in place of the optimized one
+my $dir  = tempdir('/tmp/cairn-deb-XXXXXX', CLEANUP => 1);
+my @make = ('env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)), qw(make --no-print-directory));
+my ($exit, $out, $err) = run_command([@make, '--old-file=release', 'install', "DESTDIR=$dir/installed", "FROM=$build"]);
+is($exit, 0, 'make install succeeds') or diag $out, $err;
+for my $program (qw(cairnd cairn cairn-fuse)) {
+    like((run_command(["$dir/installed/usr/local/bin/$program", '--version']))[1], qr/\b\Q$version\E\b/, "it installs $program");
+}
+like((run_command([@make, '--dry-run', 'deb', 'MAKE=:']))[1], qr{\Amk/deps\.sh deb\n:.* release\n:.* deb-built\n\z},
+    'make deb installs its tools, compiles, and then runs the target that builds the packages below');
+
+if (my $why = Cairn::Packages::unavailable()) {
+    SKIP: { skip $why, 1 }
     done_testing;
     exit;
 }
 
 # --- The packages
-my $dir = tempdir('/tmp/cairn-deb-XXXXXX', CLEANUP => 1);
-my ($exit, $out, $err) = run_command(['env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)), 'DEB_BUILD_OPTIONS=noautodbgsym',
-    'make', '--no-print-directory', 'deb-built', "DEB=$dir/deb", "FROM=$build"], timeout => 300);
-is($exit, 0, 'the packages are built') or diag $out, $err;
+my $packages = Cairn::Packages::directory();
 
 my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
@@ -48,15 +58,19 @@ my %holds = (
 );
 my $root = "$dir/root";
 for my $package (sort keys %holds) {
-    my ($file) = glob "$dir/deb/${package}_*.deb";
+    my ($file) = glob "$packages/${package}_*.deb";
     ok($file, "$package is there") or next;
     is((run_command(['dpkg-deb', '-f', $file, 'Version']))[1], "$version\n", "$package has the project's version");
     is((run_command(['dpkg-deb', '-x', $file, $root]))[0], 0, 'it can be unpacked');
     my @missing = grep { !-e "$root$_" && !-l "$root$_" } @{ $holds{$package} };
     is("@missing", '', 'and holds what it should');
 }
-my $depends = (run_command(['dpkg-deb', '-f', glob("$dir/deb/cairn-client_*.deb"), 'Depends']))[1];
+my $depends = (run_command(['dpkg-deb', '-f', glob("$packages/cairn-client_*.deb"), 'Depends']))[1];
 unlike($depends, qr/libpq/, 'the command line does without libpq');
+my @pages = (qw(README.md docs/images/architecture.svg), glob 'docs/*.md docs/*/*.md docs/*/*/*.md');
+for my $package (qw(cairn-server cairn-client cairn-fuse postgresql-15-cairn)) {
+    is(join(' ', grep { !-f "$root/usr/share/doc/$package/$_" } @pages), '', "$package has the manual, uncompressed and as a tree");
+}
 
 # --- What is in them runs
 for my $program (qw(cairnd cairn cairn-fuse)) {
