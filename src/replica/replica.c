@@ -462,7 +462,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
     if (replica->group.group == 0) {
         return; /* clients do not cache the control group's keys */
     }
-    for (uint32_t i = 0; i < count && cache_leases->folders.count > 0; i++) {
+    for (uint32_t i = 0; i < count && cache_leases->directories.count > 0; i++) {
         lease_gate_recall(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
     }
 }
@@ -713,7 +713,7 @@ void replica_turn(struct replica *replica)
     CHECK_TURN(replica_check(replica));
 }
 
-/* Whether the member was heard recently, accepts entries, and is on a node that is fit to lead. */
+/* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. */
 static bool is_healthy(const struct replica *replica, const struct topology_replica *member,
                        uint64_t now_ms)
 {

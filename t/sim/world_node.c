@@ -71,8 +71,8 @@ static bool is_stop_explained(const struct world_node *node)
         return stats->writes_failed + stats->syncs_failed + stats->misdirected > 0 ||
                disk_faults(node->disk)->dying || world->checker.is_damaged[node->number];
     }
-    return (node->stop_status == ERR_DISK_FULL || node->stop_status == ERR_STORE_FULL) &&
-           (node->was_filled || world->has_small_map);
+    return node->stop_status == ERR_STORE_FULL || /* the load can fill any map */
+           (node->stop_status == ERR_DISK_FULL && node->was_filled);
 }
 
 void world_end_process(struct world_node *node, enum env_sim_end end)
