@@ -35,9 +35,9 @@ my @moves = $out =~ /^partition \d+: n\d -> n4, /mg;
 cmp_ok(@moves, '>=', 10, 'the plan says which partitions go there');
 like($out, qr/^n4: 0 partitions, 0 B; then 1\d, .*MiB$/m, 'and what it will hold');
 like($out, qr/^\d+ replicas to create, [\d.]+ MiB in total$/m, 'and how much is copied');
-my ($planned) = $out =~ /([\d.]+) MiB in all$/m;
+my ($planned) = $out =~ /([\d.]+) MiB in total$/m;
 is(($cluster->cairn('mput', { input => join '', map { "small/$_\t" . 'x' x 100_000 . "\n" } 1 .. 60 }))[0], 0, '6 MB more come');
-ok(eval { wait_until('them to be known', sub { ($cluster->cairn('topology', 'plan', 'n4=1'))[1] =~ /([\d.]+) MiB in all$/m && $1 > $planned + 2 }, 30) },
+ok(eval { wait_until('them to be known', sub { ($cluster->cairn('topology', 'plan', 'n4=1'))[1] =~ /([\d.]+) MiB in total$/m && $1 > $planned + 2 }, 30) },
     'which soon stands in the plan');
 my $plan = decode_json(($cluster->cairn(qw(topology plan n4=1 -o json)))[1]);
 is(scalar(grep { $_->{to} eq 'n4' } @{ $plan->{moves} }), $plan->{copies}, 'programs get the plan as JSON');
