@@ -73,7 +73,10 @@ is(shown_error() =~ /^\d/ ? 'written' : 'refused', 'written', 'three clocks, all
 $cluster->clock_offset($_, 3650 * $day) for $cluster->nodes;
 cmp_ok(shown_error(), '>', 3000 * $day, 'all clocks ten years ahead: so are the times shown');
 $cluster->clock_offset($_, 0) for $cluster->nodes;
-cmp_ok(shown_error(), '<', 60, 'all clocks right again: so are the times');
+# The clocks are set one after the other. The first node may follow the other two for a few seconds.
+my $error;
+eval { wait_until('the times to be right', sub { ($error = shown_error()) =~ /^[\d.]+$/ && $error < 60 }, 30) };
+cmp_ok($error, '<', 60, 'all clocks right again: so are the times');
 $cluster->stop($_) for $cluster->nodes;
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_settled;
