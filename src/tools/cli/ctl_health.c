@@ -37,8 +37,8 @@ static void print_health(enum health health, const json_t *troubles, const json_
 {
     size_t i;
     json_t *trouble;
-    printf("%s: %zu nodes, %zu partitions\n", health_name(health),
-           json_array_size(json_object_get(cluster, "members")),
+    size_t nodes = json_array_size(json_object_get(cluster, "members"));
+    printf("%s: %zu node%s, %zu partitions\n", health_name(health), nodes, nodes == 1 ? "" : "s",
            json_array_size(json_object_get(cluster, "partitions")) - 1);
     json_array_foreach(troubles, i, trouble)
     {
