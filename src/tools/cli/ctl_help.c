@@ -115,6 +115,6 @@ void ctl_print_overview(void)
            "  0  success           4  condition failed\n"
            "  1  other failure     5  cluster unavailable; nothing was applied\n"
            "  2  invalid usage     6  outcome unknown; the write may have been applied\n"
-           "  3  not found         7  watch cannot resume; its token is too old\n\n"
+           "  3  not found         7  watch cannot resume; --since token is too old\n\n"
            "Run `cairn help COMMAND` for a command's options and examples.\n");
 }

@@ -34,14 +34,16 @@ const struct ctl_option ctl_globals[] = {
       "for reads: linearizable (the default), lease (faster, but relies on the nodes' clock "
       "rates) or stale (any replica answers, and may miss recent writes)" },
     { "max-staleness", 0, "DURATION",
-      "with --consistency stale, never miss a write that is older than this (default: no limit)" },
+      "with --consistency stale, the data read may be at most this far out of date (default: no "
+      "limit)" },
     { "ack", 0, "HOW",
-      "a write returns once it is stored by: majority (the default) or all (every reachable "
-      "replica)" },
+      "which replicas must store a write before it returns: majority (the default) or all (every "
+      "reachable replica)" },
     { "output", 'o', "FORMAT", "table, json, jsonl or raw (default: plain text)" },
     { "token-file", 0, "FILE",
       "authenticate with the token in FILE, which must be readable only by its owner (default: "
-      "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE, then the name in --tls-cert)" },
+      "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE); without a token, the name in the --tls-cert "
+      "certificate is the user" },
     { "user", 0, "NAME",
       "act as this user; needs that user's or an administrator's credentials (default: "
       "$CAIRN_USER)" },
