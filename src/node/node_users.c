@@ -1,8 +1,13 @@
 /* Distributes the list of users to every node.
  *
  * The list is the key "users" of the control group (request/verb_users.c). A node with a replica of
- * that group sees a change when it applies it. It then sends the list in a greeting to the nodes
- * that have no such replica or are behind.
+ * that group sees a change when it applies it. It then sends the list in a greeting (the
+ * handshake between nodes) to the nodes that have no such replica or have an older list.
+ *
+ * The node calls node_check_users at startup, periodically, and when the control group has applied
+ * a change. membership/greeting.c sends the list with node_tell_users and receives it with
+ * node_hear_users. A list is replaced only by a newer version; a malformed one is logged and
+ * ignored. node->requests.access owns the current list.
  *
  * The topology, which every data directory holds, records whether any users exist. So a node that
  * has just started refuses clients until it has received the list. */

@@ -1,13 +1,16 @@
 /* A cached copy of the current user's grants, for cairn_may_write. From the first call on, a timer
  * refreshes it every second. It only serves to report errors early; the nodes still authorize every
- * request. */
+ * request. So while the grants are unknown (before the first response, after a failed refresh, or
+ * without memory), core_may_write returns true.
+ *
+ * The first core_may_write allocates core->own_rights. own_rights_fini frees it with the core. */
 #include "client/core_private.h"
 #include "client/features/ticket_cache.h"
 #include "cluster/rights.h"
 
 enum {
-    AGAIN_US = 1000 * 1000,
-    IDLE_US = 5 * AGAIN_US, /* refresh interval if the cluster has no users */
+    AGAIN_US = 1000 * 1000, /* refresh interval if the cluster has users */
+    IDLE_US = 5 * AGAIN_US, /* refresh interval if it has none, or the refresh failed */
 };
 
 struct own_rights {

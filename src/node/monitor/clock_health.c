@@ -2,10 +2,10 @@
  *
  * A reported clock is too old by the frame's transit time, so the other clock always looks further
  * behind than it is. The smallest difference of the last few seconds is accurate to about a
- * millisecond. Frames that waited for a paused process, a hung link or a suspended machine stop
- * counting with the first frame that did not wait. When the local clock jumps, all samples are
- * discarded. Round trips are not measured: a cluster cannot work over a link that keeps delaying
- * every frame by a second.
+ * millisecond. A paused process, a hung link or a suspended machine can delay frames, but the first
+ * prompt frame gives a smaller difference and so overrides them. When the local clock jumps, all
+ * samples are discarded. Round trips are not measured: a cluster cannot work over a link that keeps
+ * delaying every frame by a second.
  *
  * A majority agrees if the clocks of a majority of all nodes lie within AGREE_US of each other. A
  * clock further than FAR_US from their middle looks wrong. A clock between the two limits, such as
@@ -205,8 +205,9 @@ void clock_health_remove(struct clock_health *clocks, size_t other, size_t count
     clocks->ceilings_us[last] = 0;
 }
 
-/* Remembers the range of a majority of clocks. It contains at least one that is right, and the
- * monotonic clock carries it on when wall clocks jump or the other nodes fall silent. */
+/* Remembers the range in which a majority of the clocks lie. At least one of them is right. The
+ * range is relative to the monotonic clock, so it stays valid when wall clocks jump or the other
+ * nodes fall silent. */
 static void note_agreement(struct clock_health *clocks, int64_t first_us, int64_t last_us)
 {
     int64_t own_us = (int64_t)clocks->own_began_us;

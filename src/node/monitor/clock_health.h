@@ -6,7 +6,8 @@
  * so. Every node judges all clocks, including its own. If no majority agrees, no clock is wrong and
  * the primaries stay where they are.
  *
- * This module only computes; the caller reads the clocks. */
+ * This module only computes; its caller, node_clocks.c, reads the clocks. It allocates nothing and
+ * cannot fail. */
 #ifndef NODE_CLOCK_HEALTH_H
 #define NODE_CLOCK_HEALTH_H
 
@@ -24,8 +25,8 @@ struct clock_samples {
     bool is_known[2];
 };
 
-/* Bounds on the true date, each as the date at which the local monotonic clock was 0 (µs since
- * 1970). They hold while most of the clocks that this node receives are right. */
+/* Bounds on the true date (wall-clock time). Add the local monotonic time to a bound to get µs
+ * since 1970. The bounds hold while most of the clocks that this node receives are right. */
 struct clock_date {
     int64_t earliest_us; /* 0: unknown */
     int64_t latest_us;
@@ -47,7 +48,8 @@ struct clock_health {
     uint64_t own_began_us; /* the local wall clock's date at monotonic time 0 */
     struct clock_verdict others[LIMIT_NODES], own;
     struct clock_verdict split; /* clocks differ and no majority agrees */
-    /* How far the local clock is ahead of the majority or, without one, of the furthest clock. */
+    /* How far the local clock is ahead of the majority's time. If no majority agrees, how far it is
+     * ahead of the clock that differs most from it. */
     int64_t off_us;
     bool agrees[LIMIT_NODES]; /* the clocks that off_us refers to */
     /* What to subtract from the local clock to get the majority's time; 0 if it agrees with
@@ -74,7 +76,7 @@ enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us
 
 /* Returns bounds on the date. A TTL starts at the latest date and is compared with the earliest, so
  * a wrong clock can delay an expiry but cannot advance it. `count` is the number of other nodes.
- * With `needs_witness`, the local clock alone establishes no earliest date. */
+ * If `needs_witness` is set and only the local clock is known, earliest_us is 0 (unknown). */
 struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us,
                                     uint64_t own_wall_us, size_t count, bool needs_witness);
 

@@ -1,6 +1,9 @@
 /* An in-memory set of fences by key, and its format in a backup layer. A key's fence is the
  * greatest lock number under which the key has been written; writes with a lower one are refused.
  *
+ * A layer is what one run of `cairn backup` adds to a backup directory. Backup and retention write
+ * the fences to it, and restore reads them.
+ *
  * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records, after
  * its keys. A record's body has the format in which nodes list fences: for each key, fence u64, key
  * size u16, key. If a layer has no such record, its writer could not list the fences. */
@@ -34,9 +37,12 @@ void fences_sort(struct fences *fences);
 struct fence *fences_find(const struct fences *fences, struct span key);
 void fences_fini(struct fences *fences);
 
-/* Adds the set to a layer, after the layer's keys. Writes nothing unless fences->is_known. */
+/* Adds the set to a layer, after the layer's keys. Writes nothing unless fences->is_known.
+ * Returns 0, or an error code with `err` set. */
 int fences_write_layer(const struct fences *fences, struct layer_writer *writer, struct err *err);
-/* Adds the fences of the backup set->layers[at] whose keys have the prefix, and sorts. */
+/* Reads the layer set->layers[at], adds the fences of keys that begin with `prefix`, and sorts the
+ * set. Returns 0, or an error code with `err` set (ERR_CORRUPT for a malformed record). After an
+ * error the set may hold some of the fences, so call fences_fini in either case. */
 int fences_read_layer(struct fences *fences, const struct backup_set *set, size_t at,
                       struct span prefix, struct err *err);
 
