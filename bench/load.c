@@ -1,9 +1,9 @@
 /* load: puts or gets against Redis or etcd; prints one line of JSON, named as `cairn bench` names its figures.
  *
  *   load --driver redis|etcd --endpoints H:P[,H:P…] [--clients N] [--connections N] [--pipeline N] [--read-share 0|1] [--keys N]
- *        [--value-size N] [--duration S] [--warmup S] [--rate N] [--preload]
+ *        [--value-size N] [--duration S] [--warmup S] [--rate N] [--preload | --transfers]
  *
- * --preload stores every key once and ends. See load.h. */
+ * --preload stores every key once and ends. --transfers runs the transactions of accounts.h instead of puts and gets. See load.h. */
 #include "load.h"
 
 #include <errno.h>
@@ -30,7 +30,7 @@ struct load {
     size_t clients, connections, pipeline, value_size;
     uint64_t keys, rate;
     double read_share, duration_s, warmup_s;
-    bool is_preload;
+    bool is_preload, is_transfers;
 
     int epoll_fd;
     struct connection *connection;
@@ -78,6 +78,14 @@ static void submit(struct slot *slot, uint64_t start_ns)
     struct load *load = slot->load;
     char key[32];
     slot->start_ns = start_ns;
+    load->in_flight++;
+    slot->connection->is_dirty = true;
+    if (load->is_transfers) {
+        struct transfer transfer;
+        next_transfer(&slot->accounts, &load->random, &transfer);
+        load->driver->send_transfer(slot->connection, slot, &transfer);
+        return;
+    }
     slot->is_read = !load->is_preload && (double)(next_random(&load->random) >> 11) / (double)(1ull << 53) < load->read_share;
     slot->key = load->is_preload ? load->next_key++ : next_random(&load->random) % load->keys;
     snprintf(key, sizeof key, "bench/%012llu", (unsigned long long)slot->key);
@@ -85,8 +93,6 @@ static void submit(struct slot *slot, uint64_t start_ns)
         uint64_t mark = next_random(&load->random);
         memcpy(load->value, &mark, load->value_size < 8 ? load->value_size : 8);
     }
-    load->in_flight++;
-    slot->connection->is_dirty = true;
     load->driver->send(slot->connection, slot, key, load->value, load->value_size);
 }
 
@@ -172,7 +178,7 @@ static void open_connections(struct load *load)
         struct epoll_event event = { .events = EPOLLIN, .data.ptr = connection };
         epoll_ctl(load->epoll_fd, EPOLL_CTL_ADD, connection->fd, &event);
         if (load->driver->open(connection) != 0) {
-            die("opening");
+            die("cannot start a session");
         }
     }
     free(copy);
@@ -241,6 +247,7 @@ static void make_slots(struct load *load)
     for (size_t i = 0; i < load->slot_count; i++) {
         struct slot *slot = &load->slots[i];
         slot->load = load;
+        slot->accounts.client = (unsigned)i;
         slot->connection = &load->connection[(i / load->pipeline) % load->connections];
         slot->next = load->free;
         load->free = slot;
@@ -287,7 +294,7 @@ static void run(struct load *load)
         send_due(load);
         flush_all(load);
         if (now_ns() > load->end_ns + 20000000000u && !load->is_preload) {
-            fprintf(stderr, "load: %zu requests are not answered\n", load->in_flight);
+            fprintf(stderr, "load: %zu requests were still unanswered 20 s after the run ended\n", load->in_flight);
             exit(1);
         }
     }
@@ -317,14 +324,14 @@ static void report(const struct load *load)
 
 static void parse(struct load *load, int argc, char **argv)
 {
-    enum { DRIVER = 1, ENDPOINTS, CLIENTS, CONNECTIONS, PIPELINE, SHARE, KEYS, SIZE, DURATION, WARMUP, RATE, PRELOAD };
+    enum { DRIVER = 1, ENDPOINTS, CLIENTS, CONNECTIONS, PIPELINE, SHARE, KEYS, SIZE, DURATION, WARMUP, RATE, PRELOAD, TRANSFERS };
     static const struct option options[] = { { "driver", 1, NULL, DRIVER },       { "endpoints", 1, NULL, ENDPOINTS },
                                              { "clients", 1, NULL, CLIENTS },     { "connections", 1, NULL, CONNECTIONS },
                                              { "pipeline", 1, NULL, PIPELINE },   { "read-share", 1, NULL, SHARE },
                                              { "keys", 1, NULL, KEYS },           { "value-size", 1, NULL, SIZE },
                                              { "duration", 1, NULL, DURATION },   { "warmup", 1, NULL, WARMUP },
                                              { "rate", 1, NULL, RATE },           { "preload", 0, NULL, PRELOAD },
-                                             { NULL, 0, NULL, 0 } };
+                                             { "transfers", 0, NULL, TRANSFERS }, { NULL, 0, NULL, 0 } };
     for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
         case DRIVER: load->driver = strcmp(optarg, "etcd") == 0 ? &driver_etcd : &driver_redis; break;
@@ -339,11 +346,16 @@ static void parse(struct load *load, int argc, char **argv)
         case WARMUP: load->warmup_s = strtod(optarg, NULL); break;
         case RATE: load->rate = strtoull(optarg, NULL, 10); break;
         case PRELOAD: load->is_preload = true; break;
+        case TRANSFERS: load->is_transfers = true; break;
         default: exit(2);
         }
     }
     if (!load->driver || !load->endpoints || load->clients == 0 || load->pipeline == 0 || load->keys == 0) {
-        fprintf(stderr, "load: see the head of bench/load.c\n");
+        fprintf(stderr, "load: missing or invalid options; the usage is at the top of bench/load.c\n");
+        exit(2);
+    }
+    if (load->is_transfers && (!load->driver->send_transfer || load->is_preload)) {
+        fprintf(stderr, "load: --transfers needs --driver etcd and cannot be combined with --preload\n");
         exit(2);
     }
     if (load->is_preload) {

@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "accounts.h"
 #include "tools/bench/histogram.h"
 
 struct load;
@@ -23,6 +24,7 @@ struct slot {
     uint64_t start_ns;
     uint64_t key; /* number */
     bool is_read;
+    struct accounts accounts; /* with --transfers */
 };
 
 struct bytes {
@@ -52,6 +54,8 @@ struct driver {
     int (*receive)(struct connection *connection);
     void (*close)(struct connection *connection);
     bool shares_connections; /* many clients on one connection */
+    /* Like `send`, for one transaction. NULL if the driver has no transactions. */
+    void (*send_transfer)(struct connection *connection, struct slot *slot, const struct transfer *transfer);
 };
 
 extern const struct driver driver_redis, driver_etcd;

@@ -125,4 +125,4 @@ static void redis_close(struct connection *connection)
 {
 }
 
-const struct driver driver_redis = { "redis", redis_open, redis_send, redis_flush, redis_receive, redis_close, false };
+const struct driver driver_redis = { "redis", redis_open, redis_send, redis_flush, redis_receive, redis_close, false, NULL };
