@@ -1,4 +1,4 @@
-# What a run found, as RESULTS.md, two SVGs and the raw figures. A goal is a row of text, figure and verdict; one whose figures were not
+# What a run found, as RESULTS.md and the raw figures. A goal is a row of text, figure and verdict; one whose figures were not
 # measured in this run says so.
 package Bench::Report;
 use strict;
@@ -39,14 +39,14 @@ sub at_most  { my ($what, $goal, $format, $value) = @_; return [$what, sprintf("
 sub against {
     my ($row, $what, $redis, $etcd, $own) = @_;
     my $rate = figure($own || $row, 'cairn', 'ops_per_s');
-    return (defined $redis ? at_least("$what: of Redis", $redis, '%.2f ×', ratio($rate, figure($row, 'redis', 'ops_per_s'))) : (),
-        defined $etcd ? at_least("$what: of etcd's better row", $etcd, '%.1f ×', ratio($rate, best_etcd($row))) : ());
+    return (defined $redis ? at_least("$what: rate relative to Redis", $redis, '%.2f ×', ratio($rate, figure($row, 'redis', 'ops_per_s'))) : (),
+        defined $etcd ? at_least("$what: rate relative to the faster etcd setting", $etcd, '%.1f ×', ratio($rate, best_etcd($row))) : ());
 }
 
 sub cpu_goal {
     my ($row, $what, $goal) = @_;
     my $redis = figure($row, 'redis', 'cpu_us');
-    my $made  = at_most("CPU a put, all servers, $what", $goal, '%.1f µs', figure($row, 'cairn', 'cpu_us'));
+    my $made  = at_most("CPU per put, all servers, $what", $goal, '%.1f µs', figure($row, 'cairn', 'cpu_us'));
     $made->[2] .= sprintf ' (Redis, same run: %.1f µs)', $redis if defined $redis;
     return because($row, $made);
 }
@@ -83,9 +83,9 @@ sub first_put_goals {
 
 sub slow_goals {
     my $slow = $results->{slow} || {};
-    my $made = at_most('a disk 100 × slower: cluster p99 of puts from 5 s on, of healthy', 2, '%.1f ×', ratio($slow->{slow}{p99}, $slow->{healthy}{p99}));
+    my $made = at_most('one disk 100 × slower: put p99 after 5 s, relative to the healthy cluster', 2, '%.1f ×', ratio($slow->{slow}{p99}, $slow->{healthy}{p99}));
     my $left = $slow->{primaries_slow};
-    return ($made, ['a slow primary hands over: partitions that it leads 5 s later and on', '0',
+    return ($made, ['one disk 100 × slower: partitions that its node still leads at the end', '0',
         defined $left ? sprintf('%d of %d', $left, $slow->{primaries_before} // 0) : '–', defined $left ? $left == 0 : undef]);
 }
 
@@ -101,20 +101,20 @@ sub goals {
         because('get-50x16', against('get-50x16', 'get, 50 × pipeline 16', 0.5)),
         because('scan-keys', at_least('scan of all keys, keys only', 2e6, '%.0f/s', $scan && $scan->{keys}{per_s})),
         because('scan-values', at_least('scan of all keys, with values', 1e6, '%.0f/s', $scan && $scan->{values}{per_s})),
-        at_most('scan: anonymous memory of the servers grows by', 64, '%.1f MiB', mib($grown)),
+        at_most('scan: growth of the servers\' anonymous memory', 64, '%.1f MiB', mib($grown)),
         cpu_goal('put-50', '50 clients', 28), cpu_goal('put-200', '200 clients', 22), cpu_goal('put-50x16', '50 × pipeline 16', 14),
-        because('put-200', at_most('syncs a put, all servers, 200 clients', 0.1, '%.3f', $results->{syncs}{'put-200'}{cairn})),
-        because('put-50x16', at_most('syncs a put, all servers, 50 × pipeline 16', 0.02, '%.3f', $results->{syncs}{'put-50x16'}{cairn})),
-        because('put-50', at_most('written per user byte and replica, 256 B random', 8, '%.1f', figure('put-50', 'cairn', 'amplification'))),
-        because('put-50-10k', at_most('written per user byte and replica, 10 KB', 2.5, '%.1f', figure('put-50-10k', 'cairn', 'amplification'))),
-        ten_goal('get-50', 0.75, '10 M keys of 1 M keys: gets/s'), ten_goal('put-50', 0.5, '10 M keys of 1 M keys: puts/s'),
-        map({ shape_goal('partitions', $_, '128 partitions', '1024 partitions', 1.10, "128 → 1,024 partitions: CPU a put, $_") } qw(put-50 put-200)),
-        shape_goal('nodes', 'put-50', '3 nodes, 3 replicas', '7 nodes, 3 replicas', 1.0, '3 → 7 nodes, three replicas: CPU a put'),
-        shape_goal('nodes', 'put-50', '3 nodes, 3 replicas', '7 nodes, 7 replicas', 7 / 3, '3 → 7 nodes, as many replicas: CPU a put'),
-        because('rest', at_most('at rest after the load: share of a core a node', 1, '%.2f %%', $idle && 100 * $idle->{cpu_share})),
-        at_most('at rest after the load: anonymous memory of the largest node', 64, '%.1f MiB', $idle && mib($idle->{anonymous_bytes})),
-        because('rest', at_most('at rest, few keys: share of a core a node', 1, '%.2f %%', $fresh && 100 * $fresh->{cpu_share})),
-        at_most('at rest, few keys: anonymous memory of the largest node', 64, '%.1f MiB', $fresh && mib($fresh->{anonymous_bytes})),
+        because('put-200', at_most('syncs per put, all servers, 200 clients', 0.1, '%.3f', $results->{syncs}{'put-200'}{cairn})),
+        because('put-50x16', at_most('syncs per put, all servers, 50 × pipeline 16', 0.02, '%.3f', $results->{syncs}{'put-50x16'}{cairn})),
+        because('put-50', at_most('write amplification, 256 B random', 8, '%.1f', figure('put-50', 'cairn', 'amplification'))),
+        because('put-50-10k', at_most('write amplification, 10 KB', 2.5, '%.1f', figure('put-50-10k', 'cairn', 'amplification'))),
+        ten_goal('get-50', 0.75, '10 M keys relative to 1 M keys: gets/s'), ten_goal('put-50', 0.5, '10 M keys relative to 1 M keys: puts/s'),
+        map({ shape_goal('partitions', $_, '128 partitions', '1024 partitions', 1.10, "128 → 1,024 partitions: CPU per put, $_") } qw(put-50 put-200)),
+        shape_goal('nodes', 'put-50', '3 nodes, 3 replicas', '7 nodes, 3 replicas', 1.0, '3 → 7 nodes, three replicas: CPU per put'),
+        shape_goal('nodes', 'put-50', '3 nodes, 3 replicas', '7 nodes, 7 replicas', 7 / 3, '3 → 7 nodes, one replica on every node: CPU per put'),
+        because('rest', at_most('idle after the load: share of a core per node', 1, '%.2f %%', $idle && 100 * $idle->{cpu_share})),
+        at_most('idle after the load: anonymous memory of the largest node', 64, '%.1f MiB', $idle && mib($idle->{anonymous_bytes})),
+        because('rest', at_most('idle with few keys: share of a core per node', 1, '%.2f %%', $fresh && 100 * $fresh->{cpu_share})),
+        at_most('idle with few keys: anonymous memory of the largest node', 64, '%.1f MiB', $fresh && mib($fresh->{anonymous_bytes})),
         slow_goals());
 }
 
@@ -134,12 +134,12 @@ sub write_head {
     my ($cpu)  = `grep -m1 'model name' /proc/cpuinfo` =~ /: (.*)/;
     my $cores  = `nproc`;
     chomp $cores;
-    my $of = $bench->{programs} =~ m{/release/?$} ? 'the release build' : "the programs of $bench->{programs}";
-    print $md "# Results\n\nMade by `make bench`; don't edit. Commit $commit, $of, ", strftime('%Y-%m-%d', gmtime), ", $cores cores (", $cpu // '?', "), ",
-        "$bench->{keys} keys, $bench->{rounds} rounds, $bench->{seconds} s a row that must run with flushes in balance, medians. All servers and the load\n",
-        "share the cores; the machine's speed changes within minutes, so ratios within a row count, not the figures. How it is measured: [README.md](README.md).\n\n";
+    my $of = $bench->{programs} =~ m{/release/?$} ? 'the release build' : "the build in $bench->{programs}";
+    print $md "# Benchmark report\n\nGenerated by bench/run from commit $commit ($of) on ", strftime('%Y-%m-%d', gmtime), ", on $cores cores (", $cpu // '?', ").\n",
+        "$bench->{keys} keys, medians of $bench->{rounds} rounds, $bench->{seconds} s for each long put workload.\n",
+        "docs/internals/benchmarks.md explains the method and the columns.\n\n";
     if (my $floor = $results->{floor}) {
-        printf $md "Floor: fdatasync %d µs alone, %d µs with three writers; loopback round trip %.0f µs; LMDB put %.1f µs (1,000 a transaction), "
+        printf $md "Limits of this machine: fdatasync %d µs alone, %d µs with three writers; loopback round trip %.0f µs; LMDB put %.1f µs (1,000 per transaction), "
             . "%.1f µs (10,000), get %.1f µs.\n\n", @$floor{qw(fdatasync_us fdatasync_three_us loopback_us lmdb_put_1k_us lmdb_put_10k_us lmdb_get_us)};
     }
     print $md "**$_ failed**: $results->{failed}{$_}\n\n" for sort keys %{ $results->{failed} || {} };
@@ -147,8 +147,8 @@ sub write_head {
 
 sub write_goals {
     my ($md) = @_;
-    print $md "## Goals\n\nCPU is as measured on this machine at that time; Redis' of the same run stands beside it. The profile of a goal that is missed shows what it pays for.\n\n";
-    table($md, ['what', 'goal', 'measured', 'met', 'profile'], map { [@$_[0 .. 2], !defined $_->[3] ? 'not measured' : $_->[3] ? 'yes' : '**no**', link_to(@$_[4, 3])] } goals());
+    print $md "## Goals\n\nCPU times depend on the machine, so Redis's time in the same run is shown for comparison. A missed goal links to a profile of its workload.\n\n";
+    table($md, ['quantity', 'goal', 'measured', 'met', 'profile'], map { [@$_[0 .. 2], !defined $_->[3] ? 'not measured' : $_->[3] ? 'yes' : '**no**', link_to(@$_[4, 3])] } goals());
 }
 
 sub write_rows {
@@ -163,11 +163,11 @@ sub write_rows {
         }
     }
     return unless @lines;
-    print $md "## Rows\n\n";
-    table($md, ['row', 'system', 'ops/s', 'p50 µs', 'p99 µs', 'p99.9 µs', 'CPU µs/op, all servers', 'load generator, of a core', 'host took',
-        'written per byte and replica', 'syncs per put, all servers'], @lines);
+    print $md "## Workloads\n\n";
+    table($md, ['workload', 'system', 'ops/s', 'p50 µs', 'p99 µs', 'p99.9 µs', 'CPU µs/op, all servers', 'load generator, share of a core', 'steal time',
+        'write amplification', 'syncs per put, all servers'], @lines);
     print $md "## Ratios\n\n";
-    table($md, ['row', 'Cairn / Redis', 'Cairn / etcd (its better row)'], map {
+    table($md, ['workload', 'Cairn / Redis', 'Cairn / etcd (faster GOGC setting)'], map {
             my ($row, $peer) = ($_, $_->{name} =~ s/^lease-/get-/r);
             my $own = figure($row->{name}, 'cairn', 'ops_per_s');
             [$row->{what}, cell('%.2f', ratio($own, figure($peer, 'redis', 'ops_per_s'))), cell('%.1f', ratio($own, best_etcd($peer)))]
@@ -178,7 +178,7 @@ sub write_scans {
     my ($md) = @_;
     my $scan = $results->{scan} or return;
     print $md "## Scans of the whole key space\n\n";
-    table($md, ['what', 'entries', 'entries/s', 'CPU µs an entry, all servers', 'the client, of a core', 'servers grow by'], map {
+    table($md, ['scan', 'entries', 'entries/s', 'CPU µs per entry, all servers', 'client, share of a core', 'growth of server memory'], map {
             my $of = $scan->{$_};
             [$_, $of->{entries}, sprintf('%d', $of->{per_s}), sprintf('%.2f', $of->{cpu_us}), sprintf('%.0f %%', 100 * $of->{load_share}),
                 sprintf('%.1f MiB', mib($of->{grown_bytes}))]
@@ -196,8 +196,8 @@ sub write_shapes {
         }
     }
     return unless @lines;
-    print $md "## Clusters of other shapes\n\n";
-    table($md, ['cluster', 'row', 'ops/s', 'CPU µs/op, all servers', 'at rest: of a core a node', 'at rest: anonymous memory'], @lines);
+    print $md "## Other cluster sizes\n\n";
+    table($md, ['cluster', 'workload', 'ops/s', 'CPU µs/op, all servers', 'idle: share of a core per node', 'idle: anonymous memory'], @lines);
 }
 
 sub write_slow {
@@ -206,7 +206,7 @@ sub write_slow {
     printf $md "## A slow disk\n\nPuts at %d/s over three nodes; every sync of n1 then takes %.1f ms longer.\n\n", $slow->{rate}, $slow->{delay_us} / 1000;
     table($md, ['', 'ops/s', 'p50 µs', 'p99 µs', 'errors', 'partitions that n1 leads at the end'], map {
             my $of = $slow->{$_};
-            [{ healthy => 'healthy', slow => 'slow, from 5 s on', 'slow later' => 'slow, later', healed => 'well again, from 5 s on' }->{$_},
+            [{ healthy => 'healthy', slow => 'slow, from 5 s on', 'slow later' => 'slow, later', healed => 'recovered, from 5 s on' }->{$_},
                 map({ sprintf '%d', $of->{$_} } qw(ops_per_s p50 p99 errors)), cell('%d', $slow->{"primaries_$_"})]
     } grep { $slow->{$_} } 'healthy', 'slow', 'slow later', 'healed');
 }
@@ -215,23 +215,11 @@ sub write_ten {
     my ($md) = @_;
     my $ten = $results->{ten} or return;
     print $md "## Ten times as many keys\n\n";
-    table($md, ['row', 'keys', 'ops/s', 'p50 µs', 'p99 µs', 'CPU µs/op, all servers', 'written per byte and replica'], map { my $row = $_; map {
+    table($md, ['workload', 'keys', 'ops/s', 'p50 µs', 'p99 µs', 'CPU µs/op, all servers', 'write amplification'], map { my $row = $_; map {
             my $list = $ten->{$row}{$_};
             [$row, $_, map({ my $key = $_; sprintf '%d', median(map { $_->{$key} } @$list) } qw(ops_per_s p50 p99)),
                 sprintf('%.1f', median(map { $_->{cpu_us} } @$list)), $row =~ /^get/ ? '–' : cell('%.1f', median(map { $_->{amplification} // 0 } @$list))]
     } $ten->{keys}, 10 * $ten->{keys} } qw(get-50 put-50));
-}
-
-sub write_others {
-    my ($md) = @_;
-    if (my $tools = $results->{tools}) {
-        print $md "## The peers by their own tools\n\n";
-        table($md, ['tool', 'says'], map { [$_, $tools->{$_}] } sort keys %$tools);
-    }
-    if (my $doors = $results->{doors}) {
-        print $md "## Doors\n\nOne caller, one after another; no goals yet.\n\n";
-        table($md, ['what', 'µs'], map { [$_, sprintf '%.0f', 1e6 * $doors->{$_}] } sort keys %$doors);
-    }
 }
 
 # --- Profiles: { objects => { name => percent }, functions => { name => { object => percent } } } by name
@@ -257,8 +245,8 @@ sub link_to {
 sub write_profiles {
     my ($md) = @_;
     my $all = profiles();
-    print $md "## Profiles\n\nWhat Cairn's servers do under a load, in percent of their time; functions by what they take themselves, from 1.5 % on. "
-        . "`make flame` draws who calls them.\n\n" if %$all;
+    print $md "## Profiles\n\nWhere Cairn's servers spend their CPU time. Functions with at least 1.5 % of self time are listed. "
+        . "`make flame` shows their callers.\n\n" if %$all;
     for my $name (sort keys %$all) {
         my ($objects, $functions) = @{ $all->{$name} }{qw(objects functions)};
         my @lines;
@@ -267,38 +255,8 @@ sub write_profiles {
         }
         print $md "### Profile $name\n\n", join(', ', map { sprintf '%s %.0f %%', $_, $objects->{$_} } grep { $objects->{$_} >= 1 }
               sort { $objects->{$b} <=> $objects->{$a} } keys %$objects), "\n\n";
-        table($md, ['%', 'function', 'of'], map { [sprintf('%.1f', $_->[0]), "`$_->[1]`", $_->[2]] } sort { $b->[0] <=> $a->[0] || $a->[1] cmp $b->[1] } @lines);
+        table($md, ['%', 'function', 'object'], map { [sprintf('%.1f', $_->[0]), "`$_->[1]`", $_->[2]] } sort { $b->[0] <=> $a->[0] || $a->[1] cmp $b->[1] } @lines);
     }
-}
-
-# --- Plots
-
-sub escaped { my ($text) = @_; $text =~ s/&/&amp;/g; $text =~ s/</&lt;/g; return $text }
-
-# One SVG: groups of horizontal bars.
-sub write_bars {
-    my ($file, $title, @names) = @_;
-    my %colour  = (cairn => '#0b6e4f', redis => '#c44536', etcd => '#3d5a80', 'etcd-gogc400' => '#98c1d9');
-    my @systems = split /,/, $bench->{systems};
-    my ($y, $body, $most) = (40, '', 1);
-    for my $row (@names) {
-        for (map { figure($row->{name}, $_, 'ops_per_s') } @systems) { $most = $_ if defined && $_ > $most }
-    }
-    for my $row (@names) {
-        $body .= sprintf qq{<text x="8" y="%d" font-weight="bold">%s</text>\n}, $y + 12, escaped($row->{what});
-        $y += 18;
-        for my $system (@systems) {
-            my $rate = figure($row->{name}, $system, 'ops_per_s') // next;
-            $body .= sprintf qq{<rect x="120" y="%d" width="%.1f" height="13" fill="%s"/><text x="8" y="%d">%s</text><text x="%.1f" y="%d">%d/s</text>\n},
-                $y, 480 * $rate / $most, $colour{$system} // '#888', $y + 11, $system, 126 + 480 * $rate / $most, $y + 11, $rate;
-            $y += 17;
-        }
-        $y += 6;
-    }
-    open my $svg, '>:encoding(UTF-8)', $file or die "$file: $!\n";
-    printf $svg qq{<?xml version="1.0" encoding="UTF-8"?>\n<svg xmlns="http://www.w3.org/2000/svg" width="720" height="%d" font-family="sans-serif" font-size="12">\n}
-        . qq{<rect width="100%%" height="100%%" fill="white"/><text x="8" y="20" font-size="15">%s</text>\n%s</svg>\n}, $y, escaped($title), $body;
-    close $svg or die "$file: $!\n";
 }
 
 # What makes runs of one kind.
@@ -319,14 +277,8 @@ sub write_all {
     open my $raw, '>', "$bench->{build}/bench/results.json" or die "results.json: $!\n";
     print $raw JSON::PP->new->canonical->pretty->utf8->encode({ %$results, options => options_of($bench) });
     close $raw or die "results.json: $!\n";
-    my @measured = grep { !$_->{rate_of} && $results->{rows}{ $_->{name} } } @$rows;
-    my %plots    = (puts => [grep { !$_->{reads} } @measured], gets => [grep { $_->{reads} } @measured]);
     open my $md, '>:encoding(UTF-8)', "$bench->{out}/RESULTS.md" or die "$bench->{out}/RESULTS.md: $!\n";
-    $_->($md) for \&write_head, \&write_goals, \&write_rows, \&write_scans, \&write_shapes, \&write_slow, \&write_ten, \&write_others, \&write_profiles;
-    for my $plot (grep { @{ $plots{$_} } } qw(puts gets)) {
-        write_bars("$bench->{out}/$plot.svg", ucfirst($plot) . ' per second', @{ $plots{$plot} });
-        print $md "![$plot]($plot.svg)\n\n";
-    }
+    $_->($md) for \&write_head, \&write_goals, \&write_rows, \&write_scans, \&write_shapes, \&write_slow, \&write_ten, \&write_profiles;
     close $md or die "$bench->{out}/RESULTS.md: $!\n";
 }
 

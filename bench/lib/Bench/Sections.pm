@@ -1,4 +1,4 @@
-# What is measured besides the rows: scans, rest, how cost grows, a slow disk, the doors, the peers' own tools. Each returns a hash of
+# What is measured besides the rows: scans, rest, how cost grows, a slow disk. Each returns a hash of
 # figures that Bench::Report knows by name.
 package Bench::Sections;
 use strict;
@@ -6,10 +6,10 @@ use warnings;
 use utf8;
 use Exporter 'import';
 use Time::HiRes qw(sleep time);
-use Bench::Process qw(run_text run_json at_end cpu_of anonymous_of host_took settle);
+use Bench::Process qw(run_text run_json cpu_of anonymous_of host_took settle);
 use Bench::Systems qw(start_cairn);
 
-our @EXPORT_OK = qw(measure scans rest own_tools five_nodes partitions nodes slow_disk doors ten_times profiles);
+our @EXPORT_OK = qw(measure scans rest five_nodes partitions nodes slow_disk ten_times profiles);
 
 my %PUT_50  = (name => 'put-50',  clients => 50,  pipeline => 1, size => 256);
 my %PUT_200 = (name => 'put-200', clients => 200, pipeline => 1, size => 256);
@@ -29,7 +29,7 @@ sub measure {
         my $took    = time - $begin;
         $best = $figures if !$best || $figures->{host_share} < $best->{host_share};
         last if $best->{host_share} <= $HOST_MAX || !$HAS_GOAL{ $row->{name} } || $attempt == 3 || $took > $bench->{again};
-        printf "  %.0f/s, but the host took %.0f %%: again\n", $figures->{ops_per_s}, 100 * $figures->{host_share};
+        printf "  %.0f/s, but the steal time was %.0f %%; measuring again\n", $figures->{ops_per_s}, 100 * $figures->{host_share};
         $bench->{again} -= $took;
     }
     return $best;
@@ -61,7 +61,7 @@ sub measure_once {
 
 sub told {
     my ($what, $figures) = @_;
-    printf "  %-28s %9.0f/s  p50 %7d  p99 %7d µs  cpu %6.1f µs  host %2.0f %%%s\n", $what, @$figures{qw(ops_per_s p50 p99 cpu_us)},
+    printf "  %-28s %9.0f/s  p50 %7d  p99 %7d µs  cpu %6.1f µs  steal %2.0f %%%s\n", $what, @$figures{qw(ops_per_s p50 p99 cpu_us)},
         100 * $figures->{host_share}, $figures->{errors} ? "  errors $figures->{errors}" : '';
     return $figures;
 }
@@ -93,7 +93,7 @@ sub scans {
             entries => $found->{entries}, per_s => $found->{entries} / $found->{seconds}, grown_bytes => $most - $before,
             cpu_us => 1e6 * (cpu_of(@{ $system->{pids} }) - $cpu) / $found->{entries}, load_share => $found->{bench_cpu_s} / $found->{seconds},
         };
-        printf "  scan %-7s %9.0f/s of %d, servers grew by %.1f MiB\n", $what, @{ $result{$what} }{qw(per_s entries)},
+        printf "  scan %-7s %9.0f/s over %d keys, server memory grew by %.1f MiB\n", $what, @{ $result{$what} }{qw(per_s entries)},
             $result{$what}{grown_bytes} / (1 << 20);
     }
     return \%result;
@@ -104,29 +104,7 @@ sub rest {
     my $cpu = cpu_of(@{ $system->{pids} });
     sleep $seconds;
     my %result = (cpu_share => (cpu_of(@{ $system->{pids} }) - $cpu) / $seconds / $system->{nodes}, anonymous_bytes => anonymous_of(@{ $system->{pids} }));
-    printf "  at rest: %.2f %% of a core a node, %.1f MiB of anonymous memory\n", 100 * $result{cpu_share}, $result{anonymous_bytes} / (1 << 20);
-    return \%result;
-}
-
-sub own_tools {
-    my ($bench, %systems) = @_;
-    my %result;
-    if ($systems{redis}) {
-        my (undef, $text) = run_text(['redis-benchmark', '-p', $systems{redis}{port}, '-c', 50, '-n', 200_000, '-d', 256, '-r', $bench->{keys},
-                '-t', 'set,get', '--csv'], scratch => $bench->{scratch}, timeout => 60);
-        while ($text =~ /^"(SET|GET)","([\d.]+)",(?:"[\d.]+",){2}"([\d.]+)",(?:"[\d.]+",)"([\d.]+)"/mg) {
-            $result{"redis-benchmark, 50 clients: $1" . ($1 eq 'SET' ? ' (without WAIT, which it can\'t do)' : '')} = sprintf '%d/s, p50 %d µs, p99 %d µs',
-                $2, $3 * 1000, $4 * 1000;
-        }
-    }
-    if ($systems{etcd}) {
-        my $load = $bench->{seconds} < 10 ? 's' : 'xl';
-        my (undef, $text, $more) = run_text(['env', 'ETCDCTL_API=3', 'etcdctl', '--endpoints', $systems{etcd}{endpoint}, 'check', 'perf', "--load=$load"],
-            scratch => $bench->{scratch}, timeout => 120);
-        my @lines = grep {/^(?:PASS|FAIL|Slowest|.*hroughput)/} map { s/.*\r//r } split /\n/, ($text // '') . ($more // '');
-        $result{"etcdctl check perf --load=$load (its rate is limited)"} = join '; ', @lines if @lines;
-    }
-    print "  $_: $result{$_}\n" for sort keys %result;
+    printf "  idle: %.2f %% of a core per node, %.1f MiB of anonymous memory\n", 100 * $result{cpu_share}, $result{anonymous_bytes} / (1 << 20);
     return \%result;
 }
 
@@ -199,7 +177,7 @@ sub slow_disk {
         my $figures = $system->{load}->($row, $seconds, $rate, $warmup);
         $result{$what} = { ops_per_s => $figures->{ops_per_s}, errors => $figures->{errors}, p50 => $figures->{latency_us}{p50}, p99 => $figures->{latency_us}{p99} };
         $result{"primaries_$what"} = count_primaries($bench, $system, 'n1');
-        printf "  %-28s %9.0f/s  p50 %7d  p99 %7d µs  primaries there %s%s\n", $what, @{ $result{$what} }{qw(ops_per_s p50 p99)},
+        printf "  %-28s %9.0f/s  p50 %7d  p99 %7d µs  primaries on n1: %s%s\n", $what, @{ $result{$what} }{qw(ops_per_s p50 p99)},
             $result{"primaries_$what"} // '?', $figures->{errors} ? "  errors $figures->{errors}" : '';
     };
     $window->('healthy', 5);
@@ -277,57 +255,6 @@ sub profiles {
         $result{$name} = sampled($bench, $system, $lasts{$name} // $seconds, $todo{$name}) or return {};
     }
     return \%result;
-}
-
-# The doors: files on the mount, SQL by pgbench; one caller, one after another. Seconds each.
-sub doors {
-    my ($bench) = @_;
-    my ($programs, $scratch, $directory) = (@$bench{qw(programs scratch)}, "$bench->{scratch}/doors");
-    my $is_up = 1;
-    my $end = sub { system("$programs/bin/cairn dev destroy --dir $directory >>$scratch/doors.log 2>&1") if $is_up; $is_up = 0 };
-    at_end($end);
-    if (system("timeout 120 $programs/bin/cairn dev up --nodes 3 --dir $directory --mount --pg >$scratch/doors.log 2>&1") != 0) {
-        print "  not measured, see $scratch/doors.log\n";
-        $end->();
-        return undef;
-    }
-    my ($count, $value, %figures) = (2000, 'x' x 1024);
-    my $begin = time;
-    for my $i (1 .. $count) {
-        open my $file, '>', "$directory/mnt/bench-$i" or die "mount: $!\n";
-        syswrite $file, $value;
-        close $file or die "mount: $!\n";
-    }
-    $figures{'file: create, write 1 KB, close'} = (time - $begin) / $count;
-    $begin = time;
-    for my $i (1 .. $count) {
-        open my $file, '<', "$directory/mnt/bench-$i" or die "mount: $!\n";
-        sysread($file, my $read, 4096) == 1024 or die "mount: a short file\n";
-        close $file;
-    }
-    $figures{'file: open, read 1 KB, close'} = (time - $begin) / $count;
-    my %environment;
-    if (open my $env, '<', "$directory/env") {
-        while (defined(my $line = <$env>)) { $environment{$1} = $2 while $line =~ /\b(PG\w+)='?([^'\s]*)/g }
-    }
-    local @ENV{ keys %environment } = values %environment;
-    my ($pgbench) = grep {-x} glob '/usr/lib/postgresql/*/bin/pgbench';
-    my %scripts = (
-        'SQL: SELECT by key' => "\\set n random(1, $count)\nSELECT value FROM kv WHERE key = 'bench-' || :n;\n",
-        'SQL: INSERT'        => "INSERT INTO kv (key, value) VALUES ('sql/' || gen_random_uuid(), repeat('x', 256));\n",
-    );
-    for my $name (sort keys %scripts) {
-        my $script = "$scratch/pgbench.sql";
-        open my $file, '>', $script or die "$script: $!\n";
-        print $file $scripts{$name};
-        close $file;
-        my (undef, $text) = run_text([$pgbench, '-n', '-f', $script, '-T', 5], scratch => $scratch, timeout => 60);
-        $text =~ /latency average = ([\d.]+) ms/ or die "pgbench: $text\n";
-        $figures{$name} = $1 / 1000;
-    }
-    $end->();
-    printf "  %-36s %6.0f µs\n", $_, 1e6 * $figures{$_} for sort keys %figures;
-    return \%figures;
 }
 
 1;
