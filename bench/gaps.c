@@ -1,9 +1,14 @@
-/* How long partitions can't be written to while replicas move: writes some keys at even distances and tells the longest wait of each.
+/* Measures how long partitions accept no writes while replicas move. It writes each of a set of keys
+ * at a fixed interval, and records the longest wait of each key.
  *
  *   gaps ENDPOINTS SECONDS [KEYS [INTERVAL_MS]]
  *
- * Keys are spread over all partitions. A wait counts from when a put was due, so one that stands behind a gap counts all of it. Prints
- * "puts N failed N p50_ms X p99_ms X longest_p50_ms X longest_p99_ms X longest_ms X": first of all puts, then of the keys' longest waits. */
+ * The keys are spread over all partitions. A wait counts from the time when the put was due, so a
+ * put that was queued behind a stalled one includes the stall. The output is one line:
+ *
+ *   puts N failed N p50_ms X p99_ms X longest_p50_ms X longest_p99_ms X longest_ms X
+ *
+ * p50_ms and p99_ms cover all puts. The longest_ values cover the longest wait of each key. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +21,7 @@
 struct key {
     struct load *load;
     char name[32];
-    double due; /* of the put that is under way, or of the next one */
+    double due; /* when the put in flight was due, or when the next one is */
     double longest;
     int busy;
 };
@@ -59,7 +64,7 @@ static void submit(struct key *key)
     key->busy = 1;
 }
 
-/* Submits what is due; the time until something else is. */
+/* Submits the puts that are due, and returns the time until the next one is due. */
 static int turn(struct load *load, double now)
 {
     double next = now + 100;

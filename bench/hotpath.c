@@ -356,7 +356,7 @@ static void run_phase(struct cluster *cluster, const struct phase *phase)
         schedule_add(&cluster->schedule, &cluster->clients[i].begin, cluster->schedule.now_us);
     }
     if (!run_until(cluster, PHASE_MAX_US, is_phase_over)) {
-        fail("a phase does not end");
+        fail("a phase did not finish");
     }
     cluster->collect = NONE;
     run_until(cluster, SECOND_US / 10, NULL); /* followers catch up, and are not counted */
@@ -398,7 +398,7 @@ static void scan_on(struct client *client)
     }
     if (status != ERR_BUSY ||
         core_scan_fetch(cluster->scan, on_page, client, caller_now_us(caller)) != 0) {
-        fail("a scan fails");
+        fail("a scan failed");
     }
     caller_wake(caller);
 }
@@ -417,7 +417,7 @@ static void run_scan(struct cluster *cluster, bool keys_only)
     CHECK(core_scan_open(caller->core, &options, caller_now_us(caller), &cluster->scan) == 0);
     scan_on(client);
     if (!run_until(cluster, PHASE_MAX_US, is_scan_over) || cluster->scanned < KEYS - DELETED_MAX) {
-        fail("a scan does not end, or lacks keys");
+        fail("a scan did not finish or missed keys");
     }
 }
 
@@ -446,7 +446,7 @@ static void run_all(struct cluster *cluster)
         { "follow", CAIRN_PUT, 0, 1000, 1, 256, 0, 1 },
     };
     if (!run_until(cluster, FORM_MAX_US, is_formed)) {
-        fail("the cluster does not form");
+        fail("the cluster did not become ready");
     }
     run_phase(cluster, &preload);
     run_until(cluster, 5 * SECOND_US, NULL); /* flushed; each node leads what it is to lead */
@@ -497,7 +497,7 @@ int main(int argc, char **argv)
     const char *base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
     snprintf(cluster->scratch, sizeof cluster->scratch, "%s/cairn-hotpath-XXXXXX", base);
     if (!mkdtemp(cluster->scratch)) {
-        fail("no folder for the stores");
+        fail("cannot create a directory for the stores");
     }
     init_cluster(cluster);
     run_all(cluster);
