@@ -18,19 +18,34 @@ $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
-BENCH_GAPS := $(BUILD)/bench/gaps
-$(BENCH_GAPS): $(BUILD)/obj/bench/gaps.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
+BENCH_GAPS     := $(BUILD)/bench/gaps
+BENCH_TRANSFER := $(BUILD)/bench/transfer
+$(BENCH_GAPS) $(BENCH_TRANSFER): $(BUILD)/bench/%: $(BUILD)/obj/bench/%.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
-deps-bench: ## install etcd, Redis and perf for `make bench` with apt (starts no service)
+deps-bench: ## install etcd, Redis, sshfs and perf for the benchmarks with apt (starts no service)
 	@mk/deps.sh bench
+
+# The published figures. `figures` builds nothing, because it needs an idle machine from the start.
+FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BUILD)/t/failover
+.PHONY: figures-programs
+figures-programs: release $(FIGURES_TOOLS) ## build the release and the load generators for `make figures`
+	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit
+
+.PHONY: figures
+figures: ## measure on an idle machine and write bench/RESULTS.md: 12 minutes (FIGURES_FLAGS="sql mount")
+	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
+
+.PHONY: figures-smoke
+figures-smoke: all $(FIGURES_TOOLS) ## check that `make figures` works, with the development build; publishes nothing
+	@BUILD=$(BUILD) bench/figures --smoke --programs $(BUILD) $(FIGURES_FLAGS)
 
 BENCH_PROGRAMS := $(BENCH_LOAD) $(BENCH_FLOOR) $(BUILD)/t/shim.so
 .PHONY: bench
-bench: release $(BENCH_PROGRAMS) ## compare Cairn with etcd and Redis, and write bench/RESULTS.md (BENCH_FLAGS=…)
+bench: release $(BENCH_PROGRAMS) ## run the 80-minute benchmark with profiles; results go to build/bench/full (BENCH_FLAGS=…)
 	@BUILD=$(BUILD) bench/run $(BENCH_FLAGS)
 
 .PHONY: bench-quick

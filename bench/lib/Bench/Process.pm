@@ -72,7 +72,7 @@ sub free_port {
     die "no free port\n";
 }
 
-# Runs a command to its end: (status, output, error output apart). Killed when it is late. `poll` is called every 20 ms.
+# Runs a command to its end: (status, output, error output apart). Killed when it is late. `poll` is called every `interval` seconds (0.02).
 sub run_text {
     my ($command, %with) = @_;
     my $file = "$with{scratch}/output.$$";
@@ -89,7 +89,7 @@ sub run_text {
             $status = -1;
         } else {
             $with{poll}->() if $with{poll};
-            sleep 0.02;
+            sleep($with{interval} // 0.02);
         }
     }
     delete $children{$pid};
@@ -107,7 +107,7 @@ sub run_json {
     my ($command, %with) = @_;
     my ($status, $text, $errors) = run_text($command, %with);
     my ($line) = grep {/^\{/} split /\n/, $text // '';
-    die "no figures from: @$command\n" . ($errors // '') unless $status == 0 && $line;
+    die "this command failed or printed no results: @$command\n" . ($errors // '') unless $status == 0 && $line;
     return decode_json($line);
 }
 

@@ -1,5 +1,5 @@
 # Cairn and its peers as clusters on loopback, each with its data below the scratch folder. A system is a hash: name, pids, endpoint
-# (of its own tool), preload(keys), load(row, seconds, rate) → figures as `cairn bench` names them, and stop.
+# (of its own tool), preload(keys, value size), load(row, seconds, rate, warmup) → figures as `cairn bench` names them, and stop.
 package Bench::Systems;
 use strict;
 use warnings;
@@ -37,13 +37,13 @@ sub start_cairn {
     my @cairn     = ("$programs/bin/cairn", '--endpoints', $endpoints);
     my $deadline  = time + 60;
     while ((run_text([@cairn, 'put', 'probe', 'x'], scratch => $scratch, timeout => 10))[0] != 0) {
-        die "$name does not form, see $scratch/$name*.log\n" if time > $deadline;
+        die "the cluster $name accepted no write within 60 s; see $scratch/$name*.log\n" if time > $deadline;
         sleep 0.2;
     }
     my $system = { name => $name, pids => \@pids, endpoint => $endpoints, shims => \@shims, cairn => \@cairn, nodes => $count };
     $system->{stop}    = sub { stop_children(@pids) };
     $system->{preload} = sub {
-        run_json([@cairn, 'bench', '--keys', $_[0], '--value-size', 256, '--preload', '--duration', '100ms', '--warmup', '100ms'],
+        run_json([@cairn, 'bench', '--keys', $_[0], '--value-size', $_[1] // 256, '--preload', '--duration', '100ms', '--warmup', '100ms'],
             scratch => $scratch, timeout => 120 + $_[0] / 3000);
     };
     $system->{load} = sub {
@@ -68,14 +68,16 @@ sub peer {
     return {
         name => $name, pids => $pids, endpoint => $endpoint,
         stop    => sub { stop_children(@$pids) },
-        preload => sub { run_json([@load, '--keys', $_[0], '--preload'], scratch => $bench->{scratch}, timeout => 120 + $_[0] / 1000) },
+        preload => sub { run_json([@load, '--keys', $_[0], '--value-size', $_[1] // 256, '--preload'],
+            scratch => $bench->{scratch}, timeout => 120 + $_[0] / 1000) },
         load => sub {
-            my ($row, $seconds, $rate) = @_;
+            my ($row, $seconds, $rate, $warmup) = @_;
+            $warmup //= $WARMUP_S;
             my $figures = run_json([@load, '--clients', $row->{clients}, '--pipeline', $row->{pipeline}, '--keys', $row->{keys},
-                    '--value-size', $row->{size}, '--read-share', $row->{reads} ? 1 : 0, '--duration', $seconds, '--warmup', $WARMUP_S,
+                    '--value-size', $row->{size}, '--read-share', $row->{reads} ? 1 : 0, '--duration', $seconds, '--warmup', $warmup,
                     $rate ? ('--rate', $rate) : ()],
                 scratch => $bench->{scratch}, timeout => $seconds + 60);
-            return { %$figures, bench_s => $seconds + $WARMUP_S };
+            return { %$figures, bench_s => $seconds + $warmup };
         },
     };
 }
@@ -93,7 +95,7 @@ sub start_redis {
     }
     my $deadline = time + 60;
     while ((run_text(['redis-cli', '-p', $ports[0], 'wait', 2, 100], scratch => $scratch, timeout => 10))[1] !~ /^2/) {
-        die "Redis has no replicas, see $scratch/redis*.log\n" if time > $deadline;
+        die "the Redis replicas did not connect within 60 s; see $scratch/redis*.log\n" if time > $deadline;
         sleep 0.2;
     }
     return { %{ peer($bench, 'redis', 'redis', "127.0.0.1:$ports[0]", \@pids) }, port => $ports[0] };
@@ -123,14 +125,14 @@ sub start_etcd {
             return peer($bench, $name, 'etcd', $endpoint, \@pids) if $leader && $leader eq ($member // '');
         }
     }
-    die "etcd elects no leader, see $scratch/$name*.log\n";
+    die "etcd elected no leader within 60 s; see $scratch/$name*.log\n";
 }
 
 sub start_system {
     my ($bench, $name) = @_;
     return $name eq 'cairn' ? start_cairn($bench, 'cairn') : $name eq 'redis' ? start_redis($bench)
         : $name eq 'etcd' ? start_etcd($bench, 'etcd', 100) : $name eq 'etcd-gogc400' ? start_etcd($bench, $name, 400)
-        :                   die "$name: no such system\n";
+        :                   die "unknown system $name; use cairn, redis, etcd or etcd-gogc400\n";
 }
 
 1;

@@ -1,0 +1,79 @@
+# Helpers for the parts of bench/figures: progress lines, commands, rounds and medians.
+#
+# A part receives a hash, $run, with these members: `programs` (the build that is measured), `build`
+# (where the load generators are), `scratch` (an empty directory), `rounds` and `smoke`.
+package Figures::Common;
+use strict;
+use warnings;
+use Exporter 'import';
+use Time::HiRes qw(time);
+use Bench::Process qw(run_text);
+use Bench::Systems qw(start_cairn);
+use Cairn::Cluster qw(wait_until);
+
+our @EXPORT_OK = qw(progress first_match output_of write_file median in_turn balanced_cairn);
+
+my $began = time;
+
+sub progress {
+    my $seconds = time - $began;
+    printf "[%2d:%02d] %s\n", $seconds / 60, $seconds % 60, "@_";
+}
+
+# Returns what the pattern captures in the output of a shell command, or undef.
+sub first_match {
+    my ($command, $pattern) = @_;
+    return `$command` =~ $pattern ? $1 : undef;
+}
+
+# Runs a command and returns its output. Dies if it fails. Notices its end within 2 ms.
+sub output_of {
+    my ($run, @command) = @_;
+    my ($status, $output, $errors) =
+        run_text(\@command, scratch => $run->{scratch}, timeout => 90, interval => 0.002);
+    die "this command failed: @command\n$errors" if $status != 0;
+    return $output;
+}
+
+sub write_file {
+    my ($path, $bytes) = @_;
+    open my $file, '>:raw', $path or die "cannot create $path: $!\n";
+    print $file $bytes;
+    close $file or die "cannot write $path: $!\n";
+    return $path;
+}
+
+sub median {
+    my @sorted = sort { $a <=> $b } @_;
+    return ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2;
+}
+
+# Calls $measure->(workload, system, round) for every workload and system, round after round, so
+# that a change in the machine's speed affects all systems alike. $measure returns a result and a
+# summary for the progress line. Returns { workload name => { system name => [results] } }.
+sub in_turn {
+    my ($run, $workloads, $systems, $measure) = @_;
+    my %results;
+    for my $round (1 .. $run->{rounds}) {
+        for my $workload (@$workloads) {
+            for my $system (@$systems) {
+                my ($result, $summary) = $measure->($workload, $system, $round);
+                push @{ $results{ $workload->{name} }{ $system->{name} } }, $result;
+                progress(sprintf 'round %d of %d  %-36s %-13s %s',
+                    $round, $run->{rounds}, $workload->{name}, $system->{name}, $summary);
+            }
+        }
+    }
+    return \%results;
+}
+
+# Starts three nodes and waits until the primaries are spread evenly over them.
+sub balanced_cairn {
+    my ($run) = @_;
+    my $cairn = start_cairn($run, 'Cairn');
+    my $is_balanced = sub { Cairn::Cluster::is_settled($cairn->{endpoint}) };
+    wait_until('the primaries to reach their preferred nodes', $is_balanced, 60);
+    return $cairn;
+}
+
+1;

@@ -1,0 +1,177 @@
+# The parts of bench/figures that compare Cairn with etcd and Redis: puts and gets, transactions,
+# and large values.
+package Figures::KeyValue;
+use strict;
+use warnings;
+use utf8;
+use Time::HiRes qw(time);
+use Bench::Process qw(run_json settle);
+use Bench::Systems qw(start_system);
+use Figures::Common qw(balanced_cairn in_turn median output_of progress);
+use Figures::Results qw(number paragraph range table);
+
+my $MIB = 1 << 20;
+
+# etcd runs with GOGC=400, which makes it faster than its default does.
+my %SYSTEM_ID = (etcd => 'etcd-gogc400', Redis => 'redis');
+
+# Starts Cairn and the named peers. Cairn is the first of the systems returned.
+sub start {
+    my ($run, @peers) = @_;
+    progress('starting ' . join ', ', 'Cairn', @peers);
+    return (balanced_cairn($run),
+        map { +{ %{ start_system($run, $SYSTEM_ID{$_}) }, name => $_ } } @peers);
+}
+
+# The data is not needed again, and an etcd leader takes seconds to shut down in an orderly way.
+sub stop { kill KILL => map { @{ $_->{pids} } } @_ }
+
+# Waits a few seconds at most for background writes, which would slow down the next system.
+sub wait_for_disk {
+    my ($run, $systems) = @_;
+    settle($systems, scratch => $run->{scratch}, at_most => 3, quiet => 1) if !$run->{smoke};
+}
+
+sub with_one_retry {
+    my ($attempt) = @_;
+    return eval { $attempt->() } // do { progress("trying again after: $@"); $attempt->() };
+}
+
+sub preload {
+    my ($run, $systems, $keys, $size) = @_;
+    for my $system (@$systems) {
+        progress("storing $keys keys in $system->{name}");
+        with_one_retry(sub { $system->{preload}->($keys, $size) });
+    }
+    wait_for_disk($run, $systems);
+}
+
+sub key_load {
+    my ($system, $workload, $seconds) = @_;
+    return $system->{load}->({ %$workload, pipeline => 1 }, $seconds, 0, 0.5);
+}
+
+# Measures every workload on every system. $load->(system, workload, seconds) returns the JSON of a
+# load generator. A measurement in which a request failed is repeated once.
+sub compare {
+    my ($run, $workloads, $systems, $load) = @_;
+    return in_turn($run, $workloads, $systems, sub {
+        my ($workload, $system) = @_;
+        my $found = with_one_retry(sub {
+            my $found = $load->($system, $workload, $run->{smoke} ? 0.5 : $workload->{seconds});
+            die "$system->{name}, $workload->{name}: requests failed, or none was answered\n"
+                if $found->{errors} || $found->{not_found} || $found->{ops_per_s} == 0;
+            return $found;
+        });
+        wait_for_disk($run, $systems) if !$workload->{reads};
+        return ({ rate => $found->{ops_per_s}, %{ $found->{latency_us} } },
+            number($found->{ops_per_s}) . '/s');
+    });
+}
+
+# Formats the results of `compare`. Each rate is multiplied by $factor to give $unit.
+sub comparison_table {
+    my ($results, $workloads, $systems, $unit, $factor) = @_;
+    my @rows;
+    for my $workload (map { $_->{name} } @$workloads) {
+        my $cairn_rate;
+        for my $system (map { $_->{name} } @$systems) {
+            my $rounds = $results->{$workload}{$system};
+            my @rates  = map { $_->{rate} * $factor } @$rounds;
+            my @ms     = map { my $p = $_; median(map { $_->{$p} / 1000 } @$rounds) } qw(p50 p99);
+            push @rows, [$workload, $system, number(median(@rates)), range(@rates),
+                (map { number($_) } @ms), $cairn_rate ? number($cairn_rate / median(@rates)) : ''];
+            $cairn_rate //= median(@rates);
+        }
+    }
+    return table(2, ['Workload', 'System', $unit, 'Range of rounds', 'p50, ms', 'p99, ms',
+        "Cairn's rate ÷ this"], @rows);
+}
+
+sub puts_and_gets {
+    my ($run) = @_;
+    my ($keys, $size) = ($run->{smoke} ? 1000 : 100_000, 256);
+    my @workloads = map { +{ %$_, keys => $keys, size => $size } } (
+        { name => 'put, 1 client',   clients => 1,  seconds => 2 },
+        { name => 'get, 1 client',   clients => 1,  seconds => 2, reads => 1 },
+        { name => 'get, 50 clients', clients => 50, seconds => 3, reads => 1 },
+        { name => 'put, 50 clients', clients => 50, seconds => 6 },
+    );
+    my @systems = start($run, qw(etcd Redis));
+    preload($run, \@systems, $keys, $size);
+    my $results = compare($run, \@workloads, \@systems, \&key_load);
+    stop(@systems);
+    return paragraph('Three nodes per system,', number($keys), "keys, values of $size bytes.",
+        'Gets are linearizable in Cairn and etcd, but not in Redis.',
+        "Medians of $run->{rounds} rounds.")
+        . comparison_table($results, \@workloads, \@systems, 'Requests/s', 1);
+}
+
+sub transactions {
+    my ($run) = @_;
+    my @workloads = (
+        { name => 'transfer, 1 client',   clients => 1,  seconds => 2 },
+        { name => 'transfer, 50 clients', clients => 50, seconds => 3 },
+    );
+    my @systems = start($run, 'etcd');
+    my $results = compare($run, \@workloads, \@systems, sub {
+        my ($system, $workload, $seconds) = @_;
+        my ($endpoints, $clients, $warmup) = ($system->{endpoint}, $workload->{clients}, 1);
+        my @command = $system->{name} eq 'Cairn'
+            ? ("$run->{build}/bench/transfer", $endpoints, $clients, $seconds, $warmup)
+            : ("$run->{build}/bench/load", qw(--driver etcd --transfers --endpoints), $endpoints,
+                '--clients', $clients, '--duration', $seconds, '--warmup', $warmup);
+        return run_json(\@command, scratch => $run->{scratch}, timeout => 60);
+    });
+    stop(@systems);
+    return paragraph('A transfer is one transaction that checks the values of two keys and writes',
+        "both. Clients do not conflict with each other. Medians of $run->{rounds} rounds.")
+        . comparison_table($results, \@workloads, \@systems, 'Transactions/s', 1);
+}
+
+# Writes and reads one value of $mib MiB with the command line client, and returns the table.
+sub streamed_value {
+    my ($run, $cairn, $mib) = @_;
+    my $file  = "$run->{scratch}/value";
+    my @cairn = (@{ $cairn->{cairn} }, '--timeout', '30s');
+    output_of($run, qw(dd if=/dev/urandom bs=1M iflag=fullblock conv=fsync), "of=$file",
+        "count=$mib");
+    my @workloads = (
+        { name => "`cairn put --file`, $mib MiB", command => [@cairn, 'put', '--file', $file] },
+        { name => "`cairn get`, $mib MiB",
+            command => ['sh', '-c', 'exec "$@" >/dev/null', 'sh', @cairn, 'get'] },
+    );
+    my $results = in_turn($run, \@workloads, [$cairn], sub {
+        my ($workload, undef, $round) = @_;
+        my $began = time;
+        output_of($run, @{ $workload->{command} }, "large/$round");
+        my $rate = $mib * $MIB / 1e6 / (time - $began);
+        wait_for_disk($run, [$cairn]);
+        return ($rate, number($rate) . ' MB/s');
+    });
+    output_of($run, 'sh', '-c', '"$@" | cmp - "$0"', $file, @cairn, 'get', 'large/1');
+    return table(1, ['Cairn alone, 1 client', 'MB/s', 'Range of rounds'], map {
+        my $rates = $results->{ $_->{name} }{Cairn};
+        [$_->{name}, number(median(@$rates)), range(@$rates)];
+    } @workloads);
+}
+
+sub large_values {
+    my ($run) = @_;
+    my $keys = $run->{smoke} ? 4 : 16;    # all are preloaded at once, and etcd may time out on more
+    my @workloads = map { +{ %$_, keys => $keys, size => $MIB, clients => 4, seconds => 2 } } (
+        { name => 'put 1 MiB, 4 clients' },
+        { name => 'get 1 MiB, 4 clients', reads => 1 },
+    );
+    my ($cairn, $etcd) = my @systems = start($run, 'etcd');
+    preload($run, \@systems, $keys, $MIB);
+    my $results = compare($run, \@workloads, \@systems, \&key_load);
+    stop($etcd);
+    my $streamed = streamed_value($run, $cairn, $run->{smoke} ? 16 : 256);
+    stop($cairn);
+    return paragraph("Values of random bytes; the first table uses $keys keys. MB/s counts the",
+        "client's bytes, in millions. Medians of $run->{rounds} rounds.")
+        . comparison_table($results, \@workloads, \@systems, 'MB/s', $MIB / 1e6) . $streamed;
+}
+
+1;
