@@ -10,7 +10,7 @@ libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev postgresql-15 postgre
 [ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
 [ "${1:-}" = deb ] && packages="$packages debhelper po-debconf"
 [ "${1:-}" = deb-check ] && packages="$packages dpkg-dev mmdebstrap"
-[ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client strace linux-perf"
+[ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf"
 
 missing=
 for package in $packages; do
