@@ -1,14 +1,14 @@
-/* Measures how long partitions accept no writes while replicas move. It writes each of a set of keys
- * at a fixed interval, and records the longest wait of each key.
+/* Measures how long partitions are unavailable for writes while replicas move. It writes a set of
+ * keys at regular intervals and records the longest wait of each key.
  *
  *   gaps ENDPOINTS SECONDS [KEYS [INTERVAL_MS]]
  *
- * The keys are spread over all partitions. A wait counts from the time when the put was due, so a
- * put that was queued behind a stalled one includes the stall. The output is one line:
+ * The keys are spread over all partitions. A wait is measured from when the put was due, so a put
+ * that is delayed by an outage counts the whole delay. The output is:
  *
  *   puts N failed N p50_ms X p99_ms X longest_p50_ms X longest_p99_ms X longest_ms X
  *
- * p50_ms and p99_ms cover all puts. The longest_ values cover the longest wait of each key. */
+ * The first percentiles are over all puts, and the longest_* ones over each key's longest wait. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +21,7 @@
 struct key {
     struct load *load;
     char name[32];
-    double due; /* when the put in flight was due, or when the next one is */
+    double due; /* when the current or next put is due */
     double longest;
     int busy;
 };
@@ -64,7 +64,7 @@ static void submit(struct key *key)
     key->busy = 1;
 }
 
-/* Submits the puts that are due, and returns the time until the next one is due. */
+/* Submits the puts that are due. Returns the time until the next one is. */
 static int turn(struct load *load, double now)
 {
     double next = now + 100;
@@ -114,5 +114,5 @@ int main(int argc, char **argv)
     printf("puts %ld failed %ld p50_ms %.2f p99_ms %.2f longest_p50_ms %.1f longest_p99_ms %.1f longest_ms %.1f\n", load.puts, load.failed,
            (double)histogram_quantile(&load.all, 0.5) / 1000, (double)histogram_quantile(&load.all, 0.99) / 1000, load.keys[load.key_count / 2].longest,
            load.keys[load.key_count * 99 / 100].longest, load.keys[load.key_count - 1].longest);
-    exit(0); /* what is still under way ends with the process */
+    exit(0); /* abandons the puts that are still in flight */
 }

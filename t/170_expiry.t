@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Keys that end: for every reader at once, and on time whatever the nodes' wall clocks show, while primaries die, and after a restart of all. None comes
-# back. The clocks are moved by a library preloaded into the daemons (t/lib/shim.c).
+# Shows that keys with a TTL expire for all readers at once and on time, and never reappear. That
+# holds with wrong wall clocks, while primaries are killed, and after all nodes restart. A library
+# that is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
 use strict;
 use warnings;
 use Test::More;
@@ -16,7 +17,7 @@ $cluster->wait_settled;
 sub cairn { return $cluster->cairn(@_) }
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
-# --- What people see
+# --- What users see
 
 my $events = tempdir(CLEANUP => 1) . '/events';
 my $watcher = fork // die;
@@ -26,15 +27,18 @@ if ($watcher == 0) {
 }
 wait_until('the watch is ready', sub { slurp($events) =~ /"ready"/ });
 
-my ($status) = cairn('put', 'a/1', 'x', '--ttl', '1s');
+# Each short TTL has to outlast only the next command, also on a busy machine.
+my $short_ttl = 4;
+cairn('put', 'a/2', 'x', '--ttl', "${short_ttl}s");
+is((cairn('ttl', 'a/2', '--set', '1h'))[0], 0, 'ttl --set');
+my ($status) = cairn('put', 'a/1', 'x', '--ttl', "${short_ttl}s");
+my $short_end = time + $short_ttl;
 is($status, 0, 'put --ttl');
-cairn('put', 'a/2', 'x', '--ttl', '1s');
-cairn('put', 'a/3', 'x', '--ttl', '1h');
 (undef, my $left) = cairn('ttl', 'a/1');
-like($left, qr/^[01]\.\d{3}s\n$/, 'ttl tells what is left');
+like($left, qr/^[0-$short_ttl]\.\d{3}s\n$/, 'ttl tells what is left');
+cairn('put', 'a/3', 'x', '--ttl', '1h');
 is((cairn('ttl', 'a/3', '--clear'))[0], 0, 'ttl --clear');
 is((cairn('ttl', 'a/3'))[1], "never\n", '... and the key stays');
-is((cairn('ttl', 'a/2', '--set', '1h'))[0], 0, 'ttl --set');
 is((cairn('ttl', 'none'))[0], 3, 'no such key');
 is((cairn('put', 'a/4', 'x', '--ttl', '0s'))[0], 2, 'a life of nothing is refused');
 is((cairn('put', 'a/6', 'x', '--ttl', '30d'))[0], 0, 'a life of a month');
@@ -59,7 +63,7 @@ SKIP: {
     is((cairn('ttl', 'c/file'))[1], "never\n", 'a file that is written anew stays');
     cairn('del', 'c/file');
 }
-sleep 1;
+sleep 0.05 while time < $short_end + 0.5;    # followers apply the put a little later
 for my $way (['get'], ['--consistency', 'lease', 'get'], ['--consistency', 'stale', 'get'], ['ttl']) {
     is((cairn(@$way, 'a/1'))[0], 3, "@$way doesn't see it any more");
 }
@@ -73,7 +77,7 @@ is(join(' ', map { $_->{kind} . ($_->{expired} ? '!' : '') } @told), 'put delete
 kill 'INT', $watcher;
 waitpid $watcher, 0;
 
-# --- Clocks a day off, before and while the keys live, and a primary that dies
+# --- Clocks are a day off, before and during the keys' lifetime, and a primary is killed
 
 my (%sent, %end, %gone, %late, $count);
 my $ttl = 4;
@@ -128,7 +132,7 @@ for my $offset ($day, -$day) {
     }
     wait_until('the lock is held', sub { -e $held });
     $cluster->clock_offset(1, $offset);
-    sleep 1.5;    # it is kept alive meanwhile
+    sleep 1.5;    # the holder renews the lock meanwhile
     is((cairn('lock', '--wait', '0s', 'lock', '--', 'true'))[0], 125, 'a lock is held, though a clock has leapt');
     kill 'KILL', $holder;
     waitpid $holder, 0;
@@ -141,7 +145,7 @@ for my $offset ($day, -$day) {
 }
 $cluster->clock_offset(1, 0);
 
-# --- All nodes are down when a key's end comes
+# --- All nodes are down when a key expires
 
 cairn('put', 'c/short', 'x', '--ttl', '2s');
 cairn('put', 'c/long', 'x', '--ttl', '1h');

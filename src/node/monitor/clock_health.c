@@ -63,8 +63,8 @@ static void note_leap(struct clock_health *clocks, uint64_t now_us, uint64_t own
     clocks->own_began_us = began_us;
 }
 
-void clock_health_hear(struct clock_health *clocks, size_t other, uint64_t now_us,
-                       uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us)
+void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now_us,
+                         uint64_t own_wall_us, uint64_t wall_us, uint64_t connected_us)
 {
     note_leap(clocks, now_us, own_wall_us);
     CHECK(other < LIMIT_NODES && connected_us <= now_us);
@@ -182,7 +182,7 @@ static enum clock_news judge_split(struct clock_health *clocks, uint64_t now_us,
 }
 
 /* Nodes exchange frames only while one leads a group of the other. A verdict about a node that is
- * no longer heard lapses, because nothing else would ever correct it. */
+ * no longer heard from lapses, because nothing else would ever correct it. */
 static void forget_unheard(struct clock_health *clocks, uint64_t now_us, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
