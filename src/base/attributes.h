@@ -1,5 +1,9 @@
 /* The attributes of a key: file metadata (mode, owner, modification time) and the expiry. They are
- * stored in records and carried by commands, messages and scan pages. */
+ * stored in records and carried by commands, messages and scan pages.
+ *
+ * store/record.c merges a write's attributes into those of the record, and commands, transaction
+ * batches and backups use the packed form. The struct holds no pointers, and nothing here
+ * allocates. */
 #ifndef BASE_ATTRIBUTES_H
 #define BASE_ATTRIBUTES_H
 

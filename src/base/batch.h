@@ -19,7 +19,13 @@
  * key may be written twice.
  *
  * From LEVEL_0_2, a conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
- * record must refer to the same list of extended attributes as these flags (request/tickets.c). */
+ * record must refer to the same list of extended attributes as these flags (request/tickets.c).
+ *
+ * A *fence* is a number that grows with each holder of a lock. The client packs items with
+ * batch_item_pack (client/features/txn.c); the node that receives them and every replica read them
+ * with batch_next. Nothing here allocates: an unpacked item points into the batch, which must
+ * outlive it. A node refuses the whole transaction with ERR_BAD_REQUEST if an item is malformed or
+ * has a wrong checksum. */
 #ifndef BASE_BATCH_H
 #define BASE_BATCH_H
 

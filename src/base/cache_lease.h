@@ -5,7 +5,11 @@
  * A *name* is a directory entry, written as a full path. The key "a/b/c" involves three names: "a"
  * in the directory "", "a/b" in "a/", and "a/b/c" in "a/b/". Writing the key changes the last name.
  * It may also make the others appear or disappear; they are then said to be touched *below*.
- * Writing a directory's marker key, "a/b/", changes the name "a/b". */
+ * Writing a directory's marker key, "a/b/", changes the name "a/b".
+ *
+ * The client (client/features/cache.c) and the node (replica/cache_leases.c) must compute the same
+ * hashes, or a recall would miss its entry. The iterators allocate nothing and return spans that
+ * point into their input. */
 #ifndef BASE_CACHE_LEASE_H
 #define BASE_CACHE_LEASE_H
 

@@ -1,4 +1,7 @@
-/* A node's metrics: one field for each line of tbl/metrics.def. */
+/* A node's metrics: one field for each line of tbl/metrics.def.
+ *
+ * Each node has one such struct, and its modules increment the fields directly. Some values are
+ * kept elsewhere, so a reader calls node_count to get a complete copy. */
 #ifndef BASE_COUNTERS_H
 #define BASE_COUNTERS_H
 

@@ -1,4 +1,9 @@
-/* SHA-256 fingerprints of certificates, and their text form. */
+/* SHA-256 fingerprints of certificates, and their text form.
+ *
+ * `cairn cert` prints fingerprints, the topology stores them to revoke certificates, and
+ * wire/tls_trust.c looks peers up by them. wire/tls_certificate.h computes them. They are plain
+ * values that own no memory. fingerprint_parse returns false for malformed text and leaves *out
+ * unchanged. */
 #ifndef BASE_FINGERPRINT_H
 #define BASE_FINGERPRINT_H
 

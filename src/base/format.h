@@ -17,7 +17,11 @@
  *   log segment, vote                      it covers the whole sector or half sector
  *   log record header                      it covers the header's 40 bytes
  *   store identity, meta record, session   see format_sum
- *   store record                           record.c says how to find the end of its head */
+ *   store record                           record.c says how to find the end of its head
+ *
+ * The log, the store and node/files.c compare each number that they read with these constants, and
+ * call format_refuse for one that they cannot read. The feature level is explained in
+ * base/level.h. */
 #ifndef BASE_FORMAT_H
 #define BASE_FORMAT_H
 

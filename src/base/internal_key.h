@@ -16,7 +16,12 @@
  *        0    1 enum internal_kind
  *        1    8 number
  *        9    1 TICKET_READ, TICKET_WRITE or both
- *       10   16 signature */
+ *       10   16 signature
+ *
+ * A ticket is a node's signed statement of a user's permissions on one internal record. Nodes
+ * (request/tickets.c) and clients (client/features/ticket_cache.c) classify keys with
+ * internal_key_parse, and must agree on these forms. The functions allocate nothing; a key that
+ * they build is stored in the caller's buffer. */
 #ifndef BASE_INTERNAL_KEY_H
 #define BASE_INTERNAL_KEY_H
 

@@ -1,4 +1,7 @@
-/* Latency histograms of a fixed size. Recording a sample takes a few nanoseconds. */
+/* Latency histograms of a fixed size. Recording a sample takes a few nanoseconds.
+ *
+ * The request layer, the log and the store each embed their histograms and call latency_note, which
+ * cannot fail and takes no lock. A zeroed struct is an empty histogram. */
 #ifndef BASE_LATENCY_H
 #define BASE_LATENCY_H
 

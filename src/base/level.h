@@ -7,7 +7,10 @@
  * proposed, sent or stored, so until it rises any node can be downgraded to its previous build. A
  * build that finds a level above LEVEL_KNOWN stops before it applies or changes anything.
  *
- * Every new command, record kind or verb between nodes must name the level that introduced it. */
+ * Every new command, record kind or verb between nodes must name the level that introduced it.
+ *
+ * Code that needs a feature compares topology->feature_level with the feature's constant. Below
+ * that level, a node refuses the request, usually with ERR_UNSUPPORTED. */
 #ifndef BASE_LEVEL_H
 #define BASE_LEVEL_H
 

@@ -1,4 +1,8 @@
-/* Suggestions for "Did you mean …?": finds the known name most similar to what the user typed. */
+/* Suggestions for "Did you mean …?": finds the known name most similar to what the user typed.
+ *
+ * The daemon uses this for unknown options, and the command line for its own suggestions. Call
+ * nearest_to, then nearest_weigh for each known name, and read `name` from the struct. Nothing is
+ * allocated, and the first of equally good names wins. */
 #ifndef BASE_NEAREST_H
 #define BASE_NEAREST_H
 

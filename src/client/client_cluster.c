@@ -1,4 +1,10 @@
-/* The cluster functions of cairn.h: locating a key, reading the status, and admin requests. */
+/* The cluster functions of cairn.h: locating a key, reading the status, and admin requests.
+ *
+ * An admin request asks for a change to the cluster, such as draining a node. The command line
+ * calls the blocking functions, and the HTTP gateway calls cairn_status_fetch. Each fetches the
+ * topology first if it needs one and the handle has none. Failures are returned as error codes,
+ * except that cairn_locate returns "". Its result is stored in the handle; all other texts belong
+ * to the caller, which frees them with free(3). */
 #include <stdio.h>
 
 #include "client/client_private.h"

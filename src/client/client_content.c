@@ -1,5 +1,11 @@
 /* The cairn_content_… functions of cairn.h (large values): wrappers of features/content.c, and the
- * loops that make them blocking. */
+ * loops that make them blocking.
+ *
+ * The mount and the HTTP gateway use the cairn_content_try_… forms, which return ERR_BUSY instead
+ * of waiting. The command line uses the blocking forms, which step the handle and repeat the call
+ * until it succeeds or fails with another error. A blocking write that fails may have changed part
+ * of the content, but other clients see no change before a store. The caller frees a content with
+ * cairn_content_close. */
 #include "client/client_private.h"
 #include "client/features/content.h"
 

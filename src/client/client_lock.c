@@ -1,4 +1,9 @@
-/* The lock functions of cairn.h: wrappers of features/lock.c, and their blocking forms. */
+/* The lock functions of cairn.h: wrappers of features/lock.c, and their blocking forms.
+ *
+ * `cairn lock` is their caller in this repository. cairn_lock_begin allocates the struct
+ * cairn_lock, and cairn_lock_end or cairn_unlock frees it whatever the result. The core's own lock
+ * lives on until the release has finished. If cairn_lock fails, it ends the lock itself, so the
+ * caller has nothing to free. */
 #include "client/client_private.h"
 
 struct cairn_lock {

@@ -1,4 +1,10 @@
-/* What client.c and the client_*.c files share: the handle, and the way a blocking call waits. */
+/* What client.c and the client_*.c files share: the handle, and the way a blocking call waits.
+ *
+ * The *core* (core.h) is the protocol logic and does no I/O; `sockets` drives it. The handle owns
+ * both. A blocking call submits an event-driven request and calls client_turn until the callback
+ * has run. The *wait hook* (`wait`) is the program's optional way of waiting, and can give up with
+ * an error. The callback's state is usually on the caller's stack, so a call that gives up must
+ * abandon its request before it returns. */
 #ifndef CAIRN_CLIENT_PRIVATE_H
 #define CAIRN_CLIENT_PRIVATE_H
 

@@ -1,6 +1,12 @@
 /* The scan and watch functions of cairn.h. They wrap features/stream.c and features/watcher.c,
  * which return records as they are stored. This file resolves two kinds of record before the caller
- * sees them: it fetches the chunks of a large value, and reads the linked inode of a hard link. */
+ * sees them: it fetches the chunks of a large value, and reads the linked inode of a hard link.
+ *
+ * cairn_scan_try and cairn_watch_try do the work and return ERR_BUSY while they wait for a node.
+ * Event-driven programs (the mount, the HTTP gateway) then call the …_fetch function, and the
+ * blocking …_next functions do the same in a loop. The scan or watch owns every key and value that
+ * it returns, and they are valid until the next call on it. An error ends a scan. A large value
+ * whose chunks are already gone does not end a watch: the change is returned without its value. */
 #include <string.h>
 
 #include "base/name.h"

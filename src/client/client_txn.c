@@ -1,4 +1,10 @@
-/* The functions of cairn.h for transactions, loads (streamed transactions) and read snapshots. */
+/* The functions of cairn.h for transactions, loads (streamed transactions) and read snapshots.
+ *
+ * They wrap features/txn.c and features/snapshot.c, and add the waiting. If the program's wait hook
+ * gives up during a commit, the transaction is abandoned but may still commit; cairn_txn_outcome
+ * finds out by outcome->id. The caller frees an outcome's reads with cairn_outcome_free.
+ * cairn_load_commit and cairn_load_abandon free the load whatever the result, and
+ * cairn_snapshot_close frees the snapshot. */
 #include "client/client_private.h"
 
 /* --- Transactions */

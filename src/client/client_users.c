@@ -1,5 +1,10 @@
 /* Blocking and event-driven requests about users: cairn_check and cairn_may_write of cairn.h, and
- * the functions of users.h, file_access.h and versions.h. */
+ * the functions of users.h, file_access.h and versions.h.
+ *
+ * `cairn user`, backup and restore call the blocking functions, and the mount calls cairn_may_write
+ * and those of file_access.h. Requests go to any node (core_ask_any), which decides whether the
+ * user may make them. The functions return the node's error, or ERR_PROTOCOL for a response that
+ * cannot be unpacked. Results are appended to buffers that the caller owns. */
 #include "client/client_private.h"
 #include "client/file_access.h"
 #include "client/core_private.h"

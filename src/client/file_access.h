@@ -1,6 +1,12 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/features/ticket_cache.c).
- * base/internal_key.h defines the terms. Not part of the public interface. */
+ * base/internal_key.h defines the terms. Not part of the public interface.
+ *
+ * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
+ * place* is the key that identifies it for locking, and a *ticket* is a node's signed permission
+ * for one such record. Both calls only update the handle's memory, keep no pointer to their
+ * arguments, and report no error. If a hint is missing, a node may deny a later request for the
+ * record. */
 #ifndef CLIENT_FILE_ACCESS_H
 #define CLIENT_FILE_ACCESS_H
 

@@ -1,5 +1,8 @@
 /* The status of the whole cluster. All nodes are asked in parallel, and those that do not answer
- * are listed as absent. */
+ * are listed as absent.
+ *
+ * client_cluster.c uses this for cairn_status_json and cairn_status_fetch. The overview frees
+ * itself after its callback, so the pointer in *out is valid only until then. */
 #ifndef CLIENT_OVERVIEW_H
 #define CLIENT_OVERVIEW_H
 

@@ -1,4 +1,7 @@
-/* For programs that report an outage while their requests are still waiting. */
+/* For programs that report an outage while their requests are still waiting.
+ *
+ * The mount and the command line put this text into their messages. client.c implements the
+ * function. */
 #ifndef CLIENT_TROUBLE_H
 #define CLIENT_TROUBLE_H
 

@@ -1,4 +1,7 @@
-/* cairn_type of cairn.h: the file type of a record, as the mount shows it. */
+/* cairn_type of cairn.h: the file type of a record, as the mount shows it.
+ *
+ * The command line and the HTTP gateway print it. The result is a string constant; a record with no
+ * mode or an unknown type is a "file". */
 #include <sys/stat.h>
 
 #include "client/cairn.h"

@@ -1,4 +1,9 @@
-/* Versions and fences of a cluster, for tools that back up and restore. */
+/* Versions and fences of a cluster, for tools that back up and restore.
+ *
+ * A key's *version* is the number of its last change. A *fence* is a number that grows with each
+ * holder of a lock; a key refuses writes with a lower fence than it has seen. Backups save the
+ * fences (tools/backup/ctl_fences.c), and a restore raises the versions so that none from before it
+ * matches afterwards. client_users.c implements the calls. */
 #ifndef CLIENT_VERSIONS_H
 #define CLIENT_VERSIONS_H
 

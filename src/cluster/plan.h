@@ -1,6 +1,12 @@
 /* Rebalancing: decides which nodes should hold which partitions after nodes have joined, are being
  * removed, or hold more than others. It changes the existing placement as little as possible;
- * placement.h makes the first one. The functions do no I/O and keep no state. */
+ * placement.h makes the first one. The functions do no I/O and keep no state.
+ *
+ * node/node_topology.c calls plan_maintain on its own, and node/membership/admin.c calls plan_make
+ * and plan_move for an operator. They edit the caller's copy of the topology in place; no replica
+ * moves until the caller has published that copy. Only plan_move can refuse. With too few nodes or
+ * zones, the other two settle for fewer or less separated replicas. A node's *weight* is its
+ * relative share of the data, and the *epoch* is the topology's version. */
 #ifndef CLUSTER_PLAN_H
 #define CLUSTER_PLAN_H
 

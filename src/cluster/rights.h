@@ -2,8 +2,14 @@
  * prefix. An administrator may do everything. The packed form is the message Users of
  * control.proto, stored under the key "users" in the control group.
  *
- * A struct rights is immutable; changes are made to a copy of the message (rights_edit.h). This
- * module does no I/O and reads no clock. */
+ * A struct rights is immutable; to change the users, a tool packs a new message. This module does
+ * no I/O and reads no clock.
+ *
+ * The control group is Raft group 0, which holds the cluster's own settings. node/node_users.c
+ * builds each node's copy with rights_unpack. The request layer then finds users with
+ * rights_find_name and rights_find_token, and checks keys with rights_allow and scans with
+ * rights_narrow. Whatever no grant covers is denied. Users and ranges point into the struct rights
+ * and are valid until rights_free. */
 #ifndef CLUSTER_RIGHTS_H
 #define CLUSTER_RIGHTS_H
 

@@ -4,7 +4,12 @@
  * Connections compete with the node's own files for descriptors. Without a free one the node cannot
  * start a log segment and stops, so one client too many could bring it down. The highest
  * descriptors are therefore reserved for files. The kernel always returns the lowest free
- * descriptor, so a high number shows that nearly all are in use, and no counter is needed. */
+ * descriptor, so a high number shows that nearly all are in use, and no counter is needed.
+ *
+ * Callers reach env_uv_listen through env_listen (env.h). A connection that gets a reserved
+ * descriptor is closed at once and counted in env->refused. Listening fails with ERR_IO if any
+ * address cannot be bound, except that addresses which this machine lacks are skipped as long as
+ * one works. env_uv_listener_close frees a listener once libuv has closed all its sockets. */
 #include "env/env_uv_private.h"
 
 #include <dirent.h>

@@ -3,7 +3,12 @@
  *
  * An answer is valid for one state of a replica, identified by a struct store_view. It is therefore
  * as exact as a new walk, both for the current state and for a read snapshot of the same state. All
- * answers in a memo cover the range up to the same bound, as those of a page do (count_page.h). */
+ * answers in a memo cover the range up to the same bound, as those of a page do (count_page.h).
+ *
+ * count_page.c is the only user. It gets a memo with count_memos_take, tries count_memo_find for
+ * each replica, and stores the result of a walk with count_memo_set. The node's struct requests
+ * owns the cache, and a memo has its own copy of the question. Without memory for a memo, the scan
+ * counts uncached. */
 #ifndef REQUEST_COUNT_MEMO_H
 #define REQUEST_COUNT_MEMO_H
 

@@ -1,6 +1,10 @@
 /* Proposes the removal of expired keys. A key is removed by a log entry, like any other change, and
  * each primary proposes these entries for its own partitions. store/store.h describes which
- * requests wait for the removal. */
+ * requests wait for the removal.
+ *
+ * node/node.c calls requests_expire when the store has keys that are due. Nothing waits for a
+ * proposal and no failure is reported: keys that are still due are proposed again later. Each
+ * proposal frees itself in its callback. */
 #include "request/request_private.h"
 
 static void expired(struct replica_write *write, int status, const struct store_result *result)

@@ -5,7 +5,12 @@
  *
  * The node embeds a struct requests, passes its host to requests_init, and then calls
  * requests_sweep regularly. The handlers of the verbs (struct request_verb in request_private.h)
- * are in a table that is generated from tbl/verbs.def. */
+ * are in a table that is generated from tbl/verbs.def.
+ *
+ * server/rpc.c passes each client request to request_start, and node/node.c passes those of other
+ * nodes to request_from_peer. This module owns a request and frees it after its last answer; the
+ * owner of the connection must call request_origin_gone before it frees the origin. Failures,
+ * including a passed deadline, are reported to the sender as an answer with an error status. */
 #ifndef REQUEST_REQUEST_H
 #define REQUEST_REQUEST_H
 

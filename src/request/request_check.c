@@ -5,7 +5,11 @@
  *   Q2  It has unfinished work. A finished request is answered in the same turn, or is parked.
  *   Q3  Its origin counts the request and its bytes until it is answered. A request whose sender is
  *       gone has no origin.
- *   Q4  The verb of a parked request has a handler that retries it. */
+ *   Q4  The verb of a parked request has a handler that retries it.
+ *
+ * node/node.c calls request_check through CHECK_TURN, so release builds skip it. It changes
+ * nothing. A violation is a bug and aborts the process. request.h defines "verb" and "parked"; a
+ * request's *origin* is its sender. */
 #include "base/check.h"
 #include "request/request_private.h"
 

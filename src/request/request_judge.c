@@ -1,5 +1,11 @@
 /* Authorization: checks ("judges") whether a client's user may read, write or list a key. These
- * functions check only in a cluster that has users. See access.h. */
+ * functions check only in a cluster that has users. See access.h.
+ *
+ * The verbs call the request_refuse_… functions through the request_judge_… wrappers of
+ * request_private.h, which skip requests that need no check. request.c first identifies the user
+ * with request_refuse_asker. Each function returns 0 or an error with which the caller fails the
+ * request; a denial is also counted and logged. The text of a denial and the bounds from
+ * request_narrow are stored in the request's memory. */
 #include "request/request_private.h"
 #include "request/tickets.h"
 

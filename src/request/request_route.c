@@ -1,6 +1,13 @@
 /* Forwarding between nodes. This file chooses the node that should answer a request or a part of
  * it, tracks the forwarded requests until they are answered, and accepts the requests that other
- * nodes forward here. */
+ * nodes forward here.
+ *
+ * A verb picks a *link* (the connection to another node) with request_link_to, and sends with
+ * request_forward. If there is no link or no memory, it parks the request to retry later. Each
+ * forward ends in at most one call of the verb's handlers: `answered`, or `lost` if the link broke
+ * or the request must be rerouted. A lost write may still have been applied. This file owns each
+ * struct forward and frees it after that call; if the request ends first, forward->request becomes
+ * NULL and no handler runs. */
 #include <stdio.h>
 
 #include "base/check.h"

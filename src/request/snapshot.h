@@ -19,7 +19,13 @@
  *
  * The coordinator may die or stall, so a hold times out. The snapshot is then void, which KEEP
  * detects, and the next attempt may hold for twice as long. The protocol never compares the clocks
- * of different nodes. */
+ * of different nodes.
+ *
+ * request.c creates one struct snapshots for each node, which owns all its snapshots. Gets and
+ * scans find the node to ask with snapshot_holder, and borrow the local data with snapshot_local. A
+ * snapshot lasts until its readers release it, at most LIMIT_SNAPSHOT_MS, and is kept only in the
+ * memory of the nodes that pinned it. If one of them is gone, reads of its partitions fail with
+ * ERR_SNAPSHOT_LOST. */
 #ifndef REQUEST_SNAPSHOT_H
 #define REQUEST_SNAPSHOT_H
 

@@ -1,12 +1,13 @@
 /* Tickets: how the rights on a file's name extend to the file's internal records.
  *
- * The content of a hard-linked file, its extended attributes and its locks are stored under numbers
- * (base/internal_key.h), usually in another partition than the name. A node that answers a read of
- * a record which refers to such a number adds a ticket: the number and the user's rights on that
- * record, signed with a secret that all nodes share (it is part of the list of users). The client
- * sends the ticket with each request for the internal record (client/features/ticket_cache.c), and
- * any node can verify it without reading anything. A lock table has no ticket of its own: the
- * client names the lock place, and the user has the same rights on the table as on that key.
+ * The linked inode ("content") of a file with hard links, its extended attributes and its locks are
+ * stored under numbers (base/internal_key.h), usually in another partition than the name. A node
+ * that answers a read of a record which refers to such a number adds a ticket: the number and the
+ * user's rights on that record, signed with a secret that all nodes share (it is part of the list
+ * of users). The client sends the ticket with each request for the internal record
+ * (client/features/ticket_cache.c), and any node can verify it without reading anything. A lock
+ * table has no ticket of its own: the client names the lock place, and the user has the same rights
+ * on the table as on that key.
  *
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
@@ -37,7 +38,8 @@
 enum {
     TICKET_ALL = TICKET_READ | TICKET_WRITE,
     PROOF_MOVED = 4, /* never in a ticket: the request may refer to the record, and no more */
-    /* Its mount has given up its locks after 8 s; other mounts wait 12 s (fuse/locks.c). */
+    /* A mount that cannot renew its session gives up its locks after 8 s. Other mounts wait 12 s
+     * before they remove the session (fuse/locks.c). */
     SESSION_STALE_US = 10 * 1000 * 1000,
     SESSION_VALUE_BYTES_MAX = 512,
     LOCK_BATCH_ITEMS_MAX = 128,
@@ -122,7 +124,7 @@ static int compare_proofs(const void *left, const void *right)
 }
 
 /* The internal record that a write creates, or INTERNAL_NONE. The write fails if the number is in
- * use. A link count does not count, because it proves nothing about the content. */
+ * use. Creating a link count is ignored, because it proves nothing about the linked inode. */
 static struct internal_id created_by(const struct request *request, const struct batch_item *write)
 {
     static const struct internal_id none;

@@ -2,7 +2,13 @@
  *
  * The partition's primary answers after a linearizable read; other nodes forward the request to it.
  * The page is not part of a snapshot. That is safe because a key's fence only rises: a listing that
- * is made after a snapshot has at least the fences of that snapshot. */
+ * is made after a snapshot has at least the fences of that snapshot.
+ *
+ * A *fence* is a number that grows with each holder of a lock; a key refuses writes with a lower
+ * one than it has seen. The client is fences_read_page (client/versions.h), and request.c calls the
+ * handlers in verb_fences. Only administrators may ask. While the partition has no primary, the
+ * request is retried until its deadline and then fails with ERR_UNAVAILABLE. The listing's state is
+ * freed with the request. */
 #include "base/level.h"
 #include "request/request_private.h"
 

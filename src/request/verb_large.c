@@ -9,7 +9,13 @@
  *
  * Each node measures age by its own clock from when it first saw the item, whether or not it was
  * the primary then. A note may therefore wait longer than necessary, but never less: a client that
- * is reading a value while it is replaced always has replaced_ms to finish. */
+ * is reading a value while it is replaced always has replaced_ms to finish.
+ *
+ * An *upload* is the set of chunks that a client writes for one new value. node/node.c calls
+ * requests_free_large periodically. The work runs as background requests (txn_begin_own), which
+ * free themselves; notes and uploads belong to the store. A note is removed only after all its
+ * chunks were dropped, so work that fails is simply repeated by a later call or by the next
+ * primary. */
 #include <stdlib.h>
 
 #include "base/check.h"

@@ -8,7 +8,13 @@
  * missing name therefore costs the same with any number of partitions.
  *
  * The answer leaves out the groups that cannot answer at once, because their primary is changing or
- * relevant keys are locked or expired. The client scans those groups itself. */
+ * relevant keys are locked or expired. The client scans those groups itself.
+ *
+ * The client (client/features/path_lookup.c) sends the request to every node, and request.c calls
+ * the handlers in verb_look. A lookup is never forwarded, and its state is freed with the request.
+ * It fails with ERR_UNSUPPORTED if the user may not read the whole directory or the node has no
+ * replica. It fails with ERR_UNAVAILABLE if the primaries are not confirmed in time. After either
+ * error the client falls back to a get and a scan. */
 #include "cluster/rights.h"
 #include "request/request_private.h"
 

@@ -3,7 +3,14 @@
  *
  * A node has one hold at a time. The hold begins with HOLD, and ends with KEEP, VOID or a timeout.
  * A KEEP is refused if the hold has already ended for any reason, so the pins of an interrupted
- * hold are never read. */
+ * hold are never read.
+ *
+ * Only nodes send this verb (verb_snapshot.c); VOID cancels an attempt, and DROP releases one
+ * reader's share of a snapshot. node/node.c calls requests_pin in each turn of the event loop to
+ * complete a HOLD. A hold pauses commits, so every way of ending one must go through
+ * snapshot_hold_end, which resumes them. The hold owns the store snapshot until KEEP moves it to
+ * the list. A listed snapshot is freed with its last reader, when it expires, or when it is idle
+ * and its place is needed. */
 #include "base/check.h"
 #include "request/snapshot_private.h"
 

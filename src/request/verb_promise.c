@@ -6,7 +6,14 @@
  * and acknowledges earlier recalls. Its answer carries the next recalls.
  *
  * A hold request adds directories to the lease. Its answer waits until every entry that was already
- * in this node's logs is committed or replaced, because no recall was sent for those entries. */
+ * in this node's logs is committed or replaced, because no recall was sent for those entries.
+ *
+ * A *recall* asks a holder to drop a name from its cache, and a *reign* identifies one
+ * uninterrupted lease. The client is client/features/cache.c. request.c calls the handlers in
+ * verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
+ * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
+ * unknown holder or an old reign fails with ERR_NOT_FOUND, and the client repeats it after its next
+ * renewal. */
 #include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"

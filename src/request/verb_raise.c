@@ -3,7 +3,12 @@
  * matches afterwards.
  *
  * Each partition gets one command. A command can only raise versions, so repeating it is harmless,
- * and a partial failure needs no rollback. */
+ * and a partial failure needs no rollback.
+ *
+ * The client is versions_raise (client/versions.h), and only administrators may ask. raise_start,
+ * which request.c calls, sends the commands as steps (verb_txn_private.h) that are freed with the
+ * request. The answer is a success only if every partition has applied its command. Otherwise it is
+ * ERR_UNAVAILABLE, and the client may repeat the request. */
 #include "base/level.h"
 #include "proto/client.pb-c.h"
 #include "request/verb_txn_private.h"

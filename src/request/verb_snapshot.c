@@ -9,7 +9,12 @@
  *
  * The pauses are longer than the rounds, so writes are delayed for only a small part of the time,
  * however many clients ask. A round that delayed no write needs no pause, so a client that takes
- * one snapshot per statement on an idle cluster does not wait. */
+ * one snapshot per statement on an idle cluster does not wait.
+ *
+ * request.c calls the handlers in verb_snapshot for clients (client/features/snapshot.c). Each
+ * round is a request of the node itself, in whose memory the round's state lives. A client does not
+ * see a failed round. It waits for the next one, and gets ERR_BUSY if none succeeds before its
+ * deadline. */
 #include <stdlib.h>
 
 #include "base/level.h"

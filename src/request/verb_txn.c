@@ -25,7 +25,13 @@
  * and waits for locks. All patient transactions use the same order, so they cannot deadlock, and
  * one of two conflicting transactions succeeds.
  *
- * If this node dies or is too slow, other nodes settle the transaction (verb_txn_settle.c). */
+ * If this node dies or is too slow, other nodes settle the transaction (verb_txn_settle.c).
+ *
+ * request.c calls the handlers in verb_txn, verb_stage and verb_outcome for clients
+ * (client/features/txn.c). The coordinator stores nothing on disk: its struct txn lives in the
+ * request, which stays after the answer until SETTLING ends. At the deadline the client gets
+ * ERR_UNKNOWN_OUTCOME if the decision may have been applied, and otherwise ERR_LOCKED or
+ * ERR_UNAVAILABLE. */
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -598,8 +604,9 @@ static void txn_start(struct request *request, const struct frame *frame)
     txn_go_on(request);
 }
 
-/* Without a route to its home partition this node cannot decide the transaction. The client
- * repeats it at another node under the same number. A staged one is too costly to start again. */
+/* Without a route to its home partition this node cannot decide the transaction. The client repeats
+ * it at another node under the same number. A staged transaction is too costly to start again, so
+ * it waits here. */
 static bool txn_is_stranded(const struct request *request)
 {
     const struct txn *txn = request->txn;

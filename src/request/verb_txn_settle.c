@@ -9,7 +9,12 @@
  * Whichever node died, a lock therefore lasts for LOCK_MS plus the time to ask home. Large parts
  * get longer, because even a live coordinator needs seconds to prepare them on busy nodes. Each
  * node measures age by its own clock from when it first saw the transaction, whether or not it was
- * the primary then. */
+ * the primary then.
+ *
+ * A transaction's *home* is the partition that decides it; the others hold *prepared parts*, with
+ * their keys locked. Only home's answer settles a part, so the locks stay for as long as home is
+ * unreachable. node/node.c calls requests_settle periodically. Each attempt is a background request
+ * that frees itself, and one that fails is repeated after TRY_MS. */
 #include "base/check.h"
 #include "request/verb_txn_private.h"
 

@@ -1,5 +1,6 @@
-/* Runs the steps of transactions. A step is one command for one group (verb_txn_private.h). This
- * file also has the verb step, by which a node forwards a step to the group's primary.
+/* Runs the steps of transactions. A step is one command for one group (verb_txn_private.h). A
+ * *patient* step waits for locked keys instead of aborting. This file also has the verb step, by
+ * which a node forwards a step to the group's primary.
  *
  *   NEW → WRITING → DONE      the group's primary is here
  *   NEW → FORWARDED → DONE    another node answered
@@ -8,7 +9,13 @@
  * A step that waits for locks continues as soon as all its keys are free, in any order. That would
  * starve a step whose keys are held by others in turn, so no patient prepare overtakes a step of
  * its group that has waited for OVERDUE_US. This cannot deadlock: the holders that the overdue step
- * waits for are already prepared in this group, and wait only in lower ones. */
+ * waits for are already prepared in this group, and wait only in lower ones.
+ *
+ * The files listed in verb_txn_private.h allocate steps with txn_make, start them with
+ * txn_step_begin and call txn_go_on, which calls txn->next once all are done. The steps live in the
+ * request's memory, and txn_drop releases their commands. At the deadline, an unfinished step fails
+ * with ERR_UNKNOWN_OUTCOME if it may have been applied, and otherwise with ERR_LOCKED or
+ * ERR_UNAVAILABLE. */
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"

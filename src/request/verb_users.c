@@ -1,7 +1,13 @@
 /* The verb users: reads or replaces the list of users and their grants. The list is one key of the
  * control group. It is replaced as a whole, on the condition that it still has the version that the
  * client read, so two administrators cannot undo each other's changes. node/node_users.c
- * brings it into effect on all nodes. */
+ * brings it into effect on all nodes.
+ *
+ * The control group is Raft group 0, which holds the cluster's own settings. request.c calls
+ * users_start for the calls in client/users.h. It validates the request and hands it to the
+ * key-value verb (kv_start_control), which answers and frees it. Any user may read its own entry;
+ * everything else needs an administrator. A malformed list, or one that has users but no
+ * administrator, is refused with ERR_BAD_REQUEST. */
 #include "base/check.h"
 #include "base/level.h"
 #include "request/verb_kv_private.h"

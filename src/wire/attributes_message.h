@@ -1,5 +1,7 @@
 /* Converts attributes (base/attributes.h) to and from their protobuf message. Nodes and clients
- * both use it. */
+ * both use it.
+ *
+ * The conversions copy plain fields, allocate nothing and cannot fail. */
 #ifndef WIRE_ATTRIBUTES_MESSAGE_H
 #define WIRE_ATTRIBUTES_MESSAGE_H
 

@@ -15,7 +15,11 @@
  * Or it is one of these letters, which describe the whole key including its slashes:
  *
  *   U      non-empty UTF-8 without zero bytes
- *   A      any non-empty bytes */
+ *   A      any non-empty bytes
+ *
+ * Clients and nodes check a shape with key_shape_is_valid, and request/count_page.c tests each key
+ * with key_has_shape. A key must never match wrongly, because the client does not see the keys that
+ * were counted. Neither function allocates. */
 #ifndef WIRE_KEY_SHAPE_H
 #define WIRE_KEY_SHAPE_H
 

@@ -38,19 +38,20 @@ void tls_free(struct tls *tls); /* NULL allowed */
 /* Returns the earliest expiry in this side's chain, including the CA, in µs since 1970. Returns 0
  * if this side has no certificate. */
 uint64_t tls_expires_us(const struct tls *tls);
-/* The subject of the CA that expires then, as "/CN=team"; "" if it is this side's certificate. */
+/* Returns the subject of the CA that expires at tls_expires_us, as "/CN=team". Returns "" if this
+ * side's own certificate expires first. */
 const char *tls_expiring_ca(const struct tls *tls);
 /* Returns this side's certificate, borrowed. If it has none, the result is NULL and the
  * fingerprints are zero. */
 struct x509_st *tls_own_certificate(const struct tls *tls);
 const struct fingerprints *tls_fingerprints(const struct tls *tls);
-/* How many CA certificates it trusts, and a number that changes when they do. */
+/* These return the number of trusted CA certificates, and a hash of the CA file. */
 int tls_authority_count(const struct tls *tls);
 uint64_t tls_authorities_hash(const struct tls *tls);
 /* Whether this side's certificate can work for a node at `address`: it is issued by a trusted CA,
  * valid now, permits both uses and names the host. ERR_USAGE says why not. `address` NULL skips the
- * host. A check that `current` (NULL allowed) fails too is skipped, so that an unusual setup which
- * works can still be renewed. */
+ * host. `current` is the context in use, or NULL. A check is skipped if `current` also fails it, so
+ * that an unusual setup which works can still be renewed. */
 int tls_check_node(const struct tls *tls, const struct tls *current, const char *address,
                    uint64_t wall_us, struct err *err);
 

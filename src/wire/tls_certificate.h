@@ -1,7 +1,11 @@
 /* Reads the fields of an X.509 certificate. Nothing here checks signatures or dates; tls.h does
  * that.
  *
- * Every function leaves OpenSSL's error queue empty. */
+ * Every function leaves OpenSSL's error queue empty.
+ *
+ * `cairn cert` uses these functions to describe certificate files, and tls.c and tls_trust.c to
+ * judge peers. They only borrow the certificate and write texts to the caller's buffers. The
+ * exception is tls_certificate_read, whose result the caller frees with tls_certificate_free. */
 #ifndef WIRE_TLS_CERTIFICATE_H
 #define WIRE_TLS_CERTIFICATE_H
 

@@ -8,7 +8,12 @@
  * node's.
  *
  * This env logs the cause of a TLS failure, at most once in ten minutes per peer and cause. The
- * connection's owner only sees it close. */
+ * connection's owner only sees it close.
+ *
+ * The daemon creates one such env for the node (daemon/daemon.c) and one for the gateway
+ * (daemon/door_thread.c), and passes tls_env_base on. node/membership/trust.c supplies the *trust*:
+ * the members' addresses and the revoked certificates (tls_trust.h). The creator owns both envs and
+ * ends them in this order: tls_env_stop, free the env below, tls_env_free. */
 #ifndef WIRE_TLS_ENV_H
 #define WIRE_TLS_ENV_H
 

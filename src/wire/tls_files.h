@@ -1,6 +1,10 @@
 /* A node's certificate files and the TLS context made from them. The files are read every five
  * seconds. Changed files replace the context only if they can work (tls_check_node) and the new
- * certificate is not revoked. Otherwise the old context stays in use, and the log says why. */
+ * certificate is not revoked. Otherwise the old context stays in use, and the log says why.
+ *
+ * tls_env.c owns the struct tls_files and calls tls_files_current for each new connection. The
+ * daemon calls tls_files_check to validate its configuration. Once tls_files_open has succeeded,
+ * there is always a context. */
 #ifndef WIRE_TLS_FILES_H
 #define WIRE_TLS_FILES_H
 

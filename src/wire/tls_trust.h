@@ -5,7 +5,11 @@
  *
  * A certificate is a node's if it is not revoked, permits the server use, and is valid for the host
  * of a member. A plain certificate (tls_certificate_is_plain) is a client's whatever its name,
- * except in a cluster whose nodes use plain ones: see tls_trust_identify. */
+ * except in a cluster whose nodes use plain ones: see tls_trust_identify.
+ *
+ * tls_env.c calls tls_trust_identify for each connection, and again after the trust has changed. If
+ * that fails for lack of memory, it closes the connection. A struct tls_trust owns copies of
+ * everything that was added to it; tls_trust_fini frees them. */
 #ifndef WIRE_TLS_TRUST_H
 #define WIRE_TLS_TRUST_H
 

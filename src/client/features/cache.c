@@ -53,8 +53,8 @@ struct keep_folder {
     uint64_t nodes, asked; /* nodes that hold it; nodes with a VERB_HOLD in flight for it */
     uint64_t used_us;
     uint64_t left_us;                        /* when its release began; 0 while it is in use */
-    /* It is not held again before barred_until_us. barred_for_us is the length of the last such
-     * ban. */
+    /* The directory is not held again before barred_until_us. barred_for_us is the length of the
+     * last such ban. */
     uint64_t barred_until_us, barred_for_us;
     uint32_t drops;                          /* recalls since the last review */
     uint64_t doubted_at; /* cache->asked when a name in it was last read while in doubt */

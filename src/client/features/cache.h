@@ -1,5 +1,14 @@
 /* The client side of cache leases. cache.c explains the mechanism, and cairn.h documents the
- * calls. */
+ * calls.
+ *
+ * A cache lease is a node's guarantee to *recall* a cached name (ask the client to drop it) before
+ * a change to that name becomes visible. client_cache.c wraps these functions for the public
+ * interface. The caller brackets each read with core_cache_begin and core_cache_came, and may use
+ * the result while core_cache_left_us is above 0.
+ *
+ * The caller owns each struct cairn_kept and the cached data. The cache only links the struct into
+ * its tables, so call core_cache_forget before freeing one. If too few nodes answer or memory runs
+ * out, no read fails: results are not cached, and existing entries expire. */
 #ifndef CLIENT_CACHE_H
 #define CLIENT_CACHE_H
 

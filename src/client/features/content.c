@@ -76,7 +76,7 @@ struct core_content {
     uint32_t last_written;
     uint64_t base_sum,
         sent_sum; /* sum_value of the record that this is based on, and of the last put */
-    bool has_base; /* it began as an existing value, so more appends are likely */
+    bool has_base; /* based on a stored value, so more appends are likely */
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
     uint32_t next_number, granted;
     bool is_asking;

@@ -3,7 +3,13 @@
  * "Large values" in cairn.h documents the public interface.
  *
  * No function here blocks. One that cannot proceed returns ERR_BUSY, and core_content_fetch then
- * calls back when it is worth trying again. */
+ * calls back when it is worth trying again.
+ *
+ * client_content.c wraps these functions for programs; gather.c and client_scan.c use them to read
+ * a whole value. The caller owns the content and frees it with core_content_close. Other clients
+ * see no change until core_content_store succeeds, and then see all changes at once. A read fails
+ * with ERR_SNAPSHOT_LOST if the value was replaced and its chunks have been freed, and with
+ * ERR_CORRUPT if a chunk has the wrong checksum. */
 #ifndef CLIENT_CONTENT_H
 #define CLIENT_CONTENT_H
 

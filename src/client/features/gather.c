@@ -2,7 +2,12 @@
  * chunks through a content (content.h) and then finishes the operation with the whole value.
  *
  * Meanwhile the operation is in no link's queue and has no timer. Each chunk read has its own
- * timeout. */
+ * timeout.
+ *
+ * transport/exchange.c calls gather_begin when the reference arrives; false means that the read
+ * could not start, and the get fails with ERR_NO_MEMORY. If a chunk cannot be read, the get fails
+ * with that error and returns no partial value. On success the result takes over the value's
+ * buffer. The operation owns everything else, and call.c frees it with gather_abandon. */
 #include <stdlib.h>
 
 #include "client/features/content.h"

@@ -16,7 +16,14 @@
  * differ by more than the margin of a tenth of the TTL.
  *
  * A holder's fence is the version that the key got when that holder acquired the lock. Versions
- * only grow, even if the key was deleted in between. */
+ * only grow, even if the key was deleted in between. So a key that is written with fences can
+ * refuse the writes of an earlier holder.
+ *
+ * client_lock.c calls core_lock_begin, whose callback reports first that the lock was acquired, or
+ * why not. A holder retries failed renewals, and gets a second callback with ERR_LOCK_LOST if none
+ * succeeds in time. Once core_lock_begin has succeeded, the caller must call core_lock_end, which
+ * removes the holder's line and then frees the lock; if the removal fails, the line expires like
+ * that of a dead holder. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -20,7 +20,13 @@
  * Invariants
  * N1  The link count of an inode equals the number of links that refer to it. Every transaction
  *     that creates or removes a link updates the count.
- * N2  No inode exists without a link. */
+ * N2  No inode exists without a link.
+ *
+ * call.c and transport/exchange.c start following with names_follow. The operation owns that state,
+ * and names_abandon frees it. A write that would give the inode an expiry or turn it into a link
+ * fails with ERR_LINKED. client.c starts linking with core_link, which copies its arguments and
+ * frees its state after the callback. Linking retries after conflicts, and fails with ERR_ABORTED
+ * when time runs out. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,4 +1,7 @@
-/* Hard link helpers that names.c and txn_names.c share. base/name.h describes the records. */
+/* Hard link helpers that names.c and txn_names.c share. base/name.h describes the records.
+ *
+ * The tools for backup, restore, export and links also use the name_… functions, which allocate
+ * nothing. */
 #ifndef CLIENT_NAMES_H
 #define CLIENT_NAMES_H
 

@@ -6,7 +6,12 @@
  * is certain. Otherwise the lookup fails, and the caller falls back to a get and a scan, which
  * wait, for example for an election. Those requests also refresh the nodes' knowledge of which
  * primaries are confirmed, so the next lookup usually succeeds. After repeated failures, lookups
- * are suspended for a growing time. */
+ * are suspended for a growing time.
+ *
+ * client_lookup.c starts a lookup with core_lookup, which copies the key, and cancels it with
+ * core_lookup_forget. An uncertain result is reported as ERR_UNAVAILABLE, never as "not found".
+ * core_step runs the callbacks (look_callbacks) and frees each lookup afterwards, so the result is
+ * valid only during the callback. */
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/features/ticket_cache.h"

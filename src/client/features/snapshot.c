@@ -1,5 +1,10 @@
 /* Opens and closes read snapshots. The nodes hold a snapshot's state; the client has only its
- * id. */
+ * id.
+ *
+ * A read snapshot is a view of all partitions at one instant (request/snapshot.h). client_txn.c
+ * calls both functions. core_snapshot_open passes the id to its callback in result->meta.version,
+ * or an error in result->status. core_snapshot_close does not wait and ignores failures, because
+ * the nodes drop a snapshot after LIMIT_SNAPSHOT_MS anyway. */
 #include "client/core_private.h"
 
 /* Requests are routed by key. Any key will do, because every node knows which node takes

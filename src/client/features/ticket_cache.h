@@ -1,4 +1,11 @@
-/* The client's cache of tickets; ticket_cache.c explains it. For the client's core only. */
+/* The client's cache of tickets; ticket_cache.c explains it. For the client's core only.
+ *
+ * A ticket is a node's signed permission to access one of a file's internal records, such as its
+ * linked inode. transport/exchange.c passes each response to a tickets_note_… function, and adds
+ * the result of tickets_show to each request. It and call.c use tickets_fetch to get missing
+ * tickets; an operation that is still denied after that fails with ERR_DENIED. The cache copies
+ * what it stores. It is allocated on first use and belongs to the core, which frees it with
+ * tickets_fini. */
 #ifndef CLIENT_TICKET_CACHE_H
 #define CLIENT_TICKET_CACHE_H
 

@@ -18,7 +18,13 @@
  * The reads must all come from one point in time at which a condition fails. So the keys of the
  * conditions are read together with them. A second transaction (the *judgement*), which only checks
  * versions, then validates that all those values existed at the same time. A single key needs no
- * validation. */
+ * validation.
+ *
+ * client_txn.c and names.c start a transaction with core_transact, which copies the items. Unless
+ * that call fails, the callback runs once and the transaction is then freed; core_txn_abandon frees
+ * it earlier, without a callback. Conflicts that last until the deadline end in ERR_ABORTED, and
+ * nothing was applied. After ERR_UNKNOWN_OUTCOME the transaction may have committed, and
+ * core_txn_outcome finds out by outcome.id. */
 #include <stdio.h>
 #include <stdlib.h>
 

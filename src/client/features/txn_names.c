@@ -8,7 +8,13 @@
  *
  * For each link, a condition is added that the link has not changed. Added items follow the
  * caller's, so the caller's items keep their indexes. If an added condition fails, the links are
- * resolved again. */
+ * resolved again.
+ *
+ * txn.c is the only caller. It starts the rewrite with txn_names_find, sends txn_names_batch in
+ * place of its own batch, and frees both the state and the new batch with txn_names_free. The
+ * rewrite only reads, so a failure leaves nothing to undo. It fails with ERR_LINKED if the
+ * transaction would write one inode twice, give it an expiry, turn it into a link, or both write
+ * and delete it. A delete of a link with a fence fails in the same way. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,6 +1,12 @@
 /* Optimistic transactions (struct cairn_txn in cairn.h), built on the blocking calls. The object
  * records what was read and buffers the writes. Its commit is one cairn_transact that also checks
- * the version of every key that was read. */
+ * the version of every key that was read.
+ *
+ * A program calls cairn_txn_begin, then cairn_txn_get and cairn_txn_write, and finally
+ * cairn_txn_commit or cairn_txn_abandon; both free the object. Keys and values are copied, and each
+ * get returns a copy that the caller frees with cairn_result_free. No lock is taken before the
+ * commit. If a key that was read has changed by then, the commit returns CAIRN_ABORTED and applies
+ * nothing, and the program starts again with a new object. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -13,7 +13,16 @@
  *   checksum    4 bytes: CRC32C of all the above
  *
  * The versions of a cluster's partitions are usually close together, so each takes a byte or two.
- * Format 1 is written unless there are known keys. Release 0.1.0 reads only format 1. */
+ * Format 1 is written unless there are known keys. Release 0.1.0 reads only format 1.
+ *
+ * A program saves this *watch token* to resume a watch later. For each partition (identified by its
+ * Raft group), `version` is where the watch continues, and `seen` counts the changes with that
+ * version that were already delivered. *Known keys* are those whose next change the initial scan
+ * has already returned (watcher.c).
+ *
+ * watcher.c calls watch_token_make and watch_token_read. Tokens come from users, so reading
+ * validates every field and returns ERR_USAGE for a malformed one. After a successful read, the
+ * caller frees the result with watch_token_fini. */
 #include "base/hash.h"
 #include "client/core_private.h"
 #include "wire/varint.h"

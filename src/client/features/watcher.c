@@ -16,6 +16,12 @@
  * is newer than its partition's place will arrive again as a change. The watch remembers only those
  * versions (`known`) and skips them when they arrive.
  *
+ * client_scan.c and lock.c call core_watch_open, then core_watch_try for each change, and
+ * core_watch_fetch to wait after ERR_BUSY. core_step sends the requests (watch_drive). A watch that
+ * has started survives outages. It ends with ERR_TOO_OLD if no replica has the history that it
+ * needs, or if the partitions or the user's grants change. core_watch_try then keeps returning that
+ * error. The caller must free every watch with core_watch_close before it closes the core.
+ *
  * Invariants
  * W1  A partition is requested from one node at a time, and only when none of its changes are
  *     buffered.

@@ -9,7 +9,11 @@
  * restarting.
  *
  * The handle never adopts the other cluster: versions, tokens, locks and sessions mean nothing
- * there. The verdict is not stored either, so the handle works again if its own cluster returns. */
+ * there. The verdict is not stored either, so the handle works again if its own cluster returns.
+ *
+ * A *link* is the handle's connection to one address. link.c calls mismatch_note_failure whenever
+ * an attempt to connect fails. This file allocates nothing; its evidence is stored in the links and
+ * the core. */
 #include <stdio.h>
 
 #include "client/core_private.h"

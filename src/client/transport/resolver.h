@@ -1,5 +1,10 @@
 /* Asynchronous DNS resolution with a cache. Each set of sockets (sockets.c) has one resolver. A
- * name is waited for only once, and only by the connections that need it. */
+ * name is waited for only once, and only by the connections that need it.
+ *
+ * sockets.c calls resolver_find before it connects, polls host->fd if a lookup is running, and then
+ * calls resolver_take. A host that ends up without addresses has the reason in `trouble`, and the
+ * next resolver_find tries again. The resolver may evict a host whose `users` is 0, so a caller
+ * that keeps the pointer must count itself there. */
 #ifndef CLIENT_RESOLVER_H
 #define CLIENT_RESOLVER_H
 

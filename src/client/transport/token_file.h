@@ -1,4 +1,8 @@
-/* Reads authentication tokens from files and checks their syntax. */
+/* Reads authentication tokens from files and checks their syntax.
+ *
+ * A token is the secret by which a client proves which user it is. client.c calls these functions
+ * for the token that a handle is given. They do not ask a node, so a well-formed but wrong token is
+ * noticed only later. The caller owns `out`, which is unchanged on failure. */
 #ifndef CLIENT_TOKEN_FILE_H
 #define CLIENT_TOKEN_FILE_H
 
