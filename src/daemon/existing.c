@@ -14,8 +14,8 @@ static int refuse_standalone(struct config *config, const struct data_directory 
     config_warn(config, "%s: start this node with --name %s --bootstrap %s", config->data,
                 directory->name, directory->nodes);
     return err_set(err, ERR_CLUSTER_MISMATCH,
-                   "%s belongs to %s of the cluster '%s' of %zu nodes; it needs a majority of them "
-                   "and cannot run with --standalone",
+                   "the data directory %s belongs to %s of the cluster '%s' of %zu nodes; it needs "
+                   "a majority of them and cannot run with --standalone",
                    config->data, directory->name, directory->cluster, directory->node_count);
 }
 
@@ -51,9 +51,10 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
     } else if (!is_named) {
         status = config_set(config, CONFIG_name, directory.name, CONFIG_DEFAULT, "--", err);
     } else if (strcmp(config->name, directory.name) != 0) {
-        status =
-            err_set(err, ERR_CLUSTER_MISMATCH, "%s belongs to %s of the cluster '%s', not to %s",
-                    config->data, directory.name, directory.cluster, config->name);
+        status = err_set(err, ERR_CLUSTER_MISMATCH,
+                         "the data directory %s belongs to %s of the cluster '%s', not to %s: "
+                         "correct --name or --data",
+                         config->data, directory.name, directory.cluster, config->name);
     }
     if (config->sources[CONFIG_cluster_name] != CONFIG_DEFAULT &&
         strcmp(config->cluster_name, directory.cluster) != 0) {

@@ -328,7 +328,8 @@ int env_uv_dir_lock(struct env *env, const char *path, struct err *err)
     }
     if (flock(fd, LOCK_EX | LOCK_NB) < 0) {
         status = errno == EWOULDBLOCK
-                     ? err_set(err, ERR_BUSY, "%s is in use by another process", path)
+                     ? err_set(err, ERR_BUSY,
+                               "%s is in use by another process; is a cairnd running on it?", path)
                      : file_failed(err, errno, "lock", name);
         close(fd);
         goto out;

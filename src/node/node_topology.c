@@ -256,7 +256,9 @@ void node_update_topology(struct node *node)
 
 int node_refuse_stranger(const struct node *node, const struct topology *topology, struct err *err)
 {
-    return err_set(err, ERR_CLUSTER_MISMATCH, "%s is not in the cluster '%s' any more",
+    return err_set(err, ERR_CLUSTER_MISMATCH,
+                   "%s is not in the cluster '%s' any more: to add it again, start it with --join "
+                   "and an empty data directory",
                    node->config.name, topology->cluster_name);
 }
 

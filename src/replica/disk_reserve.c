@@ -164,10 +164,11 @@ static void reserve_done(struct env_job *at)
                  "event=reserve_made bytes=%lu room=%lu writes are admitted again", reserve->file,
                  reserve->room);
     } else if (job->what == RESERVE_REMOVE) {
-        LOG_WARN(reserve->config.logger,
-                 "event=reserve_spent room=%lu the disk is full: writes are refused until space is "
-                 "freed; reads and deletes still work",
-                 reserve->room);
+        LOG_WARN(
+            reserve->config.logger,
+            "event=reserve_spent room=%lu the disk is full: this node stores no new data until "
+            "space is freed; reads and deletes still work",
+            reserve->room);
     }
 }
 

@@ -66,7 +66,8 @@ int token_file_read(const char *path, struct buf *out, struct err *err)
     struct stat stat;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 || fstat(fd, &stat)) {
-        int status = err_set(err, ERR_USAGE, "%.150s: %s", path, strerrordesc_np(errno));
+        int status = err_set(err, ERR_USAGE, "cannot open the token file %.150s: %s", path,
+                             strerrordesc_np(errno));
         if (fd >= 0) {
             close(fd);
         }

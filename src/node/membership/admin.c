@@ -94,7 +94,8 @@ static int check_drained(struct admin *admin)
     bool loses_replicas = false;
     if (weighted == 0) {
         return err_set(admin->err, ERR_USAGE,
-                       "at least one node must keep a weight above 0 to hold the partitions");
+                       "no node would be left to hold the partitions: at least one node must keep "
+                       "a weight above 0");
     }
     for (size_t i = 0; i < now->node_count; i++) {
         if (now->nodes[i].weight == 0 || changed->nodes[i].weight > 0) {

@@ -55,8 +55,8 @@ static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis
             return err_set(
                 err, ERR_CLUSTER_MISMATCH,
                 "cluster '%s' was formed with another node named %s, and this is not that node's "
-                "data directory (restore its data directory, or start it with --join)",
-                genesis->cluster_name, name);
+                "data directory (if that is lost, run `cairn node remove %s`, then use --join)",
+                genesis->cluster_name, name, name);
         }
     }
     struct buf topology = { 0 };

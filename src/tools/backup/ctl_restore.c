@@ -97,7 +97,10 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
         }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
-                    at ? " of " : "", at ? at : "");
+                    !at      ? ""
+                    : number ? " number "
+                             : " taken at or before ",
+                    at ? at : "");
 }
 
 /* --- restore */

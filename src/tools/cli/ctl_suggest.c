@@ -74,7 +74,9 @@ int ctl_unknown_command(const char *word)
         }
     }
     if (family[0]) {
-        return ctl_usage("\"%s\" needs a subcommand: %s", word, family);
+        return ctl_usage(
+            "\"%s\" needs a subcommand: %s%s", word, family,
+            strcmp(word, "node") == 0 ? "; to add a node, start it with `cairnd --join`" : "");
     }
     const char *meant = synonym(word) ? synonym(word) : nearest.name;
     if (meant) {
