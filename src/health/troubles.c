@@ -395,17 +395,27 @@ json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s)
     return troubles;
 }
 
-/* A full node refuses writes to the partitions that it still leads. */
-static bool refuses_writes(const json_t *cluster, const char *name)
+/* A full node refuses writes to the partitions that it still leads. Returns whether any does. */
+static bool add_full_primaries(json_t *troubles, const json_t *cluster)
 {
-    const json_t *counters = counters_of(cluster, name);
-    return (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full")) &&
-           cluster_count_primaries(cluster, name) > 0;
+    static const char advice[] = "free space on the full nodes; reads and deletes still work";
+    size_t count = 0;
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        const char *name = member_name(cluster, i);
+        const json_t *counters = counters_of(cluster, name);
+        if (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full")) {
+            count += cluster_count_primaries(cluster, name);
+        }
+    }
+    add_partitions(troubles, cluster, count, "have a full primary: no new data",
+                   ", or free space on the full nodes; reads and deletes still work", advice);
+    return count > 0;
 }
 
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles)
 {
     bool is_down = add_outages(troubles, cluster);
+    is_down |= add_full_primaries(troubles, cluster);
     json_t *copies = troubles_of_copies(cluster);
     if (copies) {
         json_array_append_new(troubles, copies);
@@ -414,7 +424,6 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     add_grants(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {
         add_node(troubles, cluster, member_name(cluster, i), now_s);
-        is_down |= refuses_writes(cluster, member_name(cluster, i));
     }
     return is_down ? HEALTH_DOWN : json_array_size(troubles) > 0 ? HEALTH_DEGRADED : HEALTH_OK;
 }

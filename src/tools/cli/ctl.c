@@ -47,6 +47,10 @@ int ctl_fail_last(struct ctl *ctl, int code)
                               "upgrade all nodes first");
     }
     bool is_about_it = strncmp(text, plain, strlen(plain)) == 0;
+    if (code == ERR_DISK_FULL || code == ERR_STORE_FULL) {
+        return ctl_fail(code, "%s; `cairn health` names the full nodes and what to do",
+                        is_about_it ? text : plain);
+    }
     return ctl_fail(code, "%s", is_about_it ? text : plain);
 }
 

@@ -78,7 +78,8 @@ static void a_lost_majority_is_down(void **state)
 static void a_full_node_is_an_outage_only_while_it_leads(void **state)
 {
     check(LEADS, "\"counters\":{\"disk_full\":1}", FOLLOWS, "degraded|b: disk full");
-    check(LEADS ",\"counters\":{\"disk_full\":1}", FOLLOWS, FOLLOWS, "down|a: disk full");
+    check(LEADS ",\"counters\":{\"disk_full\":1}", FOLLOWS, FOLLOWS,
+          "down|-: 1 of 1 partitions have a full primary: no new data|a: disk full");
 }
 
 static void check_expiry(int from_now_s, const char *expected)
