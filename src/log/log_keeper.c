@@ -103,7 +103,9 @@ static void keeper_done(struct env_job *job)
     keeper->is_busy = false;
     log->is_telling = true;
     if (keeper->status == ERR_DISK_FULL) {
-        LOG_WARN(log->config.logger, "event=log_segment_refused text=\"%s\"", keeper->err.text);
+        if (!log->is_spare_refused) { /* once, not at every retry */
+            LOG_WARN(log->config.logger, "event=log_segment_refused text=\"%s\"", keeper->err.text);
+        }
         log->is_spare_refused = true;
         if (!log->is_closing) {
             env_timer_start(log->config.env, &log->retry, LOG_SPARE_RETRY_US);

@@ -404,7 +404,7 @@ static void flush_succeeded(struct store *store)
               (unsigned long long)flush->used_bytes);
     store->is_pinned_full = store->is_staged_full = false;
     if (store->full != 0) {
-        LOG_INFO(store->logger, "store: space is available again, writes are accepted");
+        LOG_INFO(store->logger, "store: a flush has found space again");
         store->full = 0;
     }
     store->is_committed = true;
