@@ -109,6 +109,8 @@ succeeds($locked, 'user', 'remove', 'eve', 'anonymous', @root);
 my $users = succeeds($locked, 'user', 'list', @root);
 like((succeeds($locked, 'restore', '--merge', "$folder/users", @root))[1],
     qr/left unchanged; --users would add: anonymous, eve$/m, 'restore names the users that it leaves out');
+like((succeeds($locked, 'restore', '--merge', "$folder/users", 'mistyped/', @root))[1],
+    qr/no key was restored/, 'restore warns of a prefix that matches nothing');
 is(scalar succeeds($locked, 'user', 'list', @root), $users, 'and changes none');
 like((succeeds($locked, 'restore', '--merge', '--users', "$folder/users", @root))[1],
     qr/restored users.*: anonymous, eve\n.*without a token now get/, '--users names them, and warns of anonymous');

@@ -437,6 +437,10 @@ static int run(struct restore *restore)
         fprintf(stderr, "cairn: %llu keys have expired since the backup and were not restored\n",
                 (unsigned long long)restore->expired);
     }
+    if (exit_code == 0 && restore->prefix.size > 0 &&
+        restore->load.stored + restore->expired == 0) {
+        fprintf(stderr, "cairn: warning: no key was restored; check the prefix\n");
+    }
     load_fini(&restore->load);
     return ctl_print_count(restore->ctl, "restored", restore->load.stored, exit_code);
 }
