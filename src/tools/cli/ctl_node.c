@@ -103,7 +103,7 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
             break;
         }
         if (left != before && is_up) {
-            fprintf(stderr, "%s holds %lld partitions\n", name, left);
+            fprintf(stderr, "%s holds %lld replicas\n", name, left);
         } else if (left != before && left > 0) {
             fprintf(stderr, "%lld partitions still have to move\n", left);
         }
