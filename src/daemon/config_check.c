@@ -1,5 +1,9 @@
 /* Checks the rules that involve several options, after all options have been read. Whatever would
- * stop the node from starting should be refused here, so that --check-config reports it too. */
+ * stop the node from starting should be refused here, so that --check-config reports it too.
+ *
+ * config_load (config.c) calls config_check last. It returns ERR_USAGE for the first broken rule,
+ * and adds a warning to `config` for a setting that is only doubtful. It also fills in the defaults
+ * of --name and --advertise, and removes white space from --bootstrap. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,9 @@
 /* Reads options from environment variables. An empty variable counts as unset, because that is how
- * scripts and systemd units remove one. */
+ * scripts and systemd units remove one.
+ *
+ * config_load (config.c) calls config_load_environment after the file and before the command line,
+ * so a variable overrides only the file. Values are copied into `config`. The first invalid value
+ * ends the loading with an error that names the variable. */
 #include <stdio.h>
 #include <string.h>
 

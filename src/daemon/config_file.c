@@ -6,8 +6,13 @@
  * LF, CRLF or CR. UTF-16 is reported instead of converted, because the editor would save it that
  * way again. Names are case-insensitive, and a line may also be commented out with `;`.
  *
- * A text value that seems to include another format's syntax gets a warning but is not changed. A
- * running node may depend on it, for example as the name of its data directory. */
+ * A text value that seems to include another format's syntax, such as a final `;`, gets a warning
+ * but is not changed. An existing node may depend on the exact value, for example as the name of
+ * its data directory.
+ *
+ * config_load (config.c) calls config_load_file before it reads any other source. Values are copied
+ * into `config`. The first invalid line ends the parsing with an error that names the file and the
+ * line; config_load then discards the options read so far. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,10 @@
 /* Looks up options by name, suggests corrections for misspelled names, and derives the names of
- * environment variables. */
+ * environment variables.
+ *
+ * The parsers of the command line, the file and the environment share config_find_name, so they
+ * report a bad name in the same words. A similar name is only suggested, never used in place of the
+ * given one. Nothing here allocates memory: returned strings are static or in the caller's
+ * buffer. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>

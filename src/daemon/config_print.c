@@ -1,4 +1,8 @@
-/* Prints the output of --help and of --check-config. */
+/* Prints the output of --help and of --check-config.
+ *
+ * daemon.c calls config_print_help and config_print, which append to its buffer and cannot fail.
+ * Both list the options from config_rows, so a new option needs no change here. config_print uses
+ * the syntax of the configuration file, with each value's source as a comment. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,8 @@
-/* Declarations shared by the config*.c files. Other code uses config.h. */
+/* Declarations shared by the config*.c files. Other code uses config.h.
+ *
+ * config_load (config.c) reads the file, the environment and the command line, in that order, and
+ * then calls config_check. Each source stores its values through config_set, so all three are
+ * validated alike. The first error ends the loading. */
 #ifndef DAEMON_CONFIG_PRIVATE_H
 #define DAEMON_CONFIG_PRIVATE_H
 

@@ -1,5 +1,9 @@
 /* Manages the limit on file descriptors. Each connection needs one, and a node's files need about
- * forty. */
+ * forty.
+ *
+ * daemon.c raises the limit at startup and keeps one struct descriptors for each node that it runs.
+ * If the limit cannot be raised, the node starts with the limit that it has. This module only
+ * reports a shortage; the event loop (env) refuses the connections. */
 #ifndef DAEMON_DESCRIPTORS_H
 #define DAEMON_DESCRIPTORS_H
 

@@ -1,5 +1,11 @@
 /* Runs a node's HTTP gateway (src/door) on its own thread and event loop. Call these functions from
- * the node's thread unless noted otherwise. */
+ * the node's thread unless noted otherwise.
+ *
+ * daemon.c starts the thread if --http is given, and owns the struct door_thread until
+ * door_thread_free. If the gateway cannot be opened, for example because its port is in use,
+ * door_thread_start returns the error and leaves nothing to free, and the node does not start. The
+ * gateway never accesses the node's memory: it connects as a client, and gets copies of the node's
+ * state through these functions. */
 #ifndef DAEMON_DOOR_THREAD_H
 #define DAEMON_DOOR_THREAD_H
 
@@ -18,7 +24,8 @@ struct node_facts;
 void door_thread_update(struct door_thread *thread, const struct node_facts *facts);
 /* Asks the gateway to reload its certificates. May be called from any thread. */
 void door_thread_reload_tls(struct door_thread *thread);
-/* Hands a copy to the TLS layer of the HTTP listener, if it has one. */
+/* Passes a copy of `trust` (members and revoked certificates) to the HTTP listener, if it uses
+ * TLS. */
 void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *trust);
 void door_thread_set_level(struct door_thread *thread, enum logger_level level);
 /* Ends the thread and frees it, whether or not door_thread_stop was called. */

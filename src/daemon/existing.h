@@ -1,4 +1,7 @@
-/* Checks the options against an existing data directory. */
+/* Checks the options against an existing data directory.
+ *
+ * daemon.c calls existing_check before it starts a node, and for --check-config. The directory is
+ * only read. A contradiction returns ERR_CLUSTER_MISMATCH, and the node does not start. */
 #ifndef DAEMON_EXISTING_H
 #define DAEMON_EXISTING_H
 

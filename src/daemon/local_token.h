@@ -1,6 +1,10 @@
 /* The local admin token, DIR/admin-token in the data directory. A client that presents it is an
  * administrator on this node, regardless of the user list, so the machine's owner cannot be locked
- * out. The node creates a new token at each start. */
+ * out. The node creates a new token at each start.
+ *
+ * daemon.c calls local_token_make with its own buffer and passes the token to the node. It calls
+ * local_token_save only after the node has started, so a second process that fails to start on the
+ * same directory cannot overwrite the running node's token. */
 #ifndef DAEMON_LOCAL_TOKEN_H
 #define DAEMON_LOCAL_TOKEN_H
 

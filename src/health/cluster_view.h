@@ -1,5 +1,11 @@
 /* Combines the status reports of all nodes into one view of the cluster, for the command line and
- * the status page. `cluster` is always the object that cairn_status_json returns. */
+ * the status page. `cluster` is always the object that cairn_status_json returns.
+ *
+ * The callers (tools/cli, door/page.c) fetch that object and own it. cluster_settle changes it in
+ * place; the other functions only read it, and the strings and objects that they return are
+ * borrowed from it. A node that did not answer is not an error: cluster_node returns NULL for it,
+ * and missing fields read as "-" or 0. The first element of "partitions" is the control group,
+ * which stores the cluster's own metadata; the counts leave it out. */
 #ifndef HEALTH_CLUSTER_VIEW_H
 #define HEALTH_CLUSTER_VIEW_H
 

@@ -2,7 +2,11 @@
  * `cairn status`, `cairn top` and the status page all use it, so they agree.
  *
  * A trouble is a JSON object {"node": name or null, "trouble": text, "do": advice}.
- * `cluster` has been through cluster_settle. `now_s` is the Unix time, for certificates. */
+ * `cluster` has been through cluster_settle. `now_s` is the Unix time, for certificates.
+ *
+ * The functions only read `cluster` and contact no node, so they return no errors. A node that did
+ * not answer is reported as a trouble. The caller releases returned JSON values with
+ * json_decref. */
 #ifndef HEALTH_TROUBLES_H
 #define HEALTH_TROUBLES_H
 

@@ -1,8 +1,12 @@
 /* Run-time checks of the log's invariants, which log.c lists and numbers (I1, I2, ...).
  *
- * log_check runs at the end of a turn of the event loop, after a batch was started. log_check_group
- * runs at the end of a replica's turn. The simulator checks what the disk holds
- * (t/sim/checker_state.h). */
+ * log_batch.c calls log_check at the end of a turn (one iteration of the event loop), after it has
+ * started to write a batch of records. replica_check.c calls log_check_group, which compares one
+ * group's part of the log with that group's Raft state. The simulator checks what the disk holds
+ * (t/sim/checker_state.h).
+ *
+ * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * in base/check.h). */
 #include "base/check.h"
 #include "log/log_private.h"
 

@@ -1,12 +1,18 @@
 /* The lease grace period: a pause after a start, until the cache leases that the node's previous
  * process granted have expired (replica/cache_leases.h).
  *
- * A restarted node no longer knows which clients hold leases, so it cannot recall them. It
- * therefore takes no part in Raft and answers no requests for the duration of one lease.
+ * A cache lease lets a client answer reads from its cache until the node recalls the lease. A
+ * restarted node no longer knows which clients hold leases, so it cannot recall them. It therefore
+ * takes no part in Raft and answers no requests for the duration of one lease.
  *
  * The file `vows` in the data directory records that leases may exist. It is written before the
  * first lease is granted, and removed when no client has held one for 30 s. A node that has just
- * joined also waits, so that lease holders that cannot reach it learn of it first. */
+ * joined also waits, so that lease holders that cannot reach it learn of it first.
+ *
+ * The state is embedded in struct node. node_open.c calls lease_grace_begin and gives
+ * lease_grace_write to the request layer; the node's timer calls lease_grace_tick. File errors
+ * never shorten the pause: an unreadable file counts as present, and a failed removal is
+ * retried. */
 #ifndef NODE_LEASE_GRACE_H
 #define NODE_LEASE_GRACE_H
 

@@ -1,5 +1,10 @@
 /* Collects the node's metrics (tbl/metrics.def) from its own counters and from those of the log,
- * the store and the replicas. */
+ * the store and the replicas.
+ *
+ * node_count answers status requests, and daemon.c calls node_measure for the HTTP gateway's
+ * metrics. Both run on the node's thread, copy the values into the caller's structs, and cannot
+ * fail. Until the cluster is formed there is no log or store, so their metrics are 0, and
+ * node_count_refusals must not be called. */
 #include "node/node_private.h"
 
 #include <stdlib.h>

@@ -1,8 +1,9 @@
 /* Distributes the list of users to every node.
  *
- * The list is the key "users" of the control group (request/verb_users.c). A node with a replica of
- * that group sees a change when it applies it. It then sends the list in a greeting (the
- * handshake between nodes) to the nodes that have no such replica or have an older list.
+ * The list is the key "users" of the control group, the Raft group for the cluster's metadata
+ * (request/verb_users.c). A node with a replica of that group sees a change when it applies it. It
+ * then sends the list in a greeting (the handshake between nodes) to the nodes that have no such
+ * replica or have an older list.
  *
  * The node calls node_check_users at startup, periodically, and when the control group has applied
  * a change. membership/greeting.c sends the list with node_tell_users and receives it with

@@ -7,15 +7,19 @@
  * repeat it on the open connection when its content has changed.
  *
  * A node is one process. If a second process greets while the first is connected and still sending,
- * it is refused permanently as a copy of the first one's data. A process that has exited
- * sends nothing, so its successor is accepted.
+ * the second is refused permanently, because it must be running on a copy of the data directory. A
+ * process that has exited sends nothing, so its successor is accepted.
  *
  * Life cycle: peer_links_add, peer_link_dial, the event `greeted`, peer_link_open (by the owner),
  * frames, the event `lost`, dialing again, and finally peer_link_end and peer_links_remove.
  *
  * Each link has a slot number, which other modules use to index their own arrays. When a link is
  * removed, the last link takes its slot. Those modules must make the same move just before
- * (read_index_remove, requests_remove_peer). */
+ * (read_index_remove, requests_remove_peer).
+ *
+ * The node embeds struct peer_links, which owns the links. A hello or frame passed to an event is
+ * valid only during that call. A failed, refused or lost connection is not an error for the owner:
+ * the link dials again until it is ended or the node stops. */
 #ifndef PEER_PEER_LINK_H
 #define PEER_PEER_LINK_H
 

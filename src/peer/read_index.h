@@ -16,7 +16,13 @@
  *
  * Rounds that are sent together complete together, so gets that arrived in one frame can be
  * answered in one frame even if their primaries differ. A peer that answers late is not waited for
- * until it has answered in time again. */
+ * until it has answered in time again.
+ *
+ * The node embeds one struct read_index. It calls read_index_want for a replica with waiting reads,
+ * and read_index_ask at the end of each turn (one iteration of the event loop). A read is confirmed
+ * only by a round sent after the read arrived. If a connection is lost or a round stays unanswered
+ * for 1 s, reads at a primary wait for a later round. Follower reads in that round fail with
+ * ERR_NOT_PRIMARY. */
 #ifndef PEER_READ_INDEX_H
 #define PEER_READ_INDEX_H
 

@@ -2,6 +2,10 @@
  * group's log sets them (raft.c, I23). The format below is used in such entries, at the start of a
  * log, and beside the store's content.
  *
+ * The replica layer and the offline recovery pack member sets; the log and the store also unpack
+ * them. A packed set has 1 to LIMIT_REPLICAS members, and no replica id is 0. The functions use
+ * only the caller's memory, and a failed unpack leaves *out unchanged.
+ *
  *   offset size field
  *        0    4 format (1)
  *        4    4 number of members

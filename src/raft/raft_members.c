@@ -1,11 +1,17 @@
 /* Tracks the peers of a Raft group (I23 to I26 of raft.c): the voters, which the log names, and the
- * leader's learners.
+ * leader's learners, which receive entries but do not vote.
  *
  * The core keeps per-peer state in arrays, indexed by the peer's *place*. The voters come first, in
  * the order of the newest membership entry. The learners follow, and this replica comes last if it
  * is neither. Code that counts a majority therefore uses the first replica_count places, and code
  * that sends messages uses all peer_count places. When the members change, fit() moves each peer's
- * state to its new place. */
+ * state to its new place.
+ *
+ * The rest of the core calls raft_members_push, raft_members_truncate and raft_members_install as
+ * its log changes. replica/replica_members.c calls raft_learn and raft_change_members on the
+ * leader. A change adds or removes one voter; it is refused with ERR_BUSY until the previous change
+ * is committed. The core copies the member sets that it is given, and a set that it returns is
+ * valid only until the members next change. */
 #include "raft/raft_private.h"
 
 #include <string.h>

@@ -14,7 +14,11 @@
  * H4 If there is no memory or room for a recall, the node stops renewing the holder's lease, and
  *    the entry waits until that lease has expired.
  *
- * node/lease_grace.h handles the leases that the node's previous process granted. */
+ * node/lease_grace.h handles the leases that the node's previous process granted.
+ *
+ * The node embeds one struct cache_leases, which owns the holders and recalls. replica.c calls the
+ * lease_gate functions as entries enter the log and become durable. request/verb_promise.c serves
+ * the clients with cache_leases_renew and the holder functions. */
 #ifndef REPLICA_CACHE_LEASES_H
 #define REPLICA_CACHE_LEASES_H
 

@@ -1,5 +1,11 @@
-/* This node's view of the Raft groups: the topology, the local replicas and each group's primary.
- * The node owns it. Request handling and read rounds consult it. */
+/* This node's view of the Raft groups: the topology (the cluster's map of nodes and replicas), the
+ * local replicas and each group's primary. The node owns it. Request handling (src/request) and the
+ * confirmation of reads (peer/read_index.h) consult it.
+ *
+ * A returned replica is borrowed, and may be closed at the node's next tick
+ * (node/membership/node_follow.c). For a group without a local replica, the primary is only a
+ * guess: the last one reported, or else the first replica in the topology. The caller must expect
+ * ERR_NOT_PRIMARY from that node. */
 #ifndef REPLICA_GROUPS_H
 #define REPLICA_GROUPS_H
 

@@ -9,7 +9,10 @@
  * the log grows long. Otherwise the log would be cut and the move would restart. A move that has
  * had to restart is no longer throttled.
  *
- * The node updates the bucket on every tick. This module uses no clock and does no I/O. */
+ * The node owns the bucket and calls move_pace_update on every tick. node/repair/images.c and
+ * replica_send.c call move_pace_admits before they read a piece, and move_pace_spend to charge it.
+ * A piece that is not admitted is only delayed. This module uses no clock, does no I/O and cannot
+ * fail. */
 #ifndef REPLICA_MOVE_PACE_H
 #define REPLICA_MOVE_PACE_H
 

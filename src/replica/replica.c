@@ -5,6 +5,11 @@
  * *turn* (replica_turn) runs at the end of that iteration of the event loop and does the remaining
  * work. In identifiers, `image` means a replica snapshot.
  *
+ * The node (node/node.c, node_events.c) delivers the events and runs the turns, all on one thread.
+ * It owns each replica from replica_open until replica_close or replica_forget. If memory is short,
+ * a received message is dropped as if the network had lost it. A damaged store is replaced from
+ * another replica. An error that cannot be repaired goes to replica_fail, which stops the node.
+ *
  * Files, which share replica_private.h
  *
  *   replica.c          events and their effects on core and log, the turn, handovers, accessors

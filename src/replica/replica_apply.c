@@ -1,5 +1,11 @@
 /* Changes a replica's store: applies committed entries, installs replica snapshots (`image` in
- * identifiers), and handles a damaged store. See I4 to I6 in replica.c. */
+ * identifiers), and handles a damaged store. See I4 to I6 in replica.c.
+ *
+ * replica_turn calls replica_apply_committed, which applies entries strictly in log order.
+ * node/repair/images.c transfers replica snapshots and calls the replica_image functions. If memory
+ * is short, the same entry is tried again at the next tick. A damaged store makes the replica give
+ * up leadership and request a replica snapshot, if the group has another replica. Any other failure
+ * to read or apply a committed entry stops the node. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>

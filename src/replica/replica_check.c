@@ -1,7 +1,10 @@
 /* Run-time checks of the invariants of a replica (replica.c) and of the log budget (log_budget.c).
- * They run at the end of the replica's turn, with the checks of its Raft core and of its part of
- * the log and the store. The simulator checks the invariants that span several replicas or turns
- * (t/sim/checker.h). */
+ * replica_turn calls replica_check when the replica has done its work for one iteration of the
+ * event loop. That includes the checks of its Raft core and of its part of the log and the store.
+ * The simulator checks the invariants that span several replicas or turns (t/sim/checker.h).
+ *
+ * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * in base/check.h). */
 #include "base/check.h"
 #include "replica/replica_private.h"
 

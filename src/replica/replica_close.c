@@ -1,5 +1,11 @@
 /* Closes a replica when its node stops, and removes a replica that has left its group or whose
- * group was deleted. */
+ * group was deleted.
+ *
+ * replica_close frees the replica and leaves its data on disk. To remove a replica,
+ * node/membership/node_follow.c calls replica_retire and later replica_forget, which drops the data
+ * and frees the replica. replica_forget returns false while the log or the store is still being
+ * read, and is then called again at a later tick. Both paths first answer every waiting read and
+ * write. */
 #include "replica/replica_private.h"
 
 #include "base/check.h"

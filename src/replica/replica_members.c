@@ -1,13 +1,18 @@
 /* Membership changes (I9 to I11 in replica.c). The primary changes the group's members, one step at
- * a time, towards the *target* that the newest topology names. A replica that the topology no
- * longer names asks the primary whether it may end.
+ * a time, towards the *target* that the newest topology (the cluster's map of nodes and replicas)
+ * names. A replica that the topology no longer names asks the primary whether it may end.
  *
  * No plan is stored. Each step is derived from the log and the topology, so any later primary can
  * continue.
  *
  * A successor is added before the member that it replaces is removed, even if that member is
  * absent. The absent member then still votes when it returns, so the permanent loss of any one node
- * at any step leaves a majority. README.md has the steps for each group size. */
+ * at any step leaves a majority. README.md has the steps for each group size.
+ *
+ * The node passes each new topology to replica_follow_target and calls replica_steer periodically.
+ * A new replica starts as a *learner*, which receives entries but does not vote, and becomes a
+ * member when it has nearly caught up. A step that cannot be proposed now is not an error: a later
+ * call derives it again. */
 #include <stddef.h>
 
 #include "base/check.h"

@@ -1,5 +1,11 @@
 /* Opens a replica. It checks that the log and the store are consistent with each other, and repairs
- * what a crash or a damaged disk left behind (I5 in replica.c). */
+ * what a crash or a damaged disk left behind (I5 in replica.c).
+ *
+ * node/membership/node_follow.c calls replica_open, at the node's start and when a replica is newly
+ * placed here, and owns the result. A replica whose log has lost entries opens as *suspect*: it
+ * cannot vote until a primary has repaired it. One whose store is damaged opens and waits for a
+ * replica snapshot. If the group has no other replica, a gap between log and store fails with
+ * ERR_CORRUPT. The caller retries after ERR_BUSY; any other error stops the node. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>

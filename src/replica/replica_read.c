@@ -3,7 +3,13 @@
  * - A read at a follower (`follow` in identifiers), which gets the commit index from the primary
  *   and waits until it has applied that index.
  * - A read under the primary's read lease.
- * - A stale read. */
+ * - A stale read.
+ *
+ * The request layer (src/request) calls replica_read or replica_follow for the first two kinds, and
+ * keeps its struct replica_read until done() is called. No data is read here: done() with status 0
+ * means that the store now has every write committed before the read arrived. ERR_NOT_PRIMARY means
+ * that another node must serve the read, and ERR_CORRUPT that the only replica is damaged. The last
+ * two kinds do not wait; the caller checks replica_has_lease or replica_staleness_ms. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>

@@ -1,5 +1,11 @@
 /* Writes at a replica: admission, proposing them to Raft, and answering the caller. See I2, I3, I7
- * and I8 in replica.c. */
+ * and I8 in replica.c.
+ *
+ * The request layer and the node call replica_write, which queues the write; replica_turn then
+ * proposes the queued writes together. The replica takes over the payload, and the caller keeps its
+ * struct replica_write until done() is called. A write that fails before it is proposed, for
+ * example with ERR_NOT_PRIMARY or ERR_STORE_FULL, has no effect. One that is proposed and then
+ * cannot be followed to its end fails with ERR_UNKNOWN_OUTCOME, and may still be applied. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>

@@ -13,7 +13,10 @@
  * Values are stored separately, so that large ones do not push out the change records. Small values
  * are copied to a second ring. Larger ones are kept by a reference to their blob, up to a limit in
  * bytes. A value that has been dropped here is still in the store, unless the key has changed
- * again. */
+ * again.
+ *
+ * The store owns one ring for all groups and calls changes_note as it applies entries.
+ * request/verb_watch.c reads the ring with changes_seek and changes_next, on the same thread. */
 #ifndef STORE_CHANGES_H
 #define STORE_CHANGES_H
 

@@ -10,6 +10,11 @@
  * A part that is too large for one entry is first "staged": stored piece by piece, without locks.
  * Then every partition prepares, including home, and the decision contains no items.
  *
+ * request/verb_txn.c and verb_txn_step.c pack these values, and store_txn.c unpacks and applies
+ * them. The functions allocate nothing: the caller provides the room for packing, and an unpacked
+ * part points into the command's value. A malformed value makes the unpacking function return
+ * false.
+ *
  * COMMAND_TXN carries a part:
  *   offset size field
  *        0    1 stage (enum txn_stage)

@@ -6,7 +6,11 @@
  * but no false negatives. A table that is too small only has more false positives.
  *
  * The index is used for a group only once that group is "known": all its existing keys have been
- * added, and new ones are added as they are written. */
+ * added, and new ones are added as they are written.
+ *
+ * The store embeds one index, which store_directories.c builds and store.c updates as it applies
+ * entries. A directory lookup (request/verb_look.c) uses the index to skip groups. A group that is
+ * not known is never skipped, so an index that could not be allocated costs only speed. */
 #ifndef STORE_DIRECTORY_INDEX_H
 #define STORE_DIRECTORY_INDEX_H
 

@@ -5,9 +5,13 @@
  *
  * An expiry is replicated as a date, but each replica decides for itself when it is due. Normally
  * it measures the TTL on its monotonic clock from when it applied the write, so that the wall clock
- * cannot shorten or lengthen a key's life. It compares the date with the wall clock in two cases:
- * if it did not apply the write when it was made (after a restart, a replica snapshot or an
- * absence), and if the client gave a date instead of a TTL.
+ * cannot shorten or lengthen a key's life. The replica uses the wall clock in only two cases. One
+ * is a write that it applies late, after a restart, a replica snapshot or an absence. The other is
+ * a write for which the client gave a date instead of a TTL.
+ *
+ * store_expiry.c maintains the table, which owns its entries; store_snapshot.c keeps a second one
+ * of the keys that a read snapshot hides. Only expiry_new and expiry_table_reserve can run out of
+ * memory. The caller uses both before it changes anything, so a log entry is never applied in part.
  *
  * The value of COMMAND_EXPIRE is a sequence of expired keys:
  *   offset size field

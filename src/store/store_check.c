@@ -1,6 +1,10 @@
-/* Checks those invariants of store_private.h that can be seen in memory. The store is checked at
- * the end of each turn of the event loop, and a replica at the end of its own turn. Scrubs and the
- * simulator check the contents of LMDB. */
+/* Checks those invariants of store_private.h that can be seen in memory. store_turn_end calls
+ * store_check after each turn (one iteration of the event loop), and replica/replica_check.c calls
+ * store_check_replica for each replica that ran in it. Scrubs and the simulator check the contents
+ * of LMDB.
+ *
+ * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * in base/check.h). */
 #include "base/check.h"
 #include "store/store_private.h"
 

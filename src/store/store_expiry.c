@@ -1,6 +1,13 @@
 /* Applies changes to the expiries and fences of keys, and finds the keys that have expired.
  * expiry_table.h defines the terms, and store.h describes the effect on requests.
  *
+ * For a write, store.c calls store_expiry_plan and store_expiry_reserve, which allocate and may
+ * fail, and then store_expiry_install, which cannot fail and hands the new entry to the replica's
+ * table. So a log entry that runs out of memory changes nothing and is applied again later. An
+ * expired key is removed only through the log: the primary (request/expire.c) collects due keys
+ * with store_take_due and proposes COMMAND_EXPIRE, which every replica applies with
+ * store_expiry_apply.
+ *
  * Each such key has an entry in the replica's state (store_state.c). The entry's key is the kind
  * byte and a hash of the key. Its value is:
  *   offset size field

@@ -5,7 +5,12 @@
  * The number must therefore rise no later than the data. A background job rewrites the record as
  * soon as the cluster's feature level rises. If data of the new format is written before that job
  * runs, the same LMDB transaction updates the record. Without the job, a node that receives no
- * writes would keep the old number, and an older build could start on it. */
+ * writes would keep the old number, and an older build could start on it.
+ *
+ * store_open.c calls store_identify, which writes the record if the store is new. The store does
+ * not open if the record is damaged or missing (ERR_CORRUPT), names another cluster or node
+ * (ERR_CLUSTER_MISMATCH), or has an unknown format. store_raise_level starts the background job,
+ * which works on its own copy of the record. If the job fails, the next flush writes the record. */
 #include "store/store_private.h"
 
 #include "base/hash.h"

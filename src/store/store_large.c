@@ -28,6 +28,12 @@
  *   'W'   ended upload  id 16                         none
  *   255   chunk         upload 16, number 4           its bytes
  *
+ * store.c passes the commands for uploads and chunks to store_large_apply. For any write that may
+ * replace a reference, it calls store_large_plan, which allocates the note and may fail, and then
+ * store_large_install, which cannot fail. A refused command, such as a chunk of an ended upload,
+ * still counts as applied and reports its error in the result's status. Returned chunks and keys
+ * are borrowed from the store.
+ *
  * Invariants
  *   L1  A chunk is owned by one reference, one upload or one note, and never by two references. A
  *       new reference may take a chunk only from the upload that it ends, or from the same position
@@ -39,8 +45,7 @@
  *       those of an entry that ran out of memory and will be applied again.
  *   L5  An entry changes both state and record, or nothing. A partial change made before running
  *       out of memory would be lost at the next flush, which skips replicas that have applied
- *       nothing.
- */
+ *       nothing. */
 #include "store/store_private.h"
 
 #include "base/check.h"

@@ -3,9 +3,14 @@
  *
  * Opening a snapshot copies no records. Afterwards, the first change of each key saves the old
  * record in the snapshot, and reads look there first (store_snapshot.c). A snapshot thus uses
- * memory only for what has changed since, and survives flushes and changes of primary. It is lost
- * when it runs out of memory. Its part for one replica is lost when that replica is closed or
- * installs a replica snapshot. */
+ * memory only for what has changed since, and survives flushes and changes of primary. It is *lost*
+ * if an old record cannot be saved or the snapshots exceed their memory limit: its reads then fail
+ * with ERR_SNAPSHOT_LOST, and the write goes ahead. Its part for one replica is lost when that
+ * replica is closed or installs a replica snapshot.
+ *
+ * request/verb_pin.c calls store_snapshot_open and store_snapshot_begin, and owns the snapshot
+ * until store_snapshot_close, which a lost snapshot needs too. Gets and scans read it with
+ * store_snapshot_get and store_snapshot_cursor. */
 #ifndef STORE_STORE_SNAPSHOT_H
 #define STORE_STORE_SNAPSHOT_H
 

@@ -1,10 +1,16 @@
 /* A replica's "state": replicated data that is neither a record nor a session, such as prepared
  * transactions, expiries and chunks. Each entry has a key, whose first byte is its kind, and a
- * value. Like records, entries are changed in the overlay's active generation, are written to LMDB
- * by a flush, and belong to one generation of the replica's data (I2, I3 and I7 in
- * store_private.h).
+ * value. Like records, entries are changed in the overlay (the in-memory changes that are not in
+ * LMDB yet, overlay.h), are written to LMDB by a flush, and belong to one generation of the
+ * replica's data (I2, I3 and I7 in store_private.h).
  *
- * In LMDB each value is preceded by a 4-byte CRC32C of the entry's key and value. */
+ * In LMDB each value is preceded by a 4-byte CRC32C of the entry's key and value.
+ *
+ * store_txn.c, store_expiry.c and store_large.c keep their data here, mainly through
+ * store_state_get, store_state_set and store_state_replace. A value that is read is borrowed from
+ * the store. Each change also updates replica->states, the count and digest against which opening
+ * and scrubbing verify the entries. A change that returns ERR_NO_MEMORY has no effect. A wrong
+ * checksum returns ERR_CORRUPT and marks the replica as damaged. */
 #include "store/store_private.h"
 
 #include "base/check.h"

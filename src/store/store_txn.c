@@ -2,6 +2,13 @@
  * All keys of an entry are checked and planned before the first one changes, so an entry is applied
  * completely or, if memory runs out, not at all.
  *
+ * store.c calls store_txn_apply for each committed transaction command. A transaction that is
+ * refused, for example by a condition or a lock, still counts as applied: the function returns 0
+ * and puts the reason in result->status. An error return means that the entry was not applied;
+ * after ERR_NO_MEMORY the replica tries it again. The request layer calls store_is_locked and its
+ * variants to find requests that must wait for a prepared transaction. replica->txns (txn_table.h)
+ * owns the prepared parts and decisions in memory.
+ *
  * Entries in the replica's state (store_state.c), keyed by the kind byte and the transaction id:
  *   'P'  prepared part  the log index (8 bytes), then the command's value
  *   'D'  decision       the groups that must learn the outcome (4 bytes each)

@@ -7,7 +7,12 @@
  * replica is opened or installs a replica snapshot. Fields marked "local" are not replicated; the
  * code in src/request sets them.
  *
- * A lock is shared if the transaction only has a condition on the key, and exclusive otherwise. */
+ * A lock is shared if the transaction only has a condition on the key, and exclusive otherwise.
+ *
+ * Each replica's store owns one table. Entries are added and removed only by store_txn.c and
+ * store_large.c; the request layer reads them to finish abandoned work. A pointer from a find
+ * function is valid until that entry is removed. Creating an entry can run out of memory, but
+ * adding a created one cannot fail. */
 #ifndef STORE_TXN_TABLE_H
 #define STORE_TXN_TABLE_H
 

@@ -1,11 +1,16 @@
 /* Admin requests: draining, refilling or removing a node, setting weights, moving a replica by
  * hand, and pausing moves.
  *
- * The primary of the control group turns each request into the next topology. request/verb_admin.c
- * answers the client when that topology is committed.
+ * The topology is the cluster's map of nodes and replicas, and the control group is the Raft group
+ * that stores it. On that group's primary, request/verb_admin.c calls admin_handle, which edits a
+ * copy of the topology and proposes it as the next one. verb_admin.c owns the text of the answer,
+ * and sends it when that topology is committed.
  *
  * A request that would leave partitions with fewer replicas or without a majority is refused,
- * unless it is forced. The answer to a forced request says what is lost. */
+ * unless it is forced. The answer to a forced request says what is lost.
+ *
+ * A request that fails proposes nothing. Other nodes than the primary return ERR_NOT_PRIMARY, and
+ * the primary returns ERR_BUSY while another change is in progress. */
 #include <stdio.h>
 
 #include "base/units.h"

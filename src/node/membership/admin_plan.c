@@ -1,5 +1,10 @@
-/* Reports the replica moves between two topologies, as text or as JSON. Node names need no escaping
- * in JSON, because they consist of letters, digits and - _ . */
+/* Reports the replica moves between two topologies (maps of the cluster's nodes and replicas), as
+ * text or as JSON. Node names need no escaping in JSON, because they consist of letters, digits and
+ * - _ .
+ *
+ * admin.c calls admin_report_plan to answer a request that plans or applies moves. Both topologies
+ * must list the same partitions in the same order, which is also the order of `sizes`. The function
+ * only appends to the caller's buffer, and cannot fail. */
 #include "base/units.h"
 #include "node/node_private.h"
 

@@ -2,9 +2,16 @@
  * weight of each node, which nodes are unreachable, and which have been away so long that others
  * replace them.
  *
- * The primary of a partition knows its size. Each node reports these sizes in its greetings, and
- * greets again when they have changed much. The primary of the control group therefore always has
- * them. A size that has not been reported yet counts as 0. */
+ * The primary of a partition knows its size. Each node reports these sizes in its greetings (the
+ * handshake between nodes, greeting.c), and greets again when they have changed much. So the sizes
+ * are at hand on whichever node becomes primary of the control group, the Raft group that stores
+ * the topology (the map of nodes and replicas). A size that has not been reported yet counts as 0.
+ *
+ * On that primary, node_topology.c calls balance_take_options and balance_replace to edit its draft
+ * of the next topology; the draft borrows the zone and host strings. node_topology.c and admin.c
+ * pass balance_sizes and balance_away to the plan, and free the array of sizes. Nothing here
+ * returns an error. A node is replaced only if enough other nodes remain and every group keeps a
+ * majority without it. */
 #include "node/node_private.h"
 
 enum {

@@ -5,15 +5,22 @@
  *
  * All initial nodes start with the same list of nodes (--bootstrap). A node without a genesis must
  * not vote, because it could be a member that lost its disk and forgot what it acknowledged. So the
- * founder waits until every listed node has greeted it without a genesis. It then creates the
- * genesis, makes it durable and sends it to all nodes in its greeting. A node accepts a genesis
- * only if it contains the node's own id, and passes it on to nodes that lack it. A node whose id is
- * missing from the genesis has lost its data; it logs that and stops.
+ * founder waits until every listed node has greeted it (the handshake between nodes, greeting.c)
+ * without a genesis. The founder then creates the genesis, makes it durable and sends it to all
+ * nodes in its greeting. A node accepts a genesis only if it contains the node's own id, and passes
+ * it on to nodes that lack it. A node whose id is missing from the genesis has lost its data; it
+ * logs that and stops.
  *
- * Every node computes the same topology of epoch 1 from the genesis. Later topologies are
- * replicated by the control group (key "topology"), and every node keeps one in a file. From then
- * on the topology determines the members and their addresses. The --bootstrap list only supplies
- * further addresses to try. */
+ * The topology is the cluster's map of nodes and replicas, and its epoch is its version. Every node
+ * computes the same topology of epoch 1 from the genesis. Later topologies are replicated by the
+ * control group, the Raft group for the cluster's metadata (key "topology"), and every node keeps
+ * one in a file. From then on the topology determines the members and their addresses. The
+ * --bootstrap list only supplies further addresses to try.
+ *
+ * node_open.c calls genesis_start, whose errors prevent the start, and genesis_fini, which frees
+ * the node's genesis. While the cluster forms, greeting.c calls genesis_try_to_found and
+ * genesis_adopt; join.c calls genesis_adopt for a node that joins later. If one of those two fails,
+ * it stops the node. */
 #include <ctype.h>
 
 #include "base/check.h"

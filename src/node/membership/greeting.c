@@ -2,8 +2,18 @@
  * it has changed.
  *
  * This file builds the node's own greeting and processes those of its peers. It decides whether a
- * peer is accepted, takes the genesis and newer topologies from it, and passes on what the peer
- * remembers of this node (repair/rollback.h). */
+ * peer is accepted, takes the genesis (the cluster's founding record, genesis.c) and newer
+ * topologies (maps of nodes and replicas) from it, and passes on what the peer remembers of this
+ * node (repair/rollback.h).
+ *
+ * node_open.c calls node_hear_greetings to register the handlers with peer/peer_link.h, which owns
+ * each received message and frees it after the call. Other modules call node_greet_again when
+ * something that they report has changed. A link carries no Raft message before the peer's greeting
+ * is accepted.
+ *
+ * A refused or malformed greeting normally only closes that connection. This node stops if the
+ * greeting shows that it must not run: for example, the cluster uses a newer feature level, was
+ * formed without this node, or already has a process with this node's id. */
 #include "node/node_private.h"
 
 enum {
@@ -55,7 +65,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     balance_tell_sizes(node, &sizes);
     hello.sizes = (ProtobufCBinaryData){ sizes.size, sizes.data };
     if (node->log &&
-        is_behind) { /* a refused node may learn from it that it was removed */
+        is_behind) { /* a refused node may learn from the topology that it was removed */
         if (link) {
             link->sent_epoch = hello.epoch;
         }
@@ -157,7 +167,7 @@ static int check_cluster(struct node *node, struct peer_link *link, const Cairn_
         return err->code;
     }
     if (hello->receiver_id != 0 &&
-        hello->receiver_id != node->id) { /* what it remembers is about that node */
+        hello->receiver_id != node->id) { /* the peer's report describes that earlier node */
         return err_set(err, ERR_BUSY,
                        "%s mistakes this node for an earlier node with the same name", hello->name);
     }
@@ -204,7 +214,7 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
     if (join_is_under_way(node->join)) {
         return join_handle_greeting(node->join, hello, refusal, err);
     }
-    if (!node->genesis && refusal == ERR_DENIED) { /* it does not accept this node's certificate */
+    if (!node->genesis && refusal == ERR_DENIED) { /* the peer refuses this node's certificate */
         return err_set(err, refusal, "%s", hello->refusal);
     }
     if (node->genesis) {

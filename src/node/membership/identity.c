@@ -1,6 +1,15 @@
 /* Loads and saves the two files that identify a node in its data directory. `identity` holds the
  * node's id and the genesis, the cluster's founding record (genesis.c). `topology` holds the newest
- * topology that the node has saved. */
+ * topology (the map of nodes and replicas) that the node has saved.
+ *
+ * genesis.c calls identity_load and identity_load_topology at the start, and the node owns what
+ * they load. A new id is created only if neither file exists. A damaged file, or a genesis and
+ * topology that both lack this node, prevents the start.
+ *
+ * identity_save and identity_keep_topology block until the file is written, and return any error.
+ * identity_save_topology, which node_follow.c calls on a running node, writes a copy in the
+ * background. If that write finds the disk full, it logs a warning; any other error stops the
+ * node. */
 #include "base/check.h"
 #include "node/node_private.h"
 

@@ -1,5 +1,14 @@
 /* Joining and leaving a cluster. This covers both sides: the new node with an empty data directory,
- * and the members. join.c describes the protocol. */
+ * and the members. join.c describes the protocol.
+ *
+ * Nodes ask to join in their greeting, the handshake between nodes; greeting.c passes greetings to
+ * join_ask and join_handle_greeting. Membership changes only through the topology, the cluster's
+ * map of nodes and replicas. The control group is the Raft group that stores the topology, and on
+ * its primary node_topology.c calls join_change.
+ *
+ * The node owns one struct join, and its timer calls join_tick. A joining node asks again after
+ * ERR_BUSY and stops after any other refusal. Members keep join requests only in memory, and drop
+ * one that is not repeated within 5 s. */
 #ifndef NODE_JOIN_H
 #define NODE_JOIN_H
 

@@ -1,9 +1,13 @@
 /* Checks that a node which asks to join can be reached at the address that it advertises.
  *
  * A joining node opens all its connections itself, so a wrong address would go unnoticed until
- * clients are sent there. The primary of the control group therefore connects to the address,
- * greets as a client and compares the node id in the answer. A client's greeting has no effect on
- * whichever node receives it, and every release answers it. */
+ * clients are sent there. The node that admits new nodes (the primary of the control group, see
+ * join.h) therefore connects to the address, sends a client's greeting (handshake) and compares the
+ * node id in the answer. A client's greeting has no effect on whichever node receives it, and every
+ * release answers it.
+ *
+ * join.c embeds one probe in each join request, and adds the node only when is_reached is set.
+ * After three failed attempts of at most 3 s each, the request is refused. */
 #ifndef NODE_JOIN_PROBE_H
 #define NODE_JOIN_PROBE_H
 

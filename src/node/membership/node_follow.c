@@ -1,5 +1,6 @@
-/* Applies the newest topology to this node. node_follow_topology handles every kind of change,
- * whatever the previous state was. A starting node takes the same path from an empty state.
+/* Applies the newest topology, the cluster's map of nodes and replicas, to this node.
+ * node_follow_topology handles every kind of change, whatever the previous state was. A starting
+ * node takes the same path from an empty state.
  *
  *   links     new nodes are dialed, removed ones dropped, names and addresses updated
  *   arrays    the arrays indexed by group and by link grow as needed
@@ -20,8 +21,13 @@
  * meanwhile. The replica is then *retired*: the log and the store drop it in one step. A crash
  * before that leaves a replica that the topology does not name, as if it had not been removed yet.
  *
- * On a running node the tick does this work, because no other code is using links or replicas then.
- * It waits until no flush is running, since opening a replica would block on LMDB's lock. */
+ * node_open.c calls node_follow_topology at the start. Later the node's timer calls it through
+ * node_follow_tick, because no other code is using links or replicas then. The tick waits until no
+ * flush is running, since opening a replica would block on LMDB's lock.
+ *
+ * The node owns all replicas; node_follow_fini closes the former and retired ones. A replica that
+ * cannot be opened yet (ERR_BUSY) is tried again at a later tick. Any other error stops the node,
+ * and so does a topology that no longer lists it. */
 #include "base/check.h"
 #include "node/node_private.h"
 #include "request/snapshot.h"

@@ -1,10 +1,15 @@
-/* Revoked certificates. The list is part of the topology, so every node keeps it on disk and a node
- * that was away gets it with its first greetings. The topology also records each member's
- * certificate: that is what a removal revokes, and what `cairn cert revoke` protects.
+/* Revoked certificates. The list is part of the topology (the cluster's map of nodes and replicas),
+ * so every node keeps it on disk and a node that was away gets it when it reconnects. The topology
+ * also records each member's certificate. Removing a node revokes that certificate, and `cairn cert
+ * revoke` refuses to revoke a member's certificate without --force.
  *
- * Only the primary of the control group calls these functions, and they change nothing below
- * LEVEL_0_2. `changed` is the next topology; it borrows its list from the node until the next
- * call. */
+ * node_topology.c and admin.c call these functions, only on the primary of the control group (the
+ * Raft group that stores the topology). They change nothing until every node runs 0.2.0
+ * (LEVEL_0_2). `changed` is the next topology; it borrows its list from the node until the next
+ * call.
+ *
+ * If the list is full, a request to revoke fails. The removal of a node still succeeds, and logs
+ * that its certificate stays valid. */
 #ifndef NODE_REVOCATIONS_H
 #define NODE_REVOCATIONS_H
 

@@ -21,7 +21,7 @@ struct report {
 struct trust {
     struct node *node;
     char *join_names;        /* --tls-join-names; NULL: any name */
-    uint64_t epoch;          /* of the topology last given to the TLS layer; 0: give it again */
+    uint64_t epoch;          /* of the topology last given to the TLS layer; 0: an update is due */
     struct fingerprints own; /* as reported to the other nodes */
     struct report reports[REPORTS_MAX];
     uint64_t noticed_us;

@@ -1,13 +1,17 @@
-/* Decides which certificates belong to nodes, and which connections may greet as a node. This
- * module also gives the TLS layer the members' addresses and the revocations from the topology
- * (wire/tls_trust.h).
+/* Decides which certificates belong to nodes, and which connections may send a node's greeting (the
+ * handshake between nodes). This module also gives the TLS layer the members' addresses and the
+ * revocations from the topology, the cluster's map of nodes and replicas (wire/tls_trust.h).
  *
  * A greeting is admitted if it comes with a node certificate, which is a certificate for the host
  * of a member. A node that joins or has moved has none yet, because no member is at its host. It is
  * admitted if its certificate is valid for the address that it advertises and matches
  * --tls-join-names. That gives it no permissions as a client.
  *
- * Without TLS these functions do nothing, and every greeting is admitted. */
+ * Without TLS these functions do nothing, and every greeting is admitted.
+ *
+ * The node owns one struct trust. greeting.c calls trust_admit for greetings on links between
+ * nodes. A greeting on a newly accepted connection is checked by node_admit_peer (node/node.h),
+ * which sends and logs the refusal itself. A revoked certificate is never admitted. */
 #ifndef NODE_TRUST_H
 #define NODE_TRUST_H
 

@@ -2,7 +2,10 @@
  * changes of primaries, and a full store or disk. A node without a cluster logs which nodes it is
  * waiting for.
  *
- * The conditions are checked four times a second. Replication does not depend on them. */
+ * The state is embedded in struct node. The node's timer calls alarms_tick, which checks the
+ * conditions four times a second and returns no errors. Replication does not depend on the alarms,
+ * but alarms_tick also calls node_update_topology, which proposes changes of membership and
+ * placement. */
 #ifndef NODE_ALARMS_H
 #define NODE_ALARMS_H
 

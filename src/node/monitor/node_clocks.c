@@ -1,5 +1,11 @@
 /* Exchanges wall clock readings with the other nodes, feeds them to clock_health.h, and logs its
- * verdicts. */
+ * verdicts.
+ *
+ * node.c calls node_tell_clock before it sends Raft frames, node_hear_clock for each reading that
+ * arrives, and node_check_clocks from its timer. node_date gives the bounds on the date that TTLs
+ * use, and node_is_clock_wrong keeps primaries off a node with a wrong clock. The state is in
+ * node->clocks, and nothing here can fail. The machine's clock is never set: the correction goes
+ * into the node's hybrid logical clock (base/hlc.h). */
 #include "node/node_private.h"
 
 #include <stdio.h>

@@ -4,6 +4,12 @@
  * that reports what it remembers of this node: its starts, and the votes and acknowledgements of
  * its replicas. A *suspect* replica may have lost data, and cannot vote until it is repaired.
  *
+ * The node owns one struct rollback. membership/greeting.c calls rollback_tell and rollback_hear
+ * for each greeting (the handshake between nodes), and closes the connection if a report is
+ * malformed. The node's timer calls rollback_tick, which ends the wait for reports after a start. A
+ * failure to save the boot history stops the node, except that a full disk is only logged when a
+ * new start is recorded.
+ *
  * Invariants
  *
  * R1 A start of this node is durable before any peer learns of it. A start of a peer is durable
@@ -288,7 +294,8 @@ static void suspect_all(struct rollback *rollback, struct boot_history_mark know
                         const struct buf *before)
 {
     struct node *node = rollback->node;
-    /* Every hello names the lost start again until it is adopted. Once is enough. */
+    /* Every greeting repeats the lost start until it is adopted. The replicas are marked only
+     * once. */
     bool is_repeated = boot_history_has(rollback->lost, rollback->lost_count, known);
     note_lost(rollback, known);
     for (size_t i = 0; i < before->size / 16; i++) {

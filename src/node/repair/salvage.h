@@ -6,7 +6,11 @@
  * is_offline), salvage_plan, salvage_report, salvage_apply, salvage_free.
  *
  * Nothing is changed before salvage_apply. Data that only the lost nodes had is lost, which may
- * include acknowledged writes. */
+ * include acknowledged writes.
+ *
+ * daemon/recover.c is the caller, and owns the nodes. The result takes effect at each node's next
+ * start, through salvage_load and salvage_fit (node/node_private.h). salvage.c explains why the
+ * recovery is safe. */
 #ifndef NODE_SALVAGE_H
 #define NODE_SALVAGE_H
 
