@@ -325,8 +325,7 @@ static bool free_some(struct store *store)
         snapshot->generation = NULL;
         list_remove(&snapshot->link);
         if (snapshot->is_closed) {
-            mem_free(snapshot->txns);
-            mem_free(snapshot);
+            free_snapshot(snapshot);
         }
     }
     return list_is_empty(&store->old_moments);

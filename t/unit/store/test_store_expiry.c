@@ -268,6 +268,9 @@ static void a_moment_lacks_what_had_ended(void **state)
     store_cursor_close(cursor);
     store_turn_end(fixture->store);
     store_snapshot_close(moment);
+    for (int i = 0; i < 5; i++) {
+        fake_env_pass(&fixture->env, 2000); /* frees it; `make valgrind` sees what is left */
+    }
 }
 
 /* --- The expiry table, compared with a plain array */
