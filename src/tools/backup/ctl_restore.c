@@ -97,7 +97,10 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
         }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
-                    at ? " of " : "", at ? at : "");
+                    !at      ? ""
+                    : number ? " number "
+                             : " taken at or before ",
+                    at ? at : "");
 }
 
 /* --- restore */
@@ -433,6 +436,10 @@ static int run(struct restore *restore)
     if (restore->expired > 0) {
         fprintf(stderr, "cairn: %llu keys have expired since the backup and were not restored\n",
                 (unsigned long long)restore->expired);
+    }
+    if (exit_code == 0 && restore->prefix.size > 0 &&
+        restore->load.stored + restore->expired == 0) {
+        fprintf(stderr, "cairn: warning: no key was restored; check the prefix\n");
     }
     load_fini(&restore->load);
     return ctl_print_count(restore->ctl, "restored", restore->load.stored, exit_code);
