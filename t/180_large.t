@@ -97,5 +97,8 @@ is($exit, 0, 'deleted');
 my $used;
 my $is_freed = eval { wait_until('the room to come back', sub { ($used = used_bytes()) < 20_000_000 }, 60); 1 };
 ok($is_freed, 'all bytes are freed: of the values, of what they replaced, of the one that was refused') or diag "$used bytes are in use";
+
+is(system(($ENV{BUILD} // 'build') . '/t/watch_resume', $cluster->endpoints), 0,
+    'a token that is saved while a watch fetches a large value does not skip that value');
 is($cluster->stop($_), 0, "n$_ stops") for 1 .. 3;
 done_testing;

@@ -882,7 +882,8 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change);
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg);
 
 /* Returns the position after the last change that was returned, for `since` of a later watch. It
- * also advances when only other keys change. It is borrowed until the next call on the watch.
+ * also advances when only other keys change. It is borrowed until the next call on the watch. While
+ * the watch fetches a large value or a linked file, this repeats its previous result.
  *
  * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
  * With `initial` it can stay "" a little longer if many keys changed during the initial scan

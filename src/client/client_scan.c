@@ -51,6 +51,8 @@ struct cairn_watch {
     struct cairn *cairn;
     struct core_watch *watch;
     struct cairn_change change; /* the change whose value is being fetched */
+    bool is_pending;            /* `change` was taken from the core but not returned yet */
+    int status;                 /* the error that kept `change` from being returned */
     struct fetching fetching;
     bool meta_only;
     struct asking asking;
@@ -454,6 +456,7 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
             return status;
         }
         watch->change = *change;
+        watch->is_pending = true;
         return ask_for_change(watch);
     }
     if (cairn_error(asking->result.status)->is_retryable) { /* a watch outlives outages */
@@ -474,13 +477,19 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
     return 1;
 }
 
-int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
+/* Returns the next change with its whole value. */
+static int next_with_value(struct cairn_watch *watch, struct cairn_change *change)
 {
     struct fetching *fetching = &watch->fetching;
     int status;
-    sockets_touch(watch->cairn->sockets); /* the watch may send its next request now */
     if (fetching->content) {
         status = go_on_fetching(fetching);
+        if (status < 0 && status != ERR_BUSY && status != ERR_SNAPSHOT_LOST &&
+            cairn_error(status)->is_retryable) { /* a watch outlives outages */
+            end_fetching(fetching);
+            status = begin_fetching(watch->cairn, fetching, watch->change.value,
+                                    watch->change.value_size);
+        }
     } else {
         end_fetching(fetching);
         status = next_change(watch, change);
@@ -489,6 +498,7 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
             return status;
         }
         watch->change = *change;
+        watch->is_pending = true;
         status = begin_fetching(watch->cairn, fetching, change->value, change->value_size);
     }
     /* The value was replaced so long ago that its chunks are gone. That change follows. */
@@ -497,6 +507,21 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
     change->value = is_gone ? NULL : fetching->value;
     change->value_size = is_gone ? 0 : fetching->size;
     return is_gone ? 1 : status;
+}
+
+int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
+{
+    if (watch->status != 0) {
+        return watch->status;
+    }
+    sockets_touch(watch->cairn->sockets); /* the watch may send its next request now */
+    int status = next_with_value(watch, change);
+    if (status == 1) {
+        watch->is_pending = false;
+    } else if (status != ERR_BUSY && watch->is_pending) {
+        watch->status = status; /* going on would skip the change */
+    }
+    return status;
 }
 
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg)
@@ -550,12 +575,14 @@ int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int
 
 const char *cairn_watch_token(struct cairn_watch *watch)
 {
-    return core_watch_token(watch->watch);
+    /* The core's position is already past a pending change. */
+    return watch->is_pending ? core_watch_last_token(watch->watch) : core_watch_token(watch->watch);
 }
 
 int cairn_watch_has_reached(struct cairn_watch *watch, const char *token)
 {
-    return core_watch_has_reached(watch->watch, token);
+    int has = core_watch_has_reached(watch->watch, token);
+    return has == 1 && watch->is_pending ? 0 : has;
 }
 
 uint64_t cairn_watch_silence_ms(const struct cairn_watch *watch)

@@ -1033,6 +1033,11 @@ const char *core_watch_token(struct core_watch *watch)
     return is_made ? (const char *)watch->token.data : "";
 }
 
+const char *core_watch_last_token(const struct core_watch *watch)
+{
+    return watch->token.size > 0 ? (const char *)watch->token.data : "";
+}
+
 int core_watch_has_reached(struct core_watch *watch, const char *token)
 {
     struct watch_token other;
