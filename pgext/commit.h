@@ -4,7 +4,12 @@
  *   commit_txn.c   sends a server's writes as one Cairn transaction
  *   load.c         streams a large transaction to the cluster before COMMIT
  *   move.c         completes the writes of rows whose keys were changed
- *   commit_send.c  sends writes individually: a single key, or what cannot be one transaction */
+ *   commit_send.c  sends writes individually: a single key, or what cannot be one transaction
+ *
+ * The writes come from the transaction's write buffer (write_buffer.h), and only commit_writes in
+ * fdw_commit.c starts a commit. A conflict with another client is not raised as an error here. It
+ * is stored in commit->conflict, so that commit_writes can rerun the statement. Other failures
+ * raise an error, whose SQLSTATE says whether anything was applied (see fdw_commit.c). */
 #ifndef COMMIT_H
 #define COMMIT_H
 
@@ -15,7 +20,7 @@
 /* The progress of one commit, across all foreign servers. */
 struct commit {
     size_t applied, unknown, total; /* numbers of writes */
-    uint64 missed;                  /* blind writes (fdw_direct.c) that found no row */
+    uint64 missed; /* writes made without a read (fdw_direct.c) that found no row */
     char *conflict; /* describes a concurrent change; set only if nothing was applied */
     int servers;                    /* number of servers written to */
     bool has_locks;

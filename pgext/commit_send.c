@@ -4,7 +4,11 @@
  * With several writes, all conditions are checked first, so that conflicts and duplicates are found
  * before anything is written. Then each write is sent with its own condition. A concurrent change
  * between the two steps, or a cluster failure, can leave the commit partly applied. That is
- * reported as SQLSTATE 40003. */
+ * reported as SQLSTATE 40003.
+ *
+ * fdw_commit.c calls check_conditions for the first step and send_writes for the second. Both work
+ * in chunks, which are batches of up to 8,192 requests. A chunk has its own memory context, which
+ * also frees the client library's results when an error is raised. */
 #include "commit.h"
 #include "connection.h"
 #include "segment.h"

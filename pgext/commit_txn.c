@@ -6,7 +6,12 @@
  *      └──not committed, time remains────┘
  *
  * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
- * accurate result: either nothing was applied, or everything was and the cancel came too late. */
+ * accurate result: either nothing was applied, or everything was and the cancel came too late.
+ *
+ * fdw_commit.c calls commit_transact once for each foreign server. If the cluster has no
+ * transactions or this one is too large, nothing is applied and the caller falls back to
+ * commit_send.c. The requests are built from the write buffer in a memory context that lasts for
+ * the call. */
 #include "commit.h"
 #include "connection.h"
 #include "write_buffer.h"

@@ -3,7 +3,13 @@
  * PostgreSQL builds the SET and WHERE expressions. This file finds the existing row with the same
  * key, first among the transaction's own writes and then in the cluster. COMMIT verifies that the
  * result of the lookup still holds. If no RETURNING clause or trigger needs the rows one by one,
- * they come in batches and their keys are looked up together. */
+ * they come in batches and their keys are looked up together.
+ *
+ * fdw_modify.c calls conflict_find for each inserted row, and conflict_change if the key exists. It
+ * also installs conflict_insert_batch as the callback for batches; modify_state.h declares all
+ * three. A failed lookup raises an error, and so does a DO UPDATE of a row that the same statement
+ * has written (21000). The results of a batch's lookups are freed at the next batch or with the
+ * statement. */
 #include "modify_state.h"
 #include "connection.h"
 #include "key_filter.h"

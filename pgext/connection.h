@@ -3,7 +3,12 @@
  *
  * While the library waits, it runs the *wait hook*, which checks for interrupts. The hook catches
  * any error that this raises, so that no longjmp crosses the library. The error is thrown again
- * after the library has returned. */
+ * after the library has returned.
+ *
+ * Every module that talks to the cluster gets its connection from connection_get, which opens the
+ * handle if necessary. This module owns the connection and may close an idle handle. A caller that
+ * keeps a scan or a watch open must therefore increment connection->scans for that time. It must
+ * also close the scan or watch when an error is raised, because no memory context owns them. */
 #ifndef PGEXT_CONNECTION_H
 #define PGEXT_CONNECTION_H
 

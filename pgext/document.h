@@ -1,5 +1,10 @@
 /* document.h: conversion between a row's columns and its *document*, the JSON object that a table
- * with format 'json' stores as the key's value. */
+ * with format 'json' stores as the key's value.
+ *
+ * row.c calls document_decode to read a row, and document_new or document_update to write one.
+ * member.h converts the individual values. An update preserves the members that the table has no
+ * column for, because other programs may use them. The input is never modified, and results are
+ * allocated in the current memory context. */
 #ifndef PGEXT_DOCUMENT_H
 #define PGEXT_DOCUMENT_H
 

@@ -1,4 +1,9 @@
-/* estimate.h: row count estimates for the planner, and ANALYZE. */
+/* estimate.h: row count estimates for the planner, and ANALYZE.
+ *
+ * fdw_plan.c calls estimate_keys, and uses the table's statistics or a default if there is no
+ * estimate. An unreachable cluster therefore does not make planning fail, but it does make ANALYZE
+ * fail. estimate_init installs the ANALYZE callback. Estimates are cached in the backend's memory;
+ * estimate.c describes the sampling. */
 #ifndef PGEXT_ESTIMATE_H
 #define PGEXT_ESTIMATE_H
 

@@ -8,7 +8,13 @@
  *    has changed.
  *
  * Only changes committed in the cluster are returned. The transaction's own writes are not, and its
- * snapshot is ignored. */
+ * snapshot is ignored.
+ *
+ * A token is a text that marks a position in the cluster's stream of changes. Every returned row
+ * has one, and the SQL caller passes the last one to its next call. PostgreSQL calls
+ * cairn_fdw_changes, which collects all rows in a tuplestore and closes its watches before it
+ * returns, even after an error. It raises an error if the token is invalid or too old, or if the
+ * cluster stays silent for longer than the server's timeout. */
 #include "cairn_fdw.h"
 #include "connection.h"
 #include "fdw_modify.h"

@@ -8,6 +8,11 @@
  * reply, and the statement takes one round trip. In transaction blocks and functions the count is
  * needed immediately, so the row's version is read first and checked at commit as usual.
  *
+ * direct_init installs the direct modify callbacks, which PostgreSQL's planner and executor call. A
+ * statement that does not qualify takes the usual path through fdw_modify.c. The callbacks use the
+ * scan's state (scan_state.h) and only add to the write buffer, so a failed write is reported at
+ * commit.
+ *
  * I1: This is used only if nothing else needs the row: no RETURNING, no triggers (PostgreSQL checks
  *     that), no CHECK constraint, no other condition, and no column except the key in the SET
  *     expression. */

@@ -1,5 +1,10 @@
 /* fdw_plan.h: the private data that a scan's plan passes to the executor, and the planner's
- * costs. */
+ * costs.
+ *
+ * fdw_plan.c builds the list, and fdw_scan.c reads it when the scan begins. PostgreSQL copies and
+ * caches plans, so the list may hold only nodes, such as integers and lists of integers. The
+ * functions below serve the planner hooks in unique.c and lookahead.c. plan_table raises an error
+ * if the table's options are inconsistent, and its result belongs to the planner's memory. */
 #ifndef PGEXT_FDW_PLAN_H
 #define PGEXT_FDW_PLAN_H
 

@@ -1,5 +1,10 @@
 /* function.c: SQL functions that show and close this session's connections and report a cluster's
- * status. sql/cairn_fdw--1.0--1.1.sql declares them and the views on them. */
+ * status. sql/cairn_fdw--1.0--1.1.sql declares them and the views on them.
+ *
+ * PostgreSQL calls cairn_fdw_connections, cairn_fdw_disconnect and cairn_fdw_status. The first two
+ * send no request, and a connection that is in use is never closed. cairn_fdw_status contacts the
+ * cluster, and raises an error if the user lacks USAGE on the server. The connections belong to
+ * connection.c. */
 #include "cairn_fdw.h"
 #include "connection.h"
 

@@ -12,7 +12,11 @@
  *
  * Each column gets the narrowest type that fits the table's first rows. If most values are not JSON
  * objects, the table is a raw table. If a guess is wrong, the user can alter the table or define it
- * by hand. */
+ * by hand.
+ *
+ * import_init installs import_schema, which PostgreSQL calls for the statement. It only reads from
+ * the cluster, and returns palloc'd CREATE FOREIGN TABLE commands that PostgreSQL then runs. It
+ * raises an error if a scan fails, an option is invalid, or the directory has no keys. */
 #include "cairn_fdw.h"
 #include "connection.h"
 #include "document.h"

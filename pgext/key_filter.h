@@ -1,4 +1,9 @@
-/* key_filter.h: evaluates conditions on key columns before a row's value is decoded. */
+/* key_filter.h: evaluates conditions on key columns before a row's value is decoded.
+ *
+ * Decoding can raise an error, and this keeps a malformed record from failing a query that excludes
+ * its key. fdw_scan.c calls key_filter_init when a scan begins, and row_store calls
+ * key_filter_passes for each row. A zeroed filter passes every key. The filter lives in the
+ * executor's memory and needs no cleanup. */
 #ifndef PGEXT_KEY_FILTER_H
 #define PGEXT_KEY_FILTER_H
 

@@ -1,5 +1,10 @@
 /* key_set.h: computes, at run time, the keys or key ranges that a scan reads. The input is the
- * clauses that the planner chose (pushdown.h). */
+ * clauses that the planner chose (pushdown.h).
+ *
+ * fdw_scan.c calls key_set_make for each run of a scan. The planner, ANALYZE and TRUNCATE call it
+ * without arguments to get the range of the whole table. The set contains every key that can match,
+ * in ascending order, and may contain others. An argument that no key can match, such as NULL, adds
+ * nothing and is not an error. The set is allocated in the current memory context. */
 #ifndef PGEXT_KEY_SET_H
 #define PGEXT_KEY_SET_H
 
@@ -33,10 +38,12 @@ struct key_set {
     int range_count, range_capacity;
     struct key_range *ranges;
 };
-/* Computes the set that the arguments select. The arguments of one branch must be adjacent. */
+/* Computes the set that the arguments select. A branch is one arm of an OR, and its arguments must
+ * be adjacent. */
 extern void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                          struct key_set *out);
-/* key_set_add appends the keys of `other`. key_set_unite sorts the keys and removes duplicates. */
+/* key_set_add appends the keys of `other`, and shares their bytes with it. key_set_unite sorts the
+ * keys and removes duplicates. */
 extern void key_set_add(struct key_set *set, const struct key_set *other);
 extern void key_set_unite(struct key_set *set);
 /* Returns the key's index in the set, or -1. */

@@ -1,4 +1,9 @@
-/* load.h: streams the buffered writes of a bulk load to the cluster before COMMIT. */
+/* load.h: streams the buffered writes of a bulk load to the cluster before COMMIT.
+ *
+ * A bulk load is any transaction whose buffered writes reach 8 MiB. The streamed writes stay
+ * invisible to other clients until load_commit (commit.h). write_buffer.c calls the functions
+ * below, and must call load_abandon when it discards the buffer, to free the library's handle. If
+ * streaming fails, the statement continues and COMMIT sends the writes again from the buffer. */
 #ifndef PGEXT_LOAD_H
 #define PGEXT_LOAD_H
 

@@ -13,6 +13,11 @@
  * The loop is PostgreSQL's own, so outer, semi and anti joins, extra conditions and UPDATE … FROM
  * all work.
  *
+ * lookahead_init installs the planner hook that offers this plan. fdw_scan.c registers each inner
+ * scan with ahead_announce and removes it with ahead_forget. The prefetched results belong to the
+ * inner scan and are freed at the next batch. A failed prefetch raises an error, as the lookup
+ * itself would.
+ *
  * I1: Prefetching is only a hint. If the loop needs a key that was not prefetched, the scan fetches
  *     it as usual. The two nodes therefore share only a number, assigned in the plan, by which one
  *     finds the other.

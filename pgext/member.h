@@ -1,4 +1,10 @@
-/* member.h: conversion between one column's value and the text of a JSON member. */
+/* member.h: conversion between one column's value and the text of a JSON member.
+ *
+ * A member is one name and value in the JSON object that stores a row (document.h). document.c
+ * calls member_decode and member_append for each column. member_decode must read whatever
+ * member_append writes as the same value; member.c lists the formats. Results are allocated in the
+ * current memory context, and the column caches its conversion functions for as long as its table
+ * description lives. */
 #ifndef PGEXT_MEMBER_H
 #define PGEXT_MEMBER_H
 

@@ -1,5 +1,9 @@
 /* modify_state.h: the state of a running INSERT, UPDATE, DELETE or COPY. It is shared by
- * fdw_modify.c and, for ON CONFLICT, conflict.c. */
+ * fdw_modify.c and, for ON CONFLICT, conflict.c.
+ *
+ * fdw_modify.c allocates the state in the statement's memory and stores it in ri_FdwState.
+ * Callbacks of that memory free the client library's results, so an error leaks nothing. None of
+ * these functions writes to the cluster: they add to the write buffer, which COMMIT sends. */
 #ifndef MODIFY_STATE_H
 #define MODIFY_STATE_H
 

@@ -10,6 +10,11 @@
  *   a large value    the reference to its chunks moves; the data would not fit in a transaction
  *   a hard link      the link's own record moves; the linked inode and its link count stay
  *
+ * fdw_commit.c calls move_prepare before it sends anything, and move_complete for the request of
+ * each key that is involved (commit.h). An origin that another client has changed is a conflict. A
+ * move that cannot be applied atomically raises SQLSTATE 0A000. The state of each key is allocated
+ * in TopTransactionContext.
+ *
  * I1: The attributes that move belong to the version that the statement read. The origin's write is
  *     conditional on that version. For a hard link, a check on the linked inode does the same.
  * I2: A put keeps the attributes of the record that it replaces. So if a row moves to a key that is

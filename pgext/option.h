@@ -1,5 +1,10 @@
 /* option.h: the options of servers, tables and columns, and the description of a table built from
- * them. */
+ * them.
+ *
+ * The planner and the executor call table_describe whenever they start on a table, and connection.c
+ * calls server_options_get when it opens a handle. Both allocate in the current memory context.
+ * Unknown options are refused when the object is defined. Errors that depend on the columns, such
+ * as a missing key column, are raised only when the table is used. */
 #ifndef PGEXT_OPTION_H
 #define PGEXT_OPTION_H
 

@@ -1,4 +1,9 @@
-/* pushdown.h: chooses, at plan time, which clauses become keys or key ranges. */
+/* pushdown.h: chooses, at plan time, which clauses become keys or key ranges.
+ *
+ * fdw_plan.c calls pushdown_choose for each path that it considers, and key_set.h computes the
+ * actual keys at run time. If no clause is usable, the result is a full scan of the table's prefix
+ * and not an error. Only the clauses in access->exact may be left out of the executor's filter. The
+ * lists are in the planner's memory and point into the query's clauses. */
 #ifndef PGEXT_PUSHDOWN_H
 #define PGEXT_PUSHDOWN_H
 

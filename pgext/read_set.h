@@ -1,4 +1,9 @@
-/* read_set.h: the rows that a statement has read in order to change them. */
+/* read_set.h: the rows that a statement has read in order to change them.
+ *
+ * fdw_scan.c calls read_set_add, which copies the row and returns a handle (an index, encoded as a
+ * ctid). fdw_modify.c and row_lock.c pass the handle to read_set_get, which raises an error if this
+ * statement has no such row. The set is freed with the statement. A returned pointer is valid only
+ * until the next read_set_add, which may move the rows. */
 #ifndef PGEXT_READ_SET_H
 #define PGEXT_READ_SET_H
 

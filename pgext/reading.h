@@ -1,4 +1,10 @@
-/* reading.h: chooses the read snapshot for a statement, according to the isolation level. */
+/* reading.h: chooses the read snapshot for a statement, according to the isolation level.
+ *
+ * A read snapshot shows all keys of the cluster as of one point in time. fdw_scan.c calls
+ * reading_join when a scan begins, and reading_snapshot before it reads. All scans of a statement
+ * on one connection share the snapshot, and must not close it: it is closed when the statement or
+ * the transaction ends. If the cluster has no snapshots, READ COMMITTED reads the latest data and
+ * the higher levels raise an error. */
 #ifndef PGEXT_READING_H
 #define PGEXT_READING_H
 

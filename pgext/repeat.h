@@ -1,4 +1,10 @@
-/* repeat.h: reruns a statement that conflicted with another client's write. */
+/* repeat.h: reruns a statement that conflicted with another client's write.
+ *
+ * The scan and modify callbacks report each use of Cairn through the repeat_note functions, because
+ * only a transaction's sole Cairn statement may be rerun. commit_writes calls repeat_statement
+ * after a conflict, and raises SQLSTATE 40001 if it returns false. repeat_init installs the
+ * executor hooks that commit an autocommit statement before its result is sent. The saved plan and
+ * parameters last until repeat_transaction_end. repeat.c lists the conditions for a rerun. */
 #ifndef PGEXT_REPEAT_H
 #define PGEXT_REPEAT_H
 

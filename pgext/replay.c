@@ -6,6 +6,11 @@
  * up to work_mem, then in a file. A run that stops early leaves the scan open, and a later run that
  * needs more rows continues it. All runs in a statement see the same rows in any case (reading.c).
  *
+ * fdw_scan.c calls replay_rescan at each rescan, replay_next before it reads a row, and replay_note
+ * afterwards (scan_state.h). The cache is allocated in the statement's memory, and replay_end frees
+ * it. Only the tuplestore can fail here, for example on a full disk, and it then raises an
+ * error.
+ *
  * I1: The cache is used only if every run reads the same rows: no key and no filter of the scan
  *     depends on the rest of the plan. */
 #include "scan_state.h"

@@ -1,4 +1,10 @@
-/* row.h: conversion between stored keys and values and the executor's tuple slots. */
+/* row.h: conversion between stored keys and values and the executor's tuple slots.
+ *
+ * Scans call row_store for each record. fdw_modify.c calls row_key and row_value or
+ * row_value_changed for each row that it writes. Results are allocated in the current memory
+ * context, so callers use one that is reset for each row. Depending on the table's on_invalid
+ * option, invalid data raises an error or is counted in struct oddities. The caller reports that
+ * count with oddities_warn. */
 #ifndef PGEXT_ROW_H
 #define PGEXT_ROW_H
 

@@ -3,7 +3,11 @@
  * The locks are optimistic, so no session waits. The transaction records the row's version, and
  * COMMIT fails with SQLSTATE 40001 if another client has changed the row since. As for UPDATE, the
  * scan gives each row a read set handle (read_set.c) as its ctid. PostgreSQL's LockRows node passes
- * that handle to lock_row for each row that is returned. */
+ * that handle to lock_row for each row that is returned.
+ *
+ * row_lock_init installs the two callbacks. lock_row copies the key and version into the write
+ * buffer, where they stay until the commit or a rollback. SKIP LOCKED raises SQLSTATE 0A000,
+ * because a session cannot see the locks of other sessions. */
 #include "cairn_fdw.h"
 #include "connection.h"
 #include "key_filter.h"

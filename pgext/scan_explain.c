@@ -1,5 +1,10 @@
 /* scan_explain.c: EXPLAIN output for a scan: its strategy, its keys or ranges and, with ANALYZE,
- * its round trips and the number of keys read. */
+ * its round trips and the number of keys read.
+ *
+ * scan_explain is the EXPLAIN callback of both fdw_scan.c and fdw_direct.c. It sends no request,
+ * because a plain EXPLAIN has no connection. For a scan that has not run, it evaluates the
+ * arguments itself, which can raise their errors. Keys that depend on other plan nodes are shown
+ * only if the scan ran exactly once. */
 #include "scan_state.h"
 #include "fdw_plan.h"
 #include "key_set.h"

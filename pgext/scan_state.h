@@ -1,5 +1,10 @@
 /* scan_state.h: the state of a running scan. fdw_scan.c reads the rows, lookahead.c prefetches
- * keys, fdw_direct.c modifies the rows found, and scan_explain.c describes the scan. */
+ * keys, fdw_direct.c modifies the rows found, and scan_explain.c describes the scan.
+ *
+ * scan_begin allocates the state in the statement's memory. Each *run* is one pass over the rows:
+ * scan_start, then scan_next until it returns false. A run merges the cluster's rows with the
+ * transaction's *own writes*, which are still in the write buffer. A failed read raises an error.
+ * PostgreSQL then skips scan_end, so a memory context callback closes the library's scans. */
 #ifndef SCAN_STATE_H
 #define SCAN_STATE_H
 
@@ -43,7 +48,7 @@ struct scan_state {
     bool *wanted;
     bool needs_value;
     List *totals; /* aggregates (enum total) to return as one row; NIL for a plain scan */
-    char shape[KEY_SHAPE_SIZE];        /* keys of this shape are only counted; empty for none */
+    char shape[KEY_SHAPE_SIZE]; /* only count keys of this shape (wire/key_shape.h); may be empty */
     char sparse_shape[KEY_SHAPE_SIZE]; /* sparse ranges skip keys of this shape */
     TupleTableSlot *row_slot;          /* a slot of the table's row type */
     struct key_filter key_filter;

@@ -1,5 +1,11 @@
 /* segment.h: conversion between key columns and keys. A segment is the part of a key that holds one
- * column. */
+ * column.
+ *
+ * row.c uses these functions to build and decode the keys of rows, and key_set.c to build the
+ * bounds of scans. The mapping is one to one: a segment such as "007", which would not be written
+ * that way, belongs to no row. A value or key that does not fit makes a function return false, and
+ * the caller decides whether that is an error. Output goes to the caller's StringInfo or the
+ * current memory context. segment.c lists the encodings. */
 #ifndef PGEXT_SEGMENT_H
 #define PGEXT_SEGMENT_H
 

@@ -1,4 +1,10 @@
-/* text.h: conversion between the cluster's UTF-8 and the database's encoding. */
+/* text.h: conversion between the cluster's UTF-8 and the database's encoding.
+ *
+ * The modules that build or decode keys, values and names call these functions for all text that
+ * crosses that boundary. Outgoing text that cannot be converted raises an error. For incoming bytes
+ * the caller gets the reason instead, because other clients may store any bytes. A result is either
+ * the argument itself or a copy in the current memory context, so use *out_size and do not free
+ * it. */
 #ifndef PGEXT_TEXT_H
 #define PGEXT_TEXT_H
 

@@ -2,7 +2,12 @@
  * does not conflict with concurrent changes.
  *
  * Keys below the table's prefix that are not rows of the table are left alone. The deletes wait in
- * the transaction's write buffer like all other writes, so ROLLBACK undoes them. */
+ * the transaction's write buffer like all other writes, so ROLLBACK undoes them.
+ *
+ * truncate_init installs the callback that PostgreSQL calls. It scans the table's keys and buffers
+ * one delete for each row, so a row that another client adds after the scan survives. It raises an
+ * error if the table is not updatable, the scan fails, or the deletes exceed the server's
+ * write_bytes_max. */
 #include "cairn_fdw.h"
 #include "connection.h"
 #include "fdw_modify.h"

@@ -5,6 +5,10 @@
  * ten rows by key, treats DISTINCT on keys as free, and removes outer joins whose columns are
  * unused. The index is never scanned, because PostgreSQL builds index paths only for local tables.
  *
+ * unique_init installs a get_relation_info hook when the library is loaded. The hook runs for every
+ * table in a query and ignores those that are not Cairn's. The index exists only in the planner's
+ * memory, and building it sends no request.
+ *
  * I1: Keys are equal only if their bytes are. A nondeterministic collation can treat different
  *     strings as equal, so a table with such a key column gets no index. */
 #include "cairn_fdw.h"

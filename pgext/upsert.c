@@ -6,7 +6,10 @@
  * conflict.c execute the clause.
  *
  * The library must be loaded before such a statement is planned. Any earlier use of a Cairn table
- * loads it, and so does session_preload_libraries. */
+ * loads it, and so does session_preload_libraries.
+ *
+ * upsert_init installs the planner hook, which edits the Query in place. It leaves any other
+ * conflict target unchanged, so PostgreSQL refuses that statement with its usual error. */
 #include "cairn_fdw.h"
 #include "fdw_modify.h"
 #include "option.h"

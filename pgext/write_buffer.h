@@ -1,7 +1,12 @@
 /* write_buffer.h: the writes and row locks of a transaction, buffered until COMMIT.
  *
  * A row's *origin* is the key under which the cluster stores it. A row is *moved* if the
- * transaction has given it a different key. */
+ * transaction has given it a different key.
+ *
+ * Statements call write_buffer_add and write_buffer_lock. Scans read the buffer to see the
+ * transaction's own writes, and fdw_commit.c sends it. Each connection has one buffer, which copies
+ * the keys and values and is freed with the transaction. A struct write_key never moves until then,
+ * so scans may keep pointers to it. Aborting a subtransaction removes its writes and locks. */
 #ifndef PGEXT_WRITE_BUFFER_H
 #define PGEXT_WRITE_BUFFER_H
 

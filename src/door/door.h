@@ -9,7 +9,11 @@
  *             → door_close → env_uv_free → door_free
  *
  * door_close may be called at any time instead of door_stop. Make all calls on the loop's thread,
- * or while the loop is not running. */
+ * or while the loop is not running.
+ *
+ * daemon/door_thread.c creates the thread and makes these calls. Only door_open can fail. Later
+ * failures affect one request, which gets an HTTP error, or one connection, which is closed.
+ * door_private.h lists the gateway's modules. */
 #ifndef DOOR_DOOR_H
 #define DOOR_DOOR_H
 

@@ -1,7 +1,12 @@
 /* One TCP connection of the HTTP gateway: detects its protocol and enforces its timeouts.
  *
  * An HTTP/2 connection starts with a preface whose first three letters, "PRI", start no HTTP/1
- * request (RFC 9113, 3.4). */
+ * request (RFC 9113, 3.4).
+ *
+ * door.c calls door_conn_accept for each new connection and door_conn_tick once a second. The
+ * connection is closed without a response if it times out, the gateway has too many, or memory runs
+ * out. door_conn_close only starts the closing. The struct stays valid until the env calls
+ * on_close, which frees it and the protocol's state. */
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"

@@ -8,7 +8,11 @@
  *   serve.c           routes a request to its handler
  *   guard.c           rejects cross-site requests from browsers
  *   principal.c       identifies the sender of a request
- *   rest_*.c          the REST handlers */
+ *   rest_*.c          the REST handlers
+ *
+ * Everything here runs on the gateway's thread, so nothing is locked. struct door owns the
+ * connections and the principals. A connection's protocol owns its exchanges, but an exchange
+ * outlives the connection while a handler is working on it (http_exchange.h). */
 #ifndef DOOR_DOOR_PRIVATE_H
 #define DOOR_DOOR_PRIVATE_H
 
@@ -51,7 +55,7 @@ struct door {
     struct logger *logger;
     struct door_config config; /* the gateway owns its strings */
     struct env_listener *listener;
-    struct cairn *cairn; /* the anonymous principal's handle; all others are opened `beside` it */
+    struct cairn *cairn; /* the anonymous principal's handle; all others share its descriptor */
     struct door_principal *anonymous;
     struct list principals; /* all but the anonymous one */
     size_t principal_count;

@@ -4,7 +4,12 @@
  *
  * method->run is called when the request has arrived. The method responds with grpc_answer, with
  * grpc_fail, or with any number of grpc_send followed by grpc_end. Ending a call frees it. If the
- * method takes a stream of requests, run is called once for each message. */
+ * method takes a stream of requests, run is called once for each message.
+ *
+ * serve.c gets the handler from grpc_handler_of, and the grpc_*.c files supply the methods. Every
+ * call must be ended exactly once, even after its client has disconnected. An unknown method or a
+ * malformed message ends the call with a gRPC status and does not reach `run`. grpc_send copies the
+ * message, so a method may build it on the stack. */
 #ifndef DOOR_GRPC_H
 #define DOOR_GRPC_H
 

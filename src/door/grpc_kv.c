@@ -1,4 +1,10 @@
-/* The gRPC service cairn.v1.KV: Get, Put, Delete and Scan (proto/service.proto). */
+/* The gRPC service cairn.v1.KV: Get, Put, Delete and Scan (proto/service.proto).
+ *
+ * grpc.c finds the methods in grpc_kv_methods. Each uses the client library as the user who sent
+ * the call, and ends the call from its completion callback. Errors become gRPC statuses through
+ * grpc_fail, and a failed condition also returns the key's current version in the trailer
+ * cairn-version. A scan's state belongs to the call and is freed by scan_end, also when the client
+ * disconnects. */
 #include <stdlib.h>
 
 #include "base/err.h"

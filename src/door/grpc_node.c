@@ -1,5 +1,10 @@
 /* The gRPC services that report on the node and the cluster: cairn.v1.Node, cairn.v1.Cluster,
- * grpc.health.v1.Health, and the Info and Health methods of api.Node. */
+ * grpc.health.v1.Health, and the Info and Health methods of api.Node.
+ *
+ * grpc.c finds the methods in grpc_node_methods. Info and the health methods answer from the node's
+ * last report (node_report.h), so they work without a majority. Only Cluster/Status queries other
+ * nodes, and it reports an unreachable one in that node's `error` field. A Health/Watch call stays
+ * open until the client disconnects or grpc_node_tick finds that the gateway is stopping. */
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>

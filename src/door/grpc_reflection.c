@@ -1,7 +1,11 @@
 /* gRPC server reflection, from which clients such as grpcurl learn the services and messages.
  *
  * The responses are the descriptors that protoc generated from proto/, embedded unchanged. Versions
- * v1 and v1alpha have identical messages, so the same code serves both. */
+ * v1 and v1alpha have identical messages, so the same code serves both.
+ *
+ * grpc.c finds the method in grpc_reflection_methods and runs it once for each request message.
+ * Each run unpacks the descriptors and frees them again, so there is no shared state. An unknown
+ * file or symbol gets an error message in the stream, and the call stays open. */
 #include <stdio.h>
 
 #include "base/check.h"

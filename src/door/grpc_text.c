@@ -1,5 +1,10 @@
 /* Get and Set of the gRPC services api.Cluster and api.Node (proto/api.proto). They exist for
- * clients of the stores that Cairn descends from, in which keys and values are text. */
+ * clients of the stores that Cairn descends from, in which keys and values are text.
+ *
+ * grpc.c finds the methods in grpc_text_methods. Each submits one request with grpc_submit and ends
+ * the call from its callback, so it has no state of its own. A value that is not UTF-8 cannot be
+ * returned as text, and Get fails with FAILED_PRECONDITION for it. Other errors go through
+ * grpc_fail. */
 #include "base/err.h"
 #include "door/grpc.h"
 #include "door/http_text.h"

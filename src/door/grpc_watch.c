@@ -1,4 +1,10 @@
-/* The gRPC service cairn.v1.Watch, which streams changes. rest_watch.c is its REST counterpart. */
+/* The gRPC service cairn.v1.Watch, which streams changes. rest_watch.c is its REST counterpart.
+ *
+ * grpc.c finds the method in grpc_watch_methods. Each message carries a token, from which a later
+ * call can resume at any node. No more changes are taken while 64 KiB of output is unsent, so a
+ * slow client costs bounded memory. The node ends a call only with an error: the watch has failed,
+ * the node is stopping, or it is cut off (watch_outage.h). The call owns its struct stream, which
+ * stream_free releases together with the watch. */
 #include "base/mem.h"
 #include "door/door_private.h"
 #include "door/grpc.h"

@@ -2,7 +2,11 @@
  *
  * Any web page can make a browser send requests to any address, including loopback. But the browser
  * names the page's site in the Origin header, and the name that it used for this node in the Host
- * header. Both are checked, because a site can point its own DNS name at this node. */
+ * header. Both are checked, because a site can point its own DNS name at this node.
+ *
+ * serve_head calls guard_lacks_certificate and guard_admit before it routes a request, so no
+ * handler runs for a refused one. A request without these headers does not come from a web page and
+ * is admitted. The module keeps no state, and does not authenticate users (principal.c does). */
 #ifndef DOOR_GUARD_H
 #define DOOR_GUARD_H
 

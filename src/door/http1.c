@@ -2,6 +2,12 @@
  * buffered up to PENDING_BYTES_MAX, and then reading pauses. http1_framing.c finds the ends of the
  * header and the body; libhttp_parser splits the header into its parts.
  *
+ * door_conn.c calls http1_begin, and then the callbacks in http1_protocol. This file fills in an
+ * exchange (one request and its response, http_exchange.h) and passes it to serve.h. A malformed
+ * request gets an error response and the connection is closed, because the start of the next
+ * request is unknown. The connection owns struct http1 and reuses one exchange for all its
+ * requests.
+ *
  * I1  `exchange` is the request in progress, or an empty exchange for the next request. It is NULL
  *     only if memory ran out.
  * I2  The memory of a response does not change between env_conn_write and on_written. */

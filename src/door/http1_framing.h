@@ -4,9 +4,13 @@
  * proxy that reads such a request differently could be made to pass a second request inside the
  * first. So the library sees only header bytes that passed this module, and never a body.
  *
- * The functions are pure, and their results do not depend on how the input is split. For each
+ * The functions do no I/O, and their results do not depend on how the input is split. For each
  * request: zero the struct, call http1_framing_head until it is done, then one of the
- * http1_framing_expect functions and http1_framing_body if there is a body. */
+ * http1_framing_expect functions and http1_framing_body if there is a body.
+ *
+ * http1.c is the caller. The module allocates nothing, and the spans that it returns point into the
+ * caller's input. After HTTP1_FRAMING_MALFORMED or HTTP1_FRAMING_TOO_LARGE the next request cannot
+ * be found, so the caller must close the connection. */
 #ifndef DOOR_HTTP1_FRAMING_H
 #define DOOR_HTTP1_FRAMING_H
 

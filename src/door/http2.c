@@ -10,6 +10,11 @@
  *
  * Timeouts are per stream, too (see stream_wait). A connection is idle only if it has no streams.
  *
+ * door_conn.c calls http2_begin, and then the callbacks in http2_protocol. Each exchange (one
+ * request and its response, http_exchange.h) is passed to serve.h as it arrives. A refused request
+ * affects only its own stream, but a fatal error of nghttp2 closes the connection. Closing a stream
+ * frees its struct stream and calls exchange_abandon.
+ *
  * I1  A struct stream is nghttp2's user data for its stream until that stream closes. Its exchange
  *     may live longer.
  * I2  `out` does not change between env_conn_write and on_written.

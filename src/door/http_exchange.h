@@ -10,6 +10,11 @@
  * A handler that takes the body in parts (gRPC, large uploads) runs as soon as the header is
  * complete, and then receives each part.
  *
+ * A handler reports a failure with exchange_fail or exchange_refuse, and either counts as its
+ * answer. The exchange owns its buffers, so spans into the request are invalid after the answer.
+ * Buffered bodies and responses count against one limit for the whole gateway, and a request that
+ * would exceed it gets status 503.
+ *
  * I1  A handler answers each exchange exactly once and does not touch it afterwards.
  * I2  An exchange lives as long as a handler works on it, even if the connection closes. In that
  *     case `carrier` is NULL and answering frees the exchange. Submitted writes still take effect,

@@ -1,5 +1,10 @@
 /* Pure functions that parse and format parts of HTTP messages: dates, percent-encoding, query
- * parameters, base64, entity tags and ranges. */
+ * parameters, base64, entity tags and ranges.
+ *
+ * The protocol modules and the handlers call them on untrusted input. Text is passed as a span and
+ * need not end with a NUL. Returned spans point into the input, and other output is appended to a
+ * buffer that the caller owns. A function reports malformed text only through its return value; the
+ * caller chooses the HTTP error. */
 #ifndef DOOR_HTTP_TEXT_H
 #define DOOR_HTTP_TEXT_H
 

@@ -1,6 +1,10 @@
 /* A copy of the local node's state and metrics. The node's thread writes it periodically and the
- * HTTP gateway's thread reads it. A scrape therefore costs the node nothing, and an outdated report
- * reveals that the node's event loop has stalled. */
+ * HTTP gateway's thread reads it. A request for metrics therefore costs the node nothing, and an
+ * outdated report reveals that the node's event loop has stalled.
+ *
+ * daemon/door_thread.c creates the report, passes the node's updates to node_report_update, and
+ * frees it after the gateway. The handlers call node_report_read. Both functions copy the whole
+ * struct under a mutex, so a reader never sees half an update. No function returns an error. */
 #ifndef DOOR_NODE_REPORT_H
 #define DOOR_NODE_REPORT_H
 

@@ -1,5 +1,10 @@
 /* The status page for browsers: three embedded files (page/), and the cluster's state as JSON
- * (/v1/status), which the page displays. */
+ * (/v1/status), which the page displays.
+ *
+ * serve.c routes to these handlers. The files are public, but /v1/status needs credentials if the
+ * cluster has users. Concurrent requests share one query of the nodes, and struct door caches its
+ * result for half a second. A node that does not reply is shown as down. If the query itself fails,
+ * all waiting requests get its error. */
 #ifndef DOOR_PAGE_H
 #define DOOR_PAGE_H
 

@@ -8,7 +8,13 @@
  * state need an explicit check: see principal_check.
  *
  * If the cluster has no users, no request is refused for its credentials. Requests without usable
- * credentials share the anonymous principal. */
+ * credentials share the anonymous principal.
+ *
+ * serve.c calls principal_enter before a handler runs, and the exchange calls principal_leave when
+ * it is reset or freed. Requests with the same credentials share a principal, which the gateway
+ * owns and closes after 30 idle seconds. A principal that an exchange uses is closed only at
+ * shutdown. Malformed credentials get status 401, and a new principal gets 503 while 256 others are
+ * in use. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,5 +1,11 @@
 /* The REST handlers for keys and values, and the functions that they share. The endpoints are
- * documented in docs/interfaces/http.md. */
+ * documented in docs/interfaces/http.md.
+ *
+ * serve.c routes each exchange (one request and its response, http_exchange.h) to one of the
+ * handlers below. The handler submits requests to the client library as the user who sent it, and
+ * answers from the completion callback. When a helper "returns false after sending an error", the
+ * exchange has been answered and may have been freed. The caller must then free only its own
+ * memory. */
 #ifndef DOOR_REST_H
 #define DOOR_REST_H
 

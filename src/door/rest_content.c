@@ -3,7 +3,12 @@
  * of memory, whatever the value's size.
  *
  * The response header is sent with the first piece. An error before then is reported by the HTTP
- * status. After that, an error ends the response short of its Content-Length. */
+ * status. After that, an error ends the response short of its Content-Length.
+ *
+ * A large value is one that the cluster stores in chunks. rest_kv.c calls rest_send_content to read
+ * one, and serve.c chooses rest_content_write for a PUT that is too large to buffer. An upload
+ * replaces the key's value only after the whole body has arrived, so a broken upload leaves the old
+ * value. The state of a transfer is in exchange->state and is freed before the response ends. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "door/door_private.h"

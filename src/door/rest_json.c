@@ -1,4 +1,8 @@
-/* Builds JSON responses (see rest.h). Member names are the same as on the command line. */
+/* Builds JSON responses (see rest.h). Member names are the same as on the command line.
+ *
+ * The listing, watch and /v0 handlers call these functions. JSON strings must be UTF-8, so other
+ * bytes are written in base64, under a name that ends in _b64. The caller owns the object until it
+ * passes the object to rest_answer_json. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,11 @@
 /* /v1/kv/KEY: reads, writes and deletes one key. The body is the raw value, and the entity tag is
- * the key's version. */
+ * the key's version.
+ *
+ * serve.c routes to rest_kv_read and rest_kv_write, and rest_content.c streams values that are too
+ * large to buffer. The conditional headers of a write become the condition of the cluster's
+ * request, so the check and the write are atomic. A failed condition gets status 412, and other
+ * errors get their status from tbl/errors.def. The handlers keep no state outside the exchange;
+ * their callbacks parse the request again. */
 #include <stdio.h>
 #include <stdlib.h>
 

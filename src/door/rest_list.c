@@ -4,7 +4,12 @@
  * each directory. A directory with a million keys below it is thus listed by its direct children.
  *
  * A page ends at its limit or at the last key. If more entries follow, its `next` member is the
- * path of the next page. */
+ * path of the next page.
+ *
+ * serve.c routes to rest_list. Each page is a separate scan, so the pages together are not a
+ * snapshot. A page is sent only when it is complete, and a failed scan gives an error response
+ * instead of a partial page. The request owns its struct listing, which is freed after the response
+ * or when the client disconnects. */
 #include <string.h>
 
 #include "base/check.h"

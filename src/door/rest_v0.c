@@ -1,5 +1,10 @@
 /* The /v0 endpoints, for clients of the stores that Cairn descends from. Keys and values are base64
- * strings in JSON. */
+ * strings in JSON.
+ *
+ * serve.c routes to rest_v0_put and rest_v0_get. Each submits one unconditional request and answers
+ * from its callback, with no state outside the exchange. The whole value is held in memory, so a
+ * response that exceeds the gateway's buffer limit is refused. Invalid JSON or base64 gets status
+ * 400. */
 #include <jansson.h>
 
 #include "base/err.h"

@@ -4,7 +4,12 @@
  *
  * The response header is sent once the watch has started. An error before then is reported by the
  * HTTP status. Changes are taken from the client library only after the client has read the
- * previous ones, so a client that does not read costs one piece of buffered output. */
+ * previous ones, so a client that does not read costs one piece of buffered output.
+ *
+ * serve.c routes to rest_watch. After the header, an error is sent as an `error` event and ends the
+ * response. That also happens when the node is stopping or is cut off (watch_outage.h). The
+ * exchange owns its struct stream, which stream_free releases together with the watch and the
+ * timer. */
 #include <stdlib.h>
 
 #include "base/mem.h"

@@ -1,5 +1,10 @@
 /* Routes an exchange to its handler and enforces the limits that apply to all requests. The
- * carriers (http1.c, http2.c) call these functions as a request arrives. */
+ * carriers (http1.c, http2.c) call these functions as a request arrives.
+ *
+ * An exchange is one request and its response (http_exchange.h). The order of the calls is
+ * serve_head, serve_body for each part of the body, then serve_whole. None of them returns an
+ * error: a refused request gets its error response here, and the remaining calls for it do nothing.
+ * The carrier still owns the exchange. */
 #ifndef DOOR_SERVE_H
 #define DOOR_SERVE_H
 

@@ -6,7 +6,12 @@
  * partition without a majority would block the writes of all of them.
  *
  * Therefore a handle whose window is nearly full "rests" until its oldest write completes, and the
- * next handle takes over. In a healthy cluster all writes use the first handle and share frames. */
+ * next handle takes over. In a healthy cluster all writes use the first handle and share frames.
+ *
+ * A principal is the identity behind a request (principal.c). The REST and gRPC handlers call
+ * door_submit for each request on one key. If it returns an error, nothing was submitted and the
+ * callback is not called. The extra handles belong to the principal and stay open until
+ * writers_close. */
 #include "base/limits.h"
 #include "base/mem.h"
 #include "door/door_private.h"

@@ -4,9 +4,10 @@
  *   000007-0123456789abcdef.values   the values, concatenated
  *   000007.keys                      a header, records in key order, and an end record
  *
- * The keys file is renamed into place last, and that commits the layer. The stream id is part of
- * the values file's name. A layer can therefore be rewritten atomically: the new keys file replaces
- * the old one and identifies its own values.
+ * A layer is full if it has all keys, and incremental if it has only the changes since the previous
+ * layer. The keys file is renamed into place last, and that commits the layer. The stream id is
+ * part of the values file's name. A layer can therefore be rewritten atomically: the new keys file
+ * replaces the old one and identifies its own values.
  *
  * Integers are little-endian. The header:
  *
@@ -39,7 +40,13 @@
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
  * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4 (1 if this layer
  * completes a backup), and size of the whole record 4. Readers find the record by that last
- * field. */
+ * field.
+ *
+ * To write a layer, ctl_backup.c and backup_retention.c call layer_create, add the records, and
+ * call layer_finish. To read one, backup_set.c and backup_verify.c call layer_open and layer_next.
+ * The caller owns the writer or reader and must call its fini function, even after an error. A
+ * failure or crash before the rename leaves the existing layers unchanged. A reader reports damage
+ * as ERR_CORRUPT, and a newer format as ERR_FORMAT. */
 #ifndef TOOLS_BACKUP_LAYER_H
 #define TOOLS_BACKUP_LAYER_H
 

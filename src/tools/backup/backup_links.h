@@ -1,5 +1,11 @@
 /* An index of the records in a backup that other keys refer to: the linked inodes of hard links
- * (backup_layer.h), and extended attributes (transfer/xattrs.h). Both are called contents here. */
+ * (backup_layer.h), and extended attributes (transfer/xattrs.h). Both are called contents here.
+ *
+ * A restore needs a content when it reaches a key that refers to it, which is not in key order.
+ * ctl_restore.c therefore calls backup_links_open first, and then backup_links_find and
+ * backup_links_read for such keys. ctl_verify.c opens the index only to check that no inode is
+ * missing. The index holds positions and no values, and the pointers that it returns are valid
+ * until backup_links_fini. */
 #ifndef TOOLS_BACKUP_LINKS_H
 #define TOOLS_BACKUP_LINKS_H
 

@@ -1,4 +1,9 @@
-/* Removes old backups from a backup directory. */
+/* Removes old backups from a backup directory.
+ *
+ * `cairn backup --keep` calls backup_retain after it has committed the new backup. A backup depends
+ * on earlier layers (the files of earlier runs, backup_set.h), so the oldest one that stays is
+ * first made independent of them. An error or a crash leaves all retained backups intact, and a
+ * later run removes the rest. The function returns 0, or an error with its text in `err`. */
 #ifndef TOOLS_BACKUP_RETENTION_H
 #define TOOLS_BACKUP_RETENTION_H
 

@@ -5,7 +5,13 @@
  * without writing anything.
  *
  * One process writes at a time, and holds a lock on the directory's file `lock`. Readers need no
- * lock: a layer's files never change, so a reader that has them open can continue. */
+ * lock: a layer's files never change, so a reader that has them open can continue.
+ *
+ * A layer is the pair of files that one run of `cairn backup` adds, and a full layer has all keys.
+ * The backup, restore and verify commands list the layers with backup_set_read, and read a backup's
+ * keys with backup_walk_open and backup_walk_next. Errors are negative codes with a text in `err`.
+ * The caller owns the set and the walk, and calls their fini functions even after an error. A set
+ * that backup_set_lock has not initialized must start with `lock` at -1. */
 #ifndef TOOLS_BACKUP_SET_H
 #define TOOLS_BACKUP_SET_H
 

@@ -8,7 +8,12 @@
  *        4    4 size of the content; the highest bit marks the last block
  *        8    8 id of the stream, so that a block from another file is detected
  *       16    8 number of the block
- *       24      content */
+ *       24      content
+ *
+ * backup_layer.c writes a stream with stream_create, stream_write and stream_end, and reads it with
+ * stream_open and stream_read. A reader returns no byte before it has verified that byte's block. A
+ * stream without its last block counts as damaged, so truncation is detected when the end is read.
+ * The caller owns the writer or reader, and calls its fini function even if opening failed. */
 #ifndef TOOLS_BACKUP_STREAM_H
 #define TOOLS_BACKUP_STREAM_H
 

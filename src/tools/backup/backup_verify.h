@@ -1,4 +1,9 @@
-/* Verifies the checksums of a backup layer. */
+/* Verifies the checksums of a backup layer.
+ *
+ * A layer is the pair of files that one run of `cairn backup` adds (backup_layer.h). ctl_verify.c
+ * calls backup_verify for each layer, both for `cairn verify` and before a restore. The function
+ * changes no file, keeps nothing open, and stops at the first error. It does not check that the
+ * earlier layers which this one needs exist; backup_set_chain does. */
 #ifndef TOOLS_BACKUP_VERIFY_H
 #define TOOLS_BACKUP_VERIFY_H
 

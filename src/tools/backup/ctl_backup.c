@@ -1,5 +1,6 @@
 /* `cairn backup`: writes a read snapshot of the cluster as a new layer in a backup directory
- * (backup_set.h).
+ * (backup_set.h). A read snapshot shows all keys as of one point in time, and a layer is the pair
+ * of files that one attempt adds.
  *
  * It compares the snapshot with the base, which is the directory's existing layers, in key order. A
  * key with the same version, time and size has not changed, because within one cluster a version
@@ -8,7 +9,12 @@
  *
  * If the snapshot is lost or the run is interrupted, the partial layer is committed. It does not
  * complete a backup, but the next attempt need not fetch its values again. A cluster that is too
- * large to read within one snapshot's lifetime is thus backed up in several attempts. */
+ * large to read within one snapshot's lifetime is thus backed up in several attempts.
+ *
+ * main calls ctl_backup through the command table and exits with its result. ctl_backup owns struct
+ * run, and holds the directory's lock until it returns. Temporary errors of the cluster are retried
+ * for up to 60 seconds without progress, unless a majority is lost. After an error of the local
+ * directory, the unfinished layer is removed. Earlier backups stay intact in every case. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>

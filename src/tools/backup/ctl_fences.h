@@ -1,4 +1,10 @@
-/* Reads and raises the fences of a cluster, for `cairn backup` and `cairn restore`. */
+/* Reads and raises the fences of a cluster, for `cairn backup` and `cairn restore`.
+ *
+ * A key's fence is the greatest lock number under which it has been written, and writes with a
+ * lower number are refused. Backup calls fences_read_cluster; restore calls fences_raise before and
+ * after it writes the keys. Temporary errors of a raise are retried for up to 60 seconds. A failed
+ * raise may have done part of the work, and is safe to repeat. The caller owns the set
+ * (backup_fences.h). */
 #ifndef TOOLS_CTL_FENCES_H
 #define TOOLS_CTL_FENCES_H
 

@@ -4,7 +4,13 @@
  * never match afterwards. The restore therefore first raises all future versions (versions_raise)
  * above the current time in µs. No partition sustains a million writes per second, so the versions
  * of a restored cluster stay below the clock. Any later restore, from any backup, again starts
- * above them. */
+ * above them.
+ *
+ * main calls ctl_restore through the command table and exits with its result. The command verifies
+ * the backup before it writes anything, unless --skip-damaged is given. It then restores the fences
+ * (the lock numbers that protect keys, backup_fences.h), the keys (through transfer/ctl_load.h) and
+ * the users. A restore is not atomic: after a failure the restored keys stay, and running it again
+ * with --merge finishes it. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -380,8 +386,8 @@ static int restore_all(struct restore *restore)
     return exit_code;
 }
 
-/* All but the last steps can be repeated safely, so an interrupted restore is finished by running
- * it again with --merge. */
+/* Keys and fences can safely be written again, so an interrupted restore is finished by running it
+ * again with --merge. */
 static int run(struct restore *restore)
 {
     struct err err = { 0 };

@@ -1,4 +1,8 @@
-/* The last step of `cairn restore`, which restores the users. */
+/* The last step of `cairn restore`, which restores the users.
+ *
+ * ctl_restore.c calls it after the keys, because the restored users may lock out the client that is
+ * restoring. The cluster's list is replaced in one conditional write, so either all missing users
+ * are added or none. A concurrent change of the list causes a retry, for up to 20 attempts. */
 #ifndef TOOLS_CTL_RESTORE_USERS_H
 #define TOOLS_CTL_RESTORE_USERS_H
 

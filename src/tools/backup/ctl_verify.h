@@ -1,5 +1,9 @@
 /* The parts of `cairn verify` that `cairn restore` also uses. Both functions return 0, or print an
- * error and return an exit code. */
+ * error and return an exit code.
+ *
+ * A layer is the pair of files that one run of `cairn backup` adds (backup_set.h). Neither function
+ * contacts a cluster, locks the directory or changes a file. verify_layers continues after a
+ * damaged layer, so that it reports all of them. The caller owns the set. */
 #ifndef TOOLS_CTL_VERIFY_H
 #define TOOLS_CTL_VERIFY_H
 

@@ -1,6 +1,10 @@
 /* Creates TLS certificates in a directory, for `cairn cert` and `cairn dev up --tls`. The directory
  * holds the CA as ca.crt and ca.key, and each certificate that the CA signed as NAME.crt and
- * NAME.key. */
+ * NAME.key.
+ *
+ * ctl_cert.c and dev/dev_tls.c call certificate_make, which only borrows the strings in the struct.
+ * No file is ever seen half written, and a key is readable only by its owner. The key is written
+ * before the certificate, so a failure between the two leaves a new key without its certificate. */
 #ifndef TOOLS_CERTIFICATE_H
 #define TOOLS_CERTIFICATE_H
 

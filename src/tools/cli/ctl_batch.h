@@ -1,5 +1,10 @@
 /* A batch collects requests so that they can be sent together. It is used by the commands that work
- * on many keys, such as mput, mget and del. */
+ * on many keys, such as mput, mget and del.
+ *
+ * After batch_init, a command calls batch_add until batch_is_full, then batch_send and batch_clear.
+ * batch_fini frees the batch. The results stay in the batch until it is cleared. batch_send is not
+ * atomic: when one request fails, others may have been applied. If memory runs out, the functions
+ * print an error and exit the process. */
 #ifndef TOOLS_CTL_BATCH_H
 #define TOOLS_CTL_BATCH_H
 

@@ -1,5 +1,10 @@
 /* `cairn cert`: a small CA for clusters that have none, and commands to revoke and list
- * certificates. */
+ * certificates.
+ *
+ * main calls the ctl_cert functions through the command table, and each returns the exit code after
+ * printing any error. `ca`, `node` and `client` only write local files (certificate.h). `revoke`
+ * and `list` send a request to the cluster, which stores the revocations. A revocation names a
+ * SHA-256 fingerprint; given a file, it covers every certificate with the same key. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,9 @@
-/* Loads the status of all nodes, for the commands that show or change the cluster. */
+/* Loads the status of all nodes, for the commands that show or change the cluster.
+ *
+ * ctl_admin.c, ctl_health.c and ctl_node.c call cluster_load, and release the result with
+ * json_decref. A node that does not answer is recorded in the status and is not an error. If some
+ * node reports a newer topology (the list of nodes and their replicas), the status is loaded again,
+ * up to ten times in all. */
 #ifndef TOOLS_CTL_CLUSTER_H
 #define TOOLS_CTL_CLUSTER_H
 
@@ -6,8 +11,9 @@
 #include "health/troubles.h"
 #include "tools/cli/ctl.h"
 
-/* Sets *out to the result of cairn_status_json, completed by cluster_settle. The caller owns it.
- * Returns 0, or prints an error and returns an exit code. */
+/* Sets *out to the result of cairn_status_json, completed by cluster_settle
+ * (health/cluster_view.h). The caller owns it. Returns 0, or prints an error and returns an exit
+ * code. */
 int cluster_load(struct ctl *ctl, json_t **out);
 /* Whether `cairn topology pause` is in effect, and the message that tells the user so. */
 bool cluster_is_paused(const json_t *cluster);

@@ -1,5 +1,11 @@
 /* Streams values of any size for put, get and append: from a file or standard input, and to
- * standard output. Only a few MiB are in memory at a time. */
+ * standard output. Only a few MiB are in memory at a time.
+ *
+ * ctl_kv.c calls ctl_put_file and ctl_write_content, and main calls ctl_append through the command
+ * table. Each prints its own errors and returns the exit code. A put or append replaces the value
+ * in one step at the end, so an interrupted upload leaves the old value. A get that fails may
+ * already have printed a part of the value. The caller closes a file from ctl_open_input with
+ * ctl_close_input. */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>

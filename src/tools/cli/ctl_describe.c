@@ -1,5 +1,10 @@
 /* Prints the command table in forms that programs read: `cairn help -o json`, from which the manual
- * page and the command reference are generated, and `cairn completion bash`. */
+ * page and the command reference are generated, and `cairn completion bash`.
+ *
+ * ctl.c calls ctl_describe_json for the first, and the table's row calls ctl_completion for the
+ * second. Both read only the static tables in ctl_table.c and need no cluster. They return the exit
+ * code, which is a usage error for an unknown command or shell. Programs rely on the names of the
+ * JSON members, so those must not change. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,5 +1,10 @@
 /* Code shared by watch and sync, which both run until a signal arrives and can run a shell command
- * for changes (--exec). */
+ * for changes (--exec).
+ *
+ * Other long commands (backup, restore, verify, import and export) use only the signal handling.
+ * After follow_until_signal, SIGINT and SIGTERM no longer end the process. The caller must poll
+ * follow_is_over, and can then stop at a consistent point. follow_run blocks until its command has
+ * exited and keeps none of its arguments. */
 #ifndef TOOLS_CTL_FOLLOW_H
 #define TOOLS_CTL_FOLLOW_H
 

@@ -1,5 +1,10 @@
 /* `cairn health`: prints one line of advice for each problem, and reports the overall state in its
- * exit code. The diagnosis itself is in health/troubles.h. */
+ * exit code. The diagnosis itself is in health/troubles.h.
+ *
+ * main calls ctl_health through the command table. The exit code is 0 for ok, 1 for degraded and 5
+ * for down, and monitoring scripts rely on it. A cluster whose status cannot be loaded counts as
+ * down. The command waits up to 3 seconds for an election to finish, so that a failover is not
+ * reported as an outage. */
 #include <stdio.h>
 #include <time.h>
 

@@ -1,5 +1,9 @@
 /* Prints `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped to fit a
- * terminal of 80 columns. */
+ * terminal of 80 columns.
+ *
+ * ctl.c calls ctl_print_overview for the first and ctl_print_help for the second. Both write to
+ * stdout, allocate nothing and need no cluster. They assume that the rows of a group are adjacent,
+ * and that each summary begins with a lowercase ASCII letter. */
 #include <stdio.h>
 #include <string.h>
 

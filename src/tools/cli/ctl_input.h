@@ -3,7 +3,12 @@
  * The reader removes a byte order mark and converts the text to UTF-8. The encoding comes from the
  * byte order mark or from --encoding, and is never guessed. With neither, the bytes pass unchanged.
  * A byte sequence that is invalid in the encoding becomes the byte 0xff. That byte is also invalid
- * in UTF-8, so a later check finds it and can name its line. */
+ * in UTF-8, so a later check finds it and can name its line.
+ *
+ * The caller owns the struct and the file. It calls input_open, then input_line or
+ * input_json_document, and input_fini at the end; the CSV parser reads `bytes` directly and calls
+ * input_more. Invalid input is ERR_USAGE with a text for the user. A read error looks like the end
+ * of the input, so the caller must check ferror afterwards. */
 #ifndef TOOLS_CTL_INPUT_H
 #define TOOLS_CTL_INPUT_H
 

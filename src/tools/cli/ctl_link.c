@@ -1,5 +1,9 @@
 /* Fetches the facts about a file that are not in its metadata: a symlink's target and a device's
- * numbers, which are stored as the value, and the number of hard links. */
+ * numbers, which are stored as the value, and the number of hard links.
+ *
+ * ctl_kv.c and ctl_list.c call these functions when they print metadata; ctl.h declares them. Each
+ * fact costs extra requests. If the target or the link count cannot be read, it is left out and the
+ * command still succeeds. The caller frees the string from ctl_link_target. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -3,7 +3,12 @@
  *
  *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status
  *    │                   └─ lock lost: SIGTERM, then SIGKILL when the lock expires ──▶ exit 125
- *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125 */
+ *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125
+ *
+ * main calls ctl_lock through the command table. The client library renews the lock, and job.h runs
+ * the command in its own process group. The command must not outlive the lock. Each turn of the
+ * loop therefore sets a deadline with job_keep, at which a separate process kills the command even
+ * if this one is paused or dead. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

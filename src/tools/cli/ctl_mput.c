@@ -1,7 +1,12 @@
 /* `cairn mput`: stores many keys from standard input, given as lines of KEY<TAB>VALUE or as JSON.
  *
  * Blank lines are skipped. A blank line in the middle of a table causes a warning, because it may
- * be the end of a value whose newline was not escaped. */
+ * be the end of a value whose newline was not escaped.
+ *
+ * main calls ctl_mput through the command table and exits with its result. The records are copied
+ * into a batch (ctl_batch.h), which is sent whenever it is full. The first invalid record or failed
+ * write ends the command, and earlier batches stay stored. With --atomic, all records are held in
+ * memory and sent as one transaction. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

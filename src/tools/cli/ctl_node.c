@@ -1,6 +1,12 @@
 /* The commands that change the cluster: node drain and remove, topology plan, apply and pause, and
  * partition move. Each sends an admin request. Those that wait then poll the cluster's status until
- * the replicas have moved. */
+ * the replicas have moved.
+ *
+ * An admin request asks the control group, the Raft group that stores the cluster's membership and
+ * placement, to make a change. main calls the commands through the command table, and each returns
+ * the exit code. All go through ctl_change_cluster, which retries temporary errors until --timeout
+ * and returns the node's reply as text that the caller frees. The cluster moves the replicas by
+ * itself, so interrupting a waiting command does not stop the moves. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +38,8 @@ static long long count_replicas(const json_t *status, const char *name, bool *is
 }
 
 /* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
- * `but`. *printed holds the previous text, so that the same text is not printed twice in a row. */
+ * `except`. *printed holds the previous text, so that the same text is not printed twice in a
+ * row. */
 static void report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };

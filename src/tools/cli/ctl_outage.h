@@ -1,6 +1,10 @@
 /* Finds out why the cluster is unavailable, for commands that need every partition. The error of
  * the failed request ("overloaded", "no answer") rarely names the usual cause, which is that a
- * partition has lost its majority. */
+ * partition has lost its majority.
+ *
+ * Backup calls outage_find to decide whether a retry can help. Export and the commands that change
+ * the cluster call outage_fail to print their final error. The diagnosis only reads the nodes'
+ * status. If it finds nothing or fails itself, the caller reports the original error. */
 #ifndef TOOLS_CTL_OUTAGE_H
 #define TOOLS_CTL_OUTAGE_H
 

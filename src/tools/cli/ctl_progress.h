@@ -1,4 +1,8 @@
-/* A progress line for long commands. It is printed on stderr, and only if stderr is a terminal. */
+/* A progress line for long commands. It is printed on stderr, and only if stderr is a terminal.
+ *
+ * Backup, restore, verify, import and export call progress_begin, then progress_update as they
+ * work, and progress_end. The caller owns the struct, which needs no freeing. It borrows `doing`
+ * and `unit`, so these must outlive it. Write errors are ignored. */
 #ifndef TOOLS_CTL_PROGRESS_H
 #define TOOLS_CTL_PROGRESS_H
 

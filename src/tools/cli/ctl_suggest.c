@@ -1,4 +1,9 @@
-/* Suggests corrections for unknown commands and misspelt environment variables. */
+/* Suggests corrections for unknown commands and misspelt environment variables.
+ *
+ * ctl.c calls ctl_unknown_command when no row of the command table matches. It prints the
+ * subcommands, a synonym or the nearest name, and returns the exit code. A suggestion is never run.
+ * ctl_warn_of_variables only prints a warning; it checks for misspellings of CAIRN_ENDPOINTS, which
+ * would silently select another cluster. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

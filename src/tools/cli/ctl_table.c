@@ -3,7 +3,12 @@
  *
  * Rows are in the order in which help lists them, so the rows of a group must be adjacent. In
  * `details`, a line that begins with a space is printed as it is, and other lines are wrapped.
- * t/131_cli.t runs the examples of the first two groups in order. */
+ * t/131_cli.t runs the examples of the first two groups in order.
+ *
+ * main in ctl.c finds a row with ctl_find_command, which returns NULL for an unknown name. It
+ * checks the arguments against the row and calls `run`, whose result is the exit code. The tables
+ * are static and end with a zeroed row. Scripts rely on the names of commands and options, so those
+ * do not change after a release. */
 #include <string.h>
 
 #include "tools/cli/ctl.h"

@@ -1,5 +1,10 @@
 /* `cairn top`: shows the load on each node. It samples the nodes' counters once a second and prints
- * the difference between the last two samples. The output fits 80 columns. */
+ * the difference between the last two samples. The output fits 80 columns.
+ *
+ * main calls ctl_top through the command table. On a terminal it runs until the user quits, shows a
+ * failed sample as an error line, and restores the terminal's settings at the end. With --once, -o
+ * or no terminal, it prints one measurement, and a failed sample is the command's error. Each
+ * sample owns the JSON status of the cluster until the next one replaces it. */
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>

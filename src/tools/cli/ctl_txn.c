@@ -10,7 +10,13 @@
  *   put KEY VALUE
  *   delete KEY
  *   ttl KEY DURATION
- *   else KEY                 printed if a condition fails */
+ *   else KEY                 printed if a condition fails
+ *
+ * main calls ctl_txn, ctl_cas and ctl_incr through the command table, and each returns the exit
+ * code. The whole input is parsed before anything is sent, so an invalid line writes nothing. A
+ * failed condition of `txn` exits with 4. If a response is lost, the command asks the cluster for
+ * the outcome instead of repeating the transaction. `incr` reads the value, writes on condition of
+ * its version, and starts again after a conflict. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>

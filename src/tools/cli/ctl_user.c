@@ -1,6 +1,11 @@
 /* `cairn user`: shows and changes users and their permissions. The cluster stores all users in one
  * list. A change reads the list, edits it and writes it back on the condition that its version is
- * unchanged. If another client changed it first, the command starts over. */
+ * unchanged. If another client changed it first, the command starts over.
+ *
+ * main calls the ctl_user functions through the command table, and each returns the exit code. All
+ * changes go through change_list, which retries until --timeout and then waits up to 3 seconds for
+ * the nodes to apply the change. A token is the secret with which a user authenticates. The cluster
+ * stores only its hash, so this command is the only place where it is ever shown. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,5 +1,11 @@
 /* `cairn watch`: prints each change to the watched keys, or runs a command for it, until a signal
- * arrives or --limit is reached. */
+ * arrives or --limit is reached.
+ *
+ * main calls ctl_watch through the command table and exits with its result. The client library
+ * waits out an outage and resumes without missing a change, so this file only warns about it. An
+ * error of the watch itself ends the command, for example a resume token (--since) that is too old.
+ * The --exec command runs for one change at a time, and its failure is reported but does not end
+ * the watch. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

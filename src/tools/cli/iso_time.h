@@ -1,4 +1,8 @@
-/* Parses timestamps in ISO 8601 and similar formats. */
+/* Parses timestamps in ISO 8601 and similar formats.
+ *
+ * `cairn restore` uses it for --at, and transfer/table.c for the times in imported rows. The whole
+ * text must be one timestamp, apart from surrounding spaces. The function allocates nothing, prints
+ * nothing, and leaves *time_us unchanged on failure. */
 #ifndef TOOLS_ISO_TIME_H
 #define TOOLS_ISO_TIME_H
 

@@ -9,7 +9,11 @@
  * Processes that leave the group (setsid, daemons, the jobs of an interactive shell) or belong to
  * another user (sudo) cannot be signalled.
  *
- * A process can run only one job, because the signal handlers need global state. */
+ * A process can run only one job, because the signal handlers need global state.
+ *
+ * ctl_lock.c is the caller. It calls job_take_signals and job_start, then job_keep and job_turn in
+ * a loop until job_turn returns false. job_status then has the result, and job_pass_interrupt comes
+ * last. job_turn reaps every child of this process, so the caller must have no others. */
 #ifndef TOOLS_JOB_H
 #define TOOLS_JOB_H
 

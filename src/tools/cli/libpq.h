@@ -1,6 +1,9 @@
 /* Loads PostgreSQL's client library at run time. libpq depends on a dozen other libraries, so only
  * the commands that connect to PostgreSQL load it, and all other commands work on machines without
- * it. Only the functions listed here are available; call them as pq->PQexec(…). */
+ * it. Only the functions listed here are available; call them as pq->PQexec(…).
+ *
+ * sql_setup.c and dev/dev_pg.c call libpq_load with a struct that they own. If it fails, the struct
+ * is incomplete and none of its functions may be called. */
 #ifndef TOOLS_LIBPQ_H
 #define TOOLS_LIBPQ_H
 

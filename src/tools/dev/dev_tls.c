@@ -1,5 +1,10 @@
 /* Creates the certificates of a development cluster in DIR/tls: a CA, one certificate for all nodes
- * (they share a machine), and one for the client. */
+ * (they share a machine), and one for the client.
+ *
+ * `cairn dev up` calls dev_tls_make. It keeps existing files, so a restarted cluster has the same
+ * CA, and it stops at the first other error. The code that starts nodes and clients calls
+ * dev_tls_init to get the paths, both as environment variables and as a struct cairn_tls. Both
+ * forms share their strings, which dev_tls_fini frees. */
 #include <stdio.h>
 
 #include "base/mem.h"

@@ -1,4 +1,9 @@
-/* Reads and writes CSV: RFC 4180, plus the common variants that people and spreadsheets produce. */
+/* Reads and writes CSV: RFC 4180, plus the common variants that people and spreadsheets produce.
+ *
+ * table.c is the caller. To read, it calls csv_begin, then csv_next for each row and csv_cell for
+ * its cells, and csv_fini at the end. The struct borrows the input and holds only the current row,
+ * so a cell is valid until the next csv_next. An unclosed quote, text after a closing quote, or
+ * invalid UTF-8 is an error and is never repaired by guessing. */
 #ifndef TOOLS_CSV_H
 #define TOOLS_CSV_H
 

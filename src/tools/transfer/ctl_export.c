@@ -1,10 +1,17 @@
 /* `cairn export`: writes keys to a text file.
  *
- * It writes FILE.part, and renames that to FILE when it is complete. An interrupted run leaves the
- * part, and --resume continues after its last row. The rows do not show which format and prefix
- * were requested, so these are kept in FILE.part.of, the note, until the export is complete.
+ * It writes FILE.part, and renames that to FILE when it is complete. An interrupted run leaves
+ * FILE.part, and --resume continues after its last row. The rows do not show which format and
+ * prefix were requested, so these are kept in a second file, FILE.part.of (the "note"), until the
+ * export is complete.
  *
- * If FILE is a symbolic link, its target is replaced. Devices and FIFOs are written directly. */
+ * If FILE is a symbolic link, its target is replaced. Devices and FIFOs are written directly.
+ *
+ * main calls ctl_export through the command table and exits with its result. The rows are written
+ * in key order (table.h has the formats) from a read snapshot, which shows all keys as of one point
+ * in time. If the snapshot is lost or the export is resumed, the remaining keys come from a new
+ * one, and a message says so. After any other failure an existing FILE is unchanged, unless it was
+ * being written directly. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

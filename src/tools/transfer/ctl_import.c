@@ -1,5 +1,10 @@
 /* `cairn import`: reads keys from a text file. Rows are stored as they are read, so after an
- * invalid row the user can fix it and continue with --from-line. */
+ * invalid row the user can fix it and continue with --from-line.
+ *
+ * main calls ctl_import through the command table and exits with its result. table.h parses the
+ * rows, and ctl_load.h copies them into batches and stores them. An import is not atomic. After a
+ * failure it prints a line number before which all rows are stored; some later rows may be stored
+ * too. With --check it only parses the file. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

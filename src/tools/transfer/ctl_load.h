@@ -1,6 +1,12 @@
 /* The bulk loader of `cairn restore` and `cairn import`. It sends puts in batches, and retries them
  * while nodes are unavailable. At all times a key holds either its old or its new state, whatever
- * kind of file it was before. */
+ * kind of file it was before.
+ *
+ * The caller owns the struct. It calls load_begin, sets `over`, queues keys with load_put and
+ * load_name, and ends with load_flush and load_fini. Only load_flush guarantees that the queued
+ * keys are stored, and load_fini discards the rest. A permanent error, or 60 seconds of temporary
+ * ones, makes a function print the error and return the exit code. The keys that were stored before
+ * then remain. */
 #ifndef TOOLS_CTL_LOAD_H
 #define TOOLS_CTL_LOAD_H
 

@@ -1,5 +1,11 @@
 /* Creates and replaces hard links in bulk, for the loader (ctl_load.h). In identifiers, a "name" is
- * a hard link and a "content" is its linked inode. */
+ * a hard link and a "content" is its linked inode.
+ *
+ * A linked inode is the hidden record that holds the value and attributes which a file's links
+ * share. Its link count must always equal the number of links, so ctl_load.c calls names_put for
+ * every key that is or becomes a link. The transaction is applied completely or not at all.
+ * names_put borrows its arguments and does not retry; the loader looks the keys up again and
+ * repeats the call. */
 #ifndef TOOLS_CTL_NAMES_H
 #define TOOLS_CTL_NAMES_H
 

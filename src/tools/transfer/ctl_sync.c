@@ -1,5 +1,11 @@
 /* `cairn sync`: keeps a local directory equal to the keys below a prefix. It first compares all
- * keys, then applies changes from a watch. After a recoverable error it compares all keys again. */
+ * keys, then applies changes from a watch. After a recoverable error it compares all keys again.
+ *
+ * main calls ctl_sync through the command table. This file runs the watch and the --exec command,
+ * and mirror.h changes the files. Nothing is ever written to the cluster, and the directory keeps
+ * its last state during an outage. Any error ends the command before the first comparison has
+ * finished, or with --once. Later, temporary errors of the cluster and errors of the directory are
+ * retried after 2 seconds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,7 @@
-/* Reports errors of files on the machine where the command runs. */
+/* Reports errors of files on the machine where the command runs.
+ *
+ * The backup modules and `cairn export` call local_file_fail directly after a failed system call,
+ * while errno is still set. It writes the text into the caller's `err` and prints nothing. */
 #ifndef TOOLS_LOCAL_FILE_H
 #define TOOLS_LOCAL_FILE_H
 

@@ -3,7 +3,12 @@
  * new content. Files from other programs are left alone: a journal in the directory lists the files
  * that the mirror owns.
  *
- * A key cannot escape the directory, because symbolic links in a path are never followed. */
+ * A key cannot escape the directory, because symbolic links in a path are never followed.
+ *
+ * ctl_sync.c opens the mirror and passes each change of its watch to mirror_put or mirror_delete,
+ * which only borrow the change. The journal is locked until mirror_close frees the mirror, so only
+ * one process can use a directory. After a failure or a crash, a full pass from mirror_begin to
+ * mirror_end brings the directory up to date again. */
 #ifndef TOOLS_MIRROR_H
 #define TOOLS_MIRROR_H
 

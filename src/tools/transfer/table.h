@@ -1,5 +1,10 @@
 /* Reads and writes keys as rows of a text file, for export and import. The formats are JSON lines,
- * as `cairn scan -o jsonl` prints them, and CSV with the same field names in a header row. */
+ * as `cairn scan -o jsonl` prints them, and CSV with the same field names in a header row.
+ *
+ * ctl_export.c calls table_write_head and then table_write for each key. ctl_import.c calls
+ * table_open, table_next for each row, and table_fini. The caller owns the file, and frees each row
+ * with table_row_fini, even after an error. A key or value that is not UTF-8 is written in base64,
+ * so any bytes survive an export and import. Nothing here contacts the cluster. */
 #ifndef TOOLS_TABLE_H
 #define TOOLS_TABLE_H
 

@@ -1,6 +1,11 @@
 /* Extended attributes, for the commands that copy or delete keys. A mount stores a file's
  * attributes in a separate record (fuse/xattr_list.h). An exported row has them as "xattrs":
- * {"user.color": "red"}, with {"value_b64": "…"} for a value that is not UTF-8. */
+ * {"user.color": "red"}, with {"value_b64": "…"} for a value that is not UTF-8.
+ *
+ * The file refers to its record by an id in its flags. Export calls xattrs_read, and owns the JSON
+ * that it returns. Import, mput and restore call xattrs_store or xattrs_store_list before they send
+ * the file's put. The two writes are not atomic: if the put fails, a new record stays unreferenced,
+ * and an existing one has already been replaced. */
 #ifndef TOOLS_XATTRS_H
 #define TOOLS_XATTRS_H
 
