@@ -33,13 +33,14 @@ static struct cairn_watch *start_watch(struct cairn *cairn, const char *since)
 static void put_large_value(struct cairn *cairn)
 {
     static char value[VALUE_BYTES];
-    struct cairn_request request = { .verb = CAIRN_PUT,
-                                     .key = key,
-                                     .key_size = strlen(key),
-                                     .value = value,
-                                     .value_size = sizeof value };
+    struct cairn_request put = { .verb = CAIRN_PUT };
+    struct cairn_content *content;
     struct cairn_result result;
-    require(cairn_call(cairn, &request, &result) == 0, "put the value");
+    require(cairn_content_open(cairn, key, strlen(key), NULL, &content) == 0 &&
+                cairn_content_write(content, 0, value, sizeof value) == 0 &&
+                cairn_content_store(content, &put, &result) == 0,
+            "put the value");
+    cairn_content_close(content);
     cairn_result_free(&result);
 }
 
