@@ -147,6 +147,7 @@ subtest 'ranges' => sub {
     my ($status, $headers, $body) = request('GET', '/v1/kv/r', { Range => 'bytes=2-4' });
     is("$status $headers->{'content-range'} $body", '206 bytes 2-4/10 234', 'from the middle');
     is((request('GET', '/v1/kv/r', { Range => 'bytes=-3' }))[2], '789', 'the end');
+    is((request('GET', '/v1/kv/r', { Range => 'bytes=2        -4' }))[2], '234', 'spaces before the dash');
     is((request('GET', '/v1/kv/r', { Range => 'bytes=0-1,4-5' }))[0], 200, 'several: all of it');
     ($status, $headers) = request('GET', '/v1/kv/r', { Range => 'bytes=10-' });
     is("$status $headers->{'content-range'}", '416 bytes */10', 'behind the end');

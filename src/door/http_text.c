@@ -356,8 +356,9 @@ int http_text_range(struct span value, uint64_t whole, uint64_t *from, uint64_t 
     if (!dash) {
         return 0;
     }
-    struct span begin = http_text_trim(span_of(value.data, (size_t)(dash - value.data)));
-    struct span end = http_text_trim(span_of(dash + 1, value.size - begin.size - 1));
+    size_t before_dash = (size_t)(dash - value.data);
+    struct span begin = http_text_trim(span_of(value.data, before_dash));
+    struct span end = http_text_trim(span_of(dash + 1, value.size - before_dash - 1));
     bool has_first = http_text_number(begin, &first), has_last = http_text_number(end, &last);
     if ((!has_first && begin.size) || (!has_last && end.size) || (!has_first && !has_last) ||
         (has_first && has_last && last < first)) {
