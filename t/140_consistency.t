@@ -141,6 +141,15 @@ for my $sleeper (1, 2) {
     $patient->resume($follower);
     is(($patient->cairn('get', 'k'))[1], 'after', 'here it was applied');
     is(($patient->cairn('--ack', 'all', '--timeout', '10s', 'put', 'k', 'again'))[0], 0, 'and the next is acknowledged by all');
+
+    # The primary has the transaction in its log, and then cannot say what became of it either.
+    my $primary   = $patient->primary_of('k');
+    my @followers = grep { $_ != $primary } $patient->nodes;
+    $patient->pause($_) for @followers;
+    ($exit, $out, $err) = run_command([bin('cairn'), '--endpoints', $patient->address($primary),
+        '--timeout', '1500ms', 'txn'], input => "put\tk\tlate\n");
+    $patient->resume($_) for @followers;
+    is($exit, 6, 'a transaction stays unknown when asking for its outcome fails too') or diag $err;
     $patient->destroy;
 }
 

@@ -470,7 +470,9 @@ void cairn_outcome_free(struct cairn_outcome *outcome);
 
 /* Blocking. Finds out what happened to a transaction with an unknown outcome. `id` is from struct
  * cairn_outcome. Returns 0 if it committed, CAIRN_ABORTED or a failed condition if it did not and
- * never will, and CAIRN_UNKNOWN_OUTCOME if the cluster no longer knows. The call is safe to repeat.
+ * never will, and CAIRN_UNKNOWN_OUTCOME if the cluster no longer knows. Any other error, such as
+ * CAIRN_TIMEOUT, means that the question failed and the outcome is still unknown. The call is safe
+ * to repeat.
  *
  * Any handle may ask. The answer is reliable only until the handle that ran the transaction ends
  * another one with an unknown outcome. */

@@ -115,6 +115,10 @@ int ctl_fail_last(struct ctl *ctl, int code);
 int ctl_fail_key(struct ctl *ctl, int code, const void *key, size_t key_size);
 /* An error of a scan over the keys that begin with `prefix`. */
 int ctl_fail_scan(struct ctl *ctl, int code, const char *prefix);
+/* Like cairn_transact. If the response is lost, asks the cluster for the outcome, and returns
+ * CAIRN_UNKNOWN_OUTCOME if that fails too. */
+int ctl_transact(struct ctl *ctl, const struct cairn_transaction *transaction,
+                 struct cairn_outcome *outcome);
 int ctl_usage(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- What was meant: ctl_suggest.c */

@@ -146,10 +146,7 @@ int batch_send_whole(struct ctl *ctl, const struct batch *batch, uint64_t *done)
     if (exit_code) {
         return exit_code;
     }
-    int status = batch->count ? cairn_transact(ctl_open(ctl), &transaction, &outcome) : 0;
-    if (status == CAIRN_UNKNOWN_OUTCOME && outcome.id[0]) {
-        status = cairn_txn_outcome(ctl_open(ctl), outcome.id);
-    }
+    int status = batch->count ? ctl_transact(ctl, &transaction, &outcome) : 0;
     *done = status == 0 ? batch->count : 0;
     return status ? ctl_fail_last(ctl, status) : 0;
 }

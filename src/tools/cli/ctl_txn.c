@@ -411,13 +411,20 @@ static bool is_refusal(int status)
     return status == CAIRN_NOT_FOUND || status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED;
 }
 
-/* Runs the transaction. If the response is lost, asks the cluster for the outcome. */
-static int transact(struct ctl *ctl, const struct cairn_transaction *transaction,
-                    struct cairn_outcome *outcome)
+/* Whether a result of cairn_txn_outcome says what became of the transaction. Any other result is a
+ * failure of the question itself. */
+static bool is_decided(int status)
+{
+    return status == 0 || status == CAIRN_ABORTED || status == CAIRN_FENCED || is_refusal(status);
+}
+
+int ctl_transact(struct ctl *ctl, const struct cairn_transaction *transaction,
+                 struct cairn_outcome *outcome)
 {
     int status = cairn_transact(ctl_open(ctl), transaction, outcome);
     if (status == CAIRN_UNKNOWN_OUTCOME && outcome->id[0]) {
-        outcome->status = status = cairn_txn_outcome(ctl_open(ctl), outcome->id);
+        int answer = cairn_txn_outcome(ctl_open(ctl), outcome->id);
+        outcome->status = status = is_decided(answer) ? answer : status;
     }
     return status;
 }
@@ -493,7 +500,7 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
             return CTL_USAGE_EXIT;
         }
     }
-    int status = transact(ctl, &transaction, &outcome), exit_code = 0;
+    int status = ctl_transact(ctl, &transaction, &outcome), exit_code = 0;
     if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
         print_outcome_json(ctl, gathered, &outcome);
     } else {
@@ -518,9 +525,13 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
 static int print_outcome(struct ctl *ctl, const char *id)
 {
     int status = cairn_txn_outcome(ctl_open(ctl), id);
-    if (status == 0 || status == CAIRN_ABORTED || status == CAIRN_FENCED || is_refusal(status)) {
+    if (is_decided(status)) {
         puts(status == 0 ? "committed" : "aborted");
         return status == 0 ? 0 : 4;
+    }
+    if (cairn_error(status)->is_retryable) { /* its text would say that nothing was applied */
+        return ctl_fail(status, "cannot ask for the outcome now, so it is still unknown; run "
+                                "`cairn health`, then repeat this command");
     }
     return ctl_fail_last(ctl, status);
 }
@@ -594,7 +605,7 @@ int ctl_cas(struct ctl *ctl)
         .checks = &check, .check_count = 1, .writes = &write, .write_count = 1
     };
     struct cairn_outcome outcome;
-    int status = transact(ctl, &transaction, &outcome), exit_code = 0;
+    int status = ctl_transact(ctl, &transaction, &outcome), exit_code = 0;
     if (status == 0) {
         print_version(ctl, key, outcome.version);
     } else if (status == CAIRN_CONDITION_FAILED) {
@@ -686,7 +697,7 @@ int ctl_incr(struct ctl *ctl)
                                        .version = counter.version,
                                        .attributes = counter.end };
         struct cairn_transaction transaction = { .writes = &write, .write_count = 1 };
-        int status = transact(ctl, &transaction, &outcome);
+        int status = ctl_transact(ctl, &transaction, &outcome);
         cairn_outcome_free(&outcome);
         if (status == 0) {
             printf("%" PRId64 "\n", counter.number);
