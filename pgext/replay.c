@@ -4,7 +4,8 @@
  * Unless `a` is a key column, it reads all of t each time. That is cheap for a local table, but
  * here every run would use the network. So from the second run on, the rows are stored: in memory
  * up to work_mem, then in a file. A run that stops early leaves the scan open, and a later run that
- * needs more rows continues it. All runs in a statement see the same rows in any case (reading.c).
+ * needs more rows continues it. The cache does not change results, because all runs in a statement
+ * would read the same read snapshot (reading.c).
  *
  * fdw_scan.c calls replay_rescan at each rescan, replay_next before it reads a row, and replay_note
  * afterwards (scan_state.h). The cache is allocated in the statement's memory, and replay_end frees

@@ -2,8 +2,9 @@
  * port of one node, for clients that do not use Cairn's framed protocol.
  *
  * The gateway is an ordinary client of the cluster. It uses client/cairn.h over a connection to the
- * local node. Only the local node's own state (node_report.h) reaches it another way. It has its
- * own thread and event loop, so no HTTP request can delay the node. Its life cycle is:
+ * local node. The one exception is the local node's state, which it reads from node_report.h. The
+ * gateway has its own thread and event loop, so no HTTP request can delay the node. Its life cycle
+ * is:
  *
  *   door_open → (the loop runs) → door_stop → config.on_stopped
  *             → door_close → env_uv_free → door_free
@@ -26,7 +27,8 @@ struct node_report;
 struct cairn_tls;
 
 struct door_config {
-    /* If the gateway's env is a TLS layer, the env_uv beneath it. NULL if the env is an env_uv. */
+    /* The event loop (an env_uv). Set it if the env passed to door_open is a TLS layer on top of
+     * that loop. NULL means that the env is the loop itself. */
     struct env *loop;
     const char *listen;    /* "HOST:PORT" */
     const char *names;     /* extra host names to accept, "NAME[,NAME…]"; may be NULL */

@@ -1,9 +1,10 @@
 /* Distinguishes a cut link from a lost majority, for the node's log, metrics and readiness probe.
  *
- * In both cases a replica sees no primary. Suppose that n1 cannot reach n3, but reaches n2, and n2
- * reaches n3. Then n3 is running, and n2 follows it or can elect it, so only the link is cut. In
- * general, n1 must reach a majority of the group, and one of those members must reach a member
- * that n1 does not.
+ * In both cases a replica sees no primary. This node concludes that only a link is cut if it
+ * reaches a majority of the group, and one of those members reaches a member that this node cannot.
+ *
+ * For example, n1 reaches n2 but not n3, and n2 reaches n3. So n3 is running. Either n3 is already
+ * the primary, or n2 and n3 together can elect one.
  *
  * A node learns what the others reach from their greetings (the handshake between nodes), which
  * list the nodes that the sender cannot reach. While one of its replicas has no primary, it
