@@ -499,18 +499,6 @@ static bool is_absent_guest(const struct world *world, uint64_t id)
     return world->guest.node != NULL;
 }
 
-/* Whether the node is a guest that was lost for good, or is down at the moment. */
-static bool is_absent_guest(const struct world *world, uint64_t id)
-{
-    for (uint32_t i = 0; i < world->machine_count; i++) {
-        struct server *server = world->nodes[i].server;
-        if (server ? node_id(server_node(server)) == id : i < world->node_count) {
-            return false; /* it runs, or may be a regular node that is down */
-        }
-    }
-    return world->guest.node != NULL;
-}
-
 /* Whether a leader has no majority until an image arrives, which is throttled. Some replicas are
  * behind its log, and another does not count: it is suspect, or its node is an absent guest, or its
  * store is damaged and its log has no more room for it (replica/log_budget.c). `or_soon`: that log
