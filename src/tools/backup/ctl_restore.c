@@ -4,7 +4,13 @@
  * never match afterwards. The restore therefore first raises all future versions (versions_raise)
  * above the current time in µs. No partition sustains a million writes per second, so the versions
  * of a restored cluster stay below the clock. Any later restore, from any backup, again starts
- * above them. */
+ * above them.
+ *
+ * main calls ctl_restore through the command table and exits with its result. The command verifies
+ * the backup before it writes anything, unless --skip-damaged is given. It then restores the fences
+ * (the lock numbers that protect keys, backup_fences.h), the keys (through transfer/ctl_load.h) and
+ * the users. A restore is not atomic: after a failure the restored keys stay, and running it again
+ * with --merge finishes it. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -97,7 +103,10 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
         }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
-                    at ? " of " : "", at ? at : "");
+                    !at      ? ""
+                    : number ? " number "
+                             : " taken at or before ",
+                    at ? at : "");
 }
 
 /* --- restore */
@@ -380,8 +389,8 @@ static int restore_all(struct restore *restore)
     return exit_code;
 }
 
-/* All but the last steps can be repeated safely, so an interrupted restore is finished by running
- * it again with --merge. */
+/* Keys and fences can safely be written again, so an interrupted restore is finished by running it
+ * again with --merge. */
 static int run(struct restore *restore)
 {
     struct err err = { 0 };
@@ -433,6 +442,10 @@ static int run(struct restore *restore)
     if (restore->expired > 0) {
         fprintf(stderr, "cairn: %llu keys have expired since the backup and were not restored\n",
                 (unsigned long long)restore->expired);
+    }
+    if (exit_code == 0 && restore->prefix.size > 0 &&
+        restore->load.stored + restore->expired == 0) {
+        fprintf(stderr, "cairn: warning: no key was restored; check the prefix\n");
     }
     load_fini(&restore->load);
     return ctl_print_count(restore->ctl, "restored", restore->load.stored, exit_code);

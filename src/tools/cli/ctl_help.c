@@ -1,5 +1,9 @@
 /* Prints `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped to fit a
- * terminal of 80 columns. */
+ * terminal of 80 columns.
+ *
+ * ctl.c calls ctl_print_overview for the first and ctl_print_help for the second. Both write to
+ * stdout, allocate nothing and need no cluster. They assume that the rows of a group are adjacent,
+ * and that each summary begins with a lowercase ASCII letter. */
 #include <stdio.h>
 #include <string.h>
 
@@ -115,6 +119,6 @@ void ctl_print_overview(void)
            "  0  success           4  condition failed\n"
            "  1  other failure     5  cluster unavailable; nothing was applied\n"
            "  2  invalid usage     6  outcome unknown; the write may have been applied\n"
-           "  3  not found         7  watch cannot resume; its token is too old\n\n"
+           "  3  not found         7  watch cannot resume; --since token is too old\n\n"
            "Run `cairn help COMMAND` for a command's options and examples.\n");
 }

@@ -1,4 +1,9 @@
-/* Suggests corrections for unknown commands and misspelt environment variables. */
+/* Suggests corrections for unknown commands and misspelt environment variables.
+ *
+ * ctl.c calls ctl_unknown_command when no row of the command table matches. It prints the
+ * subcommands, a synonym or the nearest name, and returns the exit code. A suggestion is never run.
+ * ctl_warn_of_variables only prints a warning; it checks for misspellings of CAIRN_ENDPOINTS, which
+ * would silently select another cluster. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -74,7 +79,9 @@ int ctl_unknown_command(const char *word)
         }
     }
     if (family[0]) {
-        return ctl_usage("\"%s\" needs a subcommand: %s", word, family);
+        return ctl_usage(
+            "\"%s\" needs a subcommand: %s%s", word, family,
+            strcmp(word, "node") == 0 ? "; to add a node, start it with `cairnd --join`" : "");
     }
     const char *meant = synonym(word) ? synonym(word) : nearest.name;
     if (meant) {
