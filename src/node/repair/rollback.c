@@ -15,7 +15,11 @@
  *    until it is opened again. A replica that the newest topology places here and the disk lacks is
  *    opened as suspect, before the step of R2.
  * R4 A replica that was replaced by a newer one on this node does not vote. Otherwise another
- *    outdated replica might be elected. */
+ *    outdated replica might be elected.
+ * R5 Equal epochs do not prove that the topology is the newest, because peers that have restarted
+ *    may have an old one too. But their logs name the members. So the step of R2 also waits while a
+ *    report names a replica on this node that is newer than the topology. If a peer first reports
+ *    after that step and names such a replica, the replica becomes suspect then. */
 #include "node/repair/rollback.h"
 
 #include "base/check.h"
@@ -53,6 +57,9 @@ struct rollback {
      * durable. */
     struct boot_history_mark lost[STARTS_KEPT];
     uint32_t lost_count;
+    /* The topology's next replica id when lost starts were last adopted; 0: none were. Replicas
+     * from this id on were not checked then (R5). */
+    uint64_t first_unchecked_id;
     uint32_t suspicions;    /* suspect marks that are not durable yet */
     bool may_have_suspects; /* a replica here may be suspect */
 };
@@ -150,6 +157,13 @@ static bool is_of(const uint8_t *record, const struct replica *replica)
 static bool is_of_later(const uint8_t *record, const struct replica *replica)
 {
     return get_u32(record + 4) >> 1 > (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
+}
+
+/* Whether the record names a replica with this id or a greater one. */
+static bool is_of_id_from(const uint8_t *record, uint64_t id)
+{
+    uint32_t member = get_u32(record + 4) >> 1;
+    return member != 0 && member >= (uint32_t)(id << 1) >> 1;
 }
 
 /* Finds the witness's record for the replica among those that could not be applied earlier. Returns
@@ -268,6 +282,7 @@ static void adopt(struct rollback *rollback)
     struct err err;
     boot_history_adopt(&rollback->starts, rollback->lost, rollback->lost_count, node->boot_id);
     rollback->lost_count = 0;
+    rollback->first_unchecked_id = node->followed->next_replica_id;
     if (boot_history_save(&rollback->starts, &err) != 0) {
         node_fail(node, &err);
         return;
@@ -313,24 +328,53 @@ static void suspect_all(struct rollback *rollback, struct boot_history_mark know
     }
 }
 
+/* Whether a record from a first report shows that the replica may have been a member during the lost
+ * starts, although the topology did not name it when they were adopted (R5). */
+static bool was_missed(const struct rollback *rollback, const uint8_t *record,
+                       const struct replica *replica)
+{
+    return rollback->first_unchecked_id != 0 && get_u32(record) == replica_group(replica) &&
+           is_of(record, replica) && is_of_id_from(record, rollback->first_unchecked_id);
+}
+
 void rollback_opened(struct rollback *rollback, struct replica *replica)
 {
     const struct node *node = rollback->node;
+    bool may_have_lost = rollback->lost_count > 0;
     rollback->may_have_suspects = true;
     for (size_t i = 0; i < node->links.count; i++) {
         struct raft_memory told;
         const struct peer_link *link = node->links.items[i];
-        if (find_deferred(&rollback->witnesses[link->slot], replica, &told)) {
+        const struct witness *witness = &rollback->witnesses[link->slot];
+        if (find_deferred(witness, replica, &told)) {
             replica_remind(replica, replica_on(replica, link->node_id), &told);
         }
+        for (size_t at = 0; at < witness->deferred.size; at += RECALL_BYTES) {
+            may_have_lost |= was_missed(rollback, witness->deferred.data + at, replica);
+        }
     }
-    if (rollback->lost_count > 0 && replica_topology(replica)->replica_count != 1) {
+    if (may_have_lost && replica_topology(replica)->replica_count != 1) {
         rollback->suspicions++;
         replica_suspect(replica);
     }
 }
 
-/* Adopts the lost starts once all replicas are open and durably marked suspect (R2, R3). */
+/* Whether a peer has reported a replica on this node that is newer than the topology (R5). */
+static bool is_topology_outdated(const struct rollback *rollback)
+{
+    const struct node *node = rollback->node;
+    for (size_t i = 0; i < node->links.count; i++) {
+        const struct buf *deferred = &rollback->witnesses[i].deferred;
+        for (size_t at = 0; at < deferred->size; at += RECALL_BYTES) {
+            if (is_of_id_from(deferred->data + at, node->followed->next_replica_id)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Adopts the lost starts once all replicas are open and durably marked suspect (R2, R3, R5). */
 static void adopt_when_done(struct rollback *rollback)
 {
     const struct node *node = rollback->node;
@@ -339,7 +383,8 @@ static void adopt_when_done(struct rollback *rollback)
     for (size_t i = 0; i < node->links.count; i++) {
         is_current = is_current && node->links.items[i]->epoch <= node_epoch(node);
     }
-    if (rollback->lost_count > 0 && rollback->suspicions == 0 && is_current) {
+    if (rollback->lost_count > 0 && rollback->suspicions == 0 && is_current &&
+        !is_topology_outdated(rollback)) {
         adopt(rollback);
     }
 }
@@ -412,12 +457,14 @@ static void apply_memories(struct node *node, const struct peer_link *link, stru
         struct replica *replica = node_find_replica(node, unpack_memory(memory.data + at, &told));
         uint64_t member = replica ? replica_on(replica, link->node_id) : 0;
         bool is_heard = replica && is_of(memory.data + at, replica);
-        if (replica && is_of_later(memory.data + at, replica) &&
-            replica_raft(replica)->config.replica_count > 1 &&
-            !replica_raft(replica)->is_suspect) {
+        bool is_replaced = replica && is_of_later(memory.data + at, replica) &&
+                           replica_raft(replica)->config.replica_count > 1;
+        bool is_missed = replica && was_missed(node->recall, memory.data + at, replica) &&
+                         replica_topology(replica)->replica_count != 1;
+        if ((is_replaced || is_missed) && !replica_raft(replica)->is_suspect) {
             node->recall->may_have_suspects = true;
             node->recall->suspicions++;
-            replica_suspect(replica); /* R4 */
+            replica_suspect(replica); /* R4, R5 */
         }
         forgotten += is_heard && replica_remind(replica, member, &told);
         if (!is_heard || member == 0) {
