@@ -470,7 +470,9 @@ void cairn_outcome_free(struct cairn_outcome *outcome);
 
 /* Blocking. Finds out what happened to a transaction with an unknown outcome. `id` is from struct
  * cairn_outcome. Returns 0 if it committed, CAIRN_ABORTED or a failed condition if it did not and
- * never will, and CAIRN_UNKNOWN_OUTCOME if the cluster no longer knows. The call is safe to repeat.
+ * never will, and CAIRN_UNKNOWN_OUTCOME if the cluster no longer knows. Any other error, such as
+ * CAIRN_TIMEOUT, means that the question failed and the outcome is still unknown. The call is safe
+ * to repeat.
  *
  * Any handle may ask. The answer is reliable only until the handle that ran the transaction ends
  * another one with an unknown outcome. */
@@ -882,7 +884,8 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change);
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg);
 
 /* Returns the position after the last change that was returned, for `since` of a later watch. It
- * also advances when only other keys change. It is borrowed until the next call on the watch.
+ * also advances when only other keys change. It is borrowed until the next call on the watch. While
+ * the watch fetches a large value or a linked file, this repeats its previous result.
  *
  * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
  * With `initial` it can stay "" a little longer if many keys changed during the initial scan

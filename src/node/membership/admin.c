@@ -1,11 +1,16 @@
 /* Admin requests: draining, refilling or removing a node, setting weights, moving a replica by
  * hand, and pausing moves.
  *
- * The primary of the control group turns each request into the next topology. request/verb_admin.c
- * answers the client when that topology is committed.
+ * The topology is the cluster's map of nodes and replicas, and the control group is the Raft group
+ * that stores it. On that group's primary, request/verb_admin.c calls admin_handle, which edits a
+ * copy of the topology and proposes it as the next one. verb_admin.c owns the text of the answer,
+ * and sends it when that topology is committed.
  *
  * A request that would leave partitions with fewer replicas or without a majority is refused,
- * unless it is forced. The answer to a forced request says what is lost. */
+ * unless it is forced. The answer to a forced request says what is lost.
+ *
+ * A request that fails proposes nothing. Other nodes than the primary return ERR_NOT_PRIMARY, and
+ * the primary returns ERR_BUSY while another change is in progress. */
 #include <stdio.h>
 
 #include "base/units.h"
@@ -94,7 +99,8 @@ static int check_drained(struct admin *admin)
     bool loses_replicas = false;
     if (weighted == 0) {
         return err_set(admin->err, ERR_USAGE,
-                       "at least one node must keep a weight above 0 to hold the partitions");
+                       "no node would be left to hold the partitions: at least one node must keep "
+                       "a weight above 0");
     }
     for (size_t i = 0; i < now->node_count; i++) {
         if (now->nodes[i].weight == 0 || changed->nodes[i].weight > 0) {

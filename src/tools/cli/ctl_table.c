@@ -3,7 +3,12 @@
  *
  * Rows are in the order in which help lists them, so the rows of a group must be adjacent. In
  * `details`, a line that begins with a space is printed as it is, and other lines are wrapped.
- * t/131_cli.t runs the examples of the first two groups in order. */
+ * t/131_cli.t runs the examples of the first two groups in order.
+ *
+ * main in ctl.c finds a row with ctl_find_command, which returns NULL for an unknown name. It
+ * checks the arguments against the row and calls `run`, whose result is the exit code. The tables
+ * are static and end with a zeroed row. Scripts rely on the names of commands and options, so those
+ * do not change after a release. */
 #include <string.h>
 
 #include "tools/cli/ctl.h"
@@ -34,14 +39,16 @@ const struct ctl_option ctl_globals[] = {
       "for reads: linearizable (the default), lease (faster, but relies on the nodes' clock "
       "rates) or stale (any replica answers, and may miss recent writes)" },
     { "max-staleness", 0, "DURATION",
-      "with --consistency stale, never miss a write that is older than this (default: no limit)" },
+      "with --consistency stale, the data read may be at most this far out of date (default: no "
+      "limit)" },
     { "ack", 0, "HOW",
-      "a write returns once it is stored by: majority (the default) or all (every reachable "
-      "replica)" },
+      "which replicas must store a write before it returns: majority (the default) or all (every "
+      "reachable replica)" },
     { "output", 'o', "FORMAT", "table, json, jsonl or raw (default: plain text)" },
     { "token-file", 0, "FILE",
       "authenticate with the token in FILE, which must be readable only by its owner (default: "
-      "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE, then the name in --tls-cert)" },
+      "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE); without a token, the name in the --tls-cert "
+      "certificate is the user" },
     { "user", 0, "NAME",
       "act as this user; needs that user's or an administrator's credentials (default: "
       "$CAIRN_USER)" },
