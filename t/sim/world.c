@@ -112,11 +112,11 @@ static const char *const fault_names[FAULT_COUNT] = {
 
 const char *world_bias_name(enum world_bias bias)
 {
-    static const char *const names[BIAS_COUNT] = { "none",   "reigns",    "leaders", "images",
-                                                   "scans",  "disks",     "cutoff",  "logs",
-                                                   "txns",   "snapshots", "watches", "expiry",
-                                                   "chunks", "kept",      "looks",   "restarts",
-                                                   "members" };
+    static const char *const names[BIAS_COUNT] = { "none",    "reigns",    "leaders", "images",
+                                                   "scans",   "disks",     "cutoff",  "logs",
+                                                   "txns",    "snapshots", "watches", "expiry",
+                                                   "chunks",  "kept",      "looks",   "restarts",
+                                                   "members", "handovers" };
     return names[bias];
 }
 
@@ -229,6 +229,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->swaps_until_us > schedule->now_us) {
                 world_watch_swaps(world, node);
+            }
+            if (world->bias == BIAS_HANDOVERS && node->server) {
+                world_watch_handovers(world, node);
             }
             if (step % LOOK_EVERY == 0) {
                 world_judge_log(node);

@@ -236,6 +236,12 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix = 1U << WORKLOAD_REGISTER;
         world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 5ULL * SECOND_US);
         return;
+    case BIAS_HANDOVERS:
+        allow_only(world, 1ULL << FAULT_RESTART);
+        world->mix = 1U << WORKLOAD_TXN;
+        world->snapshot_percent = 50;
+        world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 3ULL * SECOND_US);
+        return;
     case BIAS_LOOKS:
         world->mix = 1u << WORKLOAD_LOOK;
         return;
@@ -450,7 +456,7 @@ void world_init(struct world *world)
     world->draw = shape_stream(world, 1);
     world->nemesis = random_stream(seed, 2);
     draw_run(world);
-    if (world->bias == BIAS_SNAPSHOTS) {
+    if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS) {
         world->grain_us = 0;
         draw_slow_ways(world);
     }

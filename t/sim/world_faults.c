@@ -18,6 +18,7 @@ enum {
     SLOW_FACTOR_MAX = 100,
     ABSENCE_MAX_US = 40 * SECOND_US,
     OLD_POLL_US = 20 * 1000,
+    HANDOVER_CRASH_PERCENT = 2, /* of the leader's steps; a handover takes several */
 };
 
 struct world_node *world_draw_node(struct world *world)
@@ -189,7 +190,8 @@ static bool strike_pause(struct world *world)
 
 static bool strike_restart(struct world *world)
 {
-    struct world_node *node = world_draw_node(world);
+    struct world_node *node =
+        world->bias == BIAS_HANDOVERS ? &world->nodes[world->victim] : world_draw_node(world);
     if (!node->server || node->is_stopping) {
         return false;
     }
@@ -321,6 +323,28 @@ void world_watch_swaps(struct world *world, struct world_node *node)
                 random_percent(&world->nemesis, 50) ? ENV_SIM_CRASH : ENV_SIM_POWER_LOSS;
             node->env->ambush_class = ENV_JOB_FLUSH;
             node->env->ambush = &node->ambush;
+        }
+    }
+}
+
+/* Crashes the victim while another node hands a group over to it, so that the order to take over is
+ * lost. The other nodes keep running, because a restart would free a leader that is stuck. */
+void world_watch_handovers(struct world *world, struct world_node *node)
+{
+    struct world_node *victim = &world->nodes[world->victim];
+    if (node == victim || !victim->server || !schedule_is_waiting(&world->strike)) {
+        return;
+    }
+    const struct groups *groups = &server_node(node->server)->groups;
+    for (uint32_t i = 0; i < groups->count; i++) {
+        uint64_t to = groups->replicas[i] ? replica_raft(groups->replicas[i])->transfer_to : 0;
+        struct replica *successor = to ? node_find_replica(server_node(victim->server), i) : NULL;
+        if (successor && replica_raft(successor)->config.self == to) {
+            if (random_percent(&world->nemesis, HANDOVER_CRASH_PERCENT) &&
+                world_strike_end(victim, ENV_SIM_CRASH)) {
+                world_note_fault(world, FAULT_CRASH);
+            }
+            return;
         }
     }
 }
