@@ -18,7 +18,6 @@
 enum {
     BOUNDS_EVERY = 31, /* steps: in each, one group or so of a node */
     SWEEP_EVERY = 23,  /* steps: in each, all groups of a node */
-    GROUPS_MAX = 64,   /* bits of checker->touched */
     /* A leader is deaf for an election timeout and a tick at most; the rest is for being looked at
        rarely. */
     DEAF_MAX_US = 1000 * 1000,
@@ -66,7 +65,7 @@ static void *grow(void *old, uint32_t known, uint32_t count, size_t size)
 static void know_more_groups(struct checker *checker, uint32_t count)
 {
     uint32_t known = checker->group_count;
-    CHECK(count <= GROUPS_MAX);
+    CHECK(count <= CHECKER_GROUPS_MAX);
     checker->groups = grow(checker->groups, known, count, sizeof *checker->groups);
     for (uint32_t i = 0; i < CHECKER_NODES_MAX; i++) {
         checker->seen[i] = grow(checker->seen[i], known, count, sizeof *checker->seen[i]);
@@ -117,7 +116,7 @@ void checker_node_began(struct checker *checker, uint32_t node)
 
 void checker_turn(struct checker *checker, uint32_t node, uint32_t group)
 {
-    CHECK(group < GROUPS_MAX);
+    CHECK(group < CHECKER_GROUPS_MAX);
     checker->touched[node] |= 1ull << group;
 }
 
@@ -699,6 +698,7 @@ void checker_step(struct checker *checker, uint32_t node, struct node *of)
     checker->opened[node] = of->groups.count;
     checker->touched[node] = 0;
     checker_state_node(checker, node, left);
+    checker_state_pins(checker, node);
     while (left != 0 && (size_t)__builtin_ctzll(left) < of->groups.count) {
         uint32_t number = (uint32_t)__builtin_ctzll(left);
         left &= left - 1;

@@ -18,7 +18,7 @@
  *   C14 per node, what waits for a connection and what the overlay holds are bounded; no request outlives its deadline for long
  *   C24 nobody but a node whose disk was put back finds that it has forgotten a promise
  *
- * C15 to C23, C25 and C26 stand in checker_state.h. */
+ * C15 to C23 and C25 to C27 stand in checker_state.h. */
 #ifndef SIM_CHECKER_H
 #define SIM_CHECKER_H
 
@@ -29,6 +29,11 @@
 #include "base/hashtab.h"
 
 enum { CHECKER_NODES_MAX = 9, CHECKER_VOTES_MAX = 512 /* replicas that a group ever had */ };
+
+enum {
+    CHECKER_GROUPS_MAX = 64, /* bits of checker->touched */
+    CHECKER_PINS = 4,        /* remembered for each node; older ones go unchecked */
+};
 
 struct node;
 struct raft;
@@ -81,6 +86,15 @@ struct checker_group {
     struct checker_vote votes[CHECKER_VOTES_MAX]; /* the newest of each replica; replica 0: no more */
 };
 
+/* What a node pinned for one read snapshot, as last seen before KEEP. */
+struct checker_pin {
+    uint64_t id; /* of the snapshot; 0: unused */
+    struct {
+        uint64_t self;      /* the replica's id; 0 if the group was not pinned */
+        uint64_t confirmed; /* its newest confirmed read round */
+    } groups[CHECKER_GROUPS_MAX];
+};
+
 struct checker {
     struct checker_group *groups;
     struct checker_seen *seen[CHECKER_NODES_MAX]; /* by group; one array a node, since a step looks at all of it */
@@ -95,6 +109,7 @@ struct checker {
     bool was_old[CHECKER_NODES_MAX];       /* once: others may remember more than its store holds */
     bool may_recall[CHECKER_NODES_MAX];    /* until its process ends: it may say that it has forgotten something (C24) */
     uint64_t batches[CHECKER_NODES_MAX];   /* of the log, when C20 and C21 last looked */
+    struct checker_pin pins[CHECKER_NODES_MAX][CHECKER_PINS]; /* newest first */
     /* Called with the first violation; later ones are counted only. */
     void (*violated)(void *ctx, const char *text);
     void *ctx;

@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "node/node_private.h"
 #include "log/log_private.h"
+#include "request/snapshot_private.h"
 
 enum {
     TAIL_MAX = 32, /* entries behind the commit index that C21 looks at */
@@ -149,6 +150,61 @@ void checker_state_step(struct checker *checker, uint32_t node, uint32_t number,
     check_proposals(checker, node, number, replica, raft);
     check_reads(checker, node, number, replica, raft);
     check_lease(checker, node, number, raft, checker->groups[number].led);
+}
+
+/* --- Read snapshots */
+
+void checker_state_pins(struct checker *checker, uint32_t node)
+{
+    struct node *of = checker->nodes[node];
+    const struct snapshots *snapshots = of->requests.snapshots;
+    struct checker_pin *pins = checker->pins[node];
+    if (!snapshots || !snapshots->hold.store_snapshot) {
+        return;
+    }
+    if (pins[0].id != snapshots->hold.id) {
+        memmove(pins + 1, pins, (CHECKER_PINS - 1) * sizeof *pins);
+        pins[0] = (struct checker_pin){ .id = snapshots->hold.id };
+    }
+    for (size_t i = 0; i < snapshots->hold.count; i++) {
+        uint32_t number = snapshots->hold.held[i].group;
+        const struct replica *replica = node_find_replica(of, number);
+        if (replica) {
+            pins[0].groups[number].self = replica_raft(replica)->config.self;
+            pins[0].groups[number].confirmed = replica_raft(replica)->read_confirmed;
+        }
+    }
+}
+
+/* C27. A node whose pins came too late is not a holder, and need not confirm them. */
+static void check_pin(struct checker *checker, uint32_t node, const struct checker_pin *pin)
+{
+    struct node *of = checker->nodes[node];
+    /* Its start time is 0, so the lookup does not count as a use of the snapshot. */
+    const struct request probe = { .host = &of->requests.host };
+    for (uint32_t i = 0; i < CHECKER_GROUPS_MAX; i++) {
+        const struct replica *replica = pin->groups[i].self ? node_find_replica(of, i) : NULL;
+        const struct raft *raft = replica ? replica_raft(replica) : NULL;
+        if (raft && raft->config.self == pin->groups[i].self &&
+            raft->read_confirmed == pin->groups[i].confirmed &&
+            snapshot_holder(&probe, pin->id, i) == probe.host->node_id) {
+            checker_fail(checker,
+                         "n%u holds group %u of a read snapshot, and no majority confirmed its pin",
+                         node + 1, i);
+        }
+    }
+}
+
+void checker_state_snapshot(struct checker *checker, uint64_t id)
+{
+    for (uint32_t node = 0; node < CHECKER_NODES_MAX; node++) {
+        const struct node *of = checker->nodes[node];
+        for (int i = 0; of && of->requests.snapshots && i < CHECKER_PINS; i++) {
+            if (checker->pins[node][i].id == snapshot_of_id(id)) {
+                check_pin(checker, node, &checker->pins[node][i]);
+            }
+        }
+    }
 }
 
 /* --- The log */

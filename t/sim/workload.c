@@ -490,6 +490,10 @@ static void on_opened(void *arg, struct cairn_result *result)
     schedule_note(session->part->workload->schedule, (uint64_t)-result->status);
     session->snapshot.id = result->meta.version;
     session->is_snapshot_calm = must_succeed(session);
+    struct workload *workload = session->part->workload;
+    if (result->status == 0 && workload->snapshot_opened) {
+        workload->snapshot_opened(workload->ctx, session->snapshot.id);
+    }
     session->opened(session, result->status);
     think(session);
 }

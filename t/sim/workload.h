@@ -106,6 +106,8 @@ struct workload {
     /* A put that every replica within reach must acknowledge is asked now (version 0), or was answered with this version; `writer` is
      * the session. NULL: nobody wants to know. */
     void (*ack_all)(void *ctx, uint32_t writer, struct span key, uint64_t version);
+    /* Called when a client has been given a read snapshot; may be NULL. */
+    void (*snapshot_opened)(void *ctx, uint64_t id);
     void *ctx;
     struct workload_stats stats;
 };

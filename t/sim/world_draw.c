@@ -7,6 +7,7 @@
 
 #include "base/level.h"
 #include "sim/checker.h"
+#include "sim/checker_state.h"
 #include "sim/env_sim.h"
 #include "sim/workload.h"
 
@@ -386,6 +387,12 @@ static bool judges_early(const struct world *world)
     return judges_lives(world) || (world->bias == BIAS_EXPIRY && world->node_count > 1);
 }
 
+static void on_snapshot_opened(void *ctx, uint64_t id)
+{
+    struct world *world = ctx;
+    checker_state_snapshot(&world->checker, id);
+}
+
 static void init_workload(struct world *world)
 {
     struct random rare = shape_stream(world, 6); /* others are what they were */
@@ -442,6 +449,7 @@ static void init_workload(struct world *world)
     workload_init(&world->workload, &config, &world->schedule, &world->network,
                   world->machine_count, &world->logger, world_note_violation, world);
     world->workload.ack_all = world_on_ack_all;
+    world->workload.snapshot_opened = on_snapshot_opened;
 }
 
 void world_init(struct world *world)
