@@ -3,7 +3,7 @@
  *
  *   W1  a call is answered by its deadline and a little
  *   W2  no answer is one that nothing here explains (damage, malformed, …)
- *   W3  when all is well again (calm), calls succeed, and soon
+ *   W3  when all is well again (calm), calls succeed, and soon; writes may wait for a long flush
  *   W4  a scan's keys come in strict order, once each, within its limit
  *   W5  a node answers every request, unless it loses the connection: the library would ask again, and
  *       nobody would miss the answer */
@@ -189,6 +189,7 @@ static void begin_call(struct session *session, uint64_t bound_us)
     }
     session->is_calm =
         workload->calm_since_us != 0 && !workload->is_troubled && outlasts_locks(session, bound_us);
+    session->flush_waits = workload->flush_waits;
     workload->in_flight[session->part->kind]++;
 }
 
@@ -289,6 +290,16 @@ static void judge_status(struct session *session, enum cairn_verb verb, int stat
     }
 }
 
+/* Whether the call writes, and was under way while a long flush held writes back. */
+static bool was_held_by_flush(const struct session *session)
+{
+    bool writes = false;
+    for (size_t i = 0; i < session->count; i++) {
+        writes = writes || (session->verbs[i] != CAIRN_GET && session->verbs[i] != CAIRN_GET_META);
+    }
+    return writes && session->flush_waits != session->part->workload->flush_waits;
+}
+
 static void on_answers(void *arg, struct cairn_result *results, size_t count)
 {
     struct session *session = arg;
@@ -296,6 +307,7 @@ static void on_answers(void *arg, struct cairn_result *results, size_t count)
     if (!session->caller->core) {
         return; /* the world ends */
     }
+    session->is_calm = session->is_calm && !was_held_by_flush(session);
     end_call(session, "a call", CALM_US);
     CHECK(count == session->count);
     for (size_t i = 0; i < count; i++) {
@@ -922,6 +934,14 @@ void workload_end_lull(struct workload *workload)
 void workload_expect_calm(struct workload *workload)
 {
     workload->calm_since_us = workload->schedule->now_us;
+}
+
+void workload_note_flush(struct workload *workload, uint64_t flush_us)
+{
+    uint64_t timeout_us = workload->config.timeout_ms * 1000ull;
+    uint64_t allowed_us = timeout_us < CALM_US ? timeout_us : CALM_US;
+    /* Half: a write may wait for the flush under way, and for the next one. */
+    workload->flush_waits += flush_us > allowed_us / 2;
 }
 
 bool workload_end(struct workload *workload)

@@ -91,6 +91,7 @@ struct workload {
     } lull;
     uint64_t calm_since_us; /* from then on every call must succeed, and soon; 0: trouble is allowed */
     bool is_troubled;       /* ... but for those that are under way now: a fault has begun that nobody can know of yet */
+    uint64_t flush_waits;   /* grows while a long flush holds writes back (workload_note_flush) */
     bool is_rotten;         /* some disk holds what is damaged: a snapshot may need it at any time, and is lost then */
     uint32_t undecided;
     struct workload_probe {
@@ -128,6 +129,9 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
 void workload_end_lull(struct workload *workload);
 /* From now on all is well: a call that does not end with a definite answer, or not soon, is a violation. */
 void workload_expect_calm(struct workload *workload);
+/* A node with a healthy disk has a full log and waits for a flush. Its flushes take `flush_us`. If
+ * that is much of a call's time, the writes that are under way need not succeed. */
+void workload_note_flush(struct workload *workload, uint64_t flush_us);
 /* No new requests; true when none is unanswered. */
 bool workload_end(struct workload *workload);
 /* True when no request is open that any client's connection has carried; after workload_end. */

@@ -41,6 +41,7 @@ struct session {
     uint32_t number; /* within the part, from 0 */
     struct env_timer think;
     bool is_waiting, is_final_done, is_calm;
+    uint64_t flush_waits; /* the workload's count when the call began */
     uint64_t asked_us, bound_us;
     size_t count; /* operations of the call */
     enum cairn_verb verbs[32];

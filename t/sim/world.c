@@ -203,6 +203,18 @@ static void note_struck(struct world_node *node)
     note_each(world, FAULT_MISDIRECTED, stats->misdirected, &node->struck.misdirected);
 }
 
+/* A full log slows writes and then refuses them until a flush ends (replica/log_budget.c). Even on
+ * a healthy disk that can take seconds. A disk that a fault has slowed is no excuse: its node must
+ * hand over its primaries. */
+static void note_flush(struct world *world, const struct world_node *node)
+{
+    const struct node *running = server_node(node->server);
+    if (world->workload.calm_since_us != 0 && running && node->env->slow_factor == 1 &&
+        node->env->flush_factor == 1 && node_flush_is_felt(running)) {
+        workload_note_flush(&world->workload, node_flush_us(running));
+    }
+}
+
 /* Runs until `until_us` or, if given, until is_done. */
 bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(struct world *world))
 {
@@ -224,6 +236,7 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
         note_struck(node);
         if (node->server) {
             checker_step(&world->checker, node->number, server_node(node->server));
+            note_flush(world, node);
             if (world->reigns.until_us > schedule->now_us) {
                 world_watch_reigns(world, node);
             }
