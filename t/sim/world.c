@@ -116,7 +116,7 @@ const char *world_bias_name(enum world_bias bias)
                                                    "scans",   "disks",     "cutoff",  "logs",
                                                    "txns",    "snapshots", "watches", "expiry",
                                                    "chunks",  "kept",      "looks",   "restarts",
-                                                   "members", "handovers" };
+                                                   "members", "handovers", "rejoins" };
     return names[bias];
 }
 
@@ -237,6 +237,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
         if (node->server) {
             checker_step(&world->checker, node->number, server_node(node->server));
             note_flush(world, node);
+            if (world->guest.node) {
+                world_judge_following(node);
+            }
             if (world->reigns.until_us > schedule->now_us) {
                 world_watch_reigns(world, node);
             }
@@ -245,6 +248,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_HANDOVERS && node->server) {
                 world_watch_handovers(world, node);
+            }
+            if (world->bias == BIAS_REJOINS && node->server) {
+                world_watch_removal(world, node);
             }
             if (step % LOOK_EVERY == 0) {
                 world_judge_log(node);

@@ -229,6 +229,11 @@ static void bend_run(struct world *world, struct random *draw)
             world->mix |= 1u << kinds[random_below(draw, sizeof kinds / sizeof kinds[0])];
         }
         return;
+    case BIAS_REJOINS:
+        allow_only(world, 1ULL << FAULT_BREAK);
+        world->mix = 1U << WORKLOAD_REGISTER;
+        world->fault_interval_us = 5 * SECOND_US;
+        return;
     case BIAS_MEMBERS:
         allow_only(world, random_u64(draw) & (1ULL << FAULT_POWER | 1ULL << FAULT_POWER_ALL |
                                               1ULL << FAULT_ISOLATE | 1ULL << FAULT_SLOW_FLUSH |
@@ -479,7 +484,8 @@ void world_init(struct world *world)
     draw_builds(world);
     struct random guests = shape_stream(world, 3); /* runs without one are what they were */
     if (world->node_count > 1 && world->bias != BIAS_RESTARTS &&
-        (random_percent(&guests, GUEST_PERCENT) || world->bias == BIAS_MEMBERS)) {
+        (random_percent(&guests, GUEST_PERCENT) || world->bias == BIAS_MEMBERS ||
+         world->bias == BIAS_REJOINS)) {
         world_init_guest(world);
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);

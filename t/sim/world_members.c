@@ -329,6 +329,43 @@ static void strike_upgrade(struct world *world)
     }
 }
 
+/* --- A node that misses the guest's return */
+
+/* A removal needs a report from every node, so the crash must come just after the first node has
+ * applied it. The crashed node stays down until the guest has joined again. It then greets the new
+ * guest as the earlier one, and reports what it remembers of that one. */
+void world_watch_removal(struct world *world, struct world_node *node)
+{
+    struct world_guest *guest = &world->guest;
+    const struct node *first = server_node(node->server);
+    if (guest->state != GUEST_LEAVING || guest->is_over || guest->uninformed ||
+        !first->groups.topology || !is_taken_out(guest, first)) {
+        return;
+    }
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        struct world_node *other = &world->nodes[i];
+        const struct node *running = other->server ? server_node(other->server) : NULL;
+        if (running && running->groups.topology && is_listed(running, guest->id)) {
+            LOG_INFO(&world->logger, "world: %s misses the removal of the guest", other->name);
+            guest->uninformed = other;
+            world_end_process(other, ENV_SIM_CRASH);
+            return;
+        }
+    }
+}
+
+static void restart_uninformed(struct world *world)
+{
+    struct world_guest *guest = &world->guest;
+    struct server *server = guest->node->server;
+    if (guest->is_over || (guest->state == GUEST_IN && server && server_node(server)->log)) {
+        if (guest->uninformed->env->is_dead && !schedule_is_waiting(&guest->uninformed->boot)) {
+            world_boot_later(guest->uninformed, 0);
+        }
+        guest->uninformed = NULL;
+    }
+}
+
 /* --- Checks */
 
 static void violate(struct world *world, const struct node *node, uint32_t group, const char *what)
@@ -395,6 +432,9 @@ static void run_look(struct schedule_event *event)
     look(world, find_newest(world));
     if (!world->guest.is_over && world->bias == BIAS_MEMBERS) {
         strike_upgrade(world);
+    }
+    if (world->guest.uninformed) {
+        restart_uninformed(world);
     }
     if (!world->guest.is_over && random_percent(&world->nemesis, MOVE_PERCENT)) {
         move_one(world);

@@ -35,6 +35,10 @@ struct world_node {
     uint32_t uncut_group;
     uint64_t uncut_start, uncut_us, log_looked_us;
     bool is_absent; /* for long */
+    /* world_follow.c: since when this process, at this epoch, has owed a peer a hello. */
+    struct world_debt {
+        uint64_t boot_id, epoch, since_tick;
+    } debt;
     uint32_t starts;
     uint32_t known_level; /* of its build; 0: the newest */
     struct mem_gates gates;
@@ -106,6 +110,7 @@ struct world {
         uint64_t founders_below; /* replicas with smaller ids began their groups */
         uint32_t log_delay_us;   /* the victim's own, while its log stalls in an upgrade; else 0 */
         bool is_upgrade_struck;
+        struct world_node *uninformed; /* is down until the guest has joined again; or NULL */
         uint32_t visits;
         bool has_left, is_dead, is_over;
         struct schedule_event next;
@@ -154,6 +159,11 @@ struct logger world_make_logger(struct world *world, const char *node);
 void world_note_fault(struct world *world, enum world_fault fault);
 /* Runs until `until_us` or, if given, until is_done: true when it is. */
 bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(struct world *world));
+
+/* --- world_follow.c */
+
+/* After a step of a running node, in a run with a guest. */
+void world_judge_following(struct world_node *of);
 
 /* --- world_draw.c */
 
@@ -244,6 +254,8 @@ bool world_is_old_over(struct world *world);
 void world_init_guest(struct world *world);
 /* It comes and goes from now on; it stays where it is. */
 void world_begin_guest(struct world *world);
+/* After a step of a running node, with BIAS_REJOINS. Never ends the process of that node. */
+void world_watch_removal(struct world *world, struct world_node *node);
 void world_end_guest(struct world *world);
 /* A process has stopped by itself: true if it was the guest's, because the cluster has no such node any more. */
 bool world_dismiss_guest(struct world_node *node);
