@@ -116,7 +116,7 @@ const char *world_bias_name(enum world_bias bias)
                                                    "scans",   "disks",     "cutoff",  "logs",
                                                    "txns",    "snapshots", "watches", "expiry",
                                                    "chunks",  "kept",      "looks",   "restarts",
-                                                   "members", "handovers" };
+                                                   "members", "handovers", "leaps" };
     return names[bias];
 }
 
@@ -245,6 +245,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_HANDOVERS && node->server) {
                 world_watch_handovers(world, node);
+            }
+            if (world->bias == BIAS_LEAPS && node->server) {
+                world_watch_decisions(world, node);
             }
             if (step % LOOK_EVERY == 0) {
                 world_judge_log(node);

@@ -243,6 +243,11 @@ static void bend_run(struct world *world, struct random *draw)
         world->snapshot_percent = 50;
         world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 3ULL * SECOND_US);
         return;
+    case BIAS_LEAPS:
+        allow_only(world, 1ULL << FAULT_BREAK);
+        world->mix = 1U << WORKLOAD_TXN;
+        world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 3ULL * SECOND_US);
+        return;
     case BIAS_LOOKS:
         world->mix = 1u << WORKLOAD_LOOK;
         return;

@@ -201,6 +201,8 @@ void world_run_reign_end(struct schedule_event *event);
 void world_watch_swaps(struct world *world, struct world_node *node);
 /* After a step of a node, with BIAS_HANDOVERS. Never ends the process of that node. */
 void world_watch_handovers(struct world *world, struct world_node *node);
+/* After a step of a node, with BIAS_LEAPS. Never ends the process of that node. */
+void world_watch_decisions(struct world *world, struct world_node *node);
 /* What befalls a frame with Raft messages. */
 void world_on_frame_fate(void *ctx, enum network_fate fate);
 /* By what the run may see. */
