@@ -738,6 +738,9 @@ void checker_applied(struct checker *checker, uint32_t node, uint32_t number, ui
         checker_fail(checker, "n%u applies group %u index %lu after %lu", node + 1, number, index,
                      seen->applied);
     }
+    if (entry->hash == 0) {
+        checker_state_command(checker, number, payload);
+    }
     checker->applied += entry->hash == 0;
     entry->hash = hash;
     seen->applied = index;

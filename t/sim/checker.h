@@ -18,7 +18,7 @@
  *   C14 per node, what waits for a connection and what the overlay holds are bounded; no request outlives its deadline for long
  *   C24 nobody but a node whose disk was put back finds that it has forgotten a promise
  *
- * C15 to C23 and C25 to C27 stand in checker_state.h. */
+ * C15 to C23 and C25 to C29 stand in checker_state.h. */
 #ifndef SIM_CHECKER_H
 #define SIM_CHECKER_H
 
@@ -33,6 +33,7 @@ enum { CHECKER_NODES_MAX = 9, CHECKER_VOTES_MAX = 512 /* replicas that a group e
 enum {
     CHECKER_GROUPS_MAX = 64, /* bits of checker->touched */
     CHECKER_PINS = 4,        /* remembered for each node; older ones go unchecked */
+    CHECKER_PREPARED_BITS = 1 << 18,
 };
 
 struct node;
@@ -110,6 +111,8 @@ struct checker {
     bool may_recall[CHECKER_NODES_MAX];    /* until its process ends: it may say that it has forgotten something (C24) */
     uint64_t batches[CHECKER_NODES_MAX];   /* of the log, when C20 and C21 last looked */
     struct checker_pin pins[CHECKER_NODES_MAX][CHECKER_PINS]; /* newest first */
+    /* The transactions that may have been prepared, by hash. A collision only weakens C29. */
+    uint64_t prepared[CHECKER_PREPARED_BITS / 64];
     /* Called with the first violation; later ones are counted only. */
     void (*violated)(void *ctx, const char *text);
     void *ctx;

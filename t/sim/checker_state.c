@@ -5,6 +5,7 @@
 #include "node/node_private.h"
 #include "log/log_private.h"
 #include "request/snapshot_private.h"
+#include "store/store_private.h"
 
 enum {
     TAIL_MAX = 32, /* entries behind the commit index that C21 looks at */
@@ -161,6 +162,9 @@ void checker_state_pins(struct checker *checker, uint32_t node)
     struct checker_pin *pins = checker->pins[node];
     if (!snapshots || !snapshots->hold.store_snapshot) {
         return;
+    }
+    if (of->store->moment_count == 1 && of->store->moment_bytes > 0) { /* C28 */
+        checker_fail(checker, "n%u saves records for a read snapshot that has not begun", node + 1);
     }
     if (pins[0].id != snapshots->hold.id) {
         memmove(pins + 1, pins, (CHECKER_PINS - 1) * sizeof *pins);

@@ -14,7 +14,9 @@
  *   C23 no replica suspects itself to have lost what it promised, unless its disk was damaged
  *   C25 a leader that compares its store with others', where flushes met or at a mark, finds them equal, unless a disk was damaged
  *   C26 what counts as live in a segment of the log is what lies there, so that a segment whose entries are gone can go
- *   C27 a client gets a read snapshot only after a majority has confirmed the primary of each pinned group (request/snapshot.h) */
+ *   C27 a client gets a read snapshot only after a majority has confirmed the primary of each pinned group (request/snapshot.h)
+ *   C28 a read snapshot saves no record before KEEP (M4 of store_snapshot.c); checked while its node has no other snapshot
+ *   C29 an abort without the client's time is sent only for a transaction that some group has prepared (txn_make_abort) */
 #ifndef SIM_CHECKER_STATE_H
 #define SIM_CHECKER_STATE_H
 
@@ -32,9 +34,11 @@ void checker_state_look(struct checker *checker, uint32_t node, uint32_t number,
 void checker_state_end(struct checker *checker, uint32_t node);
 /* A replica has just come to lead. */
 void checker_state_leader(struct checker *checker, uint32_t node, uint32_t number, const struct raft *leader);
-/* After a step of a node: remembers what it has pinned, for C27. */
+/* After a step of a node: remembers what it has pinned, for C27, and checks C28. */
 void checker_state_pins(struct checker *checker, uint32_t node);
 /* A client has just been given this read snapshot. */
 void checker_state_snapshot(struct checker *checker, uint64_t id);
+/* A group's entry is being applied for the first time on any node (checker_txn.c). */
+void checker_state_command(struct checker *checker, uint32_t number, struct span payload);
 
 #endif

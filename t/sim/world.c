@@ -116,7 +116,7 @@ const char *world_bias_name(enum world_bias bias)
                                                    "scans",   "disks",     "cutoff",  "logs",
                                                    "txns",    "snapshots", "watches", "expiry",
                                                    "chunks",  "kept",      "looks",   "restarts",
-                                                   "members", "handovers", "leaps" };
+                                                   "members", "handovers", "leaps",   "pins" };
     return names[bias];
 }
 
@@ -248,6 +248,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_LEAPS && node->server) {
                 world_watch_decisions(world, node);
+            }
+            if (world->bias == BIAS_PINS && node->server) {
+                world_watch_pins(world, node);
             }
             if (step % LOOK_EVERY == 0) {
                 world_judge_log(node);

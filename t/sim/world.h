@@ -66,6 +66,7 @@ enum world_bias {
     BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */
     BIAS_HANDOVERS, /* by option only: one node keeps restarting, and crashes as primaries return to it */
     BIAS_LEAPS, /* by option only: coordinators crash after a commit, as all clocks leap ahead */
+    BIAS_PINS,  /* by option only: primaries resign while they are pinned for a read snapshot */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };

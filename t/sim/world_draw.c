@@ -244,6 +244,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 3ULL * SECOND_US);
         return;
     case BIAS_LEAPS:
+    case BIAS_PINS:
         allow_only(world, 1ULL << FAULT_BREAK);
         world->mix = 1U << WORKLOAD_TXN;
         world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 3ULL * SECOND_US);
@@ -469,7 +470,8 @@ void world_init(struct world *world)
     world->draw = shape_stream(world, 1);
     world->nemesis = random_stream(seed, 2);
     draw_run(world);
-    if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS) {
+    if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS ||
+        world->bias == BIAS_PINS) {
         world->grain_us = 0;
         draw_slow_ways(world);
     }

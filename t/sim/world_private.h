@@ -203,6 +203,8 @@ void world_watch_swaps(struct world *world, struct world_node *node);
 void world_watch_handovers(struct world *world, struct world_node *node);
 /* After a step of a node, with BIAS_LEAPS. Never ends the process of that node. */
 void world_watch_decisions(struct world *world, struct world_node *node);
+/* After a step of a node, with BIAS_PINS. */
+void world_watch_pins(struct world *world, struct world_node *node);
 /* What befalls a frame with Raft messages. */
 void world_on_frame_fate(void *ctx, enum network_fate fate);
 /* By what the run may see. */
