@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "node/node_private.h"
 #include "log/log_private.h"
+#include "raft/raft_private.h"
 #include "request/snapshot_private.h"
 
 enum {
@@ -111,6 +112,19 @@ static void check_proposals(struct checker *checker, uint32_t node, uint32_t num
     }
 }
 
+/* C28. A leader has followed no other replica in its term. Only a replica snapshot that it has
+ * installed meanwhile can count as verified, and that holds only committed entries. */
+static void check_verified(struct checker *checker, uint32_t node, uint32_t number,
+                           const struct raft *leader)
+{
+    if (leader->private->verified > leader->commit) {
+        checker_fail(checker,
+                     "n%u counts uncommitted index %lu of group %u as verified in term %lu, in "
+                     "which it has followed no leader",
+                     node + 1, leader->private->verified, number, leader->term);
+    }
+}
+
 static bool is_round_sent(const struct raft *raft)
 {
     for (int i = 0; i < raft->config.replica_count; i++) {
@@ -148,6 +162,7 @@ void checker_state_step(struct checker *checker, uint32_t node, uint32_t number,
 {
     const struct raft *raft = replica_raft(replica);
     check_proposals(checker, node, number, replica, raft);
+    check_verified(checker, node, number, raft);
     check_reads(checker, node, number, replica, raft);
     check_lease(checker, node, number, raft, checker->groups[number].led);
 }

@@ -14,7 +14,8 @@
  *   C23 no replica suspects itself to have lost what it promised, unless its disk was damaged
  *   C25 a leader that compares its store with others', where flushes met or at a mark, finds them equal, unless a disk was damaged
  *   C26 what counts as live in a segment of the log is what lies there, so that a segment whose entries are gone can go
- *   C27 a client gets a read snapshot only after a majority has confirmed the primary of each pinned group (request/snapshot.h) */
+ *   C27 a client gets a read snapshot only after a majority has confirmed the primary of each pinned group (request/snapshot.h)
+ *   C28 an uncommitted entry that was verified against an earlier leader does not count as verified in a new term (I3 of raft.c) */
 #ifndef SIM_CHECKER_STATE_H
 #define SIM_CHECKER_STATE_H
 
