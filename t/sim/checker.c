@@ -12,6 +12,7 @@
 #include "node/node_private.h"
 #include "request/request_private.h"
 #include "log/log_private.h"
+#include "sim/checker_members.h"
 #include "sim/checker_state.h"
 #include "sim/disk.h"
 
@@ -682,6 +683,7 @@ static void check_replica(struct checker *checker, uint32_t node, uint32_t numbe
         }
         check_raft(checker, node, number, raft);
     }
+    checker_members_step(checker, node, number, partition);
     if (raft->role == RAFT_LEADER) {
         checker_state_step(checker, node, number, partition);
     }

@@ -27,6 +27,7 @@
 
 #include "base/bytes.h"
 #include "base/hashtab.h"
+#include "raft/members.h"
 
 enum { CHECKER_NODES_MAX = 9, CHECKER_VOTES_MAX = 512 /* replicas that a group ever had */ };
 
@@ -82,6 +83,8 @@ struct checker_group {
     uint64_t compare_from;         /* world_judge.c: behind this the replicas are to be compared */
     uint64_t led;                  /* newest term in which anybody led */
     struct hashtab leaders;        /* term → node index + 1 */
+    struct raft_members founders;  /* the initial members; count 0: not seen */
+    struct raft_members members;   /* the newest that were seen committed */
     struct checker_kept kept[CHECKER_NODES_MAX];
     struct checker_vote votes[CHECKER_VOTES_MAX]; /* the newest of each replica; replica 0: no more */
 };
