@@ -18,7 +18,7 @@
  *   C14 per node, what waits for a connection and what the overlay holds are bounded; no request outlives its deadline for long
  *   C24 nobody but a node whose disk was put back finds that it has forgotten a promise
  *
- * C15 to C23 and C25 to C29 stand in checker_state.h. */
+ * C15 to C23 and C25 to C30 stand in checker_state.h. */
 #ifndef SIM_CHECKER_H
 #define SIM_CHECKER_H
 
@@ -27,6 +27,7 @@
 
 #include "base/bytes.h"
 #include "base/hashtab.h"
+#include "raft/members.h"
 
 enum { CHECKER_NODES_MAX = 9, CHECKER_VOTES_MAX = 512 /* replicas that a group ever had */ };
 
@@ -83,6 +84,8 @@ struct checker_group {
     uint64_t compare_from;         /* world_judge.c: behind this the replicas are to be compared */
     uint64_t led;                  /* newest term in which anybody led */
     struct hashtab leaders;        /* term → node index + 1 */
+    struct raft_members founders;  /* the initial members; count 0: not seen */
+    struct raft_members members;   /* the newest that were seen committed */
     struct checker_kept kept[CHECKER_NODES_MAX];
     struct checker_vote votes[CHECKER_VOTES_MAX]; /* the newest of each replica; replica 0: no more */
 };
@@ -111,7 +114,7 @@ struct checker {
     bool may_recall[CHECKER_NODES_MAX];    /* until its process ends: it may say that it has forgotten something (C24) */
     uint64_t batches[CHECKER_NODES_MAX];   /* of the log, when C20 and C21 last looked */
     struct checker_pin pins[CHECKER_NODES_MAX][CHECKER_PINS]; /* newest first */
-    /* The transactions that may have been prepared, by hash. A collision only weakens C29. */
+    /* The transactions that may have been prepared, by hash. A collision only weakens C30. */
     uint64_t prepared[CHECKER_PREPARED_BITS / 64];
     /* Called with the first violation; later ones are counted only. */
     void (*violated)(void *ctx, const char *text);

@@ -1,5 +1,5 @@
 /* Checks on the commands of transactions, in the order in which they are first applied anywhere in
- * the cluster: C29 of checker_state.h. */
+ * the cluster: C30 of checker_state.h. */
 #include "sim/checker_state.h"
 
 #include "base/hash.h"
