@@ -4,7 +4,9 @@
 #include "base/hash.h"
 #include "node/node_private.h"
 #include "log/log_private.h"
+#include "raft/raft_private.h"
 #include "request/snapshot_private.h"
+#include "store/store_private.h"
 
 enum {
     TAIL_MAX = 32, /* entries behind the commit index that C21 looks at */
@@ -111,6 +113,19 @@ static void check_proposals(struct checker *checker, uint32_t node, uint32_t num
     }
 }
 
+/* C28. A leader has followed no other replica in its term. Only a replica snapshot that it has
+ * installed meanwhile can count as verified, and that holds only committed entries. */
+static void check_verified(struct checker *checker, uint32_t node, uint32_t number,
+                           const struct raft *leader)
+{
+    if (leader->private->verified > leader->commit) {
+        checker_fail(checker,
+                     "n%u counts uncommitted index %lu of group %u as verified in term %lu, in "
+                     "which it has followed no leader",
+                     node + 1, leader->private->verified, number, leader->term);
+    }
+}
+
 static bool is_round_sent(const struct raft *raft)
 {
     for (int i = 0; i < raft->config.replica_count; i++) {
@@ -148,6 +163,7 @@ void checker_state_step(struct checker *checker, uint32_t node, uint32_t number,
 {
     const struct raft *raft = replica_raft(replica);
     check_proposals(checker, node, number, replica, raft);
+    check_verified(checker, node, number, raft);
     check_reads(checker, node, number, replica, raft);
     check_lease(checker, node, number, raft, checker->groups[number].led);
 }
@@ -161,6 +177,9 @@ void checker_state_pins(struct checker *checker, uint32_t node)
     struct checker_pin *pins = checker->pins[node];
     if (!snapshots || !snapshots->hold.store_snapshot) {
         return;
+    }
+    if (of->store->moment_count == 1 && of->store->moment_bytes > 0) { /* C29 */
+        checker_fail(checker, "n%u saves records for a read snapshot that has not begun", node + 1);
     }
     if (pins[0].id != snapshots->hold.id) {
         memmove(pins + 1, pins, (CHECKER_PINS - 1) * sizeof *pins);

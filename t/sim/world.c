@@ -116,7 +116,8 @@ const char *world_bias_name(enum world_bias bias)
                                                    "scans",   "disks",     "cutoff",  "logs",
                                                    "txns",    "snapshots", "watches", "expiry",
                                                    "chunks",  "kept",      "looks",   "restarts",
-                                                   "members", "handovers", "rejoins" };
+                                                   "members", "handovers", "leaps",   "pins",
+                                                   "rejoins" };
     return names[bias];
 }
 
@@ -248,6 +249,12 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_HANDOVERS && node->server) {
                 world_watch_handovers(world, node);
+            }
+            if (world->bias == BIAS_LEAPS && node->server) {
+                world_watch_decisions(world, node);
+            }
+            if (world->bias == BIAS_PINS && node->server) {
+                world_watch_pins(world, node);
             }
             if (world->bias == BIAS_REJOINS && node->server) {
                 world_watch_removal(world, node);

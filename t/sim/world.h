@@ -65,6 +65,8 @@ enum world_bias {
     BIAS_RESTARTS, /* by option only: all nodes restart soon after a flush, and watches must go on */
     BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */
     BIAS_HANDOVERS, /* by option only: one node keeps restarting, and crashes as primaries return to it */
+    BIAS_LEAPS, /* by option only: coordinators crash after a commit, as all clocks leap ahead */
+    BIAS_PINS,  /* by option only: primaries resign while they are pinned for a read snapshot */
     BIAS_REJOINS, /* by option only: one node misses the guest's removal, and is down until it joins again */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
