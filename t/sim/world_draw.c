@@ -349,7 +349,7 @@ static void draw_builds(struct world *world)
     }
 }
 
-/* Operations a second. Five hundred, on average, are asked of the simulator (docs/internals/testing.md): more of
+/* Operations a second. Five hundred, on average, are asked of the simulator: more of
  * them cost time in which other runs could show more. Faults, and what follows the load, take half of
  * what is drawn: some 520 are left. Most runs ask fewer than the mean, some three times as many. */
 static uint32_t draw_rate(struct world *world)
