@@ -13,8 +13,10 @@
  *       is forgotten only when any retry of its numbers is too late by SESSION_RETRY_US. Its last
  *       use is therefore the later of the entry's time and the client's: a client may have its time
  *       from a node whose clock is far ahead of the primary's, and the log's time may leap there
- *       under the next primary. (By at most SESSION_AHEAD_US, so that a made-up time does not hold
- *       a place for ever.)
+ *       under the next primary.
+ *   I4  Made-up client times cannot fill the table for ever: a full table forgets the sessions that
+ *       are more than SESSION_AHEAD_US ahead of the log. Only then is I3 given up for them. Entries
+ *       below LEVEL_0_2 instead cap the client's time there, as older nodes do.
  *
  * A packed session (little-endian):
  *
@@ -32,6 +34,7 @@
 #include "base/format.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/limits.h"
 #include "base/mem.h"
 
@@ -218,11 +221,9 @@ static void pack_id(struct session_id id, uint8_t *out)
 }
 
 /* False: there is no memory to note it. */
-static bool forget(struct session_table *table, struct session *session)
+/* The caller has reserved SESSION_ID_BYTES in table->removed. */
+static void forget(struct session_table *table, struct session *session)
 {
-    if (!buf_try_reserve(&table->removed, table->gate, SESSION_ID_BYTES)) {
-        return false;
-    }
     pack_id(session->id, buf_extend(&table->removed, SESSION_ID_BYTES));
     unchain(table, session);
     list_remove(&session->by_use);
@@ -231,7 +232,6 @@ static bool forget(struct session_table *table, struct session *session)
     table->recent = NULL;
     free_results(session);
     pool_give(&table->pool, session);
-    return true;
 }
 
 static bool is_kept(uint64_t last_time, uint64_t time)
@@ -239,8 +239,30 @@ static bool is_kept(uint64_t last_time, uint64_t time)
     return time <= last_time || time - last_time < hlc_from_us(SESSION_KEEP_US);
 }
 
+/* I4. Forgets all such sessions or, without memory, none, so that all replicas forget the same. */
+static bool forget_far_ahead(struct session_table *table, uint64_t time)
+{
+    size_t count = 0;
+    for (struct list *at = table->by_use.prev; at != &table->by_use; at = at->prev, count++) {
+        if (container_of(at, struct session, by_use)->last_time <=
+            time + hlc_from_us(SESSION_AHEAD_US)) {
+            break;
+        }
+    }
+    if (count > 0 && !buf_try_reserve(&table->removed, table->gate, count * SESSION_ID_BYTES)) {
+        return false;
+    }
+    for (; count > 0; count--) {
+        forget(table, container_of(table->by_use.prev, struct session, by_use));
+    }
+    return true;
+}
+
 bool session_table_expire(struct session_table *table, uint64_t time)
 {
+    if (table->count >= LIMIT_SESSIONS && !forget_far_ahead(table, time)) {
+        return false;
+    }
     if (is_kept(table->oldest_time, time)) {
         return true;
     }
@@ -250,9 +272,10 @@ bool session_table_expire(struct session_table *table, uint64_t time)
             table->oldest_time = oldest->last_time; /* I2 */
             return true;
         }
-        if (!forget(table, oldest)) {
+        if (!buf_try_reserve(&table->removed, table->gate, SESSION_ID_BYTES)) {
             return false;
         }
+        forget(table, oldest);
     }
     return true;
 }
@@ -345,10 +368,12 @@ static void insert_result(struct session *session, const struct session_result *
     session->count++;
 }
 
-/* I3 */
+/* I3, I4 */
 static uint64_t last_use(const struct command *command)
 {
-    uint64_t latest = command->time + hlc_from_us(SESSION_AHEAD_US);
+    uint64_t latest = command->feature_level >= LEVEL_0_2
+                          ? UINT64_MAX
+                          : command->time + hlc_from_us(SESSION_AHEAD_US);
     uint64_t client_time = command->client_time < latest ? command->client_time : latest;
     return command->time > client_time ? command->time : client_time;
 }

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/limits.h"
 #include "store/session.h"
 
@@ -272,6 +273,45 @@ static void a_made_up_time_holds_no_place_for_ever(void **state)
     session_table_fini(&table);
 }
 
+/* The client has its time from a node that is a year ahead. The log's time jumps there, and then a
+ * delayed copy of the request arrives, which does not look late. */
+static void a_session_outlives_any_jump_to_the_time_of_its_client(void **state)
+{
+    (void)state;
+    struct session_table table;
+    struct session_result known;
+    session_table_init(&table);
+    struct command command = numbered(1, 1, 1, 1);
+    command.feature_level = LEVEL_0_2;
+    command.client_time = hlc_from_us(start_us + 365 * SESSION_AHEAD_US);
+    assert_int_equal(admit(&table, &command), 0);
+    record(&table, &command, 0);
+    command.time = command.client_time + 1;
+    session_table_expire(&table, command.time);
+    assert_int_equal(session_admit(&table, &command, &known), 1);
+    session_table_fini(&table);
+}
+
+static void made_up_times_give_way_when_the_table_is_full(void **state)
+{
+    (void)state;
+    struct session_table table;
+    session_table_init(&table);
+    write_at(&table, 0, 1, 1, 0);
+    for (uint64_t session = 1; session < LIMIT_SESSIONS; session++) {
+        struct command bogus = numbered(session, 1, 1, session);
+        bogus.feature_level = LEVEL_0_2;
+        bogus.client_time = UINT64_MAX;
+        session_table_expire(&table, bogus.time);
+        assert_int_equal(admit(&table, &bogus), 0);
+        record(&table, &bogus, 0);
+    }
+    assert_int_equal(table.count, LIMIT_SESSIONS);
+    session_table_expire(&table, hlc_from_us(start_us + LIMIT_SESSIONS));
+    assert_int_equal(table.count, 1);
+    session_table_fini(&table);
+}
+
 static void the_number_of_sessions_is_bounded(void **state)
 {
     (void)state;
@@ -405,6 +445,8 @@ int main(void)
         cmocka_unit_test(idle_sessions_go_after_ten_minutes),
         cmocka_unit_test(a_client_ahead_of_the_log_keeps_its_session),
         cmocka_unit_test(a_made_up_time_holds_no_place_for_ever),
+        cmocka_unit_test(a_session_outlives_any_jump_to_the_time_of_its_client),
+        cmocka_unit_test(made_up_times_give_way_when_the_table_is_full),
         cmocka_unit_test(the_number_of_sessions_is_bounded),
         cmocka_unit_test(packed_sessions_come_back),
         cmocka_unit_test(only_changes_are_packed_removals_first),
