@@ -142,7 +142,10 @@ static void begin_round(struct snapshots *snapshots);
 static void end_round(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
-    uint64_t pause_us = request->round->held_us * PAUSE_TIMES;
+    /* Each node ends its hold after HOLD_MOST_US at the latest. Any time beyond that is a stall of
+     * this node, and must not lengthen the pause, during which no client gets a snapshot. */
+    uint64_t held_us = request->round->held_us;
+    uint64_t pause_us = (held_us < HOLD_MOST_US ? held_us : HOLD_MOST_US) * PAUSE_TIMES;
     bool has_delayed = request->round->has_delayed;
     snapshots->round = NULL;
     if (has_delayed) {
