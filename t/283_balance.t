@@ -58,7 +58,7 @@ open my $drain, '-|', qw(timeout 60 sh -c), 'exec "$@" 2>&1', 'sh', bin('cairn')
 readline $drain;
 like(scalar readline $drain, qr/pause --undo/, 'a node that is to be empty waits, and who waits for it learns why');
 is(($cluster->cairn('node', 'drain', '--undo', 'n4'))[0], 0, 'it is not to be empty any more');
-like(join('', <$drain>), qr/another command cancelled the request/, 'which he learns, too');
+like(join('', <$drain>), qr/another command cancelled the request/, 'the waiting drain reports that');
 close $drain;
 is($? >> 8, 1, 'and ends');
 ($exit, $out, $err) = $cluster->cairn('partition', 'move', $group, $from, 'n4');
