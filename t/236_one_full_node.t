@@ -35,6 +35,13 @@ $cluster->stop(3);
 $cluster->start(3, @small);
 $cluster->wait_back(3);
 is(put_many('small', 200, 'x'), '', 'no write is refused after n3 has restarted');
+# n3 may have been stopped before it had applied everything, so it needs a moment to be full again.
+wait_until('the restarted n3 to report that it is full', sub {
+    return 1 if $cluster->log_text(3) =~ / stopped\n.*event=room_short/s;
+    my $error = put_many('large/more', 5, 'x' x 100_000);
+    die "a write was refused: $error" if $error;
+    return 0;
+}, 60);
 wait_until('n3 to lead nothing', \&is_led_by_others);
 
 is(($cluster->cairn('del', '--prefix', 'large/'))[0], 0, 'keys are deleted');
