@@ -65,7 +65,7 @@ static const char help_tail[] =
 
 /* The heading above each option that starts a group; NULL for the others. */
 static const char *const group_titles[CONFIG_PARAMS] = {
-#define PARAM_GROUP(field, title) [CONFIG_##field] = title,
+#define PARAM_GROUP(field, title) [CONFIG_##field] = (title),
 #include "tbl/params.def"
 };
 
