@@ -14,6 +14,13 @@ my $cluster = Cairn::Cluster->new(nodes => 3, start => 0);
 
 sub count_lines { my ($n, $pattern) = @_; return scalar grep { /$pattern/ } split /\n/, $cluster->log_text($n); }
 sub wait_for_line { my ($n, $pattern) = @_; return eval { wait_until("n$n to say $pattern", sub { count_lines($n, $pattern) }, 20) }; }
+
+# Waits until n1 has logged more than $count losses of the majority, and returns the next one.
+sub wait_for_loss {
+    my ($count) = @_;
+    return eval { wait_until('n1 to lose the majority', sub { ($cluster->log_text(1) =~ /event=majority_lost .*/g)[$count] }, 20) };
+}
+
 sub is_known_at { return scalar(($cluster->cairn('--timeout', '2s', 'status'))[1] =~ /^$_[0] +\Q$_[1]\E +up /m); }
 
 # Runs a node that is expected to exit, because the others do not list it or because its data is not
@@ -81,7 +88,7 @@ is(count_lines(2, 'stopped: '), 0, 'and is taken for no copy');
 wait_until('primaries', sub { count_lines(1, 'majority_lost') == count_lines(1, 'majority_found') });
 my $earlier = count_lines(1, 'majority_lost');
 $cluster->kill9($_) for 2, 3;
-ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2, n3'), 'the log says that the majority is gone, and who is missing');
+like(wait_for_loss($earlier), qr/partitions=128 not connected: n2, n3 /, 'the log says that the majority is gone, and who is missing');
 ok(wait_for_line(1, 'event=primaries now=0 before='), 'and that n1 leads nothing any more');
 ($exit, $out, $err) = $cluster->cairn('--timeout', '1s', 'put', 'a', '3');
 like($err, qr/a majority of the partition's replicas is unreachable: n[23], n[23] do not respond/, 'a client is told the same');
@@ -89,7 +96,7 @@ $cluster->start(2);
 ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') > $earlier }, 20) }, 'and when it is back');
 is(count_lines(1, 'majority_lost'), $earlier + 1, 'each once') or diag $cluster->log_text(1);
 $cluster->pause(2);
-ok(wait_for_line(1, 'event=majority_lost partitions=128 not connected: n2 \(silent\), n3 '), 'a node that stands still is named, too');
+like(wait_for_loss($earlier + 1), qr/partitions=128 not connected: n2 \(silent\), n3 \(these/, 'a node that stands still is named, too');
 $cluster->resume(2);
 ok(eval { wait_until('n1 to find the majority', sub { count_lines(1, 'event=majority_found') == $earlier + 2 }, 20) }, 'and goes on');
 
