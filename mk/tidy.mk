@@ -11,7 +11,11 @@ NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
 NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }' $(NEW_FILES) /dev/null)
 
 TIDY_FLAGS = $(CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(shell pkg-config --cflags fuse3) \
-             -std=gnu11 -msse4.2
+             -std=gnu11 -msse4.2 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
+
+# The static analyzer explores this many states of each function. Its default takes 20 CPU minutes
+# for the whole tree, so .ci/run passes a smaller number.
+TIDY_NODES ?= 225000
 
 .PHONY: tidy
 tidy: $(PROTO_H) ## run clang-tidy and shellcheck on the files added after release 98c23db
