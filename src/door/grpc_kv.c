@@ -70,6 +70,17 @@ void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
 
 /* --- Get */
 
+/* Refuses SNAPSHOT, with which the library would take max_staleness_ms for a pointer. Returns false
+ * after ending the call. */
+static bool check_consistency(struct grpc_call *call, Cairn__V1__Consistency consistency)
+{
+    if (consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT) {
+        grpc_fail(call, ERR_USAGE, "this method cannot read a snapshot; use cairn.v1.Snapshots");
+        return false;
+    }
+    return true;
+}
+
 static void get_done(void *arg, struct cairn_result *result)
 {
     struct grpc_call *call = arg;
@@ -101,7 +112,9 @@ static void get_run(struct grpc_call *call)
         .consistency = (enum cairn_consistency)params->consistency,
         .max_staleness_ms = params->max_staleness_ms,
     };
-    grpc_submit(call, &request, get_done);
+    if (check_consistency(call, params->consistency)) {
+        grpc_submit(call, &request, get_done);
+    }
 }
 
 /* --- Put and delete */
@@ -280,6 +293,9 @@ static void scan_run(struct grpc_call *call)
         .max_staleness_ms = params->max_staleness_ms,
         .timeout_ms = call->timeout_ms,
     };
+    if (!check_consistency(call, params->consistency)) {
+        return;
+    }
     struct scan *scan = MEM_NEW(struct scan);
     int status = cairn_scan_open(call->exchange->principal->cairn, &options, &scan->scan);
 
