@@ -400,6 +400,22 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
  * uses the snapshot any more, and before cairn_close. Accepts NULL. */
 void cairn_snapshot_close(struct cairn_snapshot *snapshot);
 
+/* The next four functions refer to a snapshot by its id, which is valid in every process. None of
+ * them blocks or runs callbacks.
+ *
+ * cairn_snapshot_begin is the event-driven form of cairn_snapshot_open. If it returns 0, `done` is
+ * called once, with the id in result->meta.version. cairn_snapshot_release releases the snapshot in
+ * the next step; releasing it twice is harmless. */
+int cairn_snapshot_begin(struct cairn *cairn, uint32_t timeout_ms,
+                         void (*done)(void *arg, struct cairn_result *result), void *arg);
+void cairn_snapshot_release(struct cairn *cairn, uint64_t id);
+
+/* cairn_snapshot_attach creates the object with which requests and scans read from snapshot `id`.
+ * It returns 0, CAIRN_USAGE for id 0, or CAIRN_NO_MEMORY. cairn_snapshot_detach frees the object
+ * without releasing the snapshot, and accepts NULL. */
+int cairn_snapshot_attach(struct cairn *cairn, uint64_t id, struct cairn_snapshot **out);
+void cairn_snapshot_detach(struct cairn_snapshot *snapshot);
+
 /* --- Transactions
  *
  * A transaction checks conditions and writes keys in any partitions, atomically. Transactions are
@@ -960,6 +976,23 @@ uint64_t cairn_lock_fence(const struct cairn_lock *lock);
 /* Returns how many milliseconds the lock is certain to be held without a further renewal, or 0 if
  * it is lost or not yet acquired. */
 uint32_t cairn_lock_left_ms(const struct cairn_lock *lock);
+
+/* Frees an acquired lock without releasing it, and stores the holder's id in *out. The handle stops
+ * renewing the lock. Any handle in any process can then renew or release it by that id. */
+struct cairn_lock_holder {
+    uint64_t id[2];
+};
+void cairn_lock_detach(struct cairn_lock *lock, struct cairn_lock_holder *out);
+
+/* Event-driven. Renew a detached lock once, or release it. Only the key and timeout_ms (0: 5000) of
+ * the options are used. If the call returns 0, `done` is called once. A retry is safe.
+ *
+ * After a renewal, the lock is held for nine tenths of its TTL, counted from the call. A renewal
+ * fails with CAIRN_LOCK_LOST if the holder no longer has the lock; a release then succeeds. */
+int cairn_lock_renew(struct cairn *cairn, const struct cairn_lock_options *options,
+                     const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg);
+int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *options,
+                       const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg);
 
 /* --- Caching under leases (cairn_keep_*)
  *

@@ -5,6 +5,7 @@
  * lives on until the release has finished. If cairn_lock fails, it ends the lock itself, so the
  * caller has nothing to free. */
 #include "client/client_private.h"
+#include "client/features/lock.h"
 
 struct cairn_lock {
     struct cairn *cairn;
@@ -111,4 +112,24 @@ uint64_t cairn_lock_fence(const struct cairn_lock *lock)
 uint32_t cairn_lock_left_ms(const struct cairn_lock *lock)
 {
     return core_lock_left_ms(lock->lock, sockets_now_us());
+}
+
+void cairn_lock_detach(struct cairn_lock *lock, struct cairn_lock_holder *out)
+{
+    core_lock_detach(lock->lock, out);
+    mem_free(lock);
+}
+
+int cairn_lock_renew(struct cairn *cairn, const struct cairn_lock_options *options,
+                     const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg)
+{
+    sockets_touch(cairn->sockets);
+    return core_lock_resume(cairn->core, options, holder, false, done, arg, sockets_now_us());
+}
+
+int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *options,
+                       const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg)
+{
+    sockets_touch(cairn->sockets);
+    return core_lock_resume(cairn->core, options, holder, true, done, arg, sockets_now_us());
 }

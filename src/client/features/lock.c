@@ -23,7 +23,11 @@
  * why not. A holder retries failed renewals, and gets a second callback with ERR_LOCK_LOST if none
  * succeeds in time. Once core_lock_begin has succeeded, the caller must call core_lock_end, which
  * removes the holder's line and then frees the lock; if the removal fails, the line expires like
- * that of a dead holder. */
+ * that of a dead holder.
+ *
+ * A detached holder exists only as its line. core_lock_resume renews or removes that line once. A
+ * client that acquires a conflicting lock drops the line in the same conditional put, so a holder
+ * whose line is still there has held the lock without interruption. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -48,7 +52,8 @@ struct holder {
     bool is_shared;
     char id[ID_BYTES];
     uint64_t beat, ttl_ms;
-    struct span line; /* with its line feed */
+    struct span line;  /* with its line feed */
+    struct span owner; /* the end of the line */
 };
 
 /* Another holder's last beat, and when this client first saw that beat. */
@@ -57,7 +62,8 @@ struct seen {
     uint64_t beat, since_us;
 };
 
-enum lock_state { LOCK_WAITING, LOCK_HELD, LOCK_OVER, LOCK_RELEASING };
+/* LOCK_RENEWING is the single renewal of a detached lock. */
+enum lock_state { LOCK_WAITING, LOCK_HELD, LOCK_OVER, LOCK_RELEASING, LOCK_RENEWING };
 
 struct core_lock {
     struct list node; /* in core->locks */
@@ -66,6 +72,7 @@ struct core_lock {
     enum lock_state asked_as; /* the state when the put in flight was sent */
     bool is_writing;          /* a put is in flight */
     struct buf key;
+    struct cairn_lock_holder holder; /* `id` as numbers */
     char id[ID_BYTES], owner[OWNER_BYTES + 1];
     /* may_be_there: a put was sent, so the value may contain this holder's line. */
     bool is_shared, is_try, may_be_there;
@@ -124,10 +131,16 @@ static void notify(struct core_lock *lock, int status)
     }
 }
 
+/* Returns whether the lock has no owner that will call core_lock_end, so that it frees itself. */
+static bool is_unowned(const struct core_lock *lock)
+{
+    return lock->state == LOCK_RELEASING || lock->state == LOCK_RENEWING;
+}
+
 static void end_with(struct core_lock *lock, int status)
 {
     stop(lock);
-    if (lock->state == LOCK_RELEASING) {
+    if (is_unowned(lock)) {
         cairn_lock_told callback = lock->callback;
         void *arg = lock->arg;
         lock_free(lock);
@@ -168,12 +181,15 @@ static bool next_holder(struct span *rest, struct holder *out)
     memcpy(text, rest->data, size);
     text[size] = '\0';
     *out = (struct holder){ .line = span_of(rest->data, size + 1) };
-    if (sscanf(text, "%9s %51s %" SCNu64 " %" SCNu64, kind, out->id, &out->beat, &out->ttl_ms) !=
-            4 ||
+    int used = 0;
+    if (sscanf(text, "%9s %51s %" SCNu64 " %" SCNu64 "%n", kind, out->id, &out->beat, &out->ttl_ms,
+               &used) != 4 ||
         (strcmp(kind, "shared") != 0 && strcmp(kind, "exclusive") != 0)) {
         return false;
     }
     out->is_shared = kind[0] == 's';
+    used += text[used] == ' ';
+    out->owner = span_of(rest->data + used, size - (size_t)used);
     *rest = span_of(rest->data + size + 1, rest->size - size - 1);
     return true;
 }
@@ -217,6 +233,16 @@ struct reading {
     uint64_t ttl_ms;       /* the longest TTL among them */
 };
 
+/* Takes over the settings of a detached holder from its line. */
+static void adopt(struct core_lock *lock, const struct holder *holder)
+{
+    lock->is_shared = holder->is_shared;
+    lock->beat = holder->beat;
+    lock->ttl_us = holder->ttl_ms * 1000;
+    snprintf(lock->owner, sizeof lock->owner, "%.*s", (int)holder->owner.size,
+             (const char *)holder->owner.data);
+}
+
 static bool read_value(struct core_lock *lock, struct span value, struct reading *out)
 {
     struct holder holder;
@@ -224,6 +250,9 @@ static bool read_value(struct core_lock *lock, struct span value, struct reading
     while (next_holder(&value, &holder)) {
         if (strcmp(holder.id, lock->id) == 0) {
             out->is_own = true;
+            if (lock->state == LOCK_RENEWING) {
+                adopt(lock, &holder);
+            }
             continue;
         }
         bool waits = lock->state == LOCK_WAITING;
@@ -257,7 +286,7 @@ static void written(void *arg, struct cairn_result *result)
         read_key(lock); /* another client changed the key first */
     } else if (status != 0) {
         try_later(lock, status);
-    } else if (lock->state == LOCK_RELEASING) {
+    } else if (is_unowned(lock)) {
         end_with(lock, 0);
     } else if (lock->state == LOCK_WAITING && lock->core->now_us >= certain_until_us(lock)) {
         read_key(lock); /* the process stalled since the put; others may hold the lock by now */
@@ -375,7 +404,9 @@ static void on_read(void *arg, struct cairn_result *result)
     }
     lock->version = result->status == 0 ? result->meta.version : 0;
     bool is_lock = read_value(lock, span_of(result->value, result->value_size), &reading);
-    if (!is_lock) {
+    if (lock->state == LOCK_RENEWING && !(is_lock && reading.is_own)) {
+        end_with(lock, ERR_LOCK_LOST);
+    } else if (!is_lock) {
         end_with(lock, lock->state == LOCK_HELD        ? ERR_LOCK_LOST
                        : lock->state == LOCK_RELEASING ? 0
                                                        : ERR_USAGE);
@@ -415,6 +446,12 @@ static void fired(struct core *core, struct timer *timer)
 
 /* --- Interface */
 
+static void set_holder(struct core_lock *lock, struct cairn_lock_holder holder)
+{
+    lock->holder = holder;
+    snprintf(lock->id, sizeof lock->id, "%016" PRIx64 "%016" PRIx64, holder.id[0], holder.id[1]);
+}
+
 int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
                     cairn_lock_told callback, void *arg, uint64_t now_us, struct core_lock **out)
 {
@@ -434,8 +471,8 @@ int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     lock->core = core;
     buf_append(&lock->key, options->key, options->key_size);
-    snprintf(lock->id, sizeof lock->id, "%016" PRIx64 "%016" PRIx64, core_random(core),
-             core_random(core));
+    uint64_t low = core_random(core), high = core_random(core);
+    set_holder(lock, (struct cairn_lock_holder){ { high, low } });
     memcpy(lock->owner, owner, strlen(owner));
     lock->is_shared = options->is_shared;
     lock->is_try = options->is_try;
@@ -467,11 +504,36 @@ void core_lock_end(struct core_lock *lock, cairn_lock_told done, void *arg, uint
     timer_set(core, &lock->timer, core->now_us);
 }
 
+void core_lock_detach(struct core_lock *lock, struct cairn_lock_holder *out)
+{
+    *out = lock->holder;
+    lock_free(lock);
+}
+
+int core_lock_resume(struct core *core, const struct cairn_lock_options *options,
+                     const struct cairn_lock_holder *holder, bool is_release, cairn_lock_told done,
+                     void *arg, uint64_t now_us)
+{
+    struct cairn_lock_options own = {
+        .key = options->key,
+        .key_size = options->key_size,
+        .timeout_ms = options->timeout_ms ? options->timeout_ms : RELEASE_MS,
+    };
+    struct core_lock *lock;
+    int status = core_lock_begin(core, &own, done, arg, now_us, &lock);
+    if (status == 0) {
+        set_holder(lock, *holder);
+        lock->state = is_release ? LOCK_RELEASING : LOCK_RENEWING;
+        lock->may_be_there = true;
+    }
+    return status;
+}
+
 void locks_drop(struct core *core)
 {
     while (!list_is_empty(&core->locks)) {
         struct core_lock *lock = container_of(core->locks.next, struct core_lock, node);
-        CHECK(lock->state == LOCK_RELEASING);
+        CHECK(is_unowned(lock));
         end_with(lock, ERR_CANCELLED);
     }
 }
