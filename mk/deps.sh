@@ -4,9 +4,9 @@
 set -eu
 
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
-libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev postgresql-15 postgresql-server-dev-15 libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf perl valgrind
+libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev postgresql-15 postgresql-server-dev-15 libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf python3-jsonschema nodejs perl valgrind
 iproute2 procps"
-[ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck"
+[ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck flake8 mypy eslint"
 [ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-14-dev"
 [ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
 [ "${1:-}" = deb ] && packages="$packages debhelper po-debconf"
