@@ -168,7 +168,8 @@ static const struct exchange_carrier carrier = { http1_answer, http1_go_on, http
  * answered. */
 static void close_if_finished(struct http1 *http)
 {
-    if (http->has_eof && !http->is_writing && (!http->is_busy || http->is_lingering)) {
+    if (http->has_eof && !http->is_writing &&
+        (!http->is_busy || http->is_lingering || http->exchange->ends_at_eof)) {
         door_conn_close(http->conn);
     }
 }

@@ -29,6 +29,7 @@
 #include "base/bytes.h"
 #include "env/env.h"
 
+struct api_operation;
 struct door;
 struct exchange;
 
@@ -89,6 +90,7 @@ struct exchange_handler {
     /* The response comes from this node's own state, so the cluster would not check the
      * credentials. The gateway checks them first (principal_check). Not allowed with `take`. */
     bool is_for_users;
+    const struct api_operation *operation; /* for rest_api.c: the shared operation to run */
 };
 
 struct exchange {
@@ -114,6 +116,9 @@ struct exchange {
     const struct exchange_handler *handler;
     void *state;     /* for the handler's use */
     bool is_running; /* a handler is working on the exchange */
+    /* Set by a handler that may wait for minutes: the end of an HTTP/1 client's input counts as a
+     * disconnect. Otherwise it may be a half-close, and the client still gets its response. */
+    bool ends_at_eof;
     bool is_answered;
 
     int status;
