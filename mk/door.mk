@@ -1,7 +1,7 @@
 # Files that are embedded in the HTTP gateway as byte arrays: the descriptors of its gRPC services,
-# and the status page.
+# its OpenAPI description, and the status page.
 PAGE_FILES := $(notdir $(wildcard src/door/page/*))
-EMBEDDED   := $(BUILD)/embedded/services.h $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
+EMBEDDED   := $(BUILD)/embedded/services.h $(BUILD)/embedded/openapi.json.h $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
 
 # Writes a file's bytes as a comma-separated list of numbers.
 embed = od -An -v -tu1 $(1) | sed 's/  *\([0-9][0-9]*\)/\1,/g' > $@
@@ -12,12 +12,17 @@ $(BUILD)/embedded/services.h: $(SERVICES:%=proto/%.proto) proto/client.proto
 	@protoc --proto_path=proto --include_imports --descriptor_set_out=$(@D)/services $(SERVICES:%=proto/%.proto)
 	@$(call embed,$(@D)/services)
 
+$(BUILD)/embedded/openapi.json.h: src/door/openapi.json
+	@mkdir -p $(@D)
+	@$(call embed,$<)
+
 $(BUILD)/embedded/%.h: src/door/page/%
 	@mkdir -p $(@D)
 	@$(call embed,$<)
 
 $(BUILD)/obj/src/door/%.o: | $(EMBEDDED)
 $(BUILD)/obj/src/door/grpc_reflection.o: $(BUILD)/embedded/services.h
+$(BUILD)/obj/src/door/rest_api.o: $(BUILD)/embedded/openapi.json.h
 $(BUILD)/obj/src/door/page.o: $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
 tidy: | $(EMBEDDED)
 
@@ -29,7 +34,7 @@ $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BUILD)/obj/t/uni
 fuzz_http: $(EMBEDDED)
 fuzz_http: CPPFLAGS += -It/lib
 fuzz_http: FUZZ_SOURCES = $(wildcard src/base/*.c src/door/*.c src/health/*.c) $(PROTO_C) t/lib/http_input.c t/lib/fake_env.c t/lib/fake_cairn.c
-fuzz_http: FUZZ_LIBS += $(HTTP_LIBS)
+fuzz_http: FUZZ_LIBS += $(HTTP_LIBS) -lcrypto
 fuzz_http: FUZZ_SAMPLES = t/fuzz/http
 
 # The HTTP, gRPC and TLS system tests, against programs built with sanitizers. A test may not notice
@@ -37,7 +42,7 @@ fuzz_http: FUZZ_SAMPLES = t/fuzz/http
 # directory, and any file there fails the target. A process that is killed reports no leaks.
 SANITIZED_BUILD   := build/san-address-undefined
 SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
-SANITIZED_TESTS   ?= $(sort $(wildcard t/7[0-3]*.t t/15?_tls*.t))
+SANITIZED_TESTS   ?= $(sort $(wildcard t/7[0-35]*.t t/15?_tls*.t))
 SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
                      ASAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:handle_abort=1 \
                      UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1

@@ -9,6 +9,7 @@
  *   guard.c           rejects cross-site requests from browsers
  *   principal.c       identifies the sender of a request
  *   rest_*.c          the REST handlers
+ *   api*.c            the operations that REST and gRPC share
  *
  * Everything here runs on the gateway's thread, so nothing is locked. struct door owns the
  * connections and the principals. A connection's protocol owns its exchanges, but an exchange
@@ -100,6 +101,9 @@ void door_consider_end(struct door *door);
 /* Like cairn_submit, with a handle of the exchange's principal. */
 int door_submit(struct exchange *exchange, const struct cairn_request *request, cairn_done done,
                 void *arg);
+/* Like cairn_submit_transaction, with a handle of the exchange's principal. */
+int door_submit_transaction(struct exchange *exchange, const struct cairn_transaction *transaction,
+                            cairn_done_transaction done, void *arg);
 void writers_close(struct door_principal *principal);
 
 /* --- principal.c */

@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/limits.h"
@@ -13,13 +14,14 @@
 enum {
     PREFIX_BYTES = 5, /* a compression flag and four bytes of length */
     MESSAGE_BYTES_MAX = LIMIT_VALUE_BYTES + (64 << 10),
+    UNPACKED_BYTES_MAX = 16 << 20,
     PROBE_BYTES_MAX = 1024,       /* health requests are small, because they need no credentials */
     UNSENT_BYTES_MAX = 256 << 10, /* with more unsent output, a request stream is paused */
 };
 
-static const struct grpc_method *const tables[] = { grpc_kv_methods, grpc_text_methods,
-                                                    grpc_node_methods, grpc_reflection_methods,
-                                                    grpc_watch_methods };
+static const struct grpc_method *const tables[] = { grpc_kv_methods,    grpc_text_methods,
+                                                    grpc_node_methods,  grpc_reflection_methods,
+                                                    grpc_watch_methods, grpc_api_methods };
 
 static const struct grpc_method *find_method(struct span path)
 {
@@ -124,6 +126,10 @@ static enum grpc_status status_of(int code)
     case ERR_CONDITION_FAILED:
     case ERR_TOO_OLD:
     case ERR_CLUSTER_MISMATCH:
+    case ERR_FENCED:
+    case ERR_LINKED:
+    case ERR_LOCK_LOST:
+    case ERR_SNAPSHOT_LOST:
         return GRPC_FAILED_PRECONDITION;
     case ERR_KEY_EMPTY:
     case ERR_KEY_TOO_LONG:
@@ -155,10 +161,12 @@ static enum grpc_status status_of(int code)
 }
 
 /* Appends the grpc-status-details-bin trailer. It repeats the status and gives programs the ERR_
- * name, as a google.rpc.ErrorInfo. */
-static void add_details(struct buf *out, enum grpc_status status, const char *name,
-                        const char *text)
+ * name, as a google.rpc.ErrorInfo. Decoding that takes an extra library in most languages, so plain
+ * trailers give the name too, and say if the outcome is unknown. */
+static void add_details(struct buf *out, int code, const char *text)
 {
+    enum grpc_status status = status_of(code);
+    const char *name = cairn_error(code)->name;
     Cairn__Grpc__ErrorReason reason = CAIRN__GRPC__ERROR_REASON__INIT;
     Cairn__Grpc__Detail detail = CAIRN__GRPC__DETAIL__INIT, *details[] = { &detail };
     Cairn__Grpc__Status whole = CAIRN__GRPC__STATUS__INIT;
@@ -180,6 +188,10 @@ static void add_details(struct buf *out, enum grpc_status status, const char *na
     http_text_base64_encode(span_of(bytes, size), out);
     buf_append(out, "\r\n", 2);
     mem_free(bytes);
+    buf_printf(out, "cairn-error: %s\r\n", name);
+    if (code == ERR_UNKNOWN_OUTCOME || code == ERR_CANCELLED) {
+        buf_printf(out, "cairn-outcome: unknown\r\n");
+    }
 }
 
 void grpc_fail(struct grpc_call *call, int code, const char *text)
@@ -189,7 +201,7 @@ void grpc_fail(struct grpc_call *call, int code, const char *text)
 
     text = text ? text : exchange_default_detail(code);
     text = text ? text : info->text;
-    add_details(&call->exchange->trailers, status, info->name, text);
+    add_details(&call->exchange->trailers, code, text);
     grpc_end(call, status, text);
 }
 
@@ -202,7 +214,7 @@ static enum grpc_status take_refusal(struct exchange *exchange,
     if (refusal->code) {
         const struct cairn_error_info *info = cairn_error(refusal->code);
         *text = *text ? *text : info->text;
-        add_details(&exchange->trailers, status_of(refusal->code), info->name, *text);
+        add_details(&exchange->trailers, refusal->code, *text);
         return status_of(refusal->code);
     }
     switch (refusal->status) {
@@ -304,6 +316,21 @@ static void grpc_run(struct exchange *exchange)
     }
 }
 
+/* An allocator that fails after *ctx bytes. An item of two bytes unpacks to a struct of a hundred,
+ * so the size of a message does not bound its memory well. */
+static void *unpack_alloc(void *ctx, size_t size)
+{
+    size_t *left = ctx;
+
+    *left = size < *left ? *left - size : 0;
+    return *left ? malloc(size) : NULL;
+}
+
+static void unpack_free(void *ctx, void *memory)
+{
+    free(memory);
+}
+
 /* Unpacks one request message. Returns false if it ended the call with an error. */
 static bool take_message(struct grpc_call *call, struct span message)
 {
@@ -314,8 +341,14 @@ static bool take_message(struct grpc_call *call, struct span message)
         }
         protobuf_c_message_free_unpacked(call->request, NULL);
     }
+    size_t left = UNPACKED_BYTES_MAX;
+    ProtobufCAllocator allocator = { unpack_alloc, unpack_free, &left };
     call->request =
-        protobuf_c_message_unpack(call->method->request, NULL, message.size, message.data);
+        protobuf_c_message_unpack(call->method->request, &allocator, message.size, message.data);
+    if (!call->request && left == 0) {
+        grpc_fail(call, ERR_LIMIT, "the message has too many items: the limit is 16 MiB unpacked");
+        return false;
+    }
     if (!call->request) {
         grpc_end(call, GRPC_INVALID_ARGUMENT, "malformed request");
         return false;

@@ -50,6 +50,7 @@ struct grpc_method {
     void (*on_drained)(struct grpc_call *call); /* all sent messages have been written */
     /* The client has disconnected. The method must still call grpc_end, now or later. */
     void (*on_gone)(struct grpc_call *call);
+    const struct api_operation *operation; /* for grpc_api.c: the shared operation to run */
 };
 
 struct grpc_call {
@@ -89,6 +90,6 @@ void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
 
 /* The method tables, one per source file. Each ends with a NULL path. */
 extern const struct grpc_method grpc_kv_methods[], grpc_watch_methods[], grpc_text_methods[],
-    grpc_node_methods[], grpc_reflection_methods[];
+    grpc_node_methods[], grpc_reflection_methods[], grpc_api_methods[];
 
 #endif

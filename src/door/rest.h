@@ -18,6 +18,10 @@ extern const struct exchange_handler rest_kv_read, rest_kv_write; /* /v1/kv/KEY 
 extern const struct exchange_handler rest_list;                   /* /v1/kv */
 extern const struct exchange_handler rest_watch;                  /* /v1/watch */
 extern const struct exchange_handler rest_v0_put, rest_v0_get;    /* /v0/kv, /v0/kv/key/BASE64 */
+/* The OpenAPI description, and the operations that are shared with gRPC (rest_api.c). */
+extern const struct exchange_handler rest_openapi, rest_commit, rest_outcome, rest_snapshot_open,
+    rest_snapshot_release, rest_snapshot_read, rest_snapshot_list, rest_append, rest_set_attributes,
+    rest_lock_acquire, rest_lock_renew, rest_lock_release;
 
 /* The query parameters consistency and max_staleness_ms, which reads and listings share.
  * rest_reading_of parses them, and returns false after sending an error. */

@@ -25,6 +25,7 @@ struct route {
 
 #define READ_PARAMETERS "consistency, max_staleness_ms"
 
+/* t/750_api.t compares this table with openapi.json. */
 static const struct route routes[] = {
     { "/v1/kv/", NULL, true, EXCHANGE_GET | EXCHANGE_HEAD, &rest_kv_read, "key, " READ_PARAMETERS },
     { "/v1/kv/", NULL, true, EXCHANGE_PUT | EXCHANGE_DELETE, &rest_kv_write, "key, ack" },
@@ -34,6 +35,18 @@ static const struct route routes[] = {
     { "/v1/kv", NULL, false, EXCHANGE_GET, &rest_list,
       "prefix, delimiter, limit, start_after, " READ_PARAMETERS },
     { "/v1/watch", NULL, false, EXCHANGE_GET, &rest_watch, "prefix, key, since, initial" },
+    { "/v1/txn", NULL, false, EXCHANGE_POST, &rest_commit, "" },
+    { "/v1/txn/outcome", NULL, false, EXCHANGE_POST, &rest_outcome, "" },
+    { "/v1/read", NULL, false, EXCHANGE_POST, &rest_snapshot_read, "" },
+    { "/v1/list", NULL, false, EXCHANGE_POST, &rest_snapshot_list, "" },
+    { "/v1/snapshot/open", NULL, false, EXCHANGE_POST, &rest_snapshot_open, "" },
+    { "/v1/snapshot/release", NULL, false, EXCHANGE_POST, &rest_snapshot_release, "" },
+    { "/v1/append", NULL, false, EXCHANGE_POST, &rest_append, "" },
+    { "/v1/attributes", NULL, false, EXCHANGE_POST, &rest_set_attributes, "" },
+    { "/v1/lock/acquire", NULL, false, EXCHANGE_POST, &rest_lock_acquire, "" },
+    { "/v1/lock/keep-alive", NULL, false, EXCHANGE_POST, &rest_lock_renew, "" },
+    { "/v1/lock/release", NULL, false, EXCHANGE_POST, &rest_lock_release, "" },
+    { "/v1/openapi.json", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &rest_openapi, NULL },
     { "/", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_html, NULL },
     { "/page.css", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_css, NULL },
     { "/page.js", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_js, NULL },
@@ -109,7 +122,7 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
         if (route_fits(&routes[i], exchange)) {
             if (routes[i].methods & exchange->method && !knows_all(&routes[i], exchange->query)) {
                 exchange_refuse(exchange, 400, "unknown query parameter; the allowed ones are: %s",
-                                routes[i].known);
+                                routes[i].known[0] ? routes[i].known : "none");
                 return NULL;
             }
             if (routes[i].methods & exchange->method) {

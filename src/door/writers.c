@@ -21,7 +21,10 @@ enum { WINDOW_USED_MAX = LIMIT_SESSION_RESULTS * 3 / 4 };
 struct write {
     struct list link; /* in writer->unanswered, ordered by number */
     uint64_t number;
-    cairn_done done;
+    union {
+        cairn_done done;
+        cairn_done_transaction transaction_done;
+    };
     void *arg;
 };
 
@@ -53,6 +56,19 @@ static struct writer *choose_writer(struct door_principal *principal)
     return &principal->writers[0];
 }
 
+/* Tracks a write that was submitted with this status, or frees it. Returns the status. */
+static int track(struct writer *writer, struct write *write, void *arg, int status)
+{
+    if (status) {
+        mem_free(write);
+        return status;
+    }
+    write->number = writer->count++;
+    write->arg = arg;
+    list_append(&writer->unanswered, &write->link);
+    return 0;
+}
+
 static void write_done(void *arg, struct cairn_result *result)
 {
     struct write *write = arg;
@@ -75,17 +91,37 @@ int door_submit(struct exchange *exchange, const struct cairn_request *request, 
     }
     struct writer *writer = choose_writer(principal);
     struct write *write = MEM_TRY_NEW(NULL, struct write);
-    int status =
-        write ? cairn_submit(writer->cairn, request, write_done, write, NULL) : ERR_NO_MEMORY;
-    if (status) {
-        mem_free(write);
-        return status;
+    if (!write) {
+        return ERR_NO_MEMORY;
     }
-    write->number = writer->count++;
     write->done = done;
-    write->arg = arg;
-    list_append(&writer->unanswered, &write->link);
-    return 0;
+    return track(writer, write, arg, cairn_submit(writer->cairn, request, write_done, write, NULL));
+}
+
+static void transaction_done(void *arg, struct cairn_outcome *outcome)
+{
+    struct write *write = arg;
+    cairn_done_transaction done = write->transaction_done;
+    void *done_arg = write->arg;
+
+    list_remove(&write->link);
+    mem_free(write);
+    done(done_arg, outcome);
+}
+
+int door_submit_transaction(struct exchange *exchange, const struct cairn_transaction *transaction,
+                            cairn_done_transaction done, void *arg)
+{
+    struct writer *writer = choose_writer(exchange->principal);
+    struct write *write = MEM_TRY_NEW(NULL, struct write);
+
+    if (!write) {
+        return ERR_NO_MEMORY;
+    }
+    door_wake(exchange->door);
+    write->transaction_done = done;
+    return track(writer, write, arg,
+                 cairn_submit_transaction(writer->cairn, transaction, transaction_done, write));
 }
 
 void writers_close(struct door_principal *principal)

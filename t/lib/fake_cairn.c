@@ -38,11 +38,13 @@ struct store {
     unsigned references;
 };
 
+enum { SNAPSHOT_ID = 1 };
+
 /* Something to call back later: a request, many, or a page of a scan. */
 struct pending {
     struct pending *next;
     uint64_t id, due_us;
-    bool is_cancelled, is_timed_out;
+    bool is_cancelled, is_timed_out, is_snapshot;
     struct cairn_request *requests;
     size_t count;
     cairn_done done;
@@ -235,7 +237,7 @@ static int check_request(const struct cairn_request *request)
     if (request->value_size > CAIRN_VALUE_BYTES_MAX) {
         return CAIRN_VALUE_TOO_LARGE;
     }
-    if (request->consistency != CAIRN_LINEARIZABLE) {
+    if (request->consistency != CAIRN_LINEARIZABLE && request->consistency != CAIRN_SNAPSHOT) {
         return CAIRN_UNSUPPORTED;
     }
     return 0;
@@ -774,6 +776,10 @@ static void pending_finish(struct cairn *cairn, struct pending *pending)
         pending->scan_done(pending->arg, scan->status);
     } else if (pending->done_transaction != NULL) {
         pending_finish_transaction(cairn, pending);
+    } else if (pending->is_snapshot) {
+        struct cairn_result result = { .status = pending->is_cancelled ? CAIRN_CANCELLED : 0,
+                                       .meta.version = SNAPSHOT_ID };
+        pending->done(pending->arg, &result);
     } else if (pending->scan_done == NULL) {
         pending_finish_requests(cairn, pending);
     }
@@ -819,7 +825,7 @@ int cairn_step(struct cairn *cairn)
 int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *options,
                     struct cairn_scan **out)
 {
-    if (options->consistency != CAIRN_LINEARIZABLE) {
+    if (options->consistency != CAIRN_LINEARIZABLE && options->consistency != CAIRN_SNAPSHOT) {
         return CAIRN_UNSUPPORTED;
     }
     struct cairn_scan *scan = must(calloc(1, sizeof *scan));
@@ -1039,6 +1045,75 @@ size_t fake_cairn_pending(const struct cairn *cairn)
         count++;
     }
     return count;
+}
+
+/* --- Snapshots give no isolation here: reads from them see the present keys. */
+
+struct cairn_snapshot {
+    uint64_t id;
+};
+
+int cairn_snapshot_begin(struct cairn *cairn, uint32_t timeout_ms, cairn_done done, void *arg)
+{
+    struct pending *pending = enqueue(cairn, timeout_ms, arg);
+    pending->is_snapshot = true;
+    pending->done = done;
+    return 0;
+}
+
+void cairn_snapshot_release(struct cairn *cairn, uint64_t id)
+{
+}
+
+int cairn_snapshot_attach(struct cairn *cairn, uint64_t id, struct cairn_snapshot **out)
+{
+    *out = copy(&(struct cairn_snapshot){ id }, sizeof **out);
+    return 0;
+}
+
+void cairn_snapshot_detach(struct cairn_snapshot *snapshot)
+{
+    free(snapshot);
+}
+
+/* --- Locks are not supported, so the functions that take a lock are never called. */
+
+int cairn_lock_begin(struct cairn *cairn, const struct cairn_lock_options *options,
+                     cairn_lock_told told, void *arg, struct cairn_lock **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_lock_renew(struct cairn *cairn, const struct cairn_lock_options *options,
+                     const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *options,
+                       const struct cairn_lock_holder *holder, cairn_lock_told done, void *arg)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+void cairn_lock_end(struct cairn_lock *lock, cairn_lock_told done, void *arg)
+{
+    abort();
+}
+
+void cairn_lock_detach(struct cairn_lock *lock, struct cairn_lock_holder *out)
+{
+    abort();
+}
+
+uint64_t cairn_lock_fence(const struct cairn_lock *lock)
+{
+    abort();
+}
+
+uint32_t cairn_lock_left_ms(const struct cairn_lock *lock)
+{
+    abort();
 }
 
 /* --- Watches: there are none here */

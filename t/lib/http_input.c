@@ -23,7 +23,10 @@ static void blank_times(struct buf *answer)
     static const struct {
         const char *mark;
         size_t size;
-    } times[] = { { "\"modified_at\":\"", 26 }, { "last-modified: ", 29 } };
+    } times[] = { { "\"modified_at\":\"", 26 },
+                  { "last-modified: ", 29 },
+                  { "\"modified_at_us\":\"", 16 },
+                  { "\"mtime_us\":\"", 16 } };
 
     for (size_t i = 0; i < sizeof times / sizeof times[0]; i++) {
         size_t before = strlen(times[i].mark);

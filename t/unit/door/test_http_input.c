@@ -114,9 +114,10 @@ static void test_framing(void **state)
  * which is the piece size. */
 static void read_sample(int number, struct buf *out)
 {
-    static const char *const names[] = { "api", "http2", "kv", "reflection", "rest", "v0" };
+    static const char *const names[] = { "api", "http2",    "kv",        "reflection", "rest",
+                                         "v0",  "json_txn", "json_read", "json_lock",  "grpc_api" };
     char path[64];
-    snprintf(path, sizeof path, "t/fuzz/http/%s", names[number % 6]);
+    snprintf(path, sizeof path, "t/fuzz/http/%s", names[number % (sizeof names / sizeof names[0])]);
     FILE *file = fopen(path, "r");
 
     assert_non_null(file); /* run from the top directory, as make does */
