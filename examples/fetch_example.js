@@ -1,0 +1,132 @@
+#!/usr/bin/env node
+// Cairn over HTTP, with only fetch. See README.md.
+'use strict';
+const { randomUUID } = require('node:crypto');
+const { setTimeout: sleep } = require('node:timers/promises');
+
+const nodes = (process.env.CAIRN_URL || 'http://127.0.0.1:7481').split(',');
+const token = process.env.CAIRN_TOKEN;
+const headers = token ? { authorization: `Bearer ${token}` } : {};
+
+// An error that a retry cannot cure.
+class Refused extends Error {}
+
+async function send(path, options) {
+  const response = await fetch(nodes[0] + path, options);
+  if (!response.ok) {
+    const isTemporary = response.status === 504 || response.headers.has('retry-after');
+    throw new (isTemporary ? Error : Refused)(await response.text());
+  }
+  return response;
+}
+
+// Moves on to the next node, or throws if a retry cannot help.
+async function recover(error) {
+  if (error instanceof Refused) throw error;
+  nodes.push(nodes.shift());
+  await sleep(200);
+}
+
+// Sends a request that is safe to repeat, until some node answers it.
+async function call(path, body) {
+  for (let attempt = 0; attempt < 50; attempt++) {
+    try {
+      const response = await send(path, {
+        method: 'POST',
+        headers: { ...headers, 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+        signal: AbortSignal.timeout(70000),
+      });
+      return await response.json();
+    } catch (error) {
+      await recover(error);
+    }
+  }
+  throw new Error('no node answers');
+}
+
+// Writes the values if the keys are unchanged. The id makes a repeated request harmless. Versions
+// and fences are strings; pass them on as they are.
+async function commit(records, values) {
+  const { committed } = await call('/v1/txn', {
+    id: `txn/${randomUUID()}`,
+    conditions: records.map(({ key, version }) => ({ key, version })),
+    writes: records.map(({ key }, i) => ({ key, value: String(values[i]) })),
+  });
+  return committed;
+}
+
+// Compare-and-set. An absent key has version 0.
+async function increment(key) {
+  for (;;) {
+    const { records } = await call('/v1/read', { keys: [key] });
+    const count = Number(records[0].value || 0) + 1;
+    if (await commit(records, [count])) return console.log(String(count));
+  }
+}
+
+// Moves an amount between two keys atomically.
+async function transfer(source, target, amount) {
+  for (;;) {
+    const { records } = await call('/v1/read', { keys: [source, target] });
+    const [from, to] = records.map((record) => Number(record.value || 0));
+    if (from < Number(amount)) throw new Error('insufficient funds');
+    if (await commit(records, [from - Number(amount), to + Number(amount)])) return;
+  }
+}
+
+// Works in steps under a lock. The fence stops the writes of a holder that has lost it.
+async function lock(name, key) {
+  const acquired = await call('/v1/lock/acquire', { key: name, ttl_ms: 10000, wait_ms: 60000 });
+  const held = { key: name, token: acquired.token };
+  try {
+    for (const value of ['started', 'done']) {
+      const id = `txn/${randomUUID()}`;
+      await call('/v1/txn', { id, fence: acquired.fence, writes: [{ key, value }] });
+      await call('/v1/lock/keep-alive', held); // every third of the TTL
+    }
+  } finally {
+    await call('/v1/lock/release', held);
+  }
+}
+
+// Prints changes. After a failure it resumes at the next node, and misses nothing. In a browser,
+// EventSource does the parsing and resumes by itself.
+async function watch(prefix) {
+  let since = '';
+  for (;;) {
+    try {
+      const query = new URLSearchParams({ prefix, since });
+      const response = await send(`/v1/watch?${query}`, { headers });
+      let rest = '';
+      for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
+        const events = (rest + text).split('\n\n');
+        rest = events.pop();
+        for (const lines of events) {
+          const event = Object.fromEntries(lines.split('\n').map((line) => line.split(/: (.*)/s)));
+          if (event.data && !event.event) { // only errors have a name
+            const change = JSON.parse(event.data);
+            console.log(`${change.kind} ${change.key || ''}`);
+          }
+          since = event.id || since;
+        }
+      }
+      throw new Error('the node has ended the watch');
+    } catch (error) {
+      await recover(error);
+    }
+  }
+}
+
+async function main(name, ...words) {
+  const command = [increment, transfer, lock, watch].find((each) => each.name === name);
+  if (!command || command.length !== words.length) {
+    throw new Error('usage: increment KEY | transfer FROM TO N | lock NAME KEY | watch PREFIX');
+  }
+  await command(...words);
+}
+
+main(...process.argv.slice(2)).catch((error) => {
+  console.error(error.message);
+  process.exitCode = 1;
+});

@@ -1,0 +1,13 @@
+# The linters and the type checker for examples/. Debian has no type stubs for grpcio, and the
+# messages are generated, so mypy treats both as untyped.
+PYTHON_EXAMPLES := $(wildcard examples/*_example.py)
+
+.PHONY: lint-examples
+lint-examples: ## run flake8, mypy and eslint on examples/
+	@mk/deps.sh lint
+	@/usr/bin/python3 -m flake8 --max-line-length=100 $(PYTHON_EXAMPLES)
+	@/usr/bin/python3 -m mypy --strict --ignore-missing-imports --follow-imports=skip \
+	  --no-error-summary --cache-dir=$(BUILD)/mypy $(PYTHON_EXAMPLES)
+	@NODE_PATH=/usr/share/nodejs eslint --format unix examples/*.js
+
+tidy: lint-examples
