@@ -2,9 +2,7 @@
 
 BUILD   ?= build
 PREFIX  ?= /usr/local
-CC      ?= gcc
 SAN     ?=
-PG_CONFIG ?= $(firstword $(wildcard /usr/lib/postgresql/15/bin/pg_config) pg_config)
 
 comma := ,
 
@@ -13,24 +11,9 @@ BUILD   := build/san-$(subst $(comma),-,$(SAN))
 SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer
 endif
 
-OPT     ?= -O2
-# gcc clears structures of some hundred bytes by `rep stos` and, with a profile, copies values by `rep movs`: 16 ns at least, 50 to 500 where
-# the target is not aligned. Loops of vectors and libc's functions take 3 to 15.
-MACHINE := -msse4.2
-ifeq ($(findstring clang,$(CC)),)
-MACHINE += -mmemcpy-strategy=libcall:-1:noalign -mmemset-strategy=vector_loop:512:noalign,libcall:-1:noalign
-endif
-CPPFLAGS = -D_GNU_SOURCE -Isrc -I$(BUILD) $(EXTRA_CPPFLAGS)
-CFLAGS   = -std=gnu11 $(OPT) -g -pthread -fPIC -fno-semantic-interposition $(MACHINE) -MMD -MP -Wall -Wextra -Wshadow -Wmissing-prototypes \
-           -Wvla -Wno-unused-parameter -Werror $(SANFLAGS) $(STAGE_CFLAGS)
-LDFLAGS  = -pthread $(SANFLAGS) $(STAGE_LDFLAGS)
-
+include mk/toolchain.mk
 include mk/layers.mk
 NEEDS_sim := $(sort server client $(call needs,server) $(call needs,client))
-
-LIBS := -luv -llmdb -lprotobuf-c -lxxhash -lssl -lcrypto
-# Of src/door: in cairnd only.
-HTTP_LIBS := -lhttp_parser -lnghttp2 -ljansson
 
 ARCHIVE = $(BUILD)/lib/lib$(1).a
 sources = $(wildcard src/$(1)/*.c src/$(1)/*/*.c)
@@ -53,13 +36,13 @@ $(BUILD)/proto/%.pb-c.c $(BUILD)/proto/%.pb-c.h: proto/%.proto
 
 $(BUILD)/obj/proto/%.o: $(BUILD)/proto/%.pb-c.c
 	@mkdir -p $(@D)
-	@$(CC) $(CPPFLAGS) -std=gnu11 $(OPT) -g -fPIC $(MACHINE) $(SANFLAGS) $(STAGE_CFLAGS) -c -o $@ $<
+	@$(CC) $(ALL_CPPFLAGS) -std=gnu11 $(OPT) -g -fPIC $(MACHINE) $(SANFLAGS) $(STAGE_CFLAGS) $(CFLAGS) -c -o $@ $<
 
 # --- Objects and archives, one archive a layer
 $(BUILD)/obj/%.o: %.c | $(PROTO_H)
 	@mkdir -p $(@D)
 	@echo "  CC      $<"
-	@$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
+	@$(CC) $(ALL_CPPFLAGS) $(ALL_CFLAGS) -c -o $@ $<
 
 define archive_rule
 $(call ARCHIVE,$(1)): $(if $(filter proto,$(1)),$(PROTOS:%=$(BUILD)/obj/proto/%.o),$(call objects,$(1)))
@@ -75,35 +58,36 @@ links = $(foreach layer,$(1),$(call ARCHIVE,$(layer)))
 $(BUILD)/bin/cairnd: $(BUILD)/obj/src/daemon/daemon.o $(call links,daemon $(call needs,daemon))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
 
 $(BUILD)/bin/cairn: $(BUILD)/obj/fuse/mapping.o $(BUILD)/obj/fuse/xattr_list.o $(call links,tools $(call needs,tools))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--whole-archive $(call ARCHIVE,tools) -Wl,--no-whole-archive \
-	  -Wl,--start-group $(filter-out $(call ARCHIVE,tools),$(filter %.a,$^)) -Wl,--end-group $(LIBS) -ljansson -lm
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--whole-archive $(call ARCHIVE,tools) -Wl,--no-whole-archive \
+	  -Wl,--start-group $(filter-out $(call ARCHIVE,tools),$(filter %.a,$^)) -Wl,--end-group $(LIBS) $(JSON_LIBS) -lm
 
 FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard fuse/*.c))
-$(BUILD)/obj/fuse/%.o: CPPFLAGS += $(shell pkg-config --cflags fuse3)
+$(BUILD)/obj/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 $(BUILD)/bin/cairn-fuse: $(FUSE_OBJECTS) $(call links,$(call needs,fuse))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(FUSE_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) -lfuse3
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(FUSE_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(FUSE_LIBS)
 
-$(BUILD)/obj/src/tools/%.o: CPPFLAGS += -I. -I$(shell $(PG_CONFIG) --includedir 2>/dev/null)
+$(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += -I. -I$(shell $(PG_CONFIG) --includedir 2>/dev/null)
 
 # The client library as one archive, for the extension and for others.
 CLIENT_LAYERS := client $(call needs,client)
-# (ar's script keeps members of the same name apart; extracting them would lose one. The release build's is melted: mk/release.mk.)
-ifneq ($(STAGE),use)
+# (ar's script keeps members of the same name apart; extracting them would lose one. mk/release.mk has the rule for release builds.)
+ifeq ($(filter use plain,$(STAGE)),)
 $(BUILD)/lib/libcairn.a: $(call links,$(CLIENT_LAYERS))
 	@rm -f $@
-	@{ echo "create $@"; for a in $^; do echo "addlib $$a"; done; echo save; echo end; } | ar -M
+	@{ echo "create $@"; for a in $^; do echo "addlib $$a"; done; echo save; echo end; } | $(AR) -M
 endif
 
 .PHONY: pgext
 pgext: $(BUILD)/lib/libcairn.a ## build the PostgreSQL extension into build/pgext
-	@$(MAKE) --no-print-directory -C pgext BUILD=$(abspath $(BUILD)) PG_CONFIG=$(PG_CONFIG)
+	@$(MAKE) --no-print-directory -C pgext BUILD=$(abspath $(BUILD)) PG_CONFIG=$(PG_CONFIG) WERROR=$(WERROR) \
+	  LD='$(LD)' NM='$(NM)' OBJCOPY='$(OBJCOPY)'
 
 # --- Tests: t/unit/LAYER/test_*.c links the layer's archive and what stands to its right.
 UNIT_SOURCES := $(wildcard t/unit/*/test_*.c)
@@ -114,23 +98,23 @@ $(BUILD)/t/$(1)/%: $(BUILD)/obj/t/unit/$(1)/%.o $(if $(filter fuse,$(1)),$(filte
                    $(call links,$(filter $(1),$(LAYERS)) $(call needs,$(1)))
 	@mkdir -p $$(@D)
 	@echo "  LINK    $$@"
-	@$$(CC) $$(LDFLAGS) -o $$@ $$(filter %.o,$$^) -Wl,--start-group $$(filter %.a,$$^) -Wl,--end-group $$(LIBS) -lcmocka \
-	  $(if $(filter health door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),-lfuse3,)
+	@$$(CC) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) -Wl,--start-group $$(filter %.a,$$^) -Wl,--end-group $$(LIBS) $(CMOCKA_LIBS) \
+	  $(if $(filter health door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),$(FUSE_LIBS),)
 endef
 $(foreach layer,$(LAYERS) fuse,$(eval $(call unit_rule,$(layer))))
-$(BUILD)/obj/t/unit/fuse/%.o: CPPFLAGS += $(shell pkg-config --cflags fuse3)
+$(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 
 # Programs that system tests use, over the client library alone.
 CLIENT_PROGRAMS := $(BUILD)/t/writer $(BUILD)/t/failover $(BUILD)/t/history $(BUILD)/t/bank $(BUILD)/t/snapshots $(BUILD)/t/watchers \
                    $(BUILD)/t/watch_resume
 $(CLIENT_PROGRAMS): $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
-	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 # One that spoils stores.
 $(BUILD)/t/forget: $(BUILD)/obj/t/lib/forget.o $(call links,store $(call needs,store))
 	@mkdir -p $(@D)
-	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget
 
@@ -138,7 +122,7 @@ TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget
 unit: $(UNIT_TESTS) ## run the unit tests
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove --exec '' $(UNIT_TESTS)
 
-include $(filter-out mk/layers.mk,$(wildcard mk/*.mk))
+include $(filter-out mk/layers.mk mk/toolchain.mk,$(wildcard mk/*.mk))
 
 .PHONY: test-programs
 test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build everything that the tests need
@@ -153,7 +137,7 @@ fmt: ## format all C sources
 
 # --- Trying it
 .PHONY: deps
-deps: ## install missing build and test packages with apt (prints the command first)
+deps: ## install missing build and test packages with apt; on other systems, name what is missing
 	@mk/deps.sh
 
 .PHONY: deps-doors
@@ -163,7 +147,7 @@ deps-doors: ## install optional tools for the HTTP tests, such as promtool and C
 .PHONY: run
 run: ## install missing packages, build, start a local cluster and run the tour
 	@mk/deps.sh
-	@$(MAKE) --no-print-directory all
+	@$(MAKE) --no-print-directory WERROR= all
 	@mk/tour.sh $(TOUR_DIR)
 
 TOUR_DIR ?= .cairn
@@ -184,7 +168,7 @@ fuzz: $(FUZZ_TARGETS) ## run each fuzz target (FUZZ_SECONDS=60)
 $(FUZZ_TARGETS): $(PROTO_C)
 	@mk/deps.sh fuzz
 	@mkdir -p $(BUILD)/fuzz/corpus-$@
-	@clang $(CPPFLAGS) -std=gnu11 -O1 -g -msse4.2 -fsanitize=fuzzer,address,undefined -o $(BUILD)/fuzz/$@ t/fuzz/$@.c $(FUZZ_SOURCES) $(FUZZ_LIBS)
+	@clang $(ALL_CPPFLAGS) -std=gnu11 -O1 -g $(INSTRUCTIONS) -fsanitize=fuzzer,address,undefined -o $(BUILD)/fuzz/$@ t/fuzz/$@.c $(FUZZ_SOURCES) $(FUZZ_LIBS)
 	@$(BUILD)/fuzz/$@ -max_total_time=$(FUZZ_SECONDS) -artifact_prefix=$(BUILD)/fuzz/ $(BUILD)/fuzz/corpus-$@ $(FUZZ_SAMPLES)
 
 .PHONY: help

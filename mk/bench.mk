@@ -5,25 +5,25 @@ BENCH_FLOOR := $(BUILD)/bench/floor
 $(BENCH_LOAD): $(patsubst %,$(BUILD)/obj/bench/%.o,load load_redis load_etcd) $(BUILD)/obj/src/tools/bench/histogram.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $^ -lnghttp2
+	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(NGHTTP2_LIBS)
 
 $(BENCH_FLOOR): $(BUILD)/obj/bench/floor.o $(BUILD)/obj/src/tools/bench/histogram.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $^ -llmdb
+	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LMDB_LIBS)
 
 BENCH_SCAN := $(BUILD)/bench/scan
 $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 BENCH_GAPS     := $(BUILD)/bench/gaps
 BENCH_TRANSFER := $(BUILD)/bench/transfer
 $(BENCH_GAPS) $(BENCH_TRANSFER): $(BUILD)/bench/%: $(BUILD)/obj/bench/%.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
 deps-bench: ## install etcd, Redis, sshfs and perf for the benchmarks with apt (starts no service)
@@ -58,13 +58,13 @@ bench-long: release $(BENCH_PROGRAMS) ## compare ten million keys with one milli
 
 # What the hot paths take, in instructions (bench/hotpath.c says how they are driven).
 HOTPATH := $(BUILD)/bench/hotpath
-$(BUILD)/obj/bench/hotpath.o: CPPFLAGS += -It
+$(BUILD)/obj/bench/hotpath.o: ALL_CPPFLAGS += -It
 
 HOTPATH_SOURCES := bench/hotpath.c $(wildcard t/sim/disk*.c) $(patsubst %,t/sim/%.c,caller env_sim network schedule)
 $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 test-programs: $(HOTPATH)
 
 .PHONY: hotpath

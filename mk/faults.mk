@@ -17,5 +17,5 @@ faults: all $(TEST_PROGRAMS) $(LINEAR_BINARY) ## inject faults into real process
 SHIM := $(BUILD)/t/shim.so
 $(SHIM): $(BUILD)/obj/t/lib/shim.o
 	@mkdir -p $(@D)
-	@$(CC) $(LDFLAGS) -shared -o $@ $< -ldl
+	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $< -ldl
 test-programs faults: $(SHIM)

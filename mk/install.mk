@@ -11,13 +11,10 @@ FROM        ?= $(RELEASE)
 # find it, and programs linked with `pkg-config --libs cairn` would fail to start.
 SHARED      ?=
 
-# The libraries that libcairn needs.
-CLIENT_LIBS := -lprotobuf-c -lssl -lcrypto
-
 # The shared client library.
 $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
+	@$(CC) $(ALL_LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
 	  $$(sed -n 's/^ *\(cairn_[a-z_]*\);$$/-Wl,-u,\1/p' src/client/cairn.map) $< $(CLIENT_LIBS) $(if $(SANFLAGS),,-Wl,-z,defs)
 all: $(BUILD)/lib/$(SONAME)
 

@@ -6,13 +6,13 @@ NEXT_BINARY  := $(BUILD)/t/cairnd-next
 
 $(BUILD)/next/%.o: %.c | $(PROTO_H)
 	@mkdir -p $(@D)
-	@$(CC) $(CPPFLAGS) -DFORMAT_STEP=1 $(CFLAGS) -c -o $@ $<
+	@$(CC) $(ALL_CPPFLAGS) -DFORMAT_STEP=1 $(ALL_CFLAGS) -c -o $@ $<
 
 # These objects come first, so the linker skips their counterparts in the archives.
 $(NEXT_BINARY): $(BUILD)/obj/src/daemon/daemon.o $(NEXT_OBJECTS) $(call links,daemon $(call needs,daemon))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
 
 TEST_PROGRAMS += $(NEXT_BINARY)
 -include $(NEXT_OBJECTS:.o=.d)

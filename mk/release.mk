@@ -1,8 +1,14 @@
-# The programs as they are to be installed and measured: each compiled as one, with a profile of what runs do. The loops wait for memory
-# more than they compute, so it counts how much code a request walks through, and how it lies.
-# The development build's rules in folders of their own, twice: STAGE=learn counts how often each branch is taken while bench/hotpath drives
-# three nodes and their clients, STAGE=use compiles by that. What it doesn't drive (env_uv*.c, sockets.c, tools, fuse) is optimised as ever.
-# (Warnings are the plain build's business: over all files gcc guesses more of them.)
+# The programs as they are installed and measured. They are built by the development build's rules, in
+# directories of their own. Warnings are left to the development build.
+#
+# With gcc each program is optimized as a whole, using a profile. The hot loops mostly wait for memory, so
+# the size and layout of their code matter. STAGE=learn counts branches while bench/hotpath drives three
+# nodes and their clients, and STAGE=use compiles with those counts. Code that bench/hotpath does not
+# reach (env_uv*.c, sockets.c, tools, fuse) is optimized as usual.
+#
+# With clang, a cross compiler or a gcc without its profiling library, there is one stage, STAGE=plain.
+# PROFILE=no also selects it.
+STAGE_CFLAGS_plain  := -DCAIRN_RELEASE
 STAGE_CFLAGS_learn  := -DCAIRN_RELEASE -flto -fprofile-generate -w
 STAGE_LDFLAGS_learn := -flto=2 -fprofile-generate -w
 STAGE_CFLAGS_use    := -DCAIRN_RELEASE -flto -fprofile-use -fprofile-partial-training -fno-plt -w
@@ -15,32 +21,56 @@ $(BUILD)/obj/t/%.o $(BUILD)/obj/bench/%.o: STAGE_CFLAGS =
 
 RELEASE      := $(BUILD)/release
 LEARN        := $(RELEASE)/learn
-RELEASE_MAKE  = $(MAKE) --no-print-directory AR=gcc-ar
-RELEASE_SOURCES := $(shell find Makefile mk/release.mk src proto fuse pgext -type f) $(HOTPATH_SOURCES) $(wildcard t/sim/*.h)
+RELEASE_SOURCES := $(shell find Makefile mk/release.mk mk/toolchain.mk src proto fuse pgext -type f) $(HOTPATH_SOURCES) $(wildcard t/sim/*.h)
+
+# ar and nm need gcc's plugin to read objects that were compiled with -flto.
+LTO_PLUGIN    = --plugin $(shell $(CC) -print-file-name=liblto_plugin.so)
+RELEASE_MAKE  = $(MAKE) --no-print-directory WERROR=
+PROFILED_MAKE = $(RELEASE_MAKE) AR='$(AR) $(LTO_PLUGIN)' NM='$(NM) $(LTO_PLUGIN)'
+
+# "yes" if an instrumented program can be built here, runs here and writes a profile.
+PROFILE ?= $(if $(IS_CLANG),no,$(shell dir=$$(mktemp -d) && { \
+  echo 'int main(void) { return 0; }' >$$dir/probe.c && $(CC) -flto -fprofile-generate -c -o $$dir/probe.o $$dir/probe.c && \
+  $(AR) $(LTO_PLUGIN) rcs $$dir/probe.a $$dir/probe.o && $(CC) -flto -fprofile-generate -o $$dir/probe $$dir/probe.a && \
+  $$dir/probe && test -s $$dir/probe.gcda; } >/dev/null 2>&1 && echo yes || echo no; rm -rf "$$dir"))
 
 # A profile notes the alignment of what is copied, and so addresses: where the kernel allows it, the same ones each time, for the same build.
 SAME_ADDRESSES = $(shell setarch -R true 2>/dev/null && echo setarch -R)
 
+RELEASE_OUTPUTS := $(addprefix $(RELEASE)/,bin bench/hotpath bench/scan lib obj pgext learn learnt unprofiled)
+
 # All or nothing: one changed file changes what becomes of others.
 $(RELEASE)/learnt: $(RELEASE_SOURCES)
-	@rm -rf $(RELEASE)/bin $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan $(RELEASE)/lib $(RELEASE)/obj $(RELEASE)/pgext $(LEARN)
+	@rm -rf $(RELEASE_OUTPUTS)
 	@echo "  LEARN   $@"
-	@$(RELEASE_MAKE) BUILD=$(LEARN) STAGE=learn $(LEARN)/bench/hotpath
+	@$(PROFILED_MAKE) BUILD=$(LEARN) STAGE=learn $(LEARN)/bench/hotpath
 	@timeout 300 $(SAME_ADDRESSES) $(LEARN)/bench/hotpath --train
 	@cd $(LEARN) && find obj -name '*.gcda' -exec cp --parents -t .. {} +
 	@touch $@
 
-.PHONY: release
-release: $(RELEASE)/learnt ## build the optimized programs for install and bench into build/release (takes minutes)
-	@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=use all $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
+# Objects of the two kinds of build must not be mixed.
+$(RELEASE)/unprofiled:
+	@rm -rf $(RELEASE_OUTPUTS)
+	@mkdir -p $(@D) && touch $@
 
-# The client library for others who do not melt: one object with the public names alone.
-ifeq ($(STAGE),use)
+RELEASE_GOALS := all $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
+.PHONY: release release-profiled release-plain
+release: ## build the optimized programs for install and bench into build/release (takes minutes; PROFILE=no is quicker)
+	@$(MAKE) --no-print-directory $(if $(filter yes,$(PROFILE)),release-profiled,release-plain)
+
+release-profiled: $(RELEASE)/learnt
+	@$(PROFILED_MAKE) BUILD=$(RELEASE) STAGE=use $(RELEASE_GOALS)
+
+release-plain: $(RELEASE)/unprofiled
+	@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
+
+# The installed client library: one object of machine code, in which only the public names are global.
+ifneq ($(filter use plain,$(STAGE)),)
 $(BUILD)/lib/libcairn.a: $(call links,$(CLIENT_LAYERS))
 	@echo "  LINK    $@"
-	@$(CC) $(STAGE_LDFLAGS) -r -flinker-output=nolto-rel -nostdlib -o $(@D)/libcairn.o \
-	  $$(gcc-nm -g --defined-only $(call ARCHIVE,client) | awk '$$3 ~ /^cairn_/ { print "-Wl,-u," $$3 }') -Wl,--start-group $^ -Wl,--end-group
-	@objcopy --wildcard --keep-global-symbol='cairn_*' $(@D)/libcairn.o
+	@$(CC) $(STAGE_LDFLAGS) $(CFLAGS) -r $(if $(filter use,$(STAGE)),-flinker-output=nolto-rel) -nostdlib -o $(@D)/libcairn.o \
+	  $$($(NM) -g --defined-only $(call ARCHIVE,client) | awk '$$3 ~ /^cairn_/ { print "-Wl,-u," $$3 }') -Wl,--start-group $^ -Wl,--end-group
+	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $(@D)/libcairn.o
 	@rm -f $@
 	@$(AR) rcs $@ $(@D)/libcairn.o
 endif

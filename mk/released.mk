@@ -3,11 +3,15 @@
 # They are not optimized, because that would triple the time to build them.
 RELEASED_COMMITS := 98c23db c341629
 
+# Their Makefiles would lose their own flags to a CFLAGS on the command line, so none is passed down.
+# They also have -Werror, hence -w for compilers that are newer than they are.
+$(BUILD)/released/%/build/bin/cairnd: MAKEOVERRIDES =
 $(BUILD)/released/%/build/bin/cairnd:
 	@if git cat-file -e $*^{commit} 2>/dev/null; then \
 	  echo "  BUILD   $@"; \
 	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext | tar -x -C $(BUILD)/released/$* && \
-	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT=-O0 build/bin/cairnd build/bin/cairn >/dev/null; \
+	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT='-O0 -w' MACHINE='$(INSTRUCTIONS)' \
+	    build/bin/cairnd build/bin/cairn >/dev/null; \
 	else echo "  (no history: $* isn't built)"; fi
 
 TEST_PROGRAMS += $(RELEASED_COMMITS:%=$(BUILD)/released/%/build/bin/cairnd)

@@ -1,30 +1,30 @@
 # The simulator: whole clusters in one process (t/sim/README.md).
 SIM_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(filter-out t/sim/linear_main.c,$(wildcard t/sim/*.c)))
-$(BUILD)/obj/t/sim/%.o: CPPFLAGS += -It
+$(BUILD)/obj/t/sim/%.o: ALL_CPPFLAGS += -It
 
 SIM_BINARY := $(BUILD)/t/sim
 $(SIM_BINARY): $(SIM_OBJECTS) $(call links,$(NEEDS_sim))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $(SIM_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(SIM_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 # The same sources compiled as one program, with a profile of what runs do: for long campaigns. The same traces, a tenth cheaper, but each build
 # takes a minute of two cores. (Warnings are the plain build's business: over all files gcc guesses more of them.)
 SIM_WHOLE := $(BUILD)/t/sim-whole
-WHOLE_CFLAGS = $(filter-out -fPIC -fno-semantic-interposition -g -MMD -MP,$(CFLAGS)) -fno-pie -flto -w $(STAGE_FLAGS)
+WHOLE_CFLAGS = $(filter-out -fPIC -fno-semantic-interposition -g -MMD -MP,$(ALL_CFLAGS)) -fno-pie -flto -w $(STAGE_FLAGS)
 WHOLE_OBJECTS := $(patsubst $(BUILD)/obj/%,$(BUILD)/whole/%,$(SIM_OBJECTS) $(PROTOS:%=$(BUILD)/obj/proto/%.o) \
                    $(foreach layer,$(filter-out proto,$(NEEDS_sim)),$(call objects,$(layer))))
 
 $(BUILD)/whole/proto/%.o: $(BUILD)/proto/%.pb-c.c
 	@mkdir -p $(@D)
-	@$(CC) $(CPPFLAGS) $(WHOLE_CFLAGS) -c -o $@ $<
+	@$(CC) $(ALL_CPPFLAGS) $(WHOLE_CFLAGS) -c -o $@ $<
 
 $(BUILD)/whole/%.o: %.c | $(PROTO_H)
 	@mkdir -p $(@D)
-	@$(CC) $(CPPFLAGS) -It $(WHOLE_CFLAGS) -c -o $@ $<
+	@$(CC) $(ALL_CPPFLAGS) -It $(WHOLE_CFLAGS) -c -o $@ $<
 
 $(BUILD)/whole/sim: $(WHOLE_OBJECTS)
-	@$(CC) $(WHOLE_CFLAGS) -flto=2 -no-pie $(LDFLAGS) -o $@ $^ $(LIBS)
+	@$(CC) $(WHOLE_CFLAGS) -flto=2 -no-pie $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 
 $(SIM_WHOLE): $(SIM_BINARY)
 	@rm -rf $(BUILD)/whole
@@ -47,7 +47,7 @@ LINEAR_BINARY := $(BUILD)/t/linear
 $(LINEAR_BINARY): $(BUILD)/obj/t/sim/linear_main.o $(BUILD)/obj/t/sim/linear.o $(call links,base)
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -o $@ $^ $(LIBS)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 
 # SEED=n [TRACE=1] replays one run; SEEDS=n, SECONDS=n say how much, JOBS=n how many runs at a time (else one a core); SIM_FLAGS=… passes
 # anything else.

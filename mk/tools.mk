@@ -7,4 +7,4 @@ $(BUILD)/obj/src/tools/cli/ctl_describe.o: $(BUILD)/embedded/completion.bash.h
 tidy: | $(BUILD)/embedded/completion.bash.h
 
 # The reader of text input parses JSON.
-$(BUILD)/t/tools/%: LIBS += -ljansson
+$(BUILD)/t/tools/%: LIBS += $(JSON_LIBS)

@@ -1,0 +1,77 @@
+# The compiler, its flags and the libraries. These may be set in the environment or on the command line:
+#
+#   CC                         gcc or clang, also a cross compiler
+#   CFLAGS, CPPFLAGS, LDFLAGS  added after the project's own flags, so they take precedence
+#   AR, LD, NM, OBJCOPY        default: the tools that CC uses
+#   PKG_CONFIG                 finds the libraries
+#   PG_CONFIG                  the PostgreSQL to build for and to test with
+#   HTTP_PARSER                llhttp or http_parser; default: llhttp if pkg-config finds it
+#   WERROR                     empty: warnings are not errors
+#
+# Rules use ALL_CPPFLAGS, ALL_CFLAGS and ALL_LDFLAGS, and never assign to the user's variables.
+PKG_CONFIG ?= pkg-config
+PG_CONFIG  ?= pg_config
+export PKG_CONFIG PG_CONFIG
+
+# Warnings are errors only in a git checkout, and never for `make run`, `make install` or packages.
+WERROR ?= $(if $(wildcard .git),-Werror)
+
+# --- The compiler. Its predefined macros say what it is and what it compiles for; its name does not.
+CC_TRAITS := $(filter __clang__ __x86_64__,$(shell $(CC) $(CFLAGS) -dM -E -x c /dev/null 2>/dev/null))
+IS_CLANG  := $(filter __clang__,$(CC_TRAITS))
+IS_X86_64 := $(filter __x86_64__,$(CC_TRAITS))
+
+tool_of_cc = $(shell $(CC) $(CFLAGS) -print-prog-name=$(1) 2>/dev/null || echo $(1))
+ifeq ($(origin AR),default)
+AR = $(call tool_of_cc,ar)
+endif
+ifeq ($(origin LD),default)
+LD = $(call tool_of_cc,ld)
+endif
+NM      ?= $(call tool_of_cc,nm)
+OBJCOPY ?= $(call tool_of_cc,objcopy)
+
+# x86-64 needs SSE 4.2 for CRC32C. arm64 needs no flag: src/base/hash.c uses function attributes.
+INSTRUCTIONS := $(if $(IS_X86_64),-msse4.2)
+MACHINE      := $(INSTRUCTIONS)
+# gcc clears structures of some hundred bytes with `rep stos` and, given a profile, copies values with
+# `rep movs`. That takes 16 ns, or 50 to 500 if the target is not aligned. Vector loops and libc take 3 to 15.
+ifeq ($(CC_TRAITS),__x86_64__)
+MACHINE += -mmemcpy-strategy=libcall:-1:noalign -mmemset-strategy=vector_loop:512:noalign,libcall:-1:noalign
+endif
+
+# --- The libraries. $(2) is used if pkg-config does not know $(1): LMDB's own build installs no .pc file.
+pkg_cflags = $(foreach package,$(1),$(shell $(PKG_CONFIG) --cflags $(package) 2>/dev/null))
+pkg_libs   = $(shell $(PKG_CONFIG) --libs $(1) 2>/dev/null || echo $(2))
+
+ifndef HTTP_PARSER
+HTTP_PARSER := $(shell $(PKG_CONFIG) --exists libllhttp 2>/dev/null && echo llhttp || echo http_parser)
+endif
+ifeq ($(HTTP_PARSER),llhttp)
+PARSER_CPPFLAGS := -DCAIRN_LLHTTP $(call pkg_cflags,libllhttp)
+PARSER_LIBS     := $(call pkg_libs,libllhttp,-lllhttp)
+else ifeq ($(HTTP_PARSER),http_parser)
+PARSER_LIBS     := -lhttp_parser
+else
+$(error HTTP_PARSER is "$(HTTP_PARSER)": it must be llhttp or http_parser)
+endif
+
+LIBS_CPPFLAGS := $(call pkg_cflags,libuv lmdb libprotobuf-c libxxhash openssl libnghttp2 jansson cmocka) $(PARSER_CPPFLAGS)
+FUSE_CPPFLAGS := $(call pkg_cflags,fuse3)
+
+CLIENT_LIBS  := $(call pkg_libs,libprotobuf-c,-lprotobuf-c) $(call pkg_libs,openssl,-lssl -lcrypto)
+LMDB_LIBS    := $(call pkg_libs,lmdb,-llmdb)
+JSON_LIBS    := $(call pkg_libs,jansson,-ljansson)
+NGHTTP2_LIBS := $(call pkg_libs,libnghttp2,-lnghttp2)
+FUSE_LIBS    := $(call pkg_libs,fuse3,-lfuse3)
+CMOCKA_LIBS  := $(call pkg_libs,cmocka,-lcmocka)
+LIBS         := $(call pkg_libs,libuv,-luv) $(LMDB_LIBS) $(call pkg_libs,libxxhash,-lxxhash) $(CLIENT_LIBS)
+# For src/door, which only cairnd links.
+HTTP_LIBS    := $(PARSER_LIBS) $(NGHTTP2_LIBS) $(JSON_LIBS)
+
+# --- The flags
+OPT ?= -O2
+ALL_CPPFLAGS = -D_GNU_SOURCE -Isrc -I$(BUILD) $(LIBS_CPPFLAGS) $(CPPFLAGS)
+ALL_CFLAGS   = -std=gnu11 $(OPT) -g -pthread -fPIC -fno-semantic-interposition $(MACHINE) -MMD -MP -Wall -Wextra -Wshadow \
+               -Wmissing-prototypes -Wvla -Wno-unused-parameter $(WERROR) $(SANFLAGS) $(STAGE_CFLAGS) $(CFLAGS)
+ALL_LDFLAGS  = -pthread $(SANFLAGS) $(STAGE_LDFLAGS) $(CFLAGS) $(LDFLAGS)
