@@ -10,8 +10,8 @@ NEW_FILES = $(call not_among,$(ADDED_FILES),$(OLD_NAMES))
 NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
 NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }' $(NEW_FILES) /dev/null)
 
-TIDY_FLAGS = $(CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(shell pkg-config --cflags fuse3) \
-             -std=gnu11 -msse4.2
+TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(FUSE_CPPFLAGS) \
+             -std=gnu11 $(INSTRUCTIONS)
 
 .PHONY: tidy
 tidy: $(PROTO_H) ## run clang-tidy and shellcheck on the files added after release 98c23db
