@@ -88,6 +88,23 @@ static void drop_attributes(struct errands *errands, const struct errand *errand
     }
 }
 
+/* Makes the kernel look the name up again. A kernel that cannot expire a name invalidates it, which
+ * also detaches whatever is mounted on it. libfuse 3.14 leaves that fallback to the kernel; later
+ * versions return ENOSYS and send nothing. */
+static void expire_name(struct fuse_session *session, const struct errand *errand)
+{
+#ifdef CAIRN_FUSE_EXPIRE_WITHOUT_FLAGS
+    int status =
+        fuse_lowlevel_notify_expire_entry(session, errand->number, errand->name, errand->size);
+#else
+    int status = fuse_lowlevel_notify_expire_entry(session, errand->number, errand->name,
+                                                   errand->size, FUSE_LL_EXPIRE_ONLY);
+#endif
+    if (status == -ENOSYS) {
+        fuse_lowlevel_notify_inval_entry(session, errand->number, errand->name, errand->size);
+    }
+}
+
 static void run(struct errands *errands, struct errand *errand)
 {
     if (errand->kind == DROP_ATTRIBUTES) {
@@ -98,8 +115,7 @@ static void run(struct errands *errands, struct errand *errand)
     if (errand->kind == DROP_PAGES) {
         fuse_lowlevel_notify_inval_inode(errands->session, errand->number, 0, 0);
     } else if (errand->kind == EXPIRE_NAME) {
-        fuse_lowlevel_notify_expire_entry(errands->session, errand->number, errand->name,
-                                          errand->size, FUSE_LL_EXPIRE_ONLY);
+        expire_name(errands->session, errand);
     }
     pthread_mutex_lock(&errands->lock);
 }
