@@ -8,3 +8,15 @@ tidy: | $(BUILD)/embedded/completion.bash.h
 
 # The reader of text input parses JSON.
 $(BUILD)/t/tools/%: LIBS += $(JSON_LIBS)
+
+# Where `cairn dev --pg` finds the PostgreSQL that the extension is built for. The file is rewritten
+# only when that changes.
+.PHONY: pg-dirs
+$(BUILD)/pg_dirs.h: pg-dirs
+	@mkdir -p $(@D)
+	@major=$$($(PG_CONFIG) --version | sed -n 's/^PostgreSQL \([0-9]*\).*/\1/p'); \
+	  [ -n "$$major" ] || { echo "cannot run $(PG_CONFIG): install PostgreSQL (make deps), or set PG_CONFIG" >&2; exit 1; }; \
+	  text=$$(printf '#define PG_%s "%s"\n' MAJOR "$$major" BIN "$$($(PG_CONFIG) --bindir)" \
+	    LIB "$$($(PG_CONFIG) --pkglibdir)" SHARE "$$($(PG_CONFIG) --sharedir)"); \
+	  [ "$$text" = "$$(cat $@ 2>/dev/null)" ] || echo "$$text" >$@
+$(BUILD)/obj/src/tools/dev/dev_pg.o: $(BUILD)/pg_dirs.h

@@ -1,14 +1,13 @@
 /* How the private server comes about.
  *
- * PostgreSQL finds its libraries and shared files relative to its program:
- * /usr/lib/postgresql/15/bin/postgres looks in ../lib and ../../../../share/postgresql/15, and
- * follows links of the program first. So ROOT/lib/postgresql/15/bin holds copies of the programs, and beside it stand folders of links to
- * the system's files, with our extension's among them.
+ * PostgreSQL finds its libraries and shared files relative to its program, after resolving symbolic
+ * links. So ROOT repeats the installation's directories, with copies of the programs and links to
+ * everything else. The installation is the one that the extension was built for (pg_dirs.h).
  *
- *   ROOT/lib/postgresql/15/bin/       copies: postgres, initdb
- *   ROOT/lib/postgresql/15/lib/       links, and cairn_fdw.so
- *   ROOT/share/postgresql/15/         links
- *   ROOT/share/postgresql/15/extension/  links, and cairn_fdw's control and sql
+ *   ROOT/PG_BIN/                      copies: postgres, initdb
+ *   ROOT/PG_LIB/                      links, and cairn_fdw.so
+ *   ROOT/PG_SHARE/                    links
+ *   ROOT/PG_SHARE/extension/          links, and cairn_fdw's control and sql
  *   ROOT/data/                        the server's data
  *   TEMP/                             0700: the socket (a socket's path has at most 107 bytes, DIR may be long); DIR/pg links to it
  *
@@ -31,14 +30,9 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "pg_dirs.h"
 #include "tools/dev/dev_process.h"
 #include "tools/cli/libpq.h"
-
-#define PG_VERSION_TEXT "15"
-#define PG_SYSTEM "/usr"
-#define PG_BIN "lib/postgresql/" PG_VERSION_TEXT "/bin"
-#define PG_LIB "lib/postgresql/" PG_VERSION_TEXT "/lib"
-#define PG_SHARE "share/postgresql/" PG_VERSION_TEXT
 
 enum { PG_START_MS = 60000, PG_STOP_MS = 20000 };
 
@@ -145,7 +139,7 @@ static int link_entries(const char *from, const char *to, const char *except, st
     dir = opendir(from);
     if (!dir) {
         return err_set(err, ERR_NOT_FOUND,
-                       "%.100s: %s; is postgresql-" PG_VERSION_TEXT " installed?", from,
+                       "%.100s: %s; is PostgreSQL " PG_MAJOR " installed?", from,
                        strerror(errno));
     }
     while (!status && (entry = readdir(dir))) {
@@ -204,8 +198,8 @@ static int give_to_user(const char *path, struct err *err)
 
     if (user && !entry) {
         return err_set(err, ERR_NOT_FOUND,
-                       "there is no user %s to run PostgreSQL as; is postgresql-%s installed?",
-                       user, PG_VERSION_TEXT);
+                       "there is no user %s to run PostgreSQL as; is PostgreSQL %s installed?",
+                       user, PG_MAJOR);
     }
     if (entry && chown(path, entry->pw_uid, entry->pw_gid) < 0) {
         return err_set(err, ERR_IO, "cannot change the owner of %.200s to %s: %s", path, user,
@@ -262,7 +256,7 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
     int status = 0;
 
     if (!pg->extension) { /* the links lead to it */
-        return access(PG_SYSTEM "/" PG_LIB "/cairn_fdw.so", R_OK) == 0
+        return access(PG_LIB "/cairn_fdw.so", R_OK) == 0
                    ? 0
                    : err_set(err, ERR_NOT_FOUND,
                              "cairn_fdw.so is neither beside this program nor installed: run `make "
@@ -270,7 +264,7 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
     }
     for (size_t i = 0; !status && i < sizeof files / sizeof files[0]; i++) {
         char *from = mem_printf("%s/%s", pg->extension, files[i].name);
-        char *to = mem_printf("%s/%s/%s", root, files[i].folder, files[i].name);
+        char *to = mem_printf("%s%s/%s", root, files[i].folder, files[i].name);
         status = copy_file(from, to, i ? 0644 : 0755, err);
         mem_free(from);
         mem_free(to);
@@ -280,11 +274,9 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
 
 static int install_part(const char *root, const char *part, const char *except, struct err *err)
 {
-    char *from = mem_printf(PG_SYSTEM "/%s", part);
-    char *to = mem_printf("%s/%s", root, part);
-    int status = link_entries(from, to, except, err);
+    char *to = mem_printf("%s%s", root, part);
+    int status = link_entries(part, to, except, err);
 
-    mem_free(from);
     mem_free(to);
     return status;
 }
@@ -292,16 +284,16 @@ static int install_part(const char *root, const char *part, const char *except, 
 static int install_programs(const char *root, struct err *err)
 {
     static const char *const programs[] = { "postgres", "initdb" };
-    char *bin = mem_printf("%s/" PG_BIN, root);
+    char *bin = mem_printf("%s" PG_BIN, root);
     int status = make_dirs(bin, err);
 
     for (size_t i = 0; !status && i < sizeof programs / sizeof programs[0]; i++) {
-        char *from = mem_printf(PG_SYSTEM "/" PG_BIN "/%s", programs[i]);
+        char *from = mem_printf(PG_BIN "/%s", programs[i]);
         char *to = mem_printf("%s/%s", bin, programs[i]);
         struct stat old, now;
         if (stat(from, &now) < 0) {
-            status = err_set(err, ERR_NOT_FOUND,
-                             "%s is missing: install postgresql-" PG_VERSION_TEXT, from);
+            status =
+                err_set(err, ERR_NOT_FOUND, "%s is missing: install PostgreSQL " PG_MAJOR, from);
         } else if (stat(to, &old) < 0 || old.st_size != now.st_size ||
                    old.st_mtime < now.st_mtime) {
             status = copy_file(from, to, 0755, err);
@@ -350,15 +342,35 @@ static char *log_path(const struct dev_pg *pg)
     return mem_printf("%s/log/postgres.log", pg->dir);
 }
 
+/* An upgrade of the operating system can change PostgreSQL's major version. */
+static int check_data_version(const char *data, const char *version_path, struct err *err)
+{
+    char major[16];
+    FILE *file = fopen(version_path, "re");
+    bool is_other = file && fscanf(file, "%15s", major) == 1 && strcmp(major, PG_MAJOR) != 0;
+
+    if (file) {
+        fclose(file);
+    }
+    if (!is_other) {
+        return 0;
+    }
+    return err_set(err, ERR_FAILED,
+                   "cannot start PostgreSQL " PG_MAJOR " on the data of version %s: move %.120s "
+                   "away and try again (Cairn's keys are not stored there)",
+                   major, data);
+}
+
 static int make_data(const struct dev_pg *pg, const char *root, struct err *err)
 {
     char *data = mem_printf("%s/data", root);
     char *mark = mem_printf("%s/PG_VERSION", data);
-    char *initdb = mem_printf("%s/" PG_BIN "/initdb", root);
+    char *initdb = mem_printf("%s" PG_BIN "/initdb", root);
     char *log = log_path(pg);
     int status = 0;
 
     if (access(mark, F_OK) == 0) {
+        status = check_data_version(data, mark, err);
         goto out;
     }
     dev_remove_tree(data); /* of an initdb that was interrupted */
@@ -388,7 +400,7 @@ out:
 
 static int start_server(const struct dev_pg *pg, const char *root, struct err *err)
 {
-    char *program = mem_printf("%s/" PG_BIN "/postgres", root);
+    char *program = mem_printf("%s" PG_BIN "/postgres", root);
     char *data = mem_printf("%s/data", root);
     char *pid = pid_path(pg);
     char *log = log_path(pg);

@@ -1,4 +1,4 @@
-/* A private PostgreSQL 15 for `cairn dev --pg`: the system's programs and libraries, our extension, our data, a socket of our own, and
+/* A private PostgreSQL for `cairn dev --pg`: the system's programs and libraries, our extension, our data, a socket of our own, and
  * nothing written into the system's folders. */
 #ifndef TOOLS_DEV_PG_H
 #define TOOLS_DEV_PG_H
