@@ -1,41 +1,34 @@
 #!/bin/sh
-# Usage: mk/deb-check.sh DIRECTORY
+# Usage: mk/deb-check.sh DIRECTORY [SUITE]
 #
-# Installs the packages in DIRECTORY into a fresh Debian 12 and uses them: three nodes, keys, a
-# mount, SQL, a C program, and then TLS and users. Finally it removes and purges them.
+# Installs the packages in DIRECTORY into a fresh Debian and uses them: the tour, three nodes, keys, a
+# mount, SQL, a C program, and then TLS and users. Finally it removes and purges them. SUITE is the
+# release that they were built for; the default is this machine's.
 #
 # It needs root, mmdebstrap and a Debian mirror. It changes nothing outside a temporary directory.
 # All processes run in their own namespaces, with their own loopback, and end with them.
-# shellcheck disable=SC2016 # some texts are for other shells
 set -eu
 
 if [ "${1:-}" != --inside ]; then
     packages=$(realpath "$1")
-    script=$(realpath "$0")
+    suite=${2:-$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)}
+    here=$(dirname "$0")
     work=$(mktemp -d /tmp/cairn-deb-check-XXXXXX)
     trap 'rm -rf --one-file-system "$work"' EXIT
+    chmod 755 "$work"
     mkdir "$work/packages"
     ln "$packages"/*.deb "$work/packages" 2>/dev/null || cp "$packages"/*.deb "$work/packages"
     rm -f "$work"/packages/*-dbgsym_*
     (cd "$work/packages" && dpkg-scanpackages . 2>/dev/null >Packages)
-    echo "making a Debian 12 with the packages in it"
-    mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io --include=cairn-server,cairn-client,cairn-fuse,postgresql-15-cairn,libcairn-dev,gcc,libc6-dev,pkgconf,curl \
-        --setup-hook='mkdir -p "$1/usr/sbin" && printf "#!/bin/sh\nexit 101\n" >"$1/usr/sbin/policy-rc.d" && chmod +x "$1/usr/sbin/policy-rc.d"' \
-        bookworm "$work/root" 'deb http://deb.debian.org/debian bookworm main' \
-        'deb http://deb.debian.org/debian-security bookworm-security main' "deb [trusted=yes] copy:$work/packages ./" >"$work/log" 2>&1 ||
-        { cat "$work/log"; exit 1; }
-    cp "$script" "$work/root/check"
-    cp "$(dirname "$script")/deb-check-users.sh" "$work/root/check-users"
+    names=$(sed -n 's/^Package: //p' "$work/packages/Packages" | paste -sd,)
+    echo "making a Debian $suite with the packages in it"
+    "$here/debian-tree.sh" create "$work/root" "$suite" --include="$names,gcc,libc6-dev,pkgconf,curl" \
+        "deb [trusted=yes] copy:$work/packages ./" >"$work/log" 2>&1 || { cat "$work/log"; exit 1; }
+    cp "$0" "$work/root/check"
+    cp "$here/deb-check-users.sh" "$work/root/check-users"
+    cp "$here/tour.sh" "$work/root/tour"
     cp "$work"/packages/cairn-server_*.deb "$work/root/server.deb"
-    timeout 300 unshare --mount --net --pid --ipc --fork --kill-child sh -eu -c '
-        mount --make-rprivate /
-        mount -t proc proc "$1/proc"
-        mount -t tmpfs tmpfs "$1/dev"
-        for node in null zero urandom random tty fuse; do touch "$1/dev/$node"; mount --bind /dev/$node "$1/dev/$node"; done
-        mkdir -m 1777 "$1/dev/shm"
-        ln -s /proc/self/fd "$1/dev/fd"
-        ip link set lo up
-        exec chroot "$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive sh /check --inside' sh "$work/root"
+    timeout 300 "$here/debian-tree.sh" run "$work/root" env DEBIAN_FRONTEND=noninteractive sh /check --inside
     exit
 fi
 
@@ -70,6 +63,24 @@ as_cairn() { exec setpriv --reuid cairn --regid cairn --clear-groups -- "$@"; }
 check 'the folder of the data is the service user'"'"'s' 'cairn 750' "$(stat -c '%U %a' /var/lib/cairn)"
 check 'the mount program is where mount(8) looks' /usr/bin/cairn-fuse "$(readlink -f /sbin/mount.cairn)"
 
+pg_library=$(echo /usr/lib/postgresql/*/lib/cairn_fdw.so)
+pg_major=$(echo "$pg_library" | cut -d/ -f5)
+
+hardening_of() {
+    elf=$(readelf --wide --program-headers --dynamic --dyn-syms "$1")
+    for mark in 'file type is DYN' GNU_RELRO BIND_NOW 'GNU_STACK.* RW ' __stack_chk_fail '__[a-z]*_chk@'; do
+        echo "$elf" | grep -q "$mark" || { echo "no $mark"; return; }
+    done
+    echo hardened
+}
+for file in /usr/bin/cairnd /usr/bin/cairn /usr/bin/cairn-fuse /usr/lib/*/libcairn.so.0 "$pg_library"; do
+    check "$file has PIE, full RELRO, no executable stack, a stack protector and fortified calls" hardened "$(hardening_of "$file")"
+done
+
+CAIRN_BIN=/usr/bin /tour /tmp/tour >/tmp/tour.log 2>&1 || { cat /tmp/tour.log; fail 'the tour'; }
+cairn dev destroy --dir /tmp/tour >/dev/null
+echo 'ok: the tour'
+
 # One node with the installed configuration.
 as_cairn cairnd --config /etc/cairn/cairnd.conf 2>/tmp/cairnd.log &
 lone=$!
@@ -95,8 +106,8 @@ mount -t cairn $CAIRN_ENDPOINTS /mnt/cairn
 check 'it is a file' '{"name":"Ada"}' "$(cat /mnt/cairn/users/1)"
 echo '{"name":"Grace"}' >/mnt/cairn/users/2
 
-pg_lsclusters -h | grep -q . || pg_createcluster 15 main >/dev/null
-pg_ctlcluster 15 main start
+pg_lsclusters -h | grep -q . || pg_createcluster "$pg_major" main >/dev/null
+pg_ctlcluster "$pg_major" main start
 sql() { setpriv --reuid postgres --regid postgres --clear-groups -- env CAIRN_ENDPOINTS="$CAIRN_ENDPOINTS" "$@"; }
 wait_for 'PostgreSQL runs' sql psql -c 'SELECT 1'
 sql cairn sql setup 'dbname=postgres' >/dev/null
@@ -127,9 +138,9 @@ end_nodes
 # shellcheck source=mk/deb-check-users.sh
 . /check-users
 end_nodes
-pg_ctlcluster 15 main stop
+pg_ctlcluster "$pg_major" main stop
 
-apt-get remove -yq cairn-server cairn-client cairn-fuse postgresql-15-cairn libcairn0 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
+apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn0 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
 check 'removing leaves the data and the configuration' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ -f /etc/cairn/cairnd.conf ] && echo yes)"
 check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd -name '*cairn*')"
 apt-get purge -yq cairn-server >/tmp/purge.log 2>&1 || { cat /tmp/purge.log; fail 'purging'; }

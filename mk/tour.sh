@@ -2,9 +2,10 @@
 # The tour of `make run`: starts a cluster with a mount and a private PostgreSQL, then uses each
 # interface. It prints each command before running it, stops at the first failure, and leaves
 # everything running. t/900_tour.t checks that docs/start/tour.md shows the same commands.
+# CAIRN_BIN is the directory of installed programs to use instead of those in build/.
 set -eu
 dir=${1:-.cairn}
-bin=$(dirname "$0")/../build/bin
+bin=${CAIRN_BIN:-$(dirname "$0")/../build/bin}
 "$bin/cairn" dev up --dir "$dir" --mount --pg
 
 # Continue as a user would, with the environment that `dev up` wrote.

@@ -18,6 +18,7 @@ sub text { my ($path) = @_; open my $in, '<', $path or die "$path: $!"; local $/
 my ($version) = text('src/base/version.h') =~ /CAIRN_VERSION "(.*)"/;
 my $meta = decode_json(text('META.json'));
 is($meta->{version}, $version, "META.json has the project's version");
+like(text('debian/changelog'), qr/\Acairn \(\Q$version\E\)/, 'and so has debian/changelog');
 my ($extension) = text('pgext/cairn_fdw.control') =~ /default_version = '(.*)'/;
 is($meta->{provides}{cairn_fdw}{version}, "$extension.0", "and the extension's");
 ok(-f $meta->{provides}{cairn_fdw}{$_}, "its $_ is there") for qw(file docfile);
@@ -36,8 +37,8 @@ is($exit, 0, 'make install succeeds') or diag $out, $err;
 for my $program (qw(cairnd cairn cairn-fuse)) {
     like((run_command(["$dir/installed/usr/local/bin/$program", '--version']))[1], qr/\b\Q$version\E\b/, "it installs $program");
 }
-like((run_command([@make, '--dry-run', 'deb', 'MAKE=:']))[1], qr{\Amk/deps\.sh deb\n:.* release\n:.* deb-built\n\z},
-    'make deb installs its tools, compiles, and then runs the target that builds the packages below');
+like((run_command([@make, '--dry-run', 'deb', 'MAKE=:']))[1], qr{\Amk/deps\.sh deb\n(?s:.*) CAIRN_BUILT= dpkg-buildpackage },
+    'make deb installs its tools, and has debian/rules compile');
 
 if (my $why = Cairn::Packages::unavailable()) {
     SKIP: { skip $why, 1 }
@@ -48,11 +49,12 @@ if (my $why = Cairn::Packages::unavailable()) {
 # --- The packages
 my $packages = Cairn::Packages::directory();
 
+my ($major) = (run_command([$ENV{PG_CONFIG} // 'pg_config', '--version']))[1] =~ /(\d+)/;
 my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
     'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn)],
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
-    'postgresql-15-cairn' => ['/usr/lib/postgresql/15/lib/cairn_fdw.so', "/usr/share/postgresql/15/extension/cairn_fdw.control"],
+    "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/share/postgresql/$major/extension/cairn_fdw.control"],
     'libcairn0'    => [],
     'libcairn-dev' => [qw(/usr/include/cairn.h)],
 );
@@ -62,13 +64,18 @@ for my $package (sort keys %holds) {
     ok($file, "$package is there") or next;
     is((run_command(['dpkg-deb', '-f', $file, 'Version']))[1], "$version\n", "$package has the project's version");
     is((run_command(['dpkg-deb', '-x', $file, $root]))[0], 0, 'it can be unpacked');
-    my @missing = grep { !-e "$root$_" && !-l "$root$_" } @{ $holds{$package} };
+    # Debian 13 has /lib and /sbin under /usr.
+    my @missing = grep { !lstat "$root$_" && !lstat "$root/usr$_" } @{ $holds{$package} };
     is("@missing", '', 'and holds what it should');
+}
+is(scalar(() = glob "$packages/postgresql-*.deb"), 1, 'there is no package for another PostgreSQL');
+for my $unit (qw(cairnd cairnd@)) {
+    like(text("debian/cairn-server.$unit.service"), qr/^DefaultDependencies=no$/m, "booting does not wait for $unit");
 }
 my $depends = (run_command(['dpkg-deb', '-f', glob("$packages/cairn-client_*.deb"), 'Depends']))[1];
 unlike($depends, qr/libpq/, 'the command line does without libpq');
 my @pages = (qw(README.md docs/images/architecture.svg), glob 'docs/*.md docs/*/*.md docs/*/*/*.md');
-for my $package (qw(cairn-server cairn-client cairn-fuse postgresql-15-cairn)) {
+for my $package (qw(cairn-server cairn-client cairn-fuse), "postgresql-$major-cairn") {
     is(join(' ', grep { !-f "$root/usr/share/doc/$package/$_" } @pages), '', "$package has the manual, uncompressed and as a tree");
 }
 
