@@ -40,3 +40,8 @@ install-built:
 	install -d $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir) $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
 	install -m 755 $(FROM)/pgext/cairn_fdw.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
 	install -m 644 $(FROM)/pgext/cairn_fdw.control $(FROM)/pgext/cairn_fdw--*.sql $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
+
+.PHONY: install-check
+install-check: ## clone the current commit, run `make install` on an overlay of /usr, and use the result; needs root
+	@mk/deps.sh
+	@mk/install-check.sh
