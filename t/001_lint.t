@@ -18,7 +18,8 @@ while (<$table>) {
 my @missing = grep { !$may{$_} } grep { !m{/tbl$} } glob 'src/*';
 is("@missing", '', 'mk/layers.mk names every folder');
 my %owner = (
-    'uv.h' => qr{^src/env/env_uv\w*\.[ch]$}, 'lmdb.h' => qr{^src/store/store\w*\.[ch]$}, 'nghttp2/nghttp2.h' => qr{^src/door/http2\w*\.c$}, 'http_parser.h' => qr{^src/door/http1\.c$},
+    'uv.h' => qr{^src/env/env_uv\w*\.[ch]$}, 'lmdb.h' => qr{^src/store/store\w*\.[ch]$}, 'nghttp2/nghttp2.h' => qr{^src/door/http2\w*\.c$},
+    'http_parser.h' => qr{^src/door/http1_head\.c$}, 'llhttp.h' => qr{^src/door/http1_head\.c$},
     'openssl/ssl.h' => qr{^src/wire/tls\.c$},
 );
 

@@ -1,6 +1,6 @@
 /* HTTP/1.1 on one connection. Requests are served one at a time, in order. Pipelined input is
  * buffered up to PENDING_BYTES_MAX, and then reading pauses. http1_framing.c finds the ends of the
- * header and the body; libhttp_parser splits the header into its parts.
+ * header and the body; http1_head.c splits the header into its parts.
  *
  * door_conn.c calls http1_begin, and then the callbacks in http1_protocol. This file fills in an
  * exchange (one request and its response, http_exchange.h) and passes it to serve.h. A malformed
@@ -11,13 +11,13 @@
  * I1  `exchange` is the request in progress, or an empty exchange for the next request. It is NULL
  *     only if memory ran out.
  * I2  The memory of a response does not change between env_conn_write and on_written. */
-#include <http_parser.h>
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/carrier.h"
 #include "door/http1_framing.h"
+#include "door/http1_head.h"
 #include "door/http_text.h"
 
 enum {
@@ -28,7 +28,8 @@ enum {
 
 struct http1 {
     struct door_conn *conn;
-    http_parser parser;
+    struct http1_head *parser;
+    struct http1_request request; /* zero until the header is complete */
     struct http1_framing framing;
     struct exchange *exchange;
     struct buf pending; /* input that arrived after the request in progress */
@@ -41,7 +42,6 @@ struct http1 {
     bool is_draining; /* answered before the body arrived; the body is being discarded */
     bool is_stream; /* the response is sent in pieces, and the connection closes after it */
     bool is_in_body;          /* the header has been read, and more of the body is to come */
-    bool is_header_too_large; /* found while parsing */
     bool has_eof;             /* the client has shut down its sending side */
     bool is_lingering; /* the last response has been sent; further input is discarded */
 };
@@ -57,9 +57,9 @@ static void write_answer(struct http1 *http)
     int status = exchange->status;
     bool has_length =
         status != 204 && status != 304 && (!exchange->goes_on || exchange->content_size > 0);
-    const char *connection = http->is_last                  ? "connection: close\r\n"
-                             : http->parser.http_minor == 0 ? "connection: keep-alive\r\n"
-                                                            : "";
+    const char *connection = http->is_last              ? "connection: close\r\n"
+                             : http->request.minor == 0 ? "connection: keep-alive\r\n"
+                                                        : "";
 
     buf_clear(&http->head);
     buf_printf(&http->head, "HTTP/1.1 %d %s\r\ndate: %s\r\n" GUARD_HEADERS "%s", status,
@@ -99,7 +99,7 @@ static void http1_answer(struct exchange *exchange)
     http->is_draining = !exchange->is_whole && can_drain(http);
     http->is_last |= exchange->goes_on || http->is_stopping ||
                      (!exchange->is_whole && !http->is_draining) ||
-                     !http_should_keep_alive(&http->parser) || http->framing.has_bare_lf;
+                     !http->request.wants_keep_alive || http->framing.has_bare_lf;
     http->is_busy = !http->is_draining;
     if (http->is_writing) {
         http->is_waiting = true;
@@ -182,7 +182,8 @@ static void finish(struct http1 *http)
         return;
     }
     exchange_reset(http->exchange);
-    http_parser_init(&http->parser, HTTP_REQUEST);
+    http1_head_reset(http->parser);
+    http->request = (struct http1_request){ 0 };
     http->framing = (struct http1_framing){ 0 };
     http->is_busy = http->is_draining = false;
     door_conn_wait(http->conn, DOOR_WAITS_FOR_REQUEST);
@@ -225,43 +226,6 @@ static void http1_on_written(struct door_conn *conn)
 
 /* --- The request */
 
-/* Returns the result for a parser callback: 0, or -1 to stop parsing if the header is too large. */
-static int check_fit(struct http1 *http, bool fits)
-{
-    http->is_header_too_large |= !fits;
-    return fits ? 0 : -1;
-}
-
-static int on_url(http_parser *parser, const char *at, size_t size)
-{
-    struct http1 *http = parser->data;
-    return check_fit(http, exchange_add_target(http->exchange, span_of(at, size)));
-}
-
-static int on_name(http_parser *parser, const char *at, size_t size)
-{
-    struct http1 *http = parser->data;
-    return check_fit(http, exchange_add_name(http->exchange, span_of(at, size)));
-}
-
-static int on_value(http_parser *parser, const char *at, size_t size)
-{
-    struct http1 *http = parser->data;
-    return check_fit(http, exchange_add_value(http->exchange, span_of(at, size)));
-}
-
-static int skip_body(http_parser *parser)
-{
-    return 1;
-}
-
-static const http_parser_settings settings = {
-    .on_url = on_url,
-    .on_header_field = on_name,
-    .on_header_value = on_value,
-    .on_headers_complete = skip_body,
-};
-
 /* Refuses the request and closes the connection after the response, because the start of the next
  * request is unknown. */
 static void reject(struct http1 *http, int status, const char *detail)
@@ -292,7 +256,7 @@ static void send_continue(struct http1 *http)
     struct span part = span_of(text, sizeof text - 1);
 
     if (http_text_equal(exchange_field(http->exchange, "expect"), "100-continue") &&
-        http->parser.http_minor > 0 && !http->is_writing) {
+        http->request.minor > 0 && !http->is_writing) {
         http->is_writing = true;
         env_conn_write(http->conn->door->env, http->conn->raw, &part, 1);
     }
@@ -305,7 +269,7 @@ static bool check_codings(struct http1 *http, struct span codings)
     size_t before = comma ? (size_t)(comma - codings.data) + 1 : 0;
     struct span last = http_text_trim(span_of(codings.data + before, codings.size - before));
 
-    if (http->parser.http_minor == 0) {
+    if (http->request.minor == 0) {
         reject_malformed(http, "HTTP/1.0 has no Transfer-Encoding");
     } else if (exchange_field(http->exchange, "content-length").data) {
         reject_malformed(http, "it has both Transfer-Encoding and Content-Length");
@@ -328,9 +292,9 @@ static bool check_head(struct http1 *http, uint64_t *length)
     struct span codings = exchange_field(exchange, "transfer-encoding");
     struct span announced = exchange_field(exchange, "content-length");
 
-    if (http->parser.http_major != 1) {
+    if (http->request.major != 1) {
         reject(http, 505, "use HTTP/1.0, HTTP/1.1, or HTTP/2 with prior knowledge or ALPN");
-    } else if (http->parser.http_minor > 0 && !exchange_field(exchange, "host").data) {
+    } else if (http->request.minor > 0 && !exchange_field(exchange, "host").data) {
         reject_malformed(http, "HTTP/1.1 requires a Host header");
     } else if (announced.data && (!http_text_number(announced, length) ||
                                   exchange_field_count(exchange, "content-length") > 1)) {
@@ -360,10 +324,9 @@ static void end_request(struct http1 *http)
 static void begin_request(struct http1 *http)
 {
     struct exchange *exchange = http->exchange;
-    const char *method = http_method_str((enum http_method)http->parser.method);
     uint64_t length = 0;
 
-    exchange_set_method(exchange, span_of_string(method));
+    exchange_set_method(exchange, span_of_string(http->request.method));
     if (!check_head(http, &length)) {
         return;
     }
@@ -387,15 +350,15 @@ static void read_head(struct http1 *http, struct span *data)
 {
     struct span head;
     enum http1_framing_result result = http1_framing_head(&http->framing, data, &head);
+    enum http1_head_result parsed = http1_head_add(http->parser, head);
 
-    if (head.size) { /* size 0 would mean the end of input */
-        http_parser_execute(&http->parser, &settings, (const char *)head.data, head.size);
+    if (parsed == HTTP1_HEAD_OK && result == HTTP1_FRAMING_DONE) {
+        parsed = http1_head_finish(http->parser, &http->request);
     }
-    enum http_errno error = HTTP_PARSER_ERRNO(&http->parser);
-    if (http->is_header_too_large || error == HPE_HEADER_OVERFLOW) {
+    if (parsed == HTTP1_HEAD_TOO_LARGE) {
         reject_large_header(http);
-    } else if (error != HPE_OK) {
-        reject_malformed(http, http_errno_description(error));
+    } else if (parsed == HTTP1_HEAD_MALFORMED) {
+        reject_malformed(http, http1_head_problem(http->parser));
     } else if (result == HTTP1_FRAMING_MALFORMED) {
         reject_malformed(http, http->framing.problem);
     } else if (result == HTTP1_FRAMING_DONE) {
@@ -472,6 +435,7 @@ static void http1_on_close(struct door_conn *conn)
 {
     struct http1 *http = conn->state;
 
+    http1_head_free(http->parser);
     exchange_abandon(http->exchange);
     buf_fini(&http->pending);
     buf_fini(&http->head);
@@ -498,11 +462,15 @@ bool http1_begin(struct door_conn *conn)
         mem_free(http);
         return false;
     }
+    http->parser = http1_head_new(exchange);
+    if (!http->parser) {
+        exchange_abandon(exchange);
+        mem_free(http);
+        return false;
+    }
     http->conn = conn;
     http->exchange = exchange;
     exchange->raw = conn->raw;
-    http_parser_init(&http->parser, HTTP_REQUEST);
-    http->parser.data = http;
     conn->state = http;
     conn->protocol = &http1_protocol;
     env_conn_allow_half_close(conn->door->env, conn->raw, http1_on_eof, http);

@@ -1,8 +1,8 @@
 /* Finds where the header and the body of an HTTP/1 request end, by the grammar of RFC 9112.
  *
- * libhttp_parser, as distributions build it, accepts malformed field names, line ends and chunks. A
+ * http_parser, as distributions build it, accepts malformed field names, line ends and chunks. A
  * proxy that reads such a request differently could be made to pass a second request inside the
- * first. So the library sees only header bytes that passed this module, and never a body.
+ * first. So http1_head.c sees only header bytes that passed this module, and never a body.
  *
  * The functions do no I/O, and their results do not depend on how the input is split. For each
  * request: zero the struct, call http1_framing_head until it is done, then one of the

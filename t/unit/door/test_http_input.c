@@ -88,6 +88,21 @@ static void test_framing(void **state)
         { CHUNKED "0\r\nX : y\r\n\r\n", "400" },
         { "GET /healthz HTTP/1.1\r\n\r\n", "400" },
         { "GET /healthz HTTP/3.0\r\nHost: localhost\r\n\r\n", "505" },
+        /* llhttp and http_parser, left to themselves, disagree about the following. */
+        { "GET /healthz HTTP/1.0\n\n", "200" },
+        { "GET /healthz HTTP/1.2\r\nHost: localhost\r\n\r\n", "200 200" },
+        { "GET /healthz\r\n\r\n", "505" },
+        { "GET /healthz RTSP/1.0\r\n\r\n", "400" },
+        { "SOURCE /healthz ICE/1.0\r\n\r\n", "400" },
+        { "QUERY /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", "400" },
+        { PUT "\r\nPRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "204 400" },
+        { PUT "Transfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n", "501" },
+        { PUT "Connection: Upgrade\r\nUpgrade: h2c\r\n\r\n", "204 200" },
+        { PUT "Connection: a, close\r\n\r\n", "204" },
+        { "PUT /v1/kv/a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", "204 200" },
+        { "PUT /v1/kv/\xc3\xa9\t1 HTTP/1.1\r\nHost: localhost\r\nX: \xc3\xa9\r\n\r\n"
+          "GET /v1/kv/%C3%A9%091 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+          "204 200 200" },
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -106,6 +121,27 @@ static void test_framing(void **state)
         }
         buf_fini(&bytes);
         buf_fini(&statuses);
+        buf_fini(&answer);
+    }
+}
+
+/* Blanks and empty lines are not stored, but a header cannot have any number of them. */
+static void test_endless_padding(void **state)
+{
+    static const struct {
+        const char *before, *padding;
+    } cases[] = { { "", "\r\n" }, { "", "\n" }, { "GET", " " }, { PUT "X:", " " } };
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct buf bytes = { 0 };
+        buf_printf(&bytes, "%s", cases[i].before);
+        while (bytes.size <= 2 * LIMIT_HTTP_HEADER_BYTES) {
+            buf_append_span(&bytes, span_of_string(cases[i].padding));
+        }
+        http_input_try(buf_span(&bytes), 1000);
+        struct buf answer = http_input_answer(buf_span(&bytes), 0);
+        assert_true(span_has_prefix(buf_span(&answer), span_of_string("HTTP/1.1 431")));
+        buf_fini(&bytes);
         buf_fini(&answer);
     }
 }
@@ -465,6 +501,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pieces),
         cmocka_unit_test(test_framing),
+        cmocka_unit_test(test_endless_padding),
         cmocka_unit_test(test_rubbish),
         cmocka_unit_test_setup_teardown(test_http2_quiet_stream, setup, teardown),
         cmocka_unit_test_setup_teardown(test_http2_slow_clients, setup, teardown),
