@@ -7,7 +7,8 @@
 
 #include "base/bytes.h"
 
-/* CRC32C (Castagnoli), continuing from `seed` (0 to begin). Detects SSE4.2 at run time, table otherwise. */
+/* CRC32C (Castagnoli), continuing from `seed` (0 to begin). Uses the processor's CRC
+ * instructions if it has them. */
 uint32_t hash_crc32c(uint32_t seed, const void *data, size_t size);
 /* The sum of two pieces behind each other, from each one's own and the second's size: some 50 instructions, whatever the size. */
 uint32_t hash_crc32c_join(uint32_t first, uint32_t second, size_t second_size);

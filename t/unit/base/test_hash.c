@@ -27,6 +27,21 @@ static void crc32c_gives_the_published_values(void **state)
     assert_int_equal(hash_crc32c(77, NULL, 0), 77);
 }
 
+/* Each byte value at each of eight places reaches every entry of the tables. */
+static void crc32c_by_table_follows_the_definition(void **state)
+{
+    for (unsigned i = 0; i < 8 * 256; i++) {
+        uint8_t bytes[8] = { 0 };
+        uint32_t crc = UINT32_MAX;
+        bytes[i / 256] = (uint8_t)i;
+        for (unsigned bit = 0; bit < 64; bit++) {
+            bool is_set = (crc ^ (uint32_t)bytes[bit / 8] >> bit % 8) & 1;
+            crc = (crc >> 1) ^ (is_set ? 0x82F63B78u : 0);
+        }
+        assert_int_equal(hash_crc32c_portable(0, bytes, sizeof bytes), (uint32_t)~crc);
+    }
+}
+
 static void crc32c_is_the_same_in_hardware_and_by_table(void **state)
 {
     uint8_t bytes[300];
@@ -124,6 +139,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(crc32c_gives_the_published_values),
+        cmocka_unit_test(crc32c_by_table_follows_the_definition),
         cmocka_unit_test(crc32c_is_the_same_in_hardware_and_by_table),
         cmocka_unit_test(crc32c_of_long_input_is_the_same_by_table),
         cmocka_unit_test(crc32c_continues_over_pieces),
