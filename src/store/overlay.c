@@ -82,6 +82,7 @@ struct generation *generation_new(struct mem_gate *gate)
     generation->arena.gate = gate;
     generation->overlays_end = &generation->overlays;
     generation->arena.is_large = true;
+    generation->page_bytes = 4096;
     return generation;
 }
 
@@ -496,10 +497,11 @@ static size_t blob_bytes(const struct blob *blob)
     return blob ? sizeof *blob + blob->size : 0;
 }
 
-uint64_t overlay_padding(size_t value_size)
+uint64_t overlay_padding(const struct generation *generation, size_t value_size)
 {
-    enum { PAGE = 4096, HEAD = 80, SMALL = 1280 };
-    return value_size < SMALL ? value_size / 2 : PAGE - 1 - (value_size + HEAD - 1) % PAGE;
+    enum { HEAD = 80 };
+    size_t page = generation->page_bytes;
+    return value_size < page / 16 * 5 ? value_size / 2 : (0 - (value_size + HEAD)) & (page - 1);
 }
 
 struct blob *overlay_set(struct overlay *overlay, struct overlay_node *node,
@@ -512,8 +514,8 @@ struct blob *overlay_set(struct overlay *overlay, struct overlay_node *node,
     overlay->blobs -= old != NULL;
     generation->bytes += blob_bytes(entry->blob);
     generation->bytes -= blob_bytes(old);
-    generation->padding += overlay_padding(entry->value.size);
-    generation->padding -= overlay_padding(node->entry.value.size);
+    generation->padding += overlay_padding(generation, entry->value.size);
+    generation->padding -= overlay_padding(generation, node->entry.value.size);
     node->entry = *entry;
     if (!entry->blob && entry->value.size > 0) {
         uint8_t *room = node->key + node->key_size;

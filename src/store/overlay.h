@@ -38,6 +38,7 @@ struct generation {
     struct overlay **overlays_end;
     uint64_t bytes;                  /* nodes, and the blobs that they hold */
     uint64_t padding;                /* what LMDB will take beyond `bytes`, see overlay_padding */
+    size_t page_bytes;               /* LMDB's page size, for `padding`; the store sets it */
     uint64_t chunk_bytes;            /* of `bytes`: chunks of large values */
     uint64_t operations;             /* commands applied: overwrites count too */
     uint64_t marks;                  /* of them */
@@ -46,7 +47,7 @@ struct generation {
 
 /* What a value takes in LMDB beyond its size, about: large ones fill whole pages of their own, and
  * pages of small ones are seldom full. */
-uint64_t overlay_padding(size_t value_size);
+uint64_t overlay_padding(const struct generation *generation, size_t value_size);
 
 /* NULL: there is no memory. gate: for what it will hold, NULL as a rule. */
 struct generation *generation_new(struct mem_gate *gate);

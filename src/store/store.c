@@ -888,7 +888,7 @@ int store_admit(const struct store *store, size_t bytes)
         return store->full;
     }
     struct store_lines lines = store_lines(store);
-    uint64_t total = store_total_bytes(store) + bytes + overlay_padding(bytes);
+    uint64_t total = store_total_bytes(store) + bytes + overlay_padding(store->active, bytes);
     uint64_t not_users = store->due_bytes + store->staged_bytes;
     if (total - (not_users < total ? not_users : total) > lines.quota) {
         return ERR_STORE_FULL;

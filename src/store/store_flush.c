@@ -573,6 +573,7 @@ bool store_freeze(struct store *store)
         generation_free(fresh);
         return false;
     }
+    fresh->page_bytes = store->map.page_bytes;
     store->frozen = store->active;
     store->active = fresh;
     store->flush_pace = UINT64_MAX;

@@ -222,6 +222,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
     rc = rc == 0 ? open_databases(store, err) : rc;
     rc = rc == 0 ? find_map(store, err) : rc;
     if (rc == 0) {
+        store->active->page_bytes = store->map.page_bytes;
         rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &store->measurer);
         if (rc == 0) {
             mdb_txn_reset(store->measurer);

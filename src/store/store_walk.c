@@ -20,19 +20,41 @@ enum {
     PAGE_HEADER_BYTES = 16,
     PAGE_FLAGS_AT = 10,
     PAGE_COUNT_AT = 12,
+    PAGE_LOWER_AT = 12,
     PAGE_KINDS = 0x27, /* branch, leaf, overflow, dup-sort's leaf */
     PAGE_LEAF = 2,
     PAGE_OVERFLOW = 4,
+    NODE_HEAD_BYTES = 8,
+    MAP_ALIGN = 4096, /* the smallest page size of any host */
 };
 
+/* A store keeps the page size of the host that created it. On a host with smaller pages, the map
+ * is not aligned to that size, so pages are counted from its beginning. */
 static const uint8_t *page_of(const struct store_map *map, const void *at)
 {
-    return (const uint8_t *)((uintptr_t)at & ~(uintptr_t)(map->page_bytes - 1));
+    return (const uint8_t *)at - (((uintptr_t)at - map->begin) & (map->page_bytes - 1));
 }
 
 static unsigned page_kind(const uint8_t *page)
 {
     return get_u16(page + PAGE_FLAGS_AT) & PAGE_KINDS;
+}
+
+/* Returns true if a leaf begins at `page` and lists `node` among its nodes. */
+static bool is_leaf_of(const uint8_t *page, const uint8_t *node)
+{
+    size_t offset = (size_t)(node - page);
+
+    if (offset < PAGE_HEADER_BYTES || page_kind(page) != PAGE_LEAF) {
+        return false;
+    }
+    size_t lower = get_u16(page + PAGE_LOWER_AT);
+    for (size_t at = PAGE_HEADER_BYTES; at + 2 <= lower && at + 2 <= offset; at += 2) {
+        if (get_u16(page + at) == offset) {
+            return true;
+        }
+    }
+    return false;
 }
 
 int store_map_find(struct store_map *map, MDB_env *env, MDB_txn *txn, MDB_dbi dbi, MDB_val key)
@@ -44,10 +66,19 @@ int store_map_find(struct store_map *map, MDB_env *env, MDB_txn *txn, MDB_dbi db
     if (rc != 0) {
         return rc;
     }
-    *map = (struct store_map){ .env = env, .page_bytes = stat.ms_psize };
-    const uint8_t *page = page_of(map, value.mv_data);
-    map->begin = (uintptr_t)page - get_u64(page) * map->page_bytes;
-    return page_kind(page) == PAGE_LEAF ? 0 : MDB_CORRUPTED;
+    /* LMDB does not tell the address of its map. The search for the leaf's header goes backward
+     * from the node, so it ends before it reaches another page, which could hold users' data. */
+    const uint8_t *node = (const uint8_t *)value.mv_data - key.mv_size - NODE_HEAD_BYTES;
+    for (size_t back = (uintptr_t)node % MAP_ALIGN; back < stat.ms_psize; back += MAP_ALIGN) {
+        const uint8_t *page = node - back;
+        if (is_leaf_of(page, node)) {
+            *map = (struct store_map){ .env = env,
+                                       .begin = (uintptr_t)page - get_u64(page) * stat.ms_psize,
+                                       .page_bytes = stat.ms_psize };
+            return 0;
+        }
+    }
+    return MDB_CORRUPTED;
 }
 
 static bool map_is_sound(const struct store_map *map, MDB_val part)
@@ -75,14 +106,14 @@ int store_map_check(const struct store_map *map, MDB_val part, struct err *err)
 
 void store_leaf_prefetch(struct store_leaf *leaf, const struct store_map *map, MDB_val key)
 {
-    enum { LINE = 64, LOWER_AT = 12, NODES_MAX = 128, NODE_HEAD_BYTES = 8 };
+    enum { LINE = 64, NODES_MAX = 128 };
     const uint8_t *page = page_of(map, key.mv_data);
     if (page == leaf->fetched ||
         page != page_of(map, (const uint8_t *)key.mv_data - NODE_HEAD_BYTES)) {
         return; /* of a page LMDB has read at least the head of the key's node */
     }
     leaf->fetched = page;
-    size_t used = get_u16(page + LOWER_AT);
+    size_t used = get_u16(page + PAGE_LOWER_AT);
     size_t end = used < map->page_bytes ? used : map->page_bytes;
     if (leaf->is_for_values) {
         for (size_t at = end; at < map->page_bytes; at += LINE) {
