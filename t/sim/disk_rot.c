@@ -15,8 +15,8 @@ static uint8_t *find_clean(const struct inode *inode, uint64_t sector)
 
 static void flip_bit(struct disk *disk, uint8_t *sector)
 {
-    sector[random_below(&disk->random, SECTOR_BYTES)] ^=
-        (uint8_t)(1u << random_below(&disk->random, 8));
+    uint8_t bit = (uint8_t)(1u << random_below(&disk->random, 8));
+    sector[random_below(&disk->random, SECTOR_BYTES)] ^= bit;
 }
 
 static uint8_t *draw_anywhere(struct disk *disk)

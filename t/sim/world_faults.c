@@ -289,8 +289,8 @@ static bool strike_lull(struct world *world)
     uint64_t healed_us = now_us + random_between(&world->nemesis, LULL_MAX_US / 4, LULL_MAX_US);
     LOG_INFO(&world->logger, "world: %s is cut off in a lull", node->name);
     world_cut_off(world, node);
-    workload_lull(&world->workload, now_us + random_below(&world->nemesis, LULL_BEGIN_US),
-                  healed_us + random_below(&world->nemesis, SECOND_US));
+    uint64_t end_us = healed_us + random_below(&world->nemesis, SECOND_US);
+    workload_lull(&world->workload, now_us + random_below(&world->nemesis, LULL_BEGIN_US), end_us);
     schedule_add(&world->schedule, &world->heal_links, healed_us);
     return true;
 }

@@ -434,8 +434,8 @@ int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     lock->core = core;
     buf_append(&lock->key, options->key, options->key_size);
-    snprintf(lock->id, sizeof lock->id, "%016" PRIx64 "%016" PRIx64, core_random(core),
-             core_random(core));
+    uint64_t id_low = core_random(core); /* apart: compilers differ in the order of arguments */
+    snprintf(lock->id, sizeof lock->id, "%016" PRIx64 "%016" PRIx64, core_random(core), id_low);
     memcpy(lock->owner, owner, strlen(owner));
     lock->is_shared = options->is_shared;
     lock->is_try = options->is_try;
