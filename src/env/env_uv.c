@@ -496,6 +496,7 @@ int env_uv_new(struct env **out, struct err *err)
     list_init(&env->jobs_done);
     list_init(&env->posts);
     list_init(&env->conns);
+    list_init(&env->lookups);
     list_init(&env->listeners);
     list_init(&env->locks);
     CHECK(uv_mutex_init(&env->mutex) == 0);
@@ -604,6 +605,7 @@ static void env_uv_close_handles(struct env_uv *env)
     {
         env_uv_conn_begin_close(container_of(link, struct env_conn, link), ERR_CLOSED);
     }
+    env_uv_lookups_cancel(env);
     LIST_FOR_SAFE(link, &env->listeners)
     {
         env_uv_listener_close(container_of(link, struct env_listener, link));
@@ -620,6 +622,7 @@ static void env_uv_close_handles(struct env_uv *env)
     uv_close((uv_handle_t *)&env->clock, NULL);
     uv_run(&env->loop, UV_RUN_DEFAULT);
     CHECK(list_is_empty(&env->conns));
+    CHECK(list_is_empty(&env->lookups));
     CHECK(uv_loop_close(&env->loop) == 0);
     close(env->wake_fd);
 }

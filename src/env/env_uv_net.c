@@ -10,6 +10,7 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <uv.h>
 
@@ -20,6 +21,16 @@ enum {
     ENV_KEEPALIVE_S = 60,
     ENV_USER_TIMEOUT_MS =
         20 * 1000, /* sent and not acknowledged by the other kernel for so long: it is gone */
+};
+
+/* A DNS lookup. If its connection closes first, the next connection to the same address takes it
+ * over. A node gives up on a connection after two seconds at most, so otherwise it would never reach
+ * a peer whose lookups take longer, and its abandoned lookups would occupy libuv's threads. */
+struct host_lookup {
+    struct list link;
+    uv_getaddrinfo_t request;
+    struct env_conn *conn; /* NULL: abandoned */
+    char *address;         /* HOST:PORT */
 };
 
 /* Cuts "HOST:PORT" or "[V6]:PORT". */
@@ -103,8 +114,9 @@ void env_uv_conn_begin_close(struct env_conn *conn, int status)
     conn->state = CONN_CLOSING;
     conn->status = status;
     list_remove(&conn->written.link);
-    if (conn->is_resolving) {
-        uv_cancel((uv_req_t *)&conn->resolve);
+    if (conn->lookup) {
+        conn->lookup->conn = NULL;
+        conn->lookup = NULL;
     }
     if (!uv_is_closing(
             (uv_handle_t *)&conn->tcp)) { /* it is when the next address was about to be tried */
@@ -135,9 +147,7 @@ static void conn_closed(uv_handle_t *handle)
     if (conn->events) {
         conn->events->on_close(conn->ctx, conn, conn->status);
     }
-    if (!conn->is_resolving) { /* otherwise resolve_done frees it */
-        conn_free(conn);
-    }
+    conn_free(conn);
 }
 
 static void read_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
@@ -245,18 +255,54 @@ static void connect_next(struct env_conn *conn)
 
 static void resolve_done(uv_getaddrinfo_t *request, int status, struct addrinfo *addresses)
 {
-    struct env_conn *conn = request->data;
+    struct host_lookup *lookup = request->data;
+    struct env_conn *conn = lookup->conn;
 
-    conn->is_resolving = false;
+    list_remove(&lookup->link);
+    mem_free(lookup->address);
+    mem_free(lookup);
+    if (!conn) {
+        uv_freeaddrinfo(addresses);
+        return;
+    }
+    CHECK(conn->state == CONN_RESOLVING);
+    conn->lookup = NULL;
     conn->addresses = conn->next_address = addresses;
-    if (conn->state == CONN_CLOSED) {
-        conn_free(conn);
-    } else if (conn->state == CONN_RESOLVING) {
-        if (status || !addresses) {
-            env_uv_conn_begin_close(conn, ERR_CONNECT);
-        } else {
-            connect_next(conn);
+    if (status || !addresses) {
+        env_uv_conn_begin_close(conn, ERR_CONNECT);
+    } else {
+        connect_next(conn);
+    }
+}
+
+/* Returns an abandoned lookup of this address, or starts one. Returns NULL if it cannot start. */
+static struct host_lookup *lookup_take(struct env_uv *env, const char *address, const char *host,
+                                       const char *port)
+{
+    LIST_FOR(link, &env->lookups)
+    {
+        struct host_lookup *lookup = container_of(link, struct host_lookup, link);
+        if (!lookup->conn && strcmp(lookup->address, address) == 0) {
+            return lookup;
         }
+    }
+    struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
+    struct host_lookup *lookup = MEM_NEW(struct host_lookup);
+    lookup->request.data = lookup;
+    if (uv_getaddrinfo(&env->loop, &lookup->request, resolve_done, host, port, &hints) != 0) {
+        mem_free(lookup);
+        return NULL;
+    }
+    lookup->address = mem_strdup(address);
+    list_append(&env->lookups, &lookup->link);
+    return lookup;
+}
+
+void env_uv_lookups_cancel(struct env_uv *env)
+{
+    LIST_FOR(link, &env->lookups)
+    {
+        uv_cancel((uv_req_t *)&container_of(link, struct host_lookup, link)->request);
     }
 }
 
@@ -280,12 +326,11 @@ int env_uv_connect(struct env *base, const char *address, const struct env_conn_
     if (env_uv_address_parse(host, port, &to)) {
         connect_to(conn, (struct sockaddr *)&to);
     } else {
-        struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
         conn->state = CONN_RESOLVING;
-        conn->resolve.data = conn;
-        conn->is_resolving =
-            uv_getaddrinfo(&env->loop, &conn->resolve, resolve_done, host, port, &hints) == 0;
-        if (!conn->is_resolving) {
+        conn->lookup = lookup_take(env, address, host, port);
+        if (conn->lookup) {
+            conn->lookup->conn = conn;
+        } else {
             env_uv_conn_begin_close(conn, ERR_CONNECT);
         }
     }

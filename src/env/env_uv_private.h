@@ -85,6 +85,7 @@ struct env_uv {
     bool is_joined;
 
     struct list conns, listeners, locks;
+    struct list lookups; /* running or queued */
     int conn_fd_max;  /* connections with a higher descriptor are refused */
     uint64_t refused; /* so many were */
     uv_buf_t *scratch; /* a write's parts as libuv wants them */
@@ -121,7 +122,7 @@ struct env_conn {
     uv_tcp_t tcp;
     uv_connect_t connect;
     uv_write_t write;
-    uv_getaddrinfo_t resolve;
+    struct host_lookup *lookup;                /* while resolving */
     struct addrinfo *addresses, *next_address; /* of a host name */
     const struct env_conn_events *events;      /* NULL: not attached */
     void *ctx;
@@ -129,7 +130,7 @@ struct env_conn {
     void *eof_ctx;
     struct env_task written; /* tells on_written after a write that went out at once */
     enum conn_state state;
-    bool is_resolving, is_retrying, is_paused, is_writing, has_eof;
+    bool is_retrying, is_paused, is_writing, has_eof;
     int status; /* for on_close */
     char peer[ENV_PEER_BYTES];
 };
@@ -195,6 +196,8 @@ struct env_conn *env_uv_conn_new(struct env_uv *env);
 void env_uv_conn_tune(struct env_conn *conn);
 /* Closes it; on_close comes with the status. */
 void env_uv_conn_begin_close(struct env_conn *conn, int status);
+/* Cancels the lookups that have not started. The loop must still run until all have ended. */
+void env_uv_lookups_cancel(struct env_uv *env);
 int env_uv_connect(struct env *base, const char *address, const struct env_conn_events *events,
                    void *ctx, struct env_conn **out, struct err *err);
 void env_uv_conn_attach(struct env_conn *conn, const struct env_conn_events *events, void *ctx);
