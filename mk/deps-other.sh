@@ -33,7 +33,7 @@ missing_for_tests() {
     done
     has_library cmocka || echo 'development files of cmocka'
     has_header http_parser.h || echo 'development files of http_parser, to build the earlier releases'
-    python3 -c 'import grpc, google.protobuf' 2>/dev/null || echo 'Python 3 with grpcio and protobuf'
+    python3 -c 'import grpc, google.protobuf, yaml' 2>/dev/null || echo 'Python 3 with grpcio, protobuf and PyYAML'
 }
 
 report() { # PURPOSE LINES

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Usage: mk/deps.sh [lint|fuzz|doors|deb|deb-check|bench]
+# Usage: mk/deps.sh [lint|fuzz|doors|deb|deb-check|bench|monitoring]
 #
 # Installs what is missing to build and test Cairn, and the tools of the named group. It prints the apt
 # command first, and asks before it uses sudo. Without root or a terminal it exits with 2. It starts no
@@ -14,11 +14,12 @@ fi
 
 # The tests build the earlier releases, which need http_parser even where llhttp exists.
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
-libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf perl valgrind
+libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf python3-yaml perl valgrind
 iproute2 procps"
 [ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck"
 [ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-dev"
 [ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
+[ "${1:-}" = monitoring ] && packages="$packages prometheus"
 [ "${1:-}" = deb ] && packages="$packages debhelper po-debconf"
 [ "${1:-}" = deb-check ] && packages="$packages dpkg-dev mmdebstrap"
 [ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf"
