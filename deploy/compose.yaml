@@ -1,0 +1,41 @@
+# Three nodes on one host, for development. See docs/start/containers.md.
+#
+# There is no TLS: this host and every container on the project's network can read and write all
+# keys. The HTTP ports are published on loopback only.
+
+name: cairn
+
+x-node: &node
+  build: { context: .., dockerfile: deploy/Dockerfile }
+  restart: unless-stopped
+  stop_grace_period: 40s # cairnd gives up a clean shutdown after 30 s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-environment: &environment
+  CAIRN_BOOTSTRAP: n1=n1:7400,n2=n2:7400,n3=n3:7400
+  CAIRN_HTTP_NAMES: n1,n2,n3
+  CAIRN_INSECURE: "yes"
+
+services:
+  n1:
+    <<: *node
+    environment: { <<: *environment, CAIRN_NAME: n1 }
+    ports: ["127.0.0.1:7481:7480"]
+    volumes: ["n1:/var/lib/cairn"]
+  n2:
+    <<: *node
+    environment: { <<: *environment, CAIRN_NAME: n2 }
+    ports: ["127.0.0.1:7482:7480"]
+    volumes: ["n2:/var/lib/cairn"]
+  n3:
+    <<: *node
+    environment: { <<: *environment, CAIRN_NAME: n3 }
+    ports: ["127.0.0.1:7483:7480"]
+    volumes: ["n3:/var/lib/cairn"]
+
+volumes:
+  n1:
+  n2:
+  n3:

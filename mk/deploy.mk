@@ -1,0 +1,17 @@
+# The container image (deploy/Dockerfile).
+
+# The Dockerfile's build step: the release build without a profile, and only the two programs that the
+# image has. They need neither libfuse nor PostgreSQL's server headers.
+IMAGE_BUILD := $(BUILD)/image
+.PHONY: image-programs
+image-programs:
+	@$(RELEASE_MAKE) BUILD=$(IMAGE_BUILD) STAGE=plain $(IMAGE_BUILD)/bin/cairnd $(IMAGE_BUILD)/bin/cairn \
+	  CFLAGS='-fstack-protector-strong -D_FORTIFY_SOURCE=2 $(CFLAGS)' LDFLAGS='-Wl,-z,relro,-z,now $(LDFLAGS)'
+
+# Not part of the tests, because it needs a Debian mirror and takes minutes.
+IMAGE_TREES ?= $(BUILD)/image-trees
+.PHONY: image-check
+image-check: $(BUILD)/bin/cairn ## run the Dockerfile's steps in bare Debian trees, then the container tests on the result; needs root
+	@mk/deps.sh deb-check
+	@perl -It/lib t/lib/build-image $(IMAGE_TREES)
+	@CAIRN_IMAGE=$(abspath $(IMAGE_TREES))/image $(PROVE) $(call numbered,920 921)

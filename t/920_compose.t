@@ -1,0 +1,108 @@
+#!/usr/bin/perl
+# Follows the Compose part of docs/start/containers.md. The nodes run from the image's entry point,
+# with the settings of deploy/compose.yaml, in namespaces (t/lib/Cairn/Containers.pm). This file
+# stands in for `docker compose`; no container engine is involved.
+use strict;
+use warnings;
+use Test::More;
+use List::Util qw(first);
+use Text::ParseWords qw(shellwords);
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Containers qw(image new_directory);
+use Cairn::Network;
+use Cairn::Pages qw(code_blocks inline_commands shows);
+use Cairn::Yaml qw(read_yaml);
+
+my $PAGE = 'docs/start/containers.md';
+Cairn::Network->unshare_or_skip;
+
+my (%nodes, %published);    # by service; "127.0.0.1:PORT" => [service, port in the container]
+
+sub is_healthy { return ($_[0]->run(@{ image->{healthcheck} }))[0] eq '0' }
+
+sub wait_healthy {
+    for my $node (@_) {
+        wait_until("$node->{name} to be healthy", sub { is_healthy($node) or select undef, undef, undef, 0.5 }, 60);
+    }
+}
+
+sub up {
+    my ($file) = @_;
+    my ($compose) = read_yaml($file);
+    # A new volume gets the owner and mode of the image's directory.
+    my @stat = $ENV{CAIRN_IMAGE} ? (stat $ENV{CAIRN_IMAGE} . image->{volume})[ 4, 5, 2 ] : (@{ image->{user} }, 0750);
+    my %volumes = map { $_ => new_directory(@stat) } keys %{ $compose->{volumes} };
+    for my $name (sort keys %{ $compose->{services} }) {
+        my $service = $compose->{services}{$name};
+        my @unknown = grep { !/^(build|restart|stop_grace_period|read_only|cap_drop|security_opt|environment|ports|volumes)$/ } keys %$service;
+        die "$file: this test does not know @unknown" if @unknown;
+        ok(-f "deploy/$service->{build}{context}/$service->{build}{dockerfile}", "$name names the Dockerfile");
+        /^(127\.0\.0\.1:\d+):(\d+)$/ ? $published{$1} = [ $name, $2 ] : die "$_ is not on loopback" for @{ $service->{ports} };
+        $nodes{$name} = Cairn::Containers->new(
+            name   => $name,
+            env    => $service->{environment},
+            mounts => [ map { s/^(\w+)(:.*)/$volumes{$1}$2:rw/r } @{ $service->{volumes} } ],
+        )->start->publish;
+    }
+    wait_healthy(values %nodes);
+    return (0, '', '');
+}
+
+sub follow {
+    my ($line) = @_;
+    return up($1) if $line =~ /^docker compose -f (\S+) up --build --wait$/;
+    return $nodes{$1}->run(shellwords($2)) if $line =~ m{^docker compose -f deploy/compose\.yaml exec (\w+) (.*)};
+    my ($address) = $line =~ m{^curl -s ([\d.:]+)/\S+$} or die "$PAGE: this test cannot run: $line";
+    my ($name, $port) = @{ $published{$address} // die "no service publishes $address" };
+    return run_command([ shellwords($line), '--noproxy', '*', '--connect-to', "$address:" . $nodes{$name}->address . ":$port" ]);
+}
+
+# t/921_kubernetes.t runs the last two blocks.
+my @blocks = code_blocks($PAGE);
+is(join(' ', map { $_->{language} } @blocks), 'sh text sh text', 'the page has two examples');
+is(join(' ', inline_commands($PAGE)), '', 'and no command outside them');
+my $output;
+for my $line (split /\n/, $blocks[0]{text}) {
+    (my $exit, $output, my $err) = follow($line);
+    is($exit, 0, $line) or die $err;
+}
+ok(shows($output, $blocks[1]{text}), 'the output is as shown') or diag $output;
+
+my ($n1, $n2, $n3) = @nodes{qw(n1 n2 n3)};
+like(($n1->run(qw(cat /proc/1/status)))[1], qr/^Name:\tcairnd\n.*^Uid:\t[1-9]/ms, 'cairnd is process 1, and not root');
+is((run_command([ qw(curl -sf --noproxy * --connect-to), 'n1:7480:' . $n1->address . ':7480', 'n1:7480/metrics' ]))[0],
+    0, 'another container can scrape a node by its name');
+
+# --- A lost volume
+
+sub new_volume { return new_directory(@{ image->{user} }, 0750) . ':' . image->{volume} . ':rw' }
+
+sub lose_volume {
+    my ($node) = @_;
+    is($node->stop, 0, 'SIGTERM stops a node cleanly');
+    $node->{mounts} = [ new_volume() ];
+    is($node->start->publish->wait_exit, 1, 'with an empty volume, it exits');
+    like($node->log_text, qr/starting with --join.*cairn node remove $node->{name}/s, 'and says what to do');
+}
+
+lose_volume($n1);
+is(($n2->run(qw(cairn node remove n1)))[0], 0, 'it is removed');
+wait_healthy($n1->start->publish);
+is(($n1->run(qw(cairn get greeting)))[1], 'hello', 'and joins at its next start');
+
+# Without TLS a token is sent only to loopback, so it works only beside the control group's primary.
+my ($token) = ($n1->run(qw(cairn user add root --admin -o raw)))[1] =~ /(\S+)\s*\z/;
+wait_until('the anonymous user to be removed', sub {
+    first { ($_->run('env', "CAIRN_TOKEN=$token", qw(cairn --timeout 1s user remove anonymous)))[0] =~ /^[03]$/ } $n1, $n2, $n3;
+});
+wait_until('n2 to require credentials', sub { ($n2->run(qw(cairn node list)))[2] =~ /ERR_UNAUTHENTICATED/ });
+lose_volume($n3);    # the entry point recognizes the cluster by its refusal
+$_->signal('KILL') for values %nodes;
+
+# --- The image without the Compose file's settings
+
+my $open = Cairn::Containers->new(name => 'open', env => {}, mounts => [ new_volume() ], args => ['--standalone']);
+is($open->start->wait_exit, 2, 'the image does not listen without TLS by default');
+like($open->log_text, qr/use TLS .* or pass --insecure/, 'and says why');
+
+done_testing;

@@ -1,0 +1,163 @@
+package Cairn::Containers;
+
+# Runs the image of deploy/Dockerfile without a container engine. Call
+# Cairn::Network->unshare_or_skip first.
+#
+#   my $n1 = Cairn::Containers->new(name => 'n1', env => {…}, mounts => ["$volume:/data:rw"]);
+#   $n1->start;                # with a new IP address each time
+#   $n1->publish;              # its name now resolves to that address
+#   my ($exit, $out, $err) = $n1->run('cairn', 'health');
+#   $n1->stop;                 # SIGTERM to process 1; returns the exit code
+#
+# A container has its own network, mount and process namespaces, and a read-only root. The entry
+# point is process 1, and runs as the image's user without capabilities. Names resolve through one
+# shared hosts file. The containers and the test, which is 10.78.0.1, are on one bridge.
+#
+# CAIRN_IMAGE names a tree that t/lib/build-image has built. Without it, the image consists of the
+# host's /usr, the programs in BUILD, and the scripts that the Dockerfile copies.
+use strict;
+use warnings;
+use Exporter 'import';
+use File::Basename qw(basename);
+use File::Temp qw(tempdir);
+use POSIX qw(:sys_wait_h);
+use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Dockerfile qw(read_stages);
+use Cairn::Network;
+use Cairn::Pages qw(read_page);
+
+our @EXPORT_OK = qw(image new_directory);
+
+my $PATH  = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+my $image = (read_stages())[-1];
+my $owner = $$;
+my ($work, $programs, @containers, %hosts);
+my $last_address = 1;
+
+# The last stage of the Dockerfile.
+sub image { return $image }
+
+# Returns a new directory with this owner, group and mode. It is removed when the test ends.
+sub new_directory {
+    my ($user, $group, $mode) = @_;
+    $work //= tempdir('/tmp/cairn-containers-XXXXXX', CLEANUP => !$ENV{CAIRN_KEEP});
+    my $directory = tempdir(DIR => $work);
+    chown $user, $group, $directory and chmod $mode, $directory or die "$directory: $!";
+    return $directory;
+}
+
+# The containers have this file mounted, so it is rewritten in place, and never shorter than before.
+sub write_hosts {
+    my $text = join '', "127.0.0.1 localhost\n", map { "$hosts{$_} $_\n" } sort keys %hosts;
+    open my $file, -e "$work/hosts" ? '+<' : '>', "$work/hosts" or die "$work/hosts: $!";
+    syswrite $file, sprintf("%-2047s\n", $text) or die "$work/hosts: $!";
+    chmod 0644, $file;
+}
+
+sub copy_programs {
+    my $directory = new_directory(0, 0, 0755);
+    for my $step (grep { $_->{copy} } @{ $image->{steps} }) {
+        die "deploy/Dockerfile copies to $step->{to}, not to /usr/local/bin/" if $step->{to} ne '/usr/local/bin/';
+        my @files = map { $step->{from} ? bin(basename $_) : $_ } @{ $step->{copy} };
+        system('cp', '--preserve=mode', @files, $directory) == 0 or die "cannot copy @files";
+    }
+    return $directory;
+}
+
+# Options: name (its host name), env (added to the image's), mounts, args, group (a further group).
+sub new {
+    my ($class, %options) = @_;
+    if (!@containers) {
+        $programs = $ENV{CAIRN_IMAGE} ? "$ENV{CAIRN_IMAGE}/usr/local/bin" : copy_programs();
+        Cairn::Network::ip(qw(link add switch up address 02:00:00:00:00:01 type bridge));
+        Cairn::Network::ip(qw(address add 10.78.0.1/24 dev switch));
+    }
+    push @containers, bless { args => [], mounts => [], %options, home => new_directory(0, 0, 0755) }, $class;
+    mkdir "$containers[-1]{home}/root" or die "mkdir: $!";
+    write_hosts();
+    return $containers[-1];
+}
+
+sub as_user {
+    my ($self, @command) = @_;
+    my %env = (PATH => $PATH, %{ $image->{env} }, %{ $self->{env} });
+    my ($user, $group) = @{ $image->{user} };
+    return ('setpriv', "--reuid=$user", "--regid=$group", '--groups=' . ($self->{group} // $group),
+        qw(--no-new-privs --bounding-set=-all --pdeathsig=KILL env -i), (map { "$_=$env{$_}" } sort keys %env), @command);
+}
+
+# The network comes first, as in a pod. The container waits for it by reading its input.
+sub start {
+    my ($self) = @_;
+    die "$self->{name} runs already" if $self->{pid};
+    pipe my $their_input, my $input or die "pipe: $!";
+    my $pid = fork // die "fork: $!";
+    if ($pid == 0) {
+        open STDIN,  '<&', $their_input        or POSIX::_exit(126);
+        open STDOUT, '>',  "$self->{home}/log" or POSIX::_exit(126);
+        open STDERR, '>&', \*STDOUT            or POSIX::_exit(126);
+        exec 'env', '-i', 'PATH=/usr/sbin:/usr/bin',
+            qw(setpriv --pdeathsig=KILL unshare --net --mount --ipc --pid --fork --kill-child),
+            'sh', '-c', 'read -r _; exec "$@"', 'sh',
+            't/lib/container-init', "$self->{home}/root", $ENV{CAIRN_IMAGE} // '/', $programs, "$work/hosts",
+            @{ $self->{mounts} }, '--', $self->as_user(@{ $image->{entrypoint} }, @{ $self->{args} })
+            or POSIX::_exit(127);
+    }
+    $self->{pid}     = $pid;
+    $self->{init}    = wait_until("process 1 of $self->{name}", sub { `pgrep -P $pid` =~ /(\d+)/ && $1 });
+    $self->{address} = '10.78.0.' . ++$last_address;
+    Cairn::Network::ip(qw(link add), "veth$last_address", qw(up master switch type veth peer name eth0 netns), $self->{init});
+    my ($exit, undef, $err) = run_command([ qw(nsenter --net --target), $self->{init}, qw(ip -batch -) ],
+        input => "link set lo up\naddress add $self->{address}/24 dev eth0\nlink set eth0 up\n");
+    die "no network for $self->{name}: $err" if $exit ne '0';
+    close $input;
+    wait_until("the entry point of $self->{name}", sub {
+        my $name = eval { read_page("/proc/$self->{init}/comm") };
+        return !defined $name || $name =~ /^cairn/ || !$self->is_running;
+    });
+    return $self;
+}
+
+sub publish   { my ($self) = @_; $hosts{ $self->{name} } = $self->{address}; write_hosts(); return $self }
+sub unpublish { my ($self) = @_; delete $hosts{ $self->{name} };             write_hosts(); return $self }
+
+sub address  { return $_[0]{address} }
+sub log_text { return read_page("$_[0]{home}/log") }
+
+# Runs a command in the container, as `docker exec` does. Returns (exit code, stdout, stderr).
+sub run {
+    my ($self, @command) = @_;
+    return run_command([ qw(env PATH=/usr/sbin:/usr/bin nsenter --net --mount --pid --target), $self->{init}, $self->as_user(@command) ]);
+}
+
+sub is_running {
+    my ($self) = @_;
+    if ($self->{pid} && waitpid($self->{pid}, WNOHANG) == $self->{pid}) {
+        $self->{exit} = $? & 127 ? 'signal ' . ($? & 127) : $? >> 8;
+        $self->{pid}  = undef;
+    }
+    return defined $self->{pid};
+}
+
+# Waits until process 1 has ended, and returns its exit code.
+sub wait_exit {
+    my ($self) = @_;
+    wait_until("$self->{name} to end", sub { !$self->is_running }, 60);
+    return $self->{exit};
+}
+
+sub signal { my ($self, $signal) = @_; kill $signal, $self->{init} if $self->is_running; return $self }
+sub stop   { return $_[0]->signal('TERM')->wait_exit }
+
+END {
+    local $?;
+    if ($$ == $owner) {
+        for my $container (grep { $_->{init} } @containers) {
+            $container->signal('KILL')->wait_exit;
+            Test::More::diag("log of $container->{name}:\n", substr $container->log_text, -1500)
+                if !Test::More->builder->is_passing || !Test::More->builder->has_plan;
+        }
+    }
+}
+
+1;
