@@ -1,0 +1,187 @@
+# Prometheus alert rules for Cairn. They expect a scrape job named cairn; see
+# docs/operations/monitoring.md. alerts_test.yml has their tests.
+#
+# Page for severity critical. `runbook` is the section of the manual that says what to do, and
+# `entry` is the text to look for there.
+groups:
+  - name: cairn
+    rules:
+      - alert: CairnNoNodeUp
+        expr: absent(up{job="cairn"} == 1)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus can scrape no Cairn node"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "unreachable"
+
+      # Fires on a node that is cut off, too, even if the other nodes serve without it.
+      - alert: CairnNoMajority
+        expr: cairn_groups_without_majority > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have no majority or no primary"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "have no majority"
+
+      - alert: CairnNodeFull
+        expr: cairn_disk_full == 1 or cairn_store_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk or the store of {{ $labels.instance }} is full"
+          runbook: docs/operations/troubleshooting.md#a-full-node
+          entry: "names the full nodes"
+
+      - alert: CairnReplicasDiffer
+        expr: increase(cairn_digests_differed_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} differed from its primary"
+          runbook: docs/operations/troubleshooting.md#signs-of-damage
+          entry: "replicas differ at the same index"
+
+      - alert: CairnCertificateAlmostExpired
+        expr: (cairn_tls_expiry_time_seconds > 0) - time() < 2 * 86400
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate or CA of {{ $labels.instance }} has less than 2 days left"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "certificate expires"
+
+      - alert: CairnCertificateExpiresSoon
+        expr: (cairn_tls_expiry_time_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate or CA of {{ $labels.instance }} has less than 14 days left"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "certificate expires"
+
+      - alert: CairnNodeDown
+        expr: up{job="cairn"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "unreachable"
+
+      - alert: CairnNodeNotReady
+        expr: cairn_ready == 0 unless cairn_groups_without_majority > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is waiting for its cluster"
+          runbook: docs/operations/troubleshooting.md#a-node-does-not-start-or-exits
+          entry: "the cluster is not formed yet"
+
+      - alert: CairnNodeRestartsOften
+        expr: resets(cairn_uptime_seconds[30m]) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          runbook: docs/operations/troubleshooting.md#a-node-does-not-start-or-exits
+          entry: "repeated crashes"
+
+      - alert: CairnPeerUnreachable
+        expr: cairn_peers_unreachable > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach {{ $value }} of the other nodes"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "cannot reach"
+
+      - alert: CairnStoreAlmostFull
+        expr: (cairn_store_used_bytes + cairn_store_overlay_bytes) / cairn_store_size_bytes > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The store of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          runbook: docs/operations/troubleshooting.md#a-full-node
+          entry: "--map-bytes"
+
+      # The log can grow to three times its budget. 0 free bytes means unknown.
+      - alert: CairnDiskAlmostFull
+        expr: (cairn_disk_free_bytes > 0) < 3 * cairn_log_budget_bytes
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
+          runbook: docs/operations/troubleshooting.md#a-full-node
+          entry: "Free disk space"
+
+      - alert: CairnRepairTakesLong
+        expr: cairn_replicas_suspect + cairn_replicas_in_repair > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has replicas that wait for repair; stop no other node"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "in repair"
+
+      - alert: CairnDamageFound
+        expr: increase(cairn_log_holes_total[1h]) > 0 or increase(cairn_replicas_damaged_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found damaged data on its disk"
+          runbook: docs/operations/troubleshooting.md#signs-of-damage
+          entry: "event=log_hole"
+
+      - alert: CairnDiskSlow
+        expr: cairn_disk_slow == 1 or cairn_flush_slow == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is much slower than the other nodes' disks"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "slow log"
+
+      - alert: CairnWritesWaitForFlush
+        expr: avg_over_time(cairn_flush_awaited[5m]) > 0.2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} often refuses writes until a flush finishes"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "waits for a flush"
+
+      - alert: CairnClockWrong
+        expr: cairn_clock_wrong == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the majority's"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "clock off"
+
+      - alert: CairnDescriptorsLow
+        expr: cairn_descriptors_used / (cairn_descriptors_max > 0) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          entry: "ulimit -n"
+
+      # One restart causes many elections, so this looks at how long they continue.
+      - alert: CairnElectionsContinue
+        expr: increase(cairn_elections_total[5m]) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Primaries have kept moving to {{ $labels.instance }} for 30 minutes"
+          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          entry: "`elections` grows"
+
+      - alert: CairnWritesSlow
+        expr: histogram_quantile(0.99, rate(cairn_replication_duration_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "1% of the writes on {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
+          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          entry: "event=slow_requests"

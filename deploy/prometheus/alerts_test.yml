@@ -1,0 +1,312 @@
+# Tests of alerts.yml: promtool test rules deploy/prometheus/alerts_test.yml
+#
+# Each test lists all firing alerts at two times: just before its alert is due, and after. The
+# instance "good" comes close to the condition, and must stay quiet. A series has one value a
+# minute, and "1x9" is 1 ten times.
+rule_files: [alerts.yml]
+
+tests:
+  - name: CairnNoNodeUp
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cairn", instance="n1"}', values: 1 1 0x3 }
+      - { series: 'up{job="cairn", instance="n2"}', values: 1 0x4 }
+    promql_expr_test:
+      - expr: &firing count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="CairnNoNodeUp"}', value: 1 }
+
+  - name: CairnNoMajority
+    interval: 1m
+    input_series:
+      - &one_is_up { series: 'up{job="cairn", instance="good"}', values: 1x60 }
+      - { series: 'cairn_groups_without_majority{instance="bad"}', values: 0 0 43x9 }
+      - { series: 'cairn_groups_without_majority{instance="good"}', values: 0 0 43 0x9 }
+      - { series: 'cairn_ready{instance="bad"}', values: 1 1 0x9 }
+      - { series: 'cairn_ready{instance="good"}', values: 1 1 0 1x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CairnNoMajority", instance="bad"}', value: 1 }
+
+  - name: CairnNodeFull
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_disk_full{instance="disk"}', values: 0 1x9 }
+      - { series: 'cairn_store_full{instance="disk"}', values: 0x10 }
+      - { series: 'cairn_disk_full{instance="store"}', values: 0x10 }
+      - { series: 'cairn_store_full{instance="store"}', values: 0 1x9 }
+      - { series: 'cairn_disk_full{instance="good"}', values: 0 1 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CairnNodeFull", instance="disk"}', value: 1 }
+          - { labels: '{alertname="CairnNodeFull", instance="store"}', value: 1 }
+
+  - name: CairnReplicasDiffer
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_digests_differed_total{instance="bad"}', values: 0x4 1x9 }
+      - { series: 'cairn_digests_differed_total{instance="good"}', values: 3x14 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnReplicasDiffer", instance="bad"}', value: 1 }
+
+  - name: CairnCertificateExpiresSoon
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_tls_expiry_time_seconds{instance="bad"}', values: 259200x10 }
+      - { series: 'cairn_tls_expiry_time_seconds{instance="good"}', values: 1296000x10 }
+      - { series: 'cairn_tls_expiry_time_seconds{instance="plain"}', values: 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnCertificateExpiresSoon", instance="bad"}', value: 1 }
+
+  - name: CairnCertificateAlmostExpired
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_tls_expiry_time_seconds{instance="bad"}', values: 86400x10 }
+      - { series: 'cairn_tls_expiry_time_seconds{instance="plain"}', values: 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnCertificateAlmostExpired", instance="bad"}', value: 1 }
+          - { labels: '{alertname="CairnCertificateExpiresSoon", instance="bad"}', value: 1 }
+
+  - name: CairnNodeDown
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cairn", instance="bad"}', values: 1 0x9 }
+      - { series: 'up{job="cairn", instance="good"}', values: 1 0 0 0 1x6 }
+      - { series: 'up{job="cairn", instance="other"}', values: 1x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnNodeDown", instance="bad"}', value: 1 }
+
+  - name: CairnNodeNotReady
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_ready{instance="bad"}', values: 0x10 }
+      - { series: 'cairn_ready{instance="good"}', values: 0 0 1x8 }
+      - { series: 'cairn_groups_without_majority{instance="bad"}', values: 0x10 }
+      - { series: 'cairn_groups_without_majority{instance="good"}', values: 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnNodeNotReady", instance="bad"}', value: 1 }
+
+  - name: CairnNodeRestartsOften
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_uptime_seconds{instance="bad"}', values: 900 10 70 10 70 10 70 }
+      - { series: 'cairn_uptime_seconds{instance="good"}', values: 900 10 70 10+60x3 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnNodeRestartsOften", instance="bad"}', value: 1 }
+
+  - name: CairnPeerUnreachable
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_peers_unreachable{instance="bad"}', values: 1x10 }
+      - { series: 'cairn_peers_unreachable{instance="good"}', values: 1 1 1 0x7 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnPeerUnreachable", instance="bad"}', value: 1 }
+
+  - name: CairnStoreAlmostFull
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_store_used_bytes{instance="bad"}', values: 750x12 }
+      - { series: 'cairn_store_used_bytes{instance="good"}', values: 750x12 }
+      - { series: 'cairn_store_overlay_bytes{instance="bad"}', values: 60x12 }
+      - { series: 'cairn_store_overlay_bytes{instance="good"}', values: 40x12 }
+      - { series: 'cairn_store_size_bytes{instance="bad"}', values: 1000x12 }
+      - { series: 'cairn_store_size_bytes{instance="good"}', values: 1000x12 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="CairnStoreAlmostFull", instance="bad"}', value: 1 }
+    alert_rule_test:
+      - alertname: CairnStoreAlmostFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The store of bad is 81% full
+              runbook: docs/operations/troubleshooting.md#a-full-node
+              entry: --map-bytes
+
+  - name: CairnDiskAlmostFull
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_disk_free_bytes{instance="bad"}', values: 1400x12 }
+      - { series: 'cairn_disk_free_bytes{instance="good"}', values: 1600x12 }
+      - { series: 'cairn_log_budget_bytes{instance="bad"}', values: 512x12 }
+      - { series: 'cairn_log_budget_bytes{instance="good"}', values: 512x12 }
+      - { series: 'cairn_disk_free_bytes{instance="unknown"}', values: 0x12 }
+      - { series: 'cairn_log_budget_bytes{instance="unknown"}', values: 512x12 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="CairnDiskAlmostFull", instance="bad"}', value: 1 }
+
+  - name: CairnRepairTakesLong
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_replicas_suspect{instance="repair"}', values: 0x17 }
+      - { series: 'cairn_replicas_in_repair{instance="repair"}', values: 2x17 }
+      - { series: 'cairn_replicas_suspect{instance="suspect"}', values: 2x17 }
+      - { series: 'cairn_replicas_in_repair{instance="suspect"}', values: 0x17 }
+      - { series: 'cairn_replicas_suspect{instance="good"}', values: 2x10 0x6 }
+      - { series: 'cairn_replicas_in_repair{instance="good"}', values: 0x17 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 14m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="CairnRepairTakesLong", instance="repair"}', value: 1 }
+          - { labels: '{alertname="CairnRepairTakesLong", instance="suspect"}', value: 1 }
+
+  - name: CairnDamageFound
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_log_holes_total{instance="log"}', values: 0x4 1x9 }
+      - { series: 'cairn_replicas_damaged_total{instance="store"}', values: 0x4 1x9 }
+      - { series: 'cairn_log_holes_total{instance="good"}', values: 2x4 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnDamageFound", instance="log"}', value: 1 }
+          - { labels: '{alertname="CairnDamageFound", instance="store"}', value: 1 }
+
+  - name: CairnDiskSlow
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_disk_slow{instance="log"}', values: 1x10 }
+      - { series: 'cairn_flush_slow{instance="flush"}', values: 1x10 }
+      - { series: 'cairn_disk_slow{instance="good"}', values: 1 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnDiskSlow", instance="flush"}', value: 1 }
+          - { labels: '{alertname="CairnDiskSlow", instance="log"}', value: 1 }
+
+  - name: CairnWritesWaitForFlush
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_flush_awaited{instance="bad"}', values: 1 0 1 0 1 0 1 0 1 0 1 }
+      - { series: 'cairn_flush_awaited{instance="good"}', values: 1 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="CairnWritesWaitForFlush", instance="bad"}', value: 1 }
+
+  - name: CairnClockWrong
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_clock_wrong{instance="bad"}', values: 1x10 }
+      - { series: 'cairn_clock_wrong{instance="good"}', values: 1 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnClockWrong", instance="bad"}', value: 1 }
+
+  - name: CairnDescriptorsLow
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_descriptors_used{instance="bad"}', values: 950x10 }
+      - { series: 'cairn_descriptors_used{instance="good"}', values: 900x10 }
+      - { series: 'cairn_descriptors_max{instance="bad"}', values: 1024x10 }
+      - { series: 'cairn_descriptors_max{instance="good"}', values: 1024x10 }
+      - { series: 'cairn_descriptors_used{instance="unlimited"}', values: 950x10 }
+      - { series: 'cairn_descriptors_max{instance="unlimited"}', values: 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnDescriptorsLow", instance="bad"}', value: 1 }
+
+  - name: CairnElectionsContinue
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_elections_total{instance="bad"}', values: 0+1x40 }
+      - { series: 'cairn_elections_total{instance="good"}', values: 0 43x19 129x19 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 29m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="CairnElectionsContinue", instance="bad"}', value: 1 }
+
+  - name: CairnWritesSlow
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="bad", le="0.524288"}', values: 0+95x15 }
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="bad", le="2.097152"}', values: 0+100x15 }
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="bad", le="+Inf"}', values: 0+100x15 }
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="good", le="0.524288"}', values: 0+995x15 }
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="good", le="2.097152"}', values: 0+1000x15 }
+      - { series: 'cairn_replication_duration_seconds_bucket{instance="good", le="+Inf"}', values: 0+1000x15 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 13m
+        exp_samples:
+          - { labels: '{alertname="CairnWritesSlow", instance="bad"}', value: 1 }

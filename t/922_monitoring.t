@@ -1,0 +1,144 @@
+#!/usr/bin/perl
+# Checks the alert rules and the dashboard in deploy/. Each alert has a passing promtool test and
+# points to an entry of the troubleshooting page. A real Prometheus then scrapes a real cluster, with
+# the configuration from the manual: every query of the dashboard and every metric of the rules must
+# return data.
+use strict;
+use warnings;
+use Test::More;
+use Cwd qw(abs_path);
+use File::Temp qw(tempdir);
+use HTTP::Tiny;
+use JSON::PP qw(decode_json);
+use List::Util qw(uniq);
+use POSIX ();
+use Cairn::Cluster qw(bin run_command wait_until free_ports);
+use Cairn::Pages qw(read_page code_blocks);
+use Cairn::Yaml qw(read_yaml);
+
+my $RULES = 'deploy/prometheus/alerts.yml';
+my $TESTS = 'deploy/prometheus/alerts_test.yml';
+
+# --- The rules
+
+my @rules = map { @{ $_->{rules} } } @{ (read_yaml($RULES))[0]{groups} };
+my %tests = map { $_->{name} => $_->{promql_expr_test} } @{ (read_yaml($TESTS))[0]{tests} };
+cmp_ok(scalar @rules, '>', 10, 'the rules are found');
+
+my (undef, @parts) = split /^#+ (.*)\n/m, read_page('docs/operations/troubleshooting.md');
+my %sections;
+while (my ($heading, $text) = splice @parts, 0, 2) {
+    my $anchor = lc $heading =~ s/[^\w -]//gr =~ tr/ /-/r;
+    $sections{"docs/operations/troubleshooting.md#$anchor"} = join ' ', split ' ', $text;
+}
+for my $rule (@rules) {
+    my ($name, $runbook, $entry) = ($rule->{alert}, @{ $rule->{annotations} }{qw(runbook entry)});
+    ok($entry && index($sections{$runbook} // '', $entry) >= 0, "$name points to its troubleshooting entry");
+    my ($quiet, $firing) = map { $_->{exp_samples} } @{ $tests{$name} // [] };
+    ok($quiet && !@$quiet && grep({ $_->{labels} =~ /"$name"/ } @$firing), "$name is tested quiet and firing");
+}
+
+my $prometheus;
+my $owner = $$;
+
+END {
+    local $?;
+    kill 'KILL', $prometheus and waitpid $prometheus, 0 if $prometheus && $$ == $owner;
+}
+
+SKIP: {
+    skip 'prometheus is not installed (mk/deps.sh monitoring)', 1 if system('command -v prometheus >/dev/null') != 0;
+    my ($exit, $out, $err) = run_command([ qw(promtool test rules), $TESTS ], timeout => 120);
+    is($exit, 0, 'promtool test rules passes') or diag $out, $err;
+    check_real_scrape();
+}
+done_testing;
+
+# --- A real scrape
+
+sub start_cluster {
+    my ($work, @ports) = @_;
+    for my $command ([qw(ca)], [qw(node node 127.0.0.1)]) {
+        my ($exit, undef, $err) = run_command([ bin('cairn'), 'cert', @$command, '--dir', $work ]);
+        die $err if $exit ne '0';
+    }
+    @ENV{qw(CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY)} = map { "$work/$_" } qw(ca.crt node.crt node.key);
+    my $cluster = Cairn::Cluster->new(start => 0, args => [qw(--partitions 16)]);
+    $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]") for $cluster->nodes;
+    $cluster->wait_ready;
+    return $cluster;
+}
+
+sub start_prometheus {
+    my ($work, $port, @node_ports) = @_;
+    my ($scrape) = map { $_->{text} } grep { $_->{language} eq 'yaml' } code_blocks('docs/operations/monitoring.md');
+    is($scrape =~ s/:748([123])\b/:$node_ports[$1 - 1]/g, 3, 'the manual scrapes three nodes');
+    open my $config, '>', "$work/prometheus.yml" or die "$work: $!";
+    print $config "global: { scrape_interval: 1s, evaluation_interval: 1s }\nrule_files: ['", abs_path($RULES), "']\n$scrape";
+    close $config;
+    return if $prometheus = fork // die "fork: $!";
+    open STDOUT, '>',  "$work/prometheus.log" or POSIX::_exit(126);
+    open STDERR, '>&', \*STDOUT               or POSIX::_exit(126);
+    exec 'prometheus', "--config.file=$work/prometheus.yml", "--storage.tsdb.path=$work/data",
+        "--web.listen-address=127.0.0.1:$port" or POSIX::_exit(127);
+}
+
+# The queries of the dashboard, with its variables replaced as Grafana does for "All" nodes.
+sub dashboard_queries {
+    my $dashboard = decode_json(read_page('deploy/grafana/cairn.json'));
+    my %variables = map { $_->{name} => $_ } @{ $dashboard->{templating}{list} };
+    my %values    = (job => 'cairn', instance => $variables{instance}{allValue}, __rate_interval => '1m');
+    my @queries   = map { [ $_->{expr}, $_->{legendFormat} =~ /\{\{(\w+)\}\}/g ] } map { @{ $_->{targets} // [] } } @{ $dashboard->{panels} };
+    push @queries, map { [ $_->{query} =~ /^label_values\((.*), (\w+)\)$/ ] } @variables{qw(job instance)};
+    $_->[0] =~ s{\$(\w+)}{$values{$1} // die "unknown variable $1"}ge for @queries;
+    return @queries;
+}
+
+sub check_real_scrape {
+    my $work = tempdir('/tmp/cairn-monitoring-XXXXXX', CLEANUP => 1);
+    my ($port, @node_ports) = free_ports(4);
+    start_prometheus($work, $port, @node_ports);
+    my $cluster = start_cluster($work, @node_ports);
+
+    my $http = HTTP::Tiny->new(timeout => 20, proxy => undef, http_proxy => undef);
+    my $api  = sub {
+        my ($path, %form) = @_;
+        my $response = $http->get("http://127.0.0.1:$port/api/v1/$path?" . $http->www_form_urlencode(\%form));
+        return $response->{success} ? decode_json($response->{content})->{data} : {};
+    };
+    my $samples = sub { grep { $_->{value}[1] !~ /NaN|Inf/ } @{ $api->('query', query => $_[0])->{result} // [] } };
+
+    # Rates and percentiles need requests between two scrapes.
+    my $count = 0;
+    wait_until('Prometheus to see writes on all nodes', sub {
+        $cluster->cairn('put', 'key/' . $count++, 'x') for 1 .. 3;
+        select undef, undef, undef, 0.5;
+        return 3 == $samples->('rate(cairn_replication_duration_seconds_count[1m]) > 0 and cairn_disk_free_bytes > 0');
+    }, 90);
+
+    my @queries = dashboard_queries();
+    cmp_ok(scalar @queries, '>', 30, "the dashboard's queries are found");
+    for (@queries) {
+        my ($query, @labels) = @$_;
+        my ($sample) = $samples->($query);
+        ok($sample && !grep({ !defined $sample->{metric}{$_} } @labels), "data and labels for $query");
+    }
+    for my $metric (uniq map { $_->{expr} =~ /\b(cairn_\w+|up\{.*?\})/g } @rules) {
+        is(scalar $samples->("count by (instance) ($metric)"), 3, "every node has $metric");
+    }
+
+    my $loaded = sub { map { @{ $_->{rules} } } @{ $api->('rules')->{groups} } };
+    my $active = sub { join ' ', sort map { $_->{name} } grep { $_->{state} ne 'inactive' } $loaded->() };
+    is(scalar(grep { $_->{health} eq 'ok' } $loaded->()), scalar @rules, 'Prometheus evaluates every rule');
+
+    # These depend on the last minutes and on this machine's disk.
+    my $alerts = sub { join ' ', grep { !/^Cairn(ElectionsContinue|WritesSlow|DiskAlmostFull)$/ } split ' ', $active->() };
+    my $becomes = sub {
+        my ($expected, $name) = @_;
+        eval { wait_until($name, sub { $alerts->() eq $expected or select undef, undef, undef, 0.3 }, 60) };
+        is($alerts->(), $expected, $name);
+    };
+    $becomes->('', 'no alert is pending for a healthy cluster');
+    $cluster->kill9($_) for 2, 3;
+    $becomes->('CairnNoMajority CairnNodeDown CairnPeerUnreachable', 'three are pending when two nodes die');
+}
