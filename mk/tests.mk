@@ -13,7 +13,7 @@ QUICK_TESTS := $(call numbered,910 600 152 500 700 050 130 100 131 610 730 001 0
 SERIAL_TESTS := $(call numbered,053)
 
 # All other system tests, so a new file needs no entry here. Those that take 20 s or more start first.
-LONG_TESTS  := $(call numbered,288 230 906 140 160 170 183 289 281 521 621 506 154 200 541 625 721 262 \
+LONG_TESTS  := $(call numbered,288 230 906 921 140 160 170 183 289 281 521 621 506 154 200 541 625 721 262 \
                                251 265 260 270 280 624 250 297 220 041 282 043 134 150 232)
 OTHER_TESTS := $(filter-out $(QUICK_TESTS) $(SERIAL_TESTS),$(LONG_TESTS) $(filter-out $(LONG_TESTS),$(SYSTEM_TESTS)))
 
