@@ -1,0 +1,76 @@
+# Builds and tests with other PostgreSQL versions, with clang, and for arm64. CI does not run this.
+# docs/internals/testing.md says what each part needs and shows.
+MATRIX_SEEDS ?= 12
+MATRIX_FIRST ?= 1000
+
+.PHONY: matrix
+matrix: ## run matrix-postgres, matrix-clang and matrix-arm64, and list those that failed
+	@failed=; for part in postgres clang arm64; do \
+	  $(MAKE) --no-print-directory matrix-$$part || failed="$$failed matrix-$$part"; \
+	done; [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
+
+# Stops unless the program $(1) is installed. $(2) is its Debian package.
+matrix_require = command -v $(1) >/dev/null || { \
+  echo "cannot run $@: $(1) is not in PATH (on Debian: apt-get install $(2))" >&2; exit 2; }
+# The files $(2) of this build, in the build directory $(1).
+matrix_files   = $(patsubst $(BUILD)/%,$(1)/%,$(2))
+# Compares the traces of the simulator $(1) with this build's.
+matrix_traces  = t/sim/compare.pl --first $(MATRIX_FIRST) --seeds $(MATRIX_SEEDS) --jobs $$(nproc) $(SIM_BINARY) $(1)
+# Every C program of the project that is not a unit test.
+MATRIX_PROGRAMS = $(BINARIES) $(SIM_BINARY) $(LINEAR_BINARY) $(CLIENT_PROGRAMS) $(BUILD)/t/forget $(SHIM) $(HOTPATH) \
+                  $(BENCH_LOAD) $(BENCH_FLOOR) $(BENCH_SCAN) $(BENCH_GAPS) $(BENCH_TRANSFER)
+
+# --- clang. The default is the newest version in /usr/bin.
+CLANG       ?= $(notdir $(lastword clang $(sort $(wildcard /usr/bin/clang-[1-9][0-9]))))
+CLANG_BUILD  = $(BUILD)/$(notdir $(CLANG))
+
+.PHONY: matrix-clang matrix-clang-build
+matrix-clang-build:
+	@$(call matrix_require,$(CLANG),clang)
+	@$(MAKE) --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror all \
+	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(UNIT_TESTS))
+
+matrix-clang: matrix-clang-build $(SIM_BINARY) ## build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
+	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '' $(call matrix_files,$(CLANG_BUILD),$(UNIT_TESTS))
+	@$(call matrix_traces,$(CLANG_BUILD)/t/sim)
+
+# --- arm64, cross-compiled and run by qemu-user
+ARM64_BUILD    = $(BUILD)/arm64
+ARM64_SYSROOT ?= $(abspath $(ARM64_BUILD))/sysroot
+ARM64_CC      ?= aarch64-linux-gnu-gcc
+ARM64_RUN     ?= qemu-aarch64 -L $(ARM64_SYSROOT)
+# Scripts that run the arm64 programs of the same names, so that binfmt_misc is not needed.
+ARM64_SCRIPTS  = $(addprefix $(ARM64_BUILD)/emulated/,bin/cairnd bin/cairn t/sim)
+
+$(ARM64_SYSROOT):
+	@$(call matrix_require,mmdebstrap,mmdebstrap)
+	@echo "  UNPACK  $@"
+	@mk/arm64-sysroot.sh $@
+
+.PHONY: matrix-arm64 matrix-arm64-tools matrix-arm64-build matrix-arm64-unit matrix-arm64-sim matrix-arm64-data
+matrix-arm64: matrix-arm64-unit matrix-arm64-sim matrix-arm64-data ## build for arm64; under qemu-user, run the unit tests, compare traces and exchange data
+
+matrix-arm64-tools:
+	@$(call matrix_require,$(firstword $(ARM64_CC)),gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+	@$(call matrix_require,$(firstword $(ARM64_RUN)),qemu-user)
+
+matrix-arm64-build: matrix-arm64-tools | $(ARM64_SYSROOT)
+	@PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(ARM64_SYSROOT) \
+	  PKG_CONFIG_LIBDIR=$(ARM64_SYSROOT)/usr/lib/aarch64-linux-gnu/pkgconfig \
+	  $(MAKE) --no-print-directory BUILD=$(ARM64_BUILD) CC='$(ARM64_CC) --sysroot=$(ARM64_SYSROOT)' WERROR=-Werror \
+	  $(call matrix_files,$(ARM64_BUILD),$(MATRIX_PROGRAMS) $(BUILD)/lib/$(SONAME) $(UNIT_TESTS))
+	@for script in $(ARM64_SCRIPTS); do \
+	  mkdir -p $$(dirname $$script); \
+	  printf '#!/bin/sh\nexec %s %s "$$@"\n' '$(ARM64_RUN)' $(abspath $(ARM64_BUILD))/$${script##*/emulated/} >$$script; \
+	  chmod +x $$script; \
+	done
+
+matrix-arm64-unit: matrix-arm64-build
+	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '$(ARM64_RUN)' $(call matrix_files,$(ARM64_BUILD),$(UNIT_TESTS))
+
+matrix-arm64-sim: matrix-arm64-build $(SIM_BINARY)
+	@$(ARM64_BUILD)/emulated/t/sim --self-test
+	@$(call matrix_traces,$(ARM64_BUILD)/emulated/t/sim)
+
+matrix-arm64-data: matrix-arm64-build $(BUILD)/bin/cairnd $(BUILD)/bin/cairn
+	@BUILD=$(BUILD) OTHER_BUILD=$(ARM64_BUILD)/emulated prove -It/lib t/matrix/portable_data.t
