@@ -25,7 +25,7 @@ sub regress {
         my @others = grep { !/^[-+]\s+Round Trips: \d+$/ } grep { !/^\+(NOTICE:  transaction over several keys of .* is not applied atomically|DETAIL:  Not all of the cluster's nodes run .*)$/ }
             grep { /^[-+](?!--|\+\+)/ } split /\n/, $out;
         is(join("\n", @others), '', 'pg_regress passes, but for that notice') or diag $out, $err;
-        like($out, qr/^test function +\.\.\. /m, 'all tests were run') or diag $out;
+        like($out, qr/^(test|(not )?ok \d+ +-) function /m, 'all tests were run') or diag $out;
         return;
     }
     is($exit, 0, 'pg_regress passes') or diag $out, $err;

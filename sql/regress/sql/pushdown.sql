@@ -1,7 +1,13 @@
 -- What of a query becomes keys, prefixes, ranges; what stays a filter.
 CREATE FOREIGN TABLE kv (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'p/');
 CREATE FOREIGN TABLE kd (key text, value text) SERVER cairn OPTIONS (prefix 'p/');
-CREATE COLLATION loose (provider = icu, locale = 'und', deterministic = false);
+-- Only ICU has nondeterministic collations. Without it, the flag alone serves to check the plans.
+DO $$ BEGIN
+    CREATE COLLATION loose (provider = icu, locale = 'und', deterministic = false);
+EXCEPTION WHEN feature_not_supported THEN
+    CREATE COLLATION loose (locale = 'C.UTF-8');
+    UPDATE pg_collation SET collisdeterministic = false WHERE collname = 'loose';
+END $$;
 CREATE FOREIGN TABLE kl (key text COLLATE loose, value text) SERVER cairn OPTIONS (prefix 'p/');
 CREATE FOREIGN TABLE kb (key bytea, value text) SERVER cairn OPTIONS (prefix 'p/');
 CREATE FOREIGN TABLE kc (key varchar(10) COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'p/');
@@ -125,21 +131,27 @@ CREATE TABLE wanted (k text, n int);
 INSERT INTO wanted SELECT 'k' || lpad(i::text, 4, '0'), i FROM generate_series(195, 205) i;
 INSERT INTO wanted VALUES (NULL, 0);
 ANALYZE wanted;
-SELECT plan($$ SELECT n, value FROM wanted JOIN kv ON key = k $$);
+-- PostgreSQL 15 prints the operands in the other order.
+SELECT replace(plan, '($0)::text = kv.key', 'kv.key = ($0)::text') AS plan FROM plan($$ SELECT n, value FROM wanted JOIN kv ON key = k $$);
 SELECT n, value FROM wanted JOIN kv ON key = k ORDER BY n;
 SELECT n, value FROM wanted LEFT JOIN kv ON key = k ORDER BY n;
+-- The key comes from the nullable side of an outer join, and the planner may reorder the two joins.
+PREPARE chained AS SELECT a.n, value FROM wanted a LEFT JOIN (wanted b LEFT JOIN kv ON key = b.k) ON b.n = a.n - 8 ORDER BY 1;
+SELECT count(*) FROM plan('EXECUTE chained') line WHERE line LIKE '%Cairn Lookahead%';
+EXECUTE chained;
+DEALLOCATE chained;
 SELECT plan($$ SELECT * FROM wanted WHERE EXISTS (SELECT 1 FROM kv WHERE key = k) $$);
 SELECT count(*) FROM wanted WHERE EXISTS (SELECT 1 FROM kv WHERE key = k);
 SELECT n, (SELECT value FROM kv WHERE key = k) FROM wanted WHERE n > 198 AND n < 203 ORDER BY n;
 SELECT n, l.key FROM wanted, LATERAL (SELECT key FROM kv WHERE key > k ORDER BY key LIMIT 1) l WHERE n < 198 ORDER BY n;
 SELECT a.key FROM kv a JOIN kv b ON a.key = b.key WHERE a.key LIKE 'k000%' AND b.value = 'v3';
 -- What runs for each row of another table, and is the same each time, is read twice at most, also where runs stop early.
-EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT (SELECT min(key) FROM kv WHERE value = 'v' || n) FROM generate_series(1, 50) n;
+SELECT analyzed($$ SELECT (SELECT min(key) FROM kv WHERE value = 'v' || n) FROM generate_series(1, 50) n $$);
 SELECT n, (SELECT min(key) FROM kv WHERE value = 'v' || n), EXISTS (SELECT FROM kv WHERE value = 'v' || n) FROM generate_series(0, 8) n;
 SELECT n, (SELECT count(value) FROM kv WHERE key LIKE 'k000%' AND length(key) > n) FROM generate_series(3, 6) n;
-EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM kv WHERE key = 'k0001';
-EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM kv WHERE key IN ('k0001', 'k0002', 'zz');
-EXPLAIN (COSTS OFF, FORMAT json) SELECT * FROM kv WHERE key = 'k0001';
+SELECT analyzed($$ SELECT * FROM kv WHERE key = 'k0001' $$);
+SELECT analyzed($$ SELECT * FROM kv WHERE key IN ('k0001', 'k0002', 'zz') $$);
+SELECT plan($$ SELECT * FROM kv WHERE key = 'k0001' $$, 'COSTS OFF, FORMAT json');
 EXPLAIN (COSTS OFF, VERBOSE) SELECT key FROM kv WHERE key > 'k';
 DELETE FROM kb;
 DROP FOREIGN TABLE kv, kd, kl, kb, kc;

@@ -15,7 +15,7 @@ SELECT key, value FROM kv WHERE key = 'c';
 SELECT key, value FROM kv WHERE key > 'aa' AND key < 'e';
 SELECT key, value FROM kv ORDER BY key DESC LIMIT 2;
 SELECT count(*) FROM kv2;
-EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM kv WHERE key = 'aa';
+SELECT analyzed($$ SELECT * FROM kv WHERE key = 'aa' $$);
 ROLLBACK;
 SELECT key, value FROM kv;
 BEGIN;
