@@ -1,43 +1,68 @@
 # Builds cairn_fdw into $(BUILD)/pgext; nothing is written into the source tree.
-#   BUILD      the build folder, absolute
+#   BUILD      the build directory, absolute
 #   PG_CONFIG  the PostgreSQL to build for
 #   CAIRN_LIB  the client library to link: an archive, or objects (default: the real one)
+#   WERROR     if not empty, warnings are errors
+#   CC, LD, NM, OBJCOPY, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
 
 BUILD     ?= $(abspath ../build)
-PG_CONFIG ?= $(firstword $(wildcard /usr/lib/postgresql/15/bin/pg_config) pg_config)
+PG_CONFIG ?= pg_config
 CAIRN_LIB ?= $(BUILD)/lib/libcairn.a
 OUT       := $(BUILD)/pgext
 OBJ       := $(OUT)/obj
+NM        ?= nm
+OBJCOPY   ?= objcopy
 
-PG_CPPFLAGS := -I$(shell $(PG_CONFIG) --includedir-server) $(shell $(PG_CONFIG) --cppflags)
-# Added in a minor release, so PG_VERSION_NUM is no simple test for it.
-PG_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(shell $(PG_CONFIG) --includedir-server)/nodes/parsenodes.h && \
-                       echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
-PG_CFLAGS   := $(filter-out -Wdeclaration-after-statement,$(shell $(PG_CONFIG) --cflags))
-PG_LDFLAGS  := $(shell $(PG_CONFIG) --ldflags)
+PG_SERVER_HEADERS := $(shell $(PG_CONFIG) --includedir-server)
+ifeq ($(wildcard $(PG_SERVER_HEADERS)/postgres.h),)
+$(error cannot find PostgreSQL's server headers with $(PG_CONFIG): install them (make deps), or set PG_CONFIG)
+endif
+
+# pg_config reports the compiler and the flags of the machine that built PostgreSQL, which may not
+# exist or work here. Only its include directories are used, and after the system's: they supply the
+# headers that PostgreSQL's own need (ICU), but must not hide those of the libraries that we link.
+PG_INCLUDES := $(shell $(PG_CONFIG) --includedir) $(patsubst -I%,%,$(filter -I/%,$(shell $(PG_CONFIG) --cppflags)))
+OWN_CPPFLAGS := -D_GNU_SOURCE -iquote ../src -iquote . -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
+# Minor releases added this, so compat.h cannot tell it from the version number.
+OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/nodes/parsenodes.h && \
+                        echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
+# PostgreSQL's macros and inline functions rely on -fno-strict-aliasing and -fwrapv.
+OWN_CFLAGS := -std=gnu11 -O2 -g -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshadow -Wmissing-prototypes -Wpointer-arith -Wvla \
+              -Wimplicit-fallthrough -Wformat-security $(if $(WERROR),-Werror)
+COMPILE := $(CC) $(OWN_CPPFLAGS) $(CPPFLAGS) $(OWN_CFLAGS) $(CFLAGS)
 
 SOURCES := $(wildcard *.c)
 SCRIPTS := $(wildcard ../sql/cairn_fdw--*.sql)
 OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 
-.PHONY: all
+.PHONY: all FORCE
 all: $(OUT)/cairn_fdw.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
 
-$(OBJ)/%.o: %.c
+# Objects for one PostgreSQL crash another, so a change of PG_CONFIG rebuilds them.
+$(OBJ)/target: FORCE
 	@mkdir -p $(@D)
+	@target="$(PG_SERVER_HEADERS) $$($(PG_CONFIG) --version)"; [ "$$target" = "$$(cat $@ 2>/dev/null)" ] || echo "$$target" >$@
+
+# PostgreSQL's headers include xlocale.h if the machine that built it had one. glibc 2.26 merged that
+# header into locale.h. This one is found only if the system has none.
+$(OBJ)/xlocale.h:
+	@mkdir -p $(@D)
+	@echo '#include <locale.h>' >$@
+
+$(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
 	@echo "  CC      pgext/$<"
-	@$(CC) -iquote ../src -iquote . $(PG_CPPFLAGS) $(PG_CFLAGS) -std=gnu11 -Wshadow=local -Werror -fPIC -MMD -MP -MT $@ -c -o $@ $<
+	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
 # The client library's own symbols must not meet PostgreSQL's (both have lists, hashes, logs): what our objects ask for is linked into one
 # object first, and every symbol in it but the public cairn_ ones is made local.
 $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
-	@$(LD) -r -o $@.all $$(nm -u $(OBJECTS) | awk '$$2 ~ /^cairn_/ { print "-u", $$2 }' | sort -u) $(CAIRN_LIB)
-	@objcopy --wildcard --keep-global-symbol='cairn_*' $@.all $@
+	@$(LD) -r -o $@.all $$($(NM) -u $(OBJECTS) | awk '$$2 ~ /^cairn_/ { print "-u", $$2 }' | sort -u) $(CAIRN_LIB)
+	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $@.all $@
 	@rm -f $@.all
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
-	@$(CC) -shared -o $@ $(filter %.o,$^) $(PG_LDFLAGS) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)

@@ -1,6 +1,7 @@
 /* cairn_fdw.h: an overview of the foreign data wrapper, and the includes that all its files need.
  * Each module's declarations are in the header with its name.
  *
+ *   compat.h        the differences between PostgreSQL versions
  *   option.c        options of servers, tables, columns; the validator; a table's description
  *   text.c          UTF-8 of the cluster <-> the database's encoding
  *   segment.c       key columns <-> bytes of a key
@@ -50,6 +51,7 @@
 #include "utils/rel.h"
 
 #include "client/cairn.h"
+#include "compat.h"
 
 /* Initializers of the modules. Each registers its hooks or fills in its FDW callbacks. */
 extern void lookahead_init(void);

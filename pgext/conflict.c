@@ -25,14 +25,6 @@
 /* The number of rows whose keys are looked up together. */
 enum { BATCH_ROWS = 256 };
 
-/* Which of a view's checks applies to the existing row. Older minor releases of PostgreSQL have no
- * check for this purpose; there the view's CHECK OPTION stands in. */
-#ifdef HAVE_WCO_VIEW_CONFLICT_CHECK
-#define CONFLICT_CHECK WCO_VIEW_CONFLICT_CHECK
-#else
-#define CONFLICT_CHECK WCO_VIEW_CHECK
-#endif
-
 /* Copies the result's value into the current memory context and frees the result. */
 static char *take_value(struct cairn_result *result)
 {
@@ -130,7 +122,7 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     row->refused = oddities.refused;
     action->oc_Existing->tts_tableOid = state->table->relid;
     /* A row that a security_barrier view hides must not reach WHERE or SET. */
-    ExecWithCheckOptions(CONFLICT_CHECK, target, action->oc_Existing, estate);
+    ExecWithCheckOptions(COMPAT_CONFLICT_CHECK, target, action->oc_Existing, estate);
     context->ecxt_scantuple = action->oc_Existing;
     context->ecxt_innertuple = excluded;
     context->ecxt_outertuple = NULL;

@@ -225,7 +225,7 @@ static void wait_once(struct connection *connection, int fd, int timeout_ms)
     WaitEvent event;
 
     if (connection->waits == NULL) {
-        connection->waits = CreateWaitEventSet(TopMemoryContext, 3);
+        connection->waits = compat_wait_set_new(3);
         AddWaitEventToSet(connection->waits, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
         AddWaitEventToSet(connection->waits, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
         AddWaitEventToSet(connection->waits, WL_SOCKET_READABLE, fd, NULL, NULL);

@@ -160,14 +160,14 @@ static bool read_plain(struct outline *outline, const char *text, int size)
 
 /* --- Others, by PostgreSQL's lexer */
 
-static void field_start(void *arg, char *name, bool isnull)
+static COMPAT_JSON_RESULT field_start(void *arg, char *name, bool isnull)
 {
     struct outline *outline = arg;
     struct member *member;
     const char *at;
 
     if (outline->lex->lex_level != 1 || outline->lex->token_start == NULL) {
-        return; /* (the text ends behind the colon: the lexer will say so) */
+        return COMPAT_JSON_CONTINUE; /* (the text ends behind the colon: the lexer will say so) */
     }
     member = add_member(outline);
     member->value = outline->lex->token_start;
@@ -188,15 +188,17 @@ static void field_start(void *arg, char *name, bool isnull)
     }
     member->start = at;
     member->name = at + 1;
+    return COMPAT_JSON_CONTINUE;
 }
 
-static void field_end(void *arg, char *name, bool isnull)
+static COMPAT_JSON_RESULT field_end(void *arg, char *name, bool isnull)
 {
     struct outline *outline = arg;
 
     if (outline->lex->lex_level == 1) {
         outline->members[outline->count - 1].end = outline->lex->prev_token_terminator;
     }
+    return COMPAT_JSON_CONTINUE;
 }
 
 const char *text_skip_mark(const char *text, int *size)
@@ -233,7 +235,7 @@ static const char *outline_read(struct outline *outline, const char *text, int s
     }
     outline->count = 0;
     /* Without escapes: strings that the database could not hold are no concern of the outline. */
-    outline->lex = makeJsonLexContextCstringLen((char *)text, size, PG_UTF8, false);
+    outline->lex = compat_json_lexer(text, size);
     error = pg_parse_json(outline->lex, &actions);
     if (error != JSON_SUCCESS) {
         return "it is not valid JSON";
@@ -259,9 +261,7 @@ const char *document_each(const char *text, int size,
 
 bool text_is_json(const char *text, int size)
 {
-    return size > 0 &&
-           pg_parse_json(makeJsonLexContextCstringLen((char *)text, size, PG_UTF8, false),
-                         &nullSemAction) == JSON_SUCCESS;
+    return size > 0 && pg_parse_json(compat_json_lexer(text, size), &nullSemAction) == JSON_SUCCESS;
 }
 
 /* The column that a member belongs to, -1: none. Looks from `expected` on, for members mostly stand

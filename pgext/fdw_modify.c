@@ -100,6 +100,22 @@ static bool is_attribute(const struct column *column)
            column->role == ROLE_SIZE || column->role == ROLE_TYPE;
 }
 
+/* Returns the columns that UPDATE or ON CONFLICT DO UPDATE sets, offset by
+ * FirstLowInvalidHeapAttributeNumber. */
+static Bitmapset *updated_columns(PlannerInfo *root, const ModifyTable *plan, Index result_relation)
+{
+    Bitmapset *updated = NULL;
+    ListCell *cell;
+
+    if (plan->operation == CMD_UPDATE) {
+        return get_rel_all_updated_cols(root, find_base_rel(root, (int)result_relation));
+    }
+    foreach (cell, plan->onConflictCols) {
+        updated = bms_add_member(updated, lfirst_int(cell) - FirstLowInvalidHeapAttributeNumber);
+    }
+    return updated;
+}
+
 static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_relation,
                          int subplan_index)
 {
@@ -111,10 +127,7 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
         check_upsert(relation);
     }
     if (plan->operation == CMD_UPDATE || plan->onConflictAction == ONCONFLICT_UPDATE) {
-        Bitmapset *updated =
-            plan->operation == CMD_UPDATE
-                ? get_rel_all_updated_cols(root, find_base_rel(root, result_relation))
-                : rte->updatedCols;
+        Bitmapset *updated = updated_columns(root, plan, result_relation);
 
         for (int i = 0; i < table->column_count; i++) {
             if (is_attribute(&table->columns[i]) &&
@@ -181,15 +194,13 @@ static struct modify_state *begin(EState *estate, ResultRelInfo *target, Command
 
 static Oid user_of(EState *estate, ResultRelInfo *target)
 {
-    Index index = target->ri_RangeTableIndex;
-    RangeTblEntry *rte;
+    /* A partition or inheritance child is written as the same role as its root. */
+    const ResultRelInfo *named =
+        target->ri_RootResultRelInfo != NULL ? target->ri_RootResultRelInfo : target;
+    Index index = named->ri_RangeTableIndex;
+    Oid user_id = index > 0 ? compat_range_table_user(estate, index) : InvalidOid;
 
-    if (index == 0 && target->ri_RootResultRelInfo !=
-                          NULL) { /* a routed partition: as whom the root is written */
-        index = target->ri_RootResultRelInfo->ri_RangeTableIndex;
-    }
-    rte = index > 0 ? exec_rt_fetch(index, estate) : NULL;
-    return rte != NULL && OidIsValid(rte->checkAsUser) ? rte->checkAsUser : GetUserId();
+    return OidIsValid(user_id) ? user_id : GetUserId();
 }
 
 static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List *private,

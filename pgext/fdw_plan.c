@@ -57,11 +57,9 @@ struct path_cost {
     double rows, startup, total;
 };
 
-static Oid user_of(PlannerInfo *root, RelOptInfo *rel)
+static Oid user_of(const RelOptInfo *rel)
 {
-    RangeTblEntry *rte = planner_rt_fetch(rel->relid, root);
-
-    return OidIsValid(rte->checkAsUser) ? rte->checkAsUser : GetUserId();
+    return OidIsValid(rel->userid) ? rel->userid : GetUserId();
 }
 
 /* The table's rows: as its owner says, as the cluster counts, as ANALYZE found; else many, so that
@@ -75,7 +73,7 @@ static double table_rows(PlannerInfo *root, RelOptInfo *rel, const struct table 
         return table->rows;
     }
     key_set_make(table, NULL, 0, &set);
-    if (estimate_keys(table->server_id, user_of(root, rel), &set.ranges[0], &rows)) {
+    if (estimate_keys(table->server_id, user_of(rel), &set.ranges[0], &rows)) {
         return rows;
     }
     return rel->tuples > 0 ? rel->tuples : TUPLES_DEFAULT;
@@ -114,7 +112,7 @@ static double count_entries(PlannerInfo *root, RelOptInfo *rel, const struct tab
     for (i = 0; i < set.range_count; i++) {
         if (i == RANGES_COUNTED ||
             (!set.ranges[i].is_sparse &&
-             !estimate_keys(table->server_id, user_of(root, rel), &set.ranges[i], &count))) {
+             !estimate_keys(table->server_id, user_of(rel), &set.ranges[i], &count))) {
             return -1;
         }
         entries += set.ranges[i].is_sparse ? 0 : count;
@@ -201,13 +199,13 @@ static PathKey *column_pathkey(PlannerInfo *root, RelOptInfo *rel, const struct 
         (Expr *)makeVar(rel->relid, attnum, column->declared, column->typmod, column->collation, 0);
     List *keys;
 
-    if (type == TEXTOID && !lc_collate_is_c(column->collation)) {
+    if (type == TEXTOID && !compat_collation_is_c(column->collation)) {
         /* ORDER BY key COLLATE "C" is ordered all the same. */
         expression = (Expr *)applyRelabelType((Node *)expression, column->declared, column->typmod,
                                               C_COLLATION_OID, COERCE_IMPLICIT_CAST, -1, true);
     }
-    keys = build_expression_pathkey(root, expression, NULL, reverse ? entry->gt_opr : entry->lt_opr,
-                                    rel->relids, false);
+    keys = compat_expression_pathkey(root, expression, reverse ? entry->gt_opr : entry->lt_opr,
+                                     rel->relids);
     return keys != NIL ? linitial(keys) : NULL;
 }
 
@@ -230,7 +228,7 @@ static List *key_pathkeys(PlannerInfo *root, RelOptInfo *rel, const struct table
     for (int i = 0; i < table->key_count; i++) {
         PathKey *key = column_pathkey(root, rel, table, i, reverse);
 
-        if (key != NULL && key->pk_eclass->ec_has_const && !key->pk_eclass->ec_below_outer_join) {
+        if (key != NULL && EC_MUST_BE_REDUNDANT(key->pk_eclass)) {
             continue;
         }
         if (key == NULL || !column_is_ordered(table, i)) {
@@ -246,16 +244,14 @@ static void add_paths(PlannerInfo *root, RelOptInfo *rel, const struct plan_info
 {
     struct path_cost cost = cost_of(root, rel, access, entries, rows);
 
-    add_path(rel,
-             (Path *)create_foreignscan_path(root, rel, NULL, cost.rows, cost.startup, cost.total,
-                                             NIL, outer, NULL, list_make1(makeInteger(0))));
+    add_path(rel, compat_scan_path(root, rel, cost.rows, cost.startup, cost.total, NIL, outer,
+                                   list_make1(makeInteger(0))));
     for (int reverse = 0; reverse <= 1; reverse++) {
         List *pathkeys = key_pathkeys(root, rel, info->table, reverse);
 
         if (pathkeys != NIL && has_useful_pathkeys(root, rel)) {
-            add_path(rel, (Path *)create_foreignscan_path(root, rel, NULL, cost.rows, cost.startup,
-                                                          cost.total, pathkeys, outer, NULL,
-                                                          list_make1(makeInteger(reverse))));
+            add_path(rel, compat_scan_path(root, rel, cost.rows, cost.startup, cost.total, pathkeys,
+                                           outer, list_make1(makeInteger(reverse))));
         }
     }
 }
@@ -528,9 +524,8 @@ static void get_upper_paths(PlannerInfo *root, UpperRelationKind stage, RelOptIn
     output->fdw_private = counting;
     cost = cost_of(root, input, &info->access, info->entries, 1);
     cost.total = cost.startup + (cost.total - cost.startup) * COUNTED_SHARE;
-    add_path(output,
-             (Path *)create_foreign_upper_path(root, output, output->reltarget, 1, cost.total,
-                                               cost.total, NIL, NULL, list_make1(makeInteger(0))));
+    add_path(output, compat_upper_path(root, output, 1, cost.total, cost.total,
+                                       list_make1(makeInteger(0))));
 }
 
 void plan_init(FdwRoutine *routine)

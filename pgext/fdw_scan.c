@@ -116,7 +116,7 @@ static void read_plan(struct scan_state *state, ForeignScan *plan)
 }
 
 /* The table, and where its rows go: what is above count(*) has another form. */
-static RangeTblEntry *find_table(ForeignScanState *node, struct scan_state *state)
+static void find_table(ForeignScanState *node, struct scan_state *state)
 {
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
     Index relation_index =
@@ -127,14 +127,13 @@ static RangeTblEntry *find_table(ForeignScanState *node, struct scan_state *stat
     if (relation != NULL) {
         state->table = table_describe(relation);
         state->row_slot = node->ss.ss_ScanTupleSlot;
-        return rte;
+        return;
     }
     relation = table_open(rte->relid, NoLock);
     state->table = table_describe(relation);
     state->row_slot = ExecInitExtraTupleSlot(
         node->ss.ps.state, CreateTupleDescCopy(RelationGetDescr(relation)), &TTSOpsVirtual);
     table_close(relation, NoLock);
-    return rte;
 }
 
 /* Does the statement do nothing but change the one row that this scan reads by its key? */
@@ -152,9 +151,10 @@ void scan_begin(ForeignScanState *node, int eflags)
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
     EState *estate = node->ss.ps.state;
     struct scan_state *state = palloc0(sizeof *state);
-    RangeTblEntry *rte = find_table(node, state);
+    Oid user_id = compat_scan_user(estate, plan);
     bool depends; /* its keys do, on the rest of the plan */
 
+    find_table(node, state);
     node->fdw_state = state;
     read_plan(state, plan);
     state->expressions = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
@@ -166,8 +166,8 @@ void scan_begin(ForeignScanState *node, int eflags)
     if (eflags & EXEC_FLAG_EXPLAIN_ONLY) {
         return;
     }
-    state->connection = connection_get(
-        state->table->server_id, OidIsValid(rte->checkAsUser) ? rte->checkAsUser : GetUserId());
+    state->connection =
+        connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
     key_filter_init(&state->key_filter, state->table, node);
     depends = depends_on_plan((Node *)plan->fdw_exprs);
     state->is_repeatable =

@@ -85,7 +85,7 @@ Datum cairn_fdw_disconnect(PG_FUNCTION_ARGS)
 Datum cairn_fdw_status(PG_FUNCTION_ARGS)
 {
     ForeignServer *server = GetForeignServerByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false);
-    AclResult acl = pg_foreign_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE);
+    AclResult acl = compat_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE);
     char *json;
 
     if (acl != ACLCHECK_OK) {

@@ -100,6 +100,7 @@ static Path *make_lookahead(RelOptInfo *outer, Path *child, const struct access 
     path->path.startup_cost = child->startup_cost + REQUEST_COST;
     path->path.total_cost = child->total_cost + REQUEST_COST * (1 + child->rows / ROWS_MAX) +
                             child->rows * cpu_tuple_cost;
+    compat_path_inherit_disabled(&path->path, child);
     path->flags = 0;
     path->custom_paths = list_make1(child);
     path->custom_private = list_make5(makeInteger(number), lists.kinds, lists.key_numbers,
@@ -125,7 +126,7 @@ static void add_loop(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer, 
     looked_up->fdw_private = list_make2(linitial(looked_up->fdw_private), makeInteger(last_number));
     pathkeys = build_join_pathkeys(root, joinrel, type, ahead->pathkeys);
     initial_cost_nestloop(root, &workspace, type, ahead, &looked_up->path, extra);
-    if (add_path_precheck(joinrel, workspace.startup_cost, workspace.total_cost, pathkeys, NULL)) {
+    if (compat_join_precheck(joinrel, &workspace, pathkeys)) {
         add_path(joinrel, (Path *)create_nestloop_path(root, joinrel, type, &workspace, extra,
                                                        ahead, &looked_up->path, extra->restrictlist,
                                                        pathkeys, NULL));
@@ -166,9 +167,10 @@ static Plan *plan_lookahead(PlannerInfo *root, RelOptInfo *rel, CustomPath *path
     scan->scan.plan.targetlist = tlist;
     scan->flags = path->flags;
     scan->custom_plans = plans;
-    scan->custom_exprs = list_nth(path->custom_private, AHEAD_EXPRESSIONS);
     scan->custom_private = list_truncate(list_copy(path->custom_private), AHEAD_EXPRESSIONS);
     scan->custom_scan_tlist = copyObject(((Plan *)linitial(plans))->targetlist);
+    scan->custom_exprs = (List *)compat_match_outer_joins(
+        list_nth(path->custom_private, AHEAD_EXPRESSIONS), scan->custom_scan_tlist);
     scan->methods = &scan_methods;
     return &scan->scan.plan;
 }

@@ -83,7 +83,8 @@ static bool argument_is_usable(PlannerInfo *root, RelOptInfo *rel, Node *argumen
 /* bytea has no collation. */
 static bool collation_is_bytewise(Oid collation)
 {
-    return !OidIsValid(collation) || (lc_collate_is_c(collation) && text_order_is_cluster_order());
+    return !OidIsValid(collation) ||
+           (compat_collation_is_c(collation) && text_order_is_cluster_order());
 }
 
 static bool collation_is_deterministic(Oid collation)
@@ -266,7 +267,7 @@ static struct key_clause *find_equality(List *candidates, int key_number, double
     if (clause == NULL) {
         clause = find_clause(candidates, CLAUSE_ANY, key_number);
         if (clause != NULL) {
-            length = estimate_array_length((Node *)clause->argument);
+            length = compat_array_length((Node *)clause->argument);
             if (*combinations > 1 && (!IsA(strip_relabel((Node *)clause->argument), Const) ||
                                       length * *combinations > COMBINATIONS_MAX)) {
                 return NULL; /* it stays a filter */

@@ -62,11 +62,6 @@ static struct {
     int security_context;
 } statement;
 
-/* These show whether the client has sent more after the current message. They are declared here
- * because libpq/libpq.h needs the GSSAPI headers. */
-extern bool pq_buffer_has_data(void);
-extern int pq_peekbyte(void);
-
 static ExecutorStart_hook_type next_start;
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
@@ -177,7 +172,7 @@ static uint64 run(void)
     query = CreateQueryDesc(statement.plan, statement.source, GetActiveSnapshot(), InvalidSnapshot,
                             rows_receiver(), statement.params, NULL, 0);
     ExecutorStart(query, 0);
-    ExecutorRun(query, ForwardScanDirection, 0, true);
+    compat_run_to_end(query);
     processed = query->estate->es_processed;
     ExecutorFinish(query);
     ExecutorEnd(query);
@@ -268,7 +263,7 @@ static bool is_whole_transaction(QueryDesc *query)
         (MyXactFlags & XACT_FLAGS_PIPELINING) != 0) {
         return false;
     }
-    return portal->visible ? pq_buffer_has_data() && pq_peekbyte() == 'S'
+    return portal->visible ? compat_next_message_type() == 'S'
                            : portal->sourceText == debug_query_string;
 }
 
@@ -291,23 +286,23 @@ static void send_rows(QueryDesc *query, DestReceiver *dest)
     ExecDropSingleTupleTableSlot(slot);
 }
 
-static void run_next(QueryDesc *query, ScanDirection direction, uint64 count, bool execute_once)
+static void run_next(COMPAT_RUN_PARAMETERS)
 {
     if (next_run != NULL) {
-        next_run(query, direction, count, execute_once);
+        next_run(COMPAT_RUN_ARGUMENTS);
     } else {
-        standard_ExecutorRun(query, direction, count, execute_once);
+        standard_ExecutorRun(COMPAT_RUN_ARGUMENTS);
     }
 }
 
-static void executor_run(QueryDesc *query, ScanDirection direction, uint64 count, bool execute_once)
+static void executor_run(COMPAT_RUN_PARAMETERS)
 {
     DestReceiver *dest = query->dest;
     MemoryContext old;
     uint64 missed;
 
     if (statement.running == NULL || count != 0 || !is_whole_transaction(query)) {
-        run_next(query, direction, count, execute_once);
+        run_next(COMPAT_RUN_ARGUMENTS);
         return;
     }
     old = MemoryContextSwitchTo(query->estate->es_query_cxt);
@@ -321,7 +316,7 @@ static void executor_run(QueryDesc *query, ScanDirection direction, uint64 count
                                query->plannedstmt->commandType == CMD_UPDATE) &&
                               query->plannedstmt->subplans == NIL &&
                               !TransactionIdIsValid(GetTopTransactionIdIfAny());
-    run_next(query, direction, count, execute_once);
+    run_next(COMPAT_RUN_ARGUMENTS);
     ExecutorFinish(query);
     if (is_repeatable(query->estate) &&
         (statement.is_blind || !TransactionIdIsValid(GetTopTransactionIdIfAny()))) {

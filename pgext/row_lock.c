@@ -46,7 +46,7 @@ static RowMarkType mark_type(RangeTblEntry *rte, LockClauseStrength strength)
 static struct lock_state *begin(EState *estate, const ExecRowMark *mark)
 {
     MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
-    Oid user_id = exec_rt_fetch(mark->rti, estate)->checkAsUser;
+    Oid user_id = compat_range_table_user(estate, mark->prti);
     struct lock_state *state = palloc0(sizeof *state);
     size_t size;
 

@@ -1,0 +1,272 @@
+/* compat.h: the differences between PostgreSQL 15, 16, 17 and 18.
+ *
+ * This is the only file that tests the server's version. Where a function changed its arguments,
+ * the compat_ wrapper takes those that the extension needs and supplies defaults for the others.
+ * `make matrix-postgres` builds and tests all four versions. */
+#ifndef PGEXT_COMPAT_H
+#define PGEXT_COMPAT_H
+
+#include "postgres.h"
+
+#if PG_VERSION_NUM < 150000
+#error "cairn_fdw needs PostgreSQL 15 or newer: set PG_CONFIG to the pg_config of such a version"
+#endif
+
+#include "commands/explain.h"
+#include "common/jsonapi.h"
+#include "executor/executor.h"
+#include "mb/pg_wchar.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/cost.h"
+#include "optimizer/pathnode.h"
+#include "optimizer/paths.h"
+#include "storage/latch.h"
+#include "utils/acl.h"
+#include "utils/memutils.h"
+#include "utils/pg_locale.h"
+#include "utils/selfuncs.h"
+
+#if PG_VERSION_NUM >= 160000
+#include "catalog/pg_foreign_server.h"
+#include "parser/parse_relation.h"
+#include "varatt.h"
+#endif
+
+#if PG_VERSION_NUM >= 180000
+#include "commands/explain_format.h"
+#include "commands/explain_state.h"
+
+/* The replacement in 18, pg_noreturn, must precede the declaration, so it is no synonym. */
+#define pg_attribute_noreturn() __attribute__((noreturn))
+#endif
+
+/* --- Privileges */
+
+/* These two return the role as which a table is accessed, such as the owner of a view, or
+ * InvalidOid for the current user. `index` must name a table of the query, not an inheritance child
+ * that the planner added. */
+static inline Oid compat_range_table_user(EState *estate, Index index)
+{
+    RangeTblEntry *entry = exec_rt_fetch(index, estate);
+
+#if PG_VERSION_NUM >= 160000
+    return entry->perminfoindex != 0
+               ? getRTEPermissionInfo(estate->es_rteperminfos, entry)->checkAsUser
+               : InvalidOid;
+#else
+    return entry->checkAsUser;
+#endif
+}
+
+static inline Oid compat_scan_user(EState *estate, const ForeignScan *scan)
+{
+#if PG_VERSION_NUM >= 160000
+    return scan->checkAsUser;
+#else
+    return compat_range_table_user(estate, scan->scan.scanrelid > 0
+                                               ? scan->scan.scanrelid
+                                               : (Index)bms_next_member(scan->fs_relids, -1));
+#endif
+}
+
+static inline AclResult compat_server_aclcheck(Oid server_id, Oid user_id, AclMode mode)
+{
+#if PG_VERSION_NUM >= 160000
+    return object_aclcheck(ForeignServerRelationId, server_id, user_id, mode);
+#else
+    return pg_foreign_server_aclcheck(server_id, user_id, mode);
+#endif
+}
+
+/* The check of a view that applies to the existing row in ON CONFLICT DO UPDATE. Minor releases
+ * added it, so the Makefile looks for it in the headers. Without it, the view's CHECK OPTION stands
+ * in. */
+#ifdef HAVE_WCO_VIEW_CONFLICT_CHECK
+#define COMPAT_CONFLICT_CHECK WCO_VIEW_CONFLICT_CHECK
+#else
+#define COMPAT_CONFLICT_CHECK WCO_VIEW_CHECK
+#endif
+
+/* --- The planner */
+
+/* The arguments of a foreign path that newer versions added: the number of disabled plan nodes
+ * follows the row count, and the join clauses follow the outer path. */
+#if PG_VERSION_NUM >= 180000
+#define COMPAT_PATH_ROWS(rows) rows, 0
+#else
+#define COMPAT_PATH_ROWS(rows) rows
+#endif
+#if PG_VERSION_NUM >= 170000
+#define COMPAT_PATH_NO_OUTER NULL, NIL
+#else
+#define COMPAT_PATH_NO_OUTER NULL
+#endif
+
+static inline Path *compat_scan_path(PlannerInfo *root, RelOptInfo *rel, double rows, Cost startup,
+                                     Cost total, List *pathkeys, Relids required_outer,
+                                     List *fdw_private)
+{
+    return (Path *)create_foreignscan_path(root, rel, NULL, COMPAT_PATH_ROWS(rows), startup, total,
+                                           pathkeys, required_outer, COMPAT_PATH_NO_OUTER,
+                                           fdw_private);
+}
+
+static inline Path *compat_upper_path(PlannerInfo *root, RelOptInfo *rel, double rows, Cost startup,
+                                      Cost total, List *fdw_private)
+{
+    return (Path *)create_foreign_upper_path(root, rel, rel->reltarget, COMPAT_PATH_ROWS(rows),
+                                             startup, total, NIL, COMPAT_PATH_NO_OUTER,
+                                             fdw_private);
+}
+
+/* Carries over what settings such as enable_seqscan have disabled in `child`. Before 18, that is
+ * part of the cost. */
+static inline void compat_path_inherit_disabled(Path *path, const Path *child)
+{
+#if PG_VERSION_NUM >= 180000
+    path->disabled_nodes = child->disabled_nodes;
+#endif
+}
+
+/* add_path_precheck for a join without parameters. */
+static inline bool compat_join_precheck(RelOptInfo *rel, const JoinCostWorkspace *costs,
+                                        List *pathkeys)
+{
+#if PG_VERSION_NUM >= 180000
+    return add_path_precheck(rel, costs->disabled_nodes, costs->startup_cost, costs->total_cost,
+                             pathkeys, NULL);
+#else
+    return add_path_precheck(rel, costs->startup_cost, costs->total_cost, pathkeys, NULL);
+#endif
+}
+
+/* Returns a list with the expression's pathkey, or NIL if the query has no use for that order. */
+static inline List *compat_expression_pathkey(PlannerInfo *root, Expr *expression, Oid operator_id,
+                                              Relids relids)
+{
+#if PG_VERSION_NUM >= 160000
+    return build_expression_pathkey(root, expression, operator_id, relids, false);
+#else
+    return build_expression_pathkey(root, expression, NULL, operator_id, relids, false);
+#endif
+}
+
+/* Returns `node` in a form that can be evaluated on the output of a plan with the given target
+ * list. From 16 on, a column reference lists the outer joins that can null it, and must agree in
+ * that with the target list. A parameterized path's clause may list fewer, if the planner has
+ * reordered outer joins. */
+static inline Node *compat_match_outer_joins(Node *node, void *target_list)
+{
+#if PG_VERSION_NUM >= 160000
+    ListCell *cell;
+
+    if (node == NULL) {
+        return NULL;
+    }
+    foreach (cell, (List *)target_list) {
+        Node *output = (Node *)lfirst_node(TargetEntry, cell)->expr;
+
+        if ((IsA(node, Var) && IsA(output, Var) && ((Var *)node)->varno == ((Var *)output)->varno &&
+             ((Var *)node)->varattno == ((Var *)output)->varattno) ||
+            (IsA(node, PlaceHolderVar) && IsA(output, PlaceHolderVar) &&
+             ((PlaceHolderVar *)node)->phid == ((PlaceHolderVar *)output)->phid)) {
+            return copyObjectImpl(output);
+        }
+    }
+    return expression_tree_mutator(node, compat_match_outer_joins, target_list);
+#else
+    return node;
+#endif
+}
+
+/* Estimates the number of elements from the expression alone, without column statistics. */
+static inline double compat_array_length(Node *array)
+{
+#if PG_VERSION_NUM >= 170000
+    return estimate_array_length(NULL, array);
+#else
+    return estimate_array_length(array);
+#endif
+}
+
+static inline bool compat_collation_is_c(Oid collation)
+{
+#if PG_VERSION_NUM >= 180000
+    return OidIsValid(collation) && pg_newlocale_from_collation(collation)->collate_is_c;
+#else
+    return lc_collate_is_c(collation);
+#endif
+}
+
+/* --- The executor */
+
+/* The parameters of an ExecutorRun hook, and the arguments with which it calls the next one. */
+#if PG_VERSION_NUM >= 180000
+#define COMPAT_RUN_PARAMETERS QueryDesc *query, ScanDirection direction, uint64 count
+#define COMPAT_RUN_ARGUMENTS query, direction, count
+#else
+#define COMPAT_RUN_PARAMETERS QueryDesc *query, ScanDirection direction, uint64 count, bool is_once
+#define COMPAT_RUN_ARGUMENTS query, direction, count, is_once
+#endif
+
+static inline void compat_run_to_end(QueryDesc *query)
+{
+#if PG_VERSION_NUM >= 180000
+    ExecutorRun(query, ForwardScanDirection, 0);
+#else
+    ExecutorRun(query, ForwardScanDirection, 0, true);
+#endif
+}
+
+/* --- Waiting, and the client's connection */
+
+/* Creates a set that lives until FreeWaitEventSet, also across transactions. */
+static inline WaitEventSet *compat_wait_set_new(int event_count)
+{
+#if PG_VERSION_NUM >= 170000
+    return CreateWaitEventSet(NULL, event_count);
+#else
+    return CreateWaitEventSet(TopMemoryContext, event_count);
+#endif
+}
+
+/* These are declared here because libpq/libpq.h needs the GSSAPI headers. */
+extern int pq_peekbyte(void);
+#if PG_VERSION_NUM >= 170000
+extern ssize_t pq_buffer_remaining_data(void);
+#else
+extern bool pq_buffer_has_data(void);
+#endif
+
+/* Returns the type of the client's next message if it has been received already, or else EOF. */
+static inline int compat_next_message_type(void)
+{
+#if PG_VERSION_NUM >= 170000
+    return pq_buffer_remaining_data() > 0 ? pq_peekbyte() : EOF;
+#else
+    return pq_buffer_has_data() ? pq_peekbyte() : EOF;
+#endif
+}
+
+/* --- JSON */
+
+/* The result type of the parser's callbacks, and the value that lets the parser continue. */
+#if PG_VERSION_NUM >= 160000
+#define COMPAT_JSON_RESULT JsonParseErrorType
+#define COMPAT_JSON_CONTINUE JSON_SUCCESS
+#else
+#define COMPAT_JSON_RESULT void
+#define COMPAT_JSON_CONTINUE
+#endif
+
+/* Creates a lexer for UTF-8 text in the current memory context. It does not decode escapes. */
+static inline JsonLexContext *compat_json_lexer(const char *text, int size)
+{
+#if PG_VERSION_NUM >= 170000
+    return makeJsonLexContextCstringLen(NULL, text, size, PG_UTF8, false);
+#else
+    return makeJsonLexContextCstringLen((char *)text, size, PG_UTF8, false);
+#endif
+}
+
+#endif
