@@ -3,7 +3,7 @@
 #   PG_CONFIG  the PostgreSQL to build for
 #   CAIRN_LIB  the client library to link: an archive, or objects (default: the real one)
 #   WERROR     if not empty, warnings are errors
-#   CC, LD, NM, OBJCOPY, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
+#   CC, LD, NM, OBJCOPY, PKG_CONFIG, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
 
 BUILD     ?= $(abspath ../build)
 PG_CONFIG ?= pg_config
@@ -12,6 +12,9 @@ OUT       := $(BUILD)/pgext
 OBJ       := $(OUT)/obj
 NM        ?= nm
 OBJCOPY   ?= objcopy
+
+PKG_CONFIG  ?= pkg-config
+CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl)
 
 PG_SERVER_HEADERS := $(shell $(PG_CONFIG) --includedir-server)
 ifeq ($(wildcard $(PG_SERVER_HEADERS)/postgres.h),)
@@ -62,7 +65,7 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
-	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map $(CAIRN_NEEDS)
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)
