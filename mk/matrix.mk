@@ -16,8 +16,8 @@ matrix_require = command -v $(1) >/dev/null || { \
 matrix_files   = $(patsubst $(BUILD)/%,$(1)/%,$(2))
 # Compares the traces of the simulator $(1) with this build's.
 matrix_traces  = t/sim/compare.pl --first $(MATRIX_FIRST) --seeds $(MATRIX_SEEDS) --jobs $$(nproc) $(SIM_BINARY) $(1)
-# Every C program of the project that is not a unit test.
-MATRIX_PROGRAMS = $(BINARIES) $(SIM_BINARY) $(LINEAR_BINARY) $(CLIENT_PROGRAMS) $(BUILD)/t/forget $(SHIM) $(HOTPATH) \
+# The C programs other than unit tests. bench/hotpath is left out because it needs valgrind's headers.
+MATRIX_PROGRAMS = $(BINARIES) $(SIM_BINARY) $(LINEAR_BINARY) $(CLIENT_PROGRAMS) $(BUILD)/t/forget $(SHIM) \
                   $(BENCH_LOAD) $(BENCH_FLOOR) $(BENCH_SCAN) $(BENCH_GAPS) $(BENCH_TRANSFER)
 
 # --- clang. The default is the newest version in /usr/bin.
@@ -28,7 +28,7 @@ CLANG_BUILD  = $(BUILD)/$(notdir $(CLANG))
 matrix-clang-build:
 	@$(call matrix_require,$(CLANG),clang)
 	@$(MAKE) --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror all \
-	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(UNIT_TESTS))
+	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(HOTPATH) $(UNIT_TESTS))
 
 matrix-clang: matrix-clang-build $(SIM_BINARY) ## build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '' $(call matrix_files,$(CLANG_BUILD),$(UNIT_TESTS))
