@@ -5,7 +5,9 @@
  *   percent-encoded, which does not change the key that the target names.
  * - llhttp refuses unknown versions and transfer codings. These checks are turned off, because
  *   http1.c makes them and answers 505 or 501.
- * - llhttp accepts more methods, and RTSP in place of HTTP. Both are refused here.
+ * - llhttp knows more methods. They are refused.
+ * - llhttp accepts RTSP in place of HTTP, and http_parser any word that begins with H. Both are
+ *   refused.
  * - llhttp has no size limit. WIRE_BYTES_MAX applies before http_parser's limit of 80 KiB.
  * - The libraries' error texts differ, and are not used. */
 #include "door/http1_head.h"
@@ -112,10 +114,6 @@ static int check_fit(struct http1_head *head, bool fits)
 static int on_url(parser_t *parser, const char *at, size_t size)
 {
     struct http1_head *head = parser->data;
-
-    if (parser->method > HTTP_SOURCE) { /* the last method that both libraries know */
-        return fail(head, HTTP1_HEAD_MALFORMED, bad_method);
-    }
     return check_fit(head, exchange_add_target(head->exchange, span_of(at, size)));
 }
 
@@ -195,19 +193,14 @@ static void parse(struct http1_head *head, const void *data, size_t size)
     if (bytes.size && head->result == HTTP1_HEAD_OK) { /* size 0 would mean the end of input */
         head->wire_bytes += bytes.size;
         int error = parser_execute(&head->parser, &settings, bytes);
-        if (error != HPE_OK && !head->request.method) {
+        if (head->parser.method > HTTP_SOURCE) { /* the last method that both libraries know */
+            head->result = HTTP1_HEAD_MALFORMED; /* replaces a failure that later bytes caused */
+            head->problem = bad_method;
+        } else if (error != HPE_OK && !head->request.method) {
             fail(head, HTTP1_HEAD_MALFORMED, describe(error));
         }
     }
     check_fit(head, size <= room);
-}
-
-/* Returns true if the request line ends in the version of another protocol that a library knows. */
-static bool is_foreign(uint64_t line_end)
-{
-    uint64_t protocol = line_end >> 24; /* without "1.0" */
-
-    return protocol == 0x525453502f /* "RTSP/" */ || protocol == 0x204943452f /* " ICE/" */;
 }
 
 enum http1_head_result http1_head_add(struct http1_head *head, struct span bytes)
@@ -244,7 +237,10 @@ enum http1_head_result http1_head_add(struct http1_head *head, struct span bytes
 
 enum http1_head_result http1_head_finish(struct http1_head *head, struct http1_request *request)
 {
-    if (!head->request.method || is_foreign(head->line_end)) {
+    bool names_http = head->line_end >> 24 == 0x485454502f; /* "HTTP/", followed by 3 bytes */
+    bool has_no_version = head->request.major == 0 && head->request.minor == 9;
+
+    if (!head->request.method || !(names_http || has_no_version)) {
         fail(head, HTTP1_HEAD_MALFORMED, bad_line);
     }
     if (head->result == HTTP1_HEAD_OK) {

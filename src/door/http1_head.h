@@ -1,8 +1,9 @@
 /* Splits the header of an HTTP/1 request into method, target, version and fields.
  *
  * This is the only module that uses a parser library: llhttp if the build defines CAIRN_LLHTTP, and
- * http_parser otherwise. The results are the same with both, and do not depend on how the input is
- * split. The input must have passed http1_framing_head. Bodies never reach this module.
+ * http_parser otherwise. The gateway serves the same requests with both, but may name different
+ * defects of a request that it refuses. The results do not depend on how the input is split. The
+ * input must have passed http1_framing_head. Bodies never reach this module.
  *
  * For each request: call http1_head_reset, then http1_head_add for each piece of the header, and
  * http1_head_finish after the last. After a failure, only reset and free are allowed. */

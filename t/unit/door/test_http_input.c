@@ -93,6 +93,8 @@ static void test_framing(void **state)
         { "GET /healthz HTTP/1.2\r\nHost: localhost\r\n\r\n", "200 200" },
         { "GET /healthz\r\n\r\n", "505" },
         { "GET /healthz RTSP/1.0\r\n\r\n", "400" },
+        { "GET /healthz HaTP/1.0\r\n\r\n", "400" },
+        { "QUERY a[ HTTP/1.1\r\n\r\n", "400" },
         { "SOURCE /healthz ICE/1.0\r\n\r\n", "400" },
         { "QUERY /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", "400" },
         { PUT "\r\nPRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "204 400" },
