@@ -9,6 +9,7 @@ use List::Util qw(first);
 use Text::ParseWords qw(shellwords);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Containers qw(image new_directory);
+use Cairn::Dockerfile qw(copy_context);
 use Cairn::Network;
 use Cairn::Pages qw(code_blocks inline_commands shows);
 use Cairn::Yaml qw(read_yaml);
@@ -104,5 +105,12 @@ $_->signal('KILL') for values %nodes;
 my $open = Cairn::Containers->new(name => 'open', env => {}, mounts => [ new_volume() ], args => ['--standalone']);
 is($open->start->wait_exit, 2, 'the image does not listen without TLS by default');
 like($open->log_text, qr/use TLS .* or pass --insecure/, 'and says why');
+
+# --- The build context. Only `make image-check` compiles it.
+
+my $context = new_directory(0, 0, 0700);
+copy_context($context);
+my ($exit, undef, $err) = run_command([ qw(env -u BUILD -u MAKEFLAGS make --dry-run -C), $context, 'image-programs' ]);
+is($exit, 0, '.dockerignore lets through every file that the Makefile asks for') or diag $err;
 
 done_testing;

@@ -8,7 +8,7 @@ use Exporter 'import';
 use JSON::PP qw(decode_json);
 use Cairn::Pages qw(read_page);
 
-our @EXPORT_OK = qw(read_stages);
+our @EXPORT_OK = qw(read_stages copy_context);
 
 # Returns the stages, each as { name, base, steps, env, user, volume, entrypoint, healthcheck }.
 # A step is { run, directory, env } or { copy => [SOURCE…], from => STAGE or undef, to }.
@@ -38,6 +38,14 @@ sub read_stages {
         }
     }
     return @stages;
+}
+
+# Copies the files that .dockerignore lets through. It must exclude everything and then list paths.
+sub copy_context {
+    my ($context) = @_;
+    my ($first, @paths) = grep { /^[^#]/ } split /\n/, read_page('.dockerignore');
+    die ".dockerignore must have the line * and then only lines !PATH\n" if $first ne '*' || grep { !s/^!(?=[\w\/.-]+$)// } @paths;
+    system(qw(cp -a --no-preserve=ownership --parents), @paths, $context) == 0 or die "cannot copy @paths\n";
 }
 
 1;
