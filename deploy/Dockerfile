@@ -16,7 +16,7 @@ RUN make -j"$(nproc)" image-programs
 FROM debian:13-slim
 RUN apt-get update && apt-get install -y --no-install-recommends \
     libjansson4 libllhttp9.2 liblmdb0 libnghttp2-14 libprotobuf-c1 libssl3t64 libuv1t64 libxxhash0 \
-    && rm -rf /var/lib/apt/lists/*
+    passwd && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 7400 cairn \
     && useradd --uid 7400 --gid 7400 --home-dir /var/lib/cairn --shell /usr/sbin/nologin cairn \
     && install -d -o cairn -g cairn -m 750 /var/lib/cairn
