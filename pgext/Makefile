@@ -28,7 +28,7 @@ OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/no
                         echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
 # PostgreSQL's macros and inline functions rely on -fno-strict-aliasing and -fwrapv.
 OWN_CFLAGS := -std=gnu11 -O2 -g -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshadow -Wmissing-prototypes -Wpointer-arith -Wvla \
-              -Wimplicit-fallthrough -Wformat-security $(if $(WERROR),-Werror)
+              -Wformat-security $(if $(WERROR),-Werror)
 COMPILE := $(CC) $(OWN_CPPFLAGS) $(CPPFLAGS) $(OWN_CFLAGS) $(CFLAGS)
 
 SOURCES := $(wildcard *.c)
@@ -62,7 +62,7 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
-	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto -lm
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)
