@@ -480,11 +480,20 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_sql_setup,
+        .options = {
+            { "no-preload", 0, NULL, "do not change session_preload_libraries" },
+            { "undo-preload", 0, NULL,
+              "only remove the wrapper from the database's session_preload_libraries" },
+        },
         .details =
             "Creates the extension cairn_fdw, the foreign server cairn and the foreign table kv "
             "in a database. The extension's files must be installed on the PostgreSQL server. It "
             "is safe to run the command again: it then updates the server's endpoints and TLS "
             "files.\n\n"
+            "It also adds cairn_preload to the database's session_preload_libraries, so that "
+            "INSERT … ON CONFLICT works from a session's first statement. This needs a superuser. "
+            "The database's setting starts as a copy of the server's, and then overrides it. "
+            "Standbys need the extension's files too.\n\n"
             "POSTGRES-URL is a libpq connection string, such as postgresql://user@host/db or "
             "\"dbname=app host=db1\". An empty string uses PGHOST, PGDATABASE and the other libpq "
             "variables.",

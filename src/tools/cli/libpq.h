@@ -14,11 +14,13 @@
 #define LIBPQ_FUNCTIONS(FUNCTION)                                                                  \
     FUNCTION(PQclear)                                                                              \
     FUNCTION(PQconnectdb)                                                                          \
+    FUNCTION(PQconnectdbParams)                                                                    \
     FUNCTION(PQerrorMessage)                                                                       \
     FUNCTION(PQescapeLiteral)                                                                      \
     FUNCTION(PQexec)                                                                               \
     FUNCTION(PQfinish)                                                                             \
     FUNCTION(PQfreemem)                                                                            \
+    FUNCTION(PQgetvalue)                                                                           \
     FUNCTION(PQntuples)                                                                            \
     FUNCTION(PQping)                                                                               \
     FUNCTION(PQresultStatus)                                                                       \

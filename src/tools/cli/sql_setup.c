@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/libpq.h"
+#include "tools/cli/sql_preload.h"
 
 struct session {
     struct libpq pq;
@@ -145,22 +146,41 @@ static int setup_table(struct session *session)
     return exit_code;
 }
 
-/* INSERT … ON CONFLICT needs the library before the statement is planned. It isn't set here: PostgreSQL refuses all sessions when a library that is to be
- * preloaded is gone, so whoever looks after the server decides. */
-static int tell_preload(struct session *session)
+static int setup_all(struct session *session, const struct ctl *ctl)
 {
-    int rows = count_rows(session,
-                          "SELECT 1 WHERE concat(current_setting('session_preload_libraries'), "
-                          "current_setting('shared_preload_libraries')) LIKE '%cairn_fdw%'");
-    if (rows == 0) {
-        printf("to use INSERT … ON CONFLICT in every session, run: ALTER DATABASE … SET "
-               "session_preload_libraries = 'cairn_fdw'\n");
+    int exit_code = setup_extension(session);
+    if (exit_code == 0) {
+        exit_code = setup_server(session, ctl);
     }
-    return rows < 0;
+    if (exit_code == 0) {
+        exit_code = setup_table(session);
+    }
+    if (exit_code == 0 && !ctl_flag(ctl, "no-preload")) {
+        exit_code = sql_preload_add(&session->pq, session->connection);
+    }
+    return exit_code;
+}
+
+/* Connects without the database's preloaded libraries, which only a superuser may do. This reaches
+ * a database that refuses sessions because one of them is missing. If it fails too, the session
+ * keeps the first connection's error. */
+static void connect_without_preload(struct session *session, const char *url)
+{
+    const char *const names[] = { "dbname", "options", NULL };
+    const char *const values[] = { url, "-c session_preload_libraries=", NULL };
+    PGconn *connection = session->pq.PQconnectdbParams(names, values, 1);
+
+    if (session->pq.PQstatus(connection) == CONNECTION_OK) {
+        session->pq.PQfinish(session->connection);
+        session->connection = connection;
+    } else {
+        session->pq.PQfinish(connection);
+    }
 }
 
 int ctl_sql_setup(struct ctl *ctl)
 {
+    bool is_undo = ctl_flag(ctl, "undo-preload");
     struct session session;
     struct err err;
     int status = libpq_load(&session.pq, &err);
@@ -168,6 +188,9 @@ int ctl_sql_setup(struct ctl *ctl)
         return ctl_fail(status, "%s", err.text);
     }
     session.connection = session.pq.PQconnectdb(ctl->argv[0]);
+    if (is_undo && session.pq.PQstatus(session.connection) != CONNECTION_OK) {
+        connect_without_preload(&session, ctl->argv[0]);
+    }
     if (session.pq.PQstatus(session.connection) != CONNECTION_OK) {
         int exit_code = fail_sql(&session, "cannot connect to PostgreSQL");
         session.pq.PQfinish(session.connection);
@@ -175,16 +198,8 @@ int ctl_sql_setup(struct ctl *ctl)
     }
     int exit_code = run_sql(&session, "BEGIN");
     if (exit_code == 0) {
-        exit_code = setup_extension(&session);
-    }
-    if (exit_code == 0) {
-        exit_code = setup_server(&session, ctl);
-    }
-    if (exit_code == 0) {
-        exit_code = setup_table(&session);
-    }
-    if (exit_code == 0) {
-        exit_code = tell_preload(&session);
+        exit_code = is_undo ? sql_preload_remove(&session.pq, session.connection)
+                            : setup_all(&session, ctl);
     }
     if (exit_code == 0) {
         exit_code = run_sql(&session, "COMMIT");
