@@ -102,7 +102,7 @@ wait_for 'PostgreSQL runs' sql psql -c 'SELECT 1'
 sql cairn sql setup 'dbname=postgres' >/dev/null
 check 'files and keys are rows' 'Ada Grace' \
     "$(sql psql -qAtc "SELECT string_agg(value::json->>'name', ' ' ORDER BY key) FROM kv WHERE key LIKE 'users/%'")"
-sql psql -qc "INSERT INTO kv (key, value) VALUES ('users/3', 'from SQL')"
+sql psql -qc "INSERT INTO kv (key, value) VALUES ('users/3', 'from SQL') ON CONFLICT (key) DO NOTHING"
 check 'a row is a file' 'from SQL' "$(cat /mnt/cairn/users/3)"
 
 cat >/tmp/get.c <<'C'
@@ -132,6 +132,9 @@ pg_ctlcluster 15 main stop
 apt-get remove -yq cairn-server cairn-client cairn-fuse postgresql-15-cairn libcairn0 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
 check 'removing leaves the data and the configuration' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ -f /etc/cairn/cairnd.conf ] && echo yes)"
 check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd -name '*cairn*')"
+pg_ctlcluster 15 main start
+check 'a database that preloads the wrapper still accepts sessions' 1 "$(sql psql -qAtc 'SELECT 1')"
+pg_ctlcluster 15 main stop
 apt-get purge -yq cairn-server >/tmp/purge.log 2>&1 || { cat /tmp/purge.log; fail 'purging'; }
 check 'purging without an answer leaves the data' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ ! -f /etc/cairn/cairnd.conf ] && echo yes)"
 

@@ -41,5 +41,5 @@ install-built:
 	mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR)
 	$(FROM)/bin/cairn completion bash > $(DESTDIR)$(COMPLETIONS)/cairn
 	install -d $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir) $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
-	install -m 755 $(FROM)/pgext/cairn_fdw.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
+	install -m 755 $(FROM)/pgext/cairn_fdw.so $(FROM)/pgext/cairn_preload.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
 	install -m 644 $(FROM)/pgext/cairn_fdw.control $(FROM)/pgext/cairn_fdw--*.sql $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension

@@ -36,7 +36,7 @@ SCRIPTS := $(wildcard ../sql/cairn_fdw--*.sql)
 OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 
 .PHONY: all FORCE
-all: $(OUT)/cairn_fdw.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
+all: $(OUT)/cairn_fdw.so $(OUT)/cairn_preload.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
 
 # Objects for one PostgreSQL crash another, so a change of PG_CONFIG rebuilds them.
 $(OBJ)/target: FORCE
@@ -50,6 +50,7 @@ $(OBJ)/xlocale.h:
 	@echo '#include <locale.h>' >$@
 
 $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
+	@mkdir -p $(@D)
 	@echo "  CC      pgext/$<"
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
@@ -63,6 +64,10 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
 	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto -lm
+
+$(OUT)/cairn_preload.so: $(OBJ)/preload/cairn_preload.o
+	@echo "  LINK    $@"
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $<
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)

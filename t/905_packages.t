@@ -52,7 +52,8 @@ my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
     'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn)],
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
-    'postgresql-15-cairn' => ['/usr/lib/postgresql/15/lib/cairn_fdw.so', "/usr/share/postgresql/15/extension/cairn_fdw.control"],
+    'postgresql-15-cairn' => ['/usr/lib/postgresql/15/lib/cairn_fdw.so', '/usr/lib/postgresql/15/lib/cairn/cairn_preload.so',
+        "/usr/share/postgresql/15/extension/cairn_fdw.control"],
     'libcairn0'    => [],
     'libcairn-dev' => [qw(/usr/include/cairn.h)],
 );

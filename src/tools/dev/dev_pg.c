@@ -254,6 +254,7 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
         const char *name, *folder;
     } files[] = {
         { "cairn_fdw.so", PG_LIB },
+        { "cairn_preload.so", PG_LIB },
         { "cairn_fdw.control", PG_SHARE "/extension" },
         { "cairn_fdw--1.0.sql", PG_SHARE "/extension" },
         { "cairn_fdw--1.0--1.1.sql", PG_SHARE "/extension" },
