@@ -2,6 +2,7 @@
  * cairn_fdw.h for its parts. */
 #include "cairn_fdw.h"
 #include "connection.h"
+#include "dump_loss.h"
 #include "estimate.h"
 #include "fdw_commit.h"
 #include "repeat.h"
@@ -22,6 +23,7 @@ void _PG_init(void)
     lookahead_init();
     unique_init();
     upsert_init();
+    dump_loss_init();
 }
 
 Datum cairn_fdw_handler(PG_FUNCTION_ARGS)

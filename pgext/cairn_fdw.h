@@ -8,6 +8,8 @@
  *   document.c      a row's columns <-> one JSON object
  *   member.c        one column's value <-> JSON text
  *   row.c           entries of the store -> slots, slots -> keys and values
+ *   overlap.c       defaults and constraints of columns that contain each other
+ *   column_default.c  DEFAULT and GENERATED expressions
  *   pushdown.c      which clauses become keys or ranges (planner)
  *   key_set.c       which keys or ranges those are (executor)
  *   estimate.c      how many rows there are; ANALYZE
@@ -24,7 +26,8 @@
  *   conflict.c      ON CONFLICT (key): what an inserted row meets
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique
- *   import.c        IMPORT FOREIGN SCHEMA
+ *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c guesses one table's columns
+ *   dump_loss.c     warns of what pg_dump leaves out
  *   lookahead.c     joins that look keys up by hundreds
  *   read_set.c      what was read of the rows that a statement changes
  *   reading.c       what a statement or a transaction reads is of one moment

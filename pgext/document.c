@@ -15,6 +15,7 @@
  * I2: of members with the same name the last counts, for reading and for writing. */
 #include "cairn_fdw.h"
 #include "document.h"
+#include "column_default.h"
 #include "member.h"
 #include "option.h"
 #include "text.h"
@@ -328,6 +329,57 @@ static const struct member *find_path(const struct outline *outline, const char 
                : NULL;
 }
 
+bool document_has_member(const struct column *column, const char *text, int size)
+{
+    struct outline outline;
+
+    return outline_read(&outline, text, size) == NULL &&
+           (find_member(&outline, column->field, column->field_size) != NULL ||
+            (column->is_path && find_path(&outline, column->field) != NULL));
+}
+
+/* Looks at the members of one object. `parent` is its path with a final dot, or "" at the top. */
+static bool has_other_members(const struct table *table, const struct outline *outline,
+                              const char *parent)
+{
+    for (int i = 0; i < outline->count; i++) {
+        const struct member *member = &outline->members[i];
+        struct column outer = { .role = ROLE_FIELD };
+        bool is_shown = false, is_parent = false;
+        const char *problem;
+        const char *name =
+            json_unescape(member->name, member->name_size, &outer.field_size, &problem);
+        struct outline inner;
+
+        if (name == NULL) {
+            return true;
+        }
+        outer.field = psprintf("%s%s", parent, name);
+        outer.field_size = (int)strlen(outer.field);
+        for (int k = 0; k < table->column_count && !is_shown; k++) {
+            const struct column *column = &table->columns[k];
+
+            is_shown = column->role == ROLE_FIELD && strcmp(column->field, outer.field) == 0;
+            is_parent |= column_contains(&outer, column);
+        }
+        if (!is_shown &&
+            (!is_parent ||
+             outline_read(&inner, member->value, member->end - member->value) != NULL ||
+             has_other_members(table, &inner, psprintf("%s.", outer.field)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool document_has_other_members(const struct table *table, const char *text, int size)
+{
+    struct outline outline;
+
+    return table->document_attnum == 0 && outline_read(&outline, text, size) == NULL &&
+           has_other_members(table, &outline, "");
+}
+
 const char *document_decode(const struct table *table, const char *text, int size,
                             const bool *wanted, Datum *values, bool *isnull,
                             const struct column **current, Bitmapset **refused)
@@ -376,6 +428,9 @@ const char *document_decode(const struct table *table, const char *text, int siz
             found[i] = find_path(&outline, table->columns[i].field);
         }
         if (found[i] == NULL) {
+            if (table->columns[i].role == ROLE_FIELD && table->columns[i].has_default) {
+                values[i] = column_default_absent(table, &table->columns[i], &isnull[i]);
+            }
             continue;
         }
         *current = &table->columns[i];
@@ -501,28 +556,52 @@ static char *set_path(const struct column *column, const char *path, const char 
     return replace_part(text, size, open, open, value, out_size);
 }
 
-/* Sets what lies deeper. */
+/* Writes one nested column into the object. */
+static char *set_nested(const struct table *table, struct column *column, Datum datum, bool isnull,
+                        char *text, int *size)
+{
+    struct outline outline;
+    StringInfoData value;
+
+    if (outline_read(&outline, text, *size) == NULL &&
+        find_member(&outline, column->field, column->field_size) != NULL) {
+        return text; /* a member has exactly that name, and is already written */
+    }
+    if (isnull) {
+        do { /* removing a member uncovers an earlier one of the same name (I2) */
+            text = set_path(column, column->field, NULL, text, *size, size);
+        } while (document_has_member(column, text, *size));
+        return text;
+    }
+    initStringInfo(&value);
+    member_append(&value, table, column, datum);
+    return set_path(column, column->field, value.data, text, *size, size);
+}
+
+/* Writes the nested columns. A column is written after those that contain it, so that it wins. */
 static char *set_paths(const struct table *table, const Datum *values, const bool *isnull,
                        const bool *is_set, char *text, int *size)
 {
-    for (int i = 0; i < table->column_count; i++) {
-        struct column *column = &table->columns[i];
-        struct outline outline;
-        StringInfoData value;
+    bool has_deeper = true;
 
-        if (column->role != ROLE_FIELD || !column->is_path || (is_set != NULL && !is_set[i]) ||
-            (is_set == NULL && isnull[i])) {
-            continue;
+    for (int depth = 0; has_deeper; depth++) {
+        has_deeper = false;
+        for (int i = 0; i < table->column_count; i++) {
+            struct column *column = &table->columns[i];
+            int containers = 0;
+
+            if (!column->is_path || (is_set != NULL ? !is_set[i] : isnull[i])) {
+                continue;
+            }
+            for (int k = 0; table->has_overlap && k < table->column_count; k++) {
+                containers +=
+                    table->columns[k].is_path && column_contains(&table->columns[k], column);
+            }
+            has_deeper |= containers > depth;
+            if (containers == depth) {
+                text = set_nested(table, column, values[i], isnull[i], text, size);
+            }
         }
-        if (outline_read(&outline, text, *size) == NULL &&
-            find_member(&outline, column->field, column->field_size) != NULL) {
-            continue; /* one has just that name, and is written */
-        }
-        initStringInfo(&value);
-        if (!isnull[i]) {
-            member_append(&value, table, column, values[i]);
-        }
-        text = set_path(column, column->field, isnull[i] ? NULL : value.data, text, *size, size);
     }
     return text;
 }

@@ -12,7 +12,7 @@
 #include "option.h"
 
 /* Decodes a JSON object into `values` and `isnull`, for the ROLE_FIELD columns in `wanted` (NULL
- * for all). A column that has no member in the object is left unchanged.
+ * for all). A column that has no member in the object is left unchanged, unless it has_default.
  *
  * Returns NULL on success. Otherwise returns the reason: the bytes are not a JSON object, or a
  * string in it is not valid text in this database. The readable columns are still filled then, and
@@ -29,6 +29,10 @@ extern const char *document_each(const char *text, int size,
                                  void (*visit)(void *arg, const char *name, int name_size,
                                                const char *value, int value_size),
                                  void *arg);
+/* Returns true if the text is a JSON object with a member for the column, even a null. */
+extern bool document_has_member(const struct column *column, const char *text, int size);
+/* Returns true if the text is a JSON object with a member, at any depth, that no column shows. */
+extern bool document_has_other_members(const struct table *table, const char *text, int size);
 /* Skips a leading byte order mark, which editors on Windows write. Returns the rest of the text and
  * updates *size. */
 extern const char *text_skip_mark(const char *text, int *size);

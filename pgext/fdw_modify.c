@@ -18,8 +18,10 @@
 #include "modify_state.h"
 #include "fdw_modify.h"
 #include "connection.h"
+#include "dump_loss.h"
 #include "key_set.h"
 #include "option.h"
+#include "overlap.h"
 #include "read_set.h"
 #include "repeat.h"
 #include "row.h"
@@ -272,7 +274,8 @@ static void check_pending(struct modify_state *state)
                      errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
                      errdetail("Key %s already exists.",
                                row_key_detail(state->table, state->pending[i].key,
-                                              state->pending[i].key_size))));
+                                              state->pending[i].key_size)),
+                     dump_duplicate_hint()));
         }
     }
     free_results(state);
@@ -323,12 +326,16 @@ void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableS
 {
     Relation relation = target->ri_RelationDesc;
 
+    if (((struct modify_state *)target->ri_FdwState)->table->has_overlap) {
+        return; /* overlap.c checks the row when it is complete */
+    }
     if (relation->rd_att->constr != NULL) {
         ExecConstraints(target, slot, estate);
     }
-    /* Inserted rows of a partitioned table were routed here; updated ones would have to leave,
-     * which core does not do for us. */
-    if (relation->rd_rel->relispartition && (is_update || target->ri_RootResultRelInfo == NULL)) {
+    /* A row that was routed here fits, unless a trigger has changed it since. An updated row that
+     * no longer fits would have to move, which core does not do for a foreign table. */
+    if (relation->rd_rel->relispartition &&
+        (is_update || target->ri_RootResultRelInfo == NULL || target->ri_TrigDesc != NULL)) {
         ExecPartitionCheck(target, slot, estate, true);
     }
 }
@@ -337,7 +344,8 @@ void modify_raise_duplicate(struct modify_state *state, const char *key, int siz
 {
     ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
                     errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
-                    errdetail("Key %s already exists.", row_key_detail(state->table, key, size))));
+                    errdetail("Key %s already exists.", row_key_detail(state->table, key, size)),
+                    dump_duplicate_hint()));
 }
 
 /* The columns that the cluster sets are not known before the commit. */
@@ -354,14 +362,6 @@ static void forget_attributes(const struct table *table, TupleTableSlot *slot, i
                    (column->role == ROLE_EXPIRES_AT && row_end(table, slot, 0) == 0)) {
             slot->tts_isnull[i] = true; /* 'infinity' is never, too */
         }
-    }
-}
-
-static void refresh_document(const struct table *table, TupleTableSlot *slot, const char *value,
-                             int size)
-{
-    if (table->document_attnum != 0) {
-        row_refresh(table, slot, value, size);
     }
 }
 
@@ -512,8 +512,6 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
     char *value;
     int size;
 
-    initStringInfo(&key);
-    row_key(state->table, slot, &key);
     find_changes(estate, target, old_slot, slot);
     refuse_unread(state, row);
     request.is_end = changes_end_only(state);
@@ -523,6 +521,9 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         value = row_value_changed(state->table, slot, state->is_set, row->value, row->value_size,
                                   &size);
     }
+    value = overlap_update(estate, target, state->table, slot, state->is_set, value, &size);
+    initStringInfo(&key);
+    row_key(state->table, slot, &key);
     request.keeps_value = size == row->value_size && (size == 0 || value == row->value ||
                                                       memcmp(value, row->value, size) == 0);
     if (key_compare(key.data, key.len, row->key, row->key_size) == 0) {
@@ -537,7 +538,6 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
                    row_end(state->table, slot, row->expires_at_us),
                    write_buffer_top(state->connection->buffer), request.keeps_value);
     }
-    refresh_document(state->table, slot, value, size);
     forget_attributes(state->table, slot, size);
 }
 
@@ -579,6 +579,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     }
     MemoryContextReset(state->row_context);
     old = MemoryContextSwitchTo(state->row_context);
+    value = overlap_insert(estate, target, state->table, slot, state->upsert != NULL, &size);
     initStringInfo(&key);
     row_key(state->table, slot, &key);
     if (state->upsert != NULL && conflict_find(state, &key, &existing, &meta)) {
@@ -586,9 +587,12 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
         MemoryContextSwitchTo(old);
         return slot;
     }
-    value = row_value(state->table, slot, &size);
+    if (value == NULL) {
+        value = row_value(state->table, slot, &size);
+    } else if (state->upsert != NULL) {
+        overlap_refresh(state->table, slot, value, size);
+    }
     add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
-    refresh_document(state->table, slot, value, size);
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);
     return slot;

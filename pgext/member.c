@@ -295,10 +295,10 @@ static Datum decode(const struct table *table, struct column *column, const char
                              conversion->input_param, column->typmod);
 }
 
-/* Returns true if a conversion error should be caught and handled according to on_invalid. That is
- * possible only for built-in scalar types. Their input functions hold no resources when they raise
- * an error, so it can be caught without a subtransaction, which a parallel plan would not allow. */
-static bool errors_are_caught(const struct table *table, const struct column *column)
+/* Catching is possible only for built-in scalar types. Their input functions hold no resources when
+ * they raise an error, so it can be caught without a subtransaction, which a parallel plan would not
+ * allow. */
+bool member_errors_are_caught(const struct table *table, const struct column *column)
 {
     bool is_wanted = table->on_invalid == INVALID_IS_NULL ||
                      table->on_invalid == INVALID_IS_SKIPPED ||
@@ -314,7 +314,7 @@ Datum member_decode(const struct table *table, struct column *column, const char
     MemoryContext context = CurrentMemoryContext;
     volatile Datum value = (Datum)0;
 
-    if (!errors_are_caught(table, column)) {
+    if (!member_errors_are_caught(table, column)) {
         return decode(table, column, json, size, isnull, problem);
     }
     PG_TRY();

@@ -16,6 +16,8 @@
  * table's on_invalid option turns that into a *problem too. */
 extern Datum member_decode(const struct table *table, struct column *column, const char *json,
                            int size, bool *isnull, const char **problem);
+/* Returns true if member_decode reports a value of the wrong type as a *problem, not as an error. */
+extern bool member_errors_are_caught(const struct table *table, const struct column *column);
 /* Appends a non-NULL value as JSON in UTF-8. Call it between member_modes_enter and
  * member_modes_leave, which set and restore the settings that output functions depend on, such as
  * DateStyle. */

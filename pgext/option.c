@@ -5,6 +5,7 @@
  * is checked when the table is first used: a validator does not see a table's columns. */
 #include "cairn_fdw.h"
 #include "option.h"
+#include "dump_loss.h"
 #include "segment.h"
 #include "text.h"
 
@@ -59,6 +60,7 @@ static const struct option_name option_names[] = {
     { "on_invalid", ForeignTableRelationId },
     { "on_read_only", ForeignTableRelationId },
     { "rows", ForeignTableRelationId },
+    { "exclude", ForeignTableRelationId },
     { "role", AttributeRelationId },
     { "key", AttributeRelationId },
     { "field", AttributeRelationId },
@@ -96,6 +98,8 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
 static void describe_keys(struct table *table, const int *key_orders);
 static void check_column_type(const struct table *table, const struct column *column);
 static void check_fields(const struct table *table);
+static List *parse_patterns(const char *value);
+static void describe_values(struct table *table, TupleDesc desc);
 
 Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
 {
@@ -202,6 +206,8 @@ static void validate_value(DefElem *option)
         parse_on_read_only(value);
     } else if (strcmp(name, "rows") == 0) {
         parse_rows(value);
+    } else if (strcmp(name, "exclude") == 0) {
+        parse_patterns(value);
     } else if (strcmp(name, "format") == 0) {
         parse_format(value);
     } else if (strcmp(name, "role") == 0) {
@@ -267,6 +273,30 @@ static double parse_rows(const char *value)
                                 "as '1000000'.")));
     }
     return rows;
+}
+
+/* Splits the option `exclude` at its spaces. */
+static List *parse_patterns(const char *value)
+{
+    List *patterns = NIL;
+    char *rest;
+    int size;
+
+    value = text_to_cluster(value, strlen(value), &size);
+    rest = pnstrdup(value, size);
+    for (char *pattern; (pattern = strsep(&rest, " ")) != NULL;) {
+        if (strchr(pattern, '/') != NULL) {
+            ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                            errmsg("invalid value for option \"exclude\": a pattern contains a "
+                                   "slash"),
+                            errhint("Specify patterns for the names of files or directories, "
+                                    "separated by spaces, such as '.* *~'.")));
+        }
+        if (pattern[0] != '\0') {
+            patterns = lappend(patterns, pattern);
+        }
+    }
+    return patterns;
 }
 
 static bool parse_isolation(const char *value)
@@ -458,6 +488,8 @@ struct table *table_describe(Relation relation)
             table->fetch_size = parse_bounded("fetch_size", defGetString(option), FETCH_SIZE_MAX);
         } else if (strcmp(option->defname, "rows") == 0) {
             table->rows = parse_rows(defGetString(option));
+        } else if (strcmp(option->defname, "exclude") == 0) {
+            table->excluded = parse_patterns(defGetString(option));
         } else if (strcmp(option->defname, "on_invalid") == 0) {
             table->on_invalid = parse_on_invalid(defGetString(option));
         } else if (strcmp(option->defname, "on_read_only") == 0) {
@@ -473,8 +505,30 @@ struct table *table_describe(Relation relation)
     }
     describe_keys(table, key_orders);
     check_fields(table);
+    describe_values(table, desc);
+    table->is_dumped = dump_is_running();
     pfree(key_orders);
     return table;
+}
+
+/* Sets skips_values and has_overlap. */
+static void describe_values(struct table *table, TupleDesc desc)
+{
+    bool has_checks = desc->constr != NULL && desc->constr->num_check > 0;
+
+    table->has_overlap = table->document_attnum != 0;
+    for (int i = 0; i < table->column_count; i++) {
+        const struct column *column = &table->columns[i];
+
+        if (table->on_invalid == INVALID_IS_SKIPPED && column_is_of_value(column) &&
+            !(column->role == ROLE_VALUE && column->type == BYTEAOID)) {
+            table->skips_values = true;
+        }
+        table->has_overlap |= column->role == ROLE_SIZE && has_checks;
+        for (int outer = 0; column->is_path && outer < table->column_count; outer++) {
+            table->has_overlap |= column_contains(&table->columns[outer], column);
+        }
+    }
 }
 
 /* A role given by option wins; the raw format also knows columns by their names. */
@@ -492,6 +546,7 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
     column->type = getBaseTypeAndTypmod(attribute->atttypid, &column->typmod);
     column->collation = attribute->attcollation;
     column->role = ROLE_FIELD;
+    column->has_default = attribute->attnotnull && attribute->atthasdef && !attribute->attgenerated;
     foreach (cell, options) {
         DefElem *option = lfirst_node(DefElem, cell);
 

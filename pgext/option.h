@@ -50,6 +50,9 @@ struct column {
     int32 typmod;
     Oid collation;
     void *state; /* cached conversion functions (member.c) */
+    bool has_default;     /* it is NOT NULL and has a default, which an absent member may read as */
+    Const *absent;        /* that value, once it was needed (column_default.c) */
+    ExprState *generator; /* the generated column's expression, once it was needed */
 };
 
 /* How a foreign table maps to keys and values. It is built for each plan and each execution, in the
@@ -72,6 +75,11 @@ struct table {
     AttrNumber *key_attnums;    /* in the order of the key's segments */
     AttrNumber value_attnum;    /* raw format; 0 if there is no such column */
     AttrNumber document_attnum; /* json format; 0 if there is no such column */
+    List *excluded;             /* char *: the patterns of the option `exclude`, in UTF-8 */
+    /* on_invalid is 'skip' and a value can be invalid, so only the value shows if a key is a row */
+    bool skips_values;
+    bool has_overlap; /* setting one column can change another (overlap.c) */
+    bool is_dumped;   /* pg_dump reads it (dump_loss.c) */
 };
 
 struct server_options {
@@ -105,6 +113,16 @@ static inline bool column_is_of_value(const struct column *column)
 {
     return column->role == ROLE_VALUE || column->role == ROLE_FIELD ||
            column->role == ROLE_DOCUMENT;
+}
+
+/* Returns true if `inner` is a member of the object in `outer`, at any depth. */
+static inline bool column_contains(const struct column *outer, const struct column *inner)
+{
+    return inner->role == ROLE_FIELD &&
+           (outer->role == ROLE_DOCUMENT ||
+            (outer->role == ROLE_FIELD && inner->field_size > outer->field_size &&
+             inner->field[outer->field_size] == '.' &&
+             memcmp(inner->field, outer->field, outer->field_size) == 0));
 }
 
 #endif

@@ -6,10 +6,14 @@
  *
  * The keys belong to everybody: a picture may lie among texts, a note among JSON objects. One of
  * them must not hide the others, nor count as something that it is not: by default it shows with
- * NULLs, and a warning at the end of the statement names the first (the option on_invalid). */
+ * NULLs, and a warning at the end of the statement names the first (the option on_invalid).
+ *
+ * I1: Whether a key is a row does not depend on the columns that a statement uses. SELECT, count(*),
+ *     DELETE and TRUNCATE all ask row_store. */
 #include "cairn_fdw.h"
 #include "row.h"
 #include "document.h"
+#include "dump_loss.h"
 #include "key_filter.h"
 #include "member.h"
 #include "option.h"
@@ -17,6 +21,7 @@
 #include "text.h"
 
 #include <ctype.h>
+#include <fnmatch.h>
 
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
@@ -76,6 +81,7 @@ void oddities_warn(const struct table *table, struct oddities *oddities)
     unsigned long nulls = oddities->count[0], left_out = oddities->count[1];
 
     oddities->count[0] = oddities->count[1] = 0;
+    dump_loss_warn(table, oddities);
     if (nulls > 0) {
         ereport(WARNING,
                 (errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
@@ -101,6 +107,38 @@ void oddities_warn(const struct table *table, struct oddities *oddities)
     }
 }
 
+bool row_is_excluded(const struct table *table, const char *key, int size)
+{
+    char *rest;
+    ListCell *cell;
+
+    if (table->excluded == NIL) {
+        return false;
+    }
+    rest = pnstrdup(key + table->prefix_size, size - table->prefix_size);
+    for (const char *name; (name = strsep(&rest, "/")) != NULL;) {
+        foreach (cell, table->excluded) {
+            if (fnmatch(lfirst(cell), name, 0) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Adds the columns that can make the table skip a row (I1). A member of the wrong type in any other
+ * column is an error, but only for a statement that uses the column. */
+static const bool *add_deciding_columns(const struct table *table, const bool *wanted)
+{
+    bool *more = palloc(sizeof *more * table->column_count);
+
+    for (int i = 0; i < table->column_count; i++) {
+        more[i] = wanted[i] || table->columns[i].role == ROLE_VALUE ||
+                  member_errors_are_caught(table, &table->columns[i]);
+    }
+    return more;
+}
+
 bool row_store(const struct table *table, const struct stored_row *row, const bool *wanted,
                const struct key_filter *filter, TupleTableSlot *slot, struct oddities *oddities)
 {
@@ -114,6 +152,9 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
     oddities->refused = NULL;
     ExecClearTuple(slot);
     memset(slot->tts_isnull, true, sizeof *slot->tts_isnull * slot->tts_tupleDescriptor->natts);
+    if (row_is_excluded(table, row->key, row->key_size)) {
+        return false;
+    }
     if (!key_decode(table, row->key, row->key_size, keys, &problem)) {
         if (problem != NULL) {
             note_oddity(table, row, problem, true, oddities);
@@ -129,6 +170,9 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
     }
     store_attributes(table, row, slot);
     if (row->value != NULL) {
+        if (table->skips_values && wanted != NULL) {
+            wanted = add_deciding_columns(table, wanted);
+        }
         error_context_stack = &callback;
         problem = store_value(table, row, wanted, slot, &place, &oddities->refused);
         error_context_stack = callback.previous;
@@ -138,6 +182,9 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
                 return false;
             }
         }
+    }
+    if (table->is_dumped) {
+        dump_loss_note(table, row, oddities);
     }
     ExecStoreVirtualTuple(slot);
     return true;
@@ -165,7 +212,7 @@ static const char *store_value(const struct table *table, const struct stored_ro
     int at = table->value_attnum - 1, size;
 
     if (table->format == FORMAT_JSON) {
-        bool has_wanted_field = false;
+        bool has_wanted_field = table->skips_values; /* then it must be an object in any case */
 
         for (int i = 0; i < table->column_count; i++) {
             has_wanted_field |=
@@ -332,6 +379,12 @@ void row_key(const struct table *table, TupleTableSlot *slot, StringInfo out)
                         errdetail("The key has %d bytes, including the table's "
                                   "prefix.", out->len)));
     }
+    if (row_is_excluded(table, out->data, out->len)) {
+        ereport(ERROR, (errcode(ERRCODE_CHECK_VIOLATION),
+                        errmsg("key %s cannot be a row of foreign table \"%s\"",
+                               key_quote(out->data, out->len), table->name),
+                        errdetail("It matches the table's option \"exclude\".")));
+    }
 }
 
 char *raw_value(const struct table *table, Datum value, bool isnull, int *size)
@@ -401,16 +454,39 @@ char *row_value_changed(const struct table *table, TupleTableSlot *slot, const b
     return value;
 }
 
-void row_refresh(const struct table *table, TupleTableSlot *slot, const char *value, int size)
+static void refresh_context(void *arg)
+{
+    const struct place *place = arg;
+
+    if (place->column != NULL) {
+        errcontext("column \"%s\" of the new row of foreign table \"%s\"", place->column->name,
+                   place->table->name);
+    }
+}
+
+void row_refresh(const struct table *table, TupleTableSlot *slot, const bool *wanted,
+                 const char *value, int size)
 {
     struct stored_row row = { .value = value, .value_size = size };
     struct place place = { table, &row, NULL };
+    ErrorContextCallback callback = { .previous = error_context_stack,
+                                      .callback = refresh_context,
+                                      .arg = &place };
     Bitmapset *refused = NULL;
+    const char *problem;
 
     for (int i = 0; i < table->column_count; i++) {
-        slot->tts_isnull[i] |= column_is_of_value(&table->columns[i]);
+        slot->tts_isnull[i] |= wanted[i];
     }
-    (void)store_value(table, &row, NULL, slot, &place, &refused);
+    error_context_stack = &callback;
+    problem = store_value(table, &row, wanted, slot, &place, &refused);
+    error_context_stack = callback.previous;
+    if (problem != NULL &&
+        (table->on_invalid == INVALID_IS_SKIPPED || table->on_invalid == INVALID_IS_ERROR)) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+                        errmsg("new value is not a valid row of foreign table \"%s\"", table->name),
+                        errdetail("%c%s.", toupper((unsigned char)problem[0]), problem + 1)));
+    }
 }
 
 char *row_key_detail(const struct table *table, const char *key, int size)

@@ -30,11 +30,13 @@ struct oddities {
     char *key[2], *reason[2]; /* of the first occurrence */
     MemoryContext context;    /* holds those strings */
     Bitmapset *refused;       /* attnums of the last row's values that were returned as NULL */
+    struct dump_losses *losses; /* NULL unless pg_dump has read a row */
 };
 
 /* Stores the row in the slot as a virtual tuple. Only the columns in `wanted` (indexed by attnum -
  * 1) are converted. Returns false if the key is not a row of this table, fails the filter, or is
- * skipped because of the table's on_invalid option. */
+ * skipped because of the table's on_invalid option. For a table with skips_values, the caller must
+ * supply the row's value even if it wants no column. */
 extern bool row_store(const struct table *table, const struct stored_row *row, const bool *wanted,
                       const struct key_filter *filter, TupleTableSlot *slot,
                       struct oddities *oddities);
@@ -58,10 +60,13 @@ extern char *row_value(const struct table *table, TupleTableSlot *slot, int *siz
  * by attnum - 1) changed. */
 extern char *row_value_changed(const struct table *table, TupleTableSlot *slot, const bool *is_set,
                                const char *previous, int previous_size, int *size);
-/* Decodes again the slot's columns that come from the value. This is needed if one column holds the
- * whole document, because a change to one column then changes others. */
-extern void row_refresh(const struct table *table, TupleTableSlot *slot, const char *value,
-                        int size);
+/* Decodes the slot's columns in `wanted` from a value that is about to be written. It changes only
+ * the slot's arrays, not its tuple. Raises an error if the table would skip or refuse that value
+ * when it reads it. */
+extern void row_refresh(const struct table *table, TupleTableSlot *slot, const bool *wanted,
+                        const char *value, int size);
+/* Returns true if a name in the key, below the table's prefix, matches the option `exclude`. */
+extern bool row_is_excluded(const struct table *table, const char *key, int size);
 /* Formats the key like "(id)=(42)", for duplicate key errors. */
 extern char *row_key_detail(const struct table *table, const char *key, int size);
 

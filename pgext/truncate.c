@@ -1,5 +1,5 @@
-/* truncate.c: TRUNCATE. It deletes the same rows as DELETE without WHERE, but reads no values and
- * does not conflict with concurrent changes.
+/* truncate.c: TRUNCATE. It deletes the same rows as DELETE without WHERE, but does not conflict
+ * with concurrent changes. It reads values only if they decide which keys are rows.
  *
  * Keys below the table's prefix that are not rows of the table are left alone. The deletes wait in
  * the transaction's write buffer like all other writes, so ROLLBACK undoes them.
@@ -14,10 +14,12 @@
 #include "key_set.h"
 #include "option.h"
 #include "repeat.h"
+#include "row.h"
 #include "segment.h"
 #include "write_buffer.h"
 
 #include "access/xact.h"
+#include "executor/executor.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
@@ -26,19 +28,28 @@ struct truncation {
     struct table *table;
     struct connection *connection;
     struct write_request request;
+    TupleTableSlot *slot;
+    bool *wanted; /* no column */
+    struct oddities oddities;
     MemoryContext context; /* reset for each key */
 };
 
-static void delete_row(struct truncation *truncation, const char *key, int size)
+/* Deletes the key if it is a row. `own` is the transaction's write of the key, or NULL. */
+static void delete_row(struct truncation *truncation, struct stored_row row,
+                       const struct write *own)
 {
+    static const struct key_filter no_filter;
     const struct table *table = truncation->table;
     MemoryContext old = MemoryContextSwitchTo(truncation->context);
-    Datum *values = palloc(sizeof *values * table->key_count);
-    const char *problem;
 
-    if (key_decode(table, key, size, values, &problem)) {
-        truncation->request.key = key;
-        truncation->request.key_size = size;
+    if (own != NULL && table->skips_values) {
+        row.value = write_value(truncation->connection, own);
+        row.value_size = own->value_size;
+    }
+    if (row_store(table, &row, truncation->wanted, &no_filter, truncation->slot,
+                  &truncation->oddities)) {
+        truncation->request.key = row.key;
+        truncation->request.key_size = row.key_size;
         write_buffer_add(truncation->connection, &truncation->request);
     }
     MemoryContextSwitchTo(old);
@@ -53,7 +64,8 @@ static void delete_own(struct truncation *truncation, const struct key_range *ra
 
     for (; own != NULL && key_range_contains(range, own->bytes, own->size); own = own->next[0]) {
         if (own->newest != NULL && own->newest->kind == WRITE_PUT) {
-            delete_row(truncation, own->bytes, own->size);
+            delete_row(truncation, (struct stored_row){ .key = own->bytes, .key_size = own->size },
+                       own->newest);
         }
     }
 }
@@ -66,7 +78,7 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
                                           .to = range->to.data,
                                           .to_size = range->to.len,
                                           .page_entries = FETCH_SIZE_MAX,
-                                          .meta_only = true };
+                                          .meta_only = !truncation->table->skips_values };
     struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
     struct cairn_entry entry;
 
@@ -80,7 +92,13 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
             CHECK_FOR_INTERRUPTS();
             if ((entry.meta.attributes.flags & CAIRN_FLAG_DIRECTORY) == 0 &&
                 (own == NULL || own->newest == NULL)) {
-                delete_row(truncation, entry.key, entry.key_size);
+                struct stored_row row = { .key = entry.key,
+                                          .key_size = (int)entry.key_size,
+                                          .value = entry.value,
+                                          .value_size = (int)entry.value_size,
+                                          .size = entry.meta.size };
+
+                delete_row(truncation, row, NULL);
             }
         }
     }
@@ -102,6 +120,9 @@ static void truncate_table(Relation relation)
                      .cid = GetCurrentCommandId(true),
                      .condition = CAIRN_ALWAYS,
                      .relid = table->relid },
+        .slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual),
+        .wanted = palloc0(sizeof(bool) * table->column_count),
+        .oddities = { .context = CurrentMemoryContext },
         .context = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw truncated key",
                                          ALLOCSET_SMALL_SIZES),
     };
@@ -112,9 +133,13 @@ static void truncate_table(Relation relation)
                         errmsg("foreign table \"%s\" does not allow truncates", table->name)));
     }
     modify_check_allowed(table);
+    if (table->on_invalid == INVALID_IS_ERROR) { /* an invalid key stays, and stops nothing */
+        table->on_invalid = INVALID_DEFAULT;
+    }
     key_set_make(table, NULL, 0, &set);
     delete_own(&truncation, &set.ranges[0]);
     delete_stored(&truncation, &set.ranges[0]);
+    ExecDropSingleTupleTableSlot(truncation.slot);
     MemoryContextDelete(truncation.context);
 }
 
