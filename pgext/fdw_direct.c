@@ -118,6 +118,9 @@ static bool write_blindly(ForeignScanState *node, struct write_request *request)
     const struct key_item *item = state->set.keys;
     struct stored_row row;
 
+    if (state->table->skips_values) { /* only the value shows whether the key is a row */
+        return false;
+    }
     if (state->set.key_count != 1 || !repeat_commits_first(node->ss.ps.state) ||
         item->bytes[item->size - 1] == '/' ||
         write_buffer_find(state->connection->buffer, item->bytes, item->size) != NULL) {

@@ -90,11 +90,12 @@ static void read_plan(struct scan_state *state, ForeignScan *plan)
     state->expected = intVal(list_nth(plan->fdw_private, SCAN_EXPECTED));
     state->totals = list_nth(plan->fdw_private, SCAN_TOTALS);
     if (list_nth(plan->fdw_private, SCAN_WANTED) != NIL || state->handle != 0 ||
-        plan->scan.plan.qual != NIL || !table_key_shape(state->table, state->shape)) {
+        plan->scan.plan.qual != NIL || state->table->skips_values ||
+        state->table->excluded != NIL || !table_key_shape(state->table, state->shape)) {
         state->shape[0] = '\0';
     }
     state->wanted = palloc0(sizeof(bool) * (state->table->column_count + 1));
-    state->needs_value = state->handle == 2;
+    state->needs_value = state->handle == 2 || state->table->skips_values;
     foreach (cell, (List *)list_nth(plan->fdw_private, SCAN_WANTED)) {
         const struct column *column = table_column(state->table, lfirst_int(cell));
 
