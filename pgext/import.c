@@ -10,372 +10,284 @@
  *
  * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
- * Each column gets the narrowest type that fits the table's first rows. If most values are not JSON
- * objects, the table is a raw table. If a guess is wrong, the user can alter the table or define it
- * by hand.
+ * import_sample.c guesses each table's columns. If a guess is wrong, the user can alter the table
+ * or define it by hand. A NOTICE reports whatever the import leaves out.
  *
  * import_init installs import_schema, which PostgreSQL calls for the statement. It only reads from
  * the cluster, and returns palloc'd CREATE FOREIGN TABLE commands that PostgreSQL then runs. It
  * raises an error if a scan fails, an option is invalid, or the directory has no keys. */
 #include "cairn_fdw.h"
 #include "connection.h"
-#include "document.h"
-#include "member.h"
-#include "option.h"
+#include "import_sample.h"
 #include "segment.h"
 #include "text.h"
 
+#include "catalog/heap.h"
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 
-enum { DIRECTORIES_MAX = 100, ROWS_SAMPLED = 300, BYTES_SAMPLED = 4 << 20, KEY_COLUMNS_MAX = 8 };
+enum { DIRECTORIES_MAX = 100 };
 
-/* Candidate types for a string, narrowest first. The last one accepts anything. */
-static const struct text_type {
-    Oid type;
-    const char *name;
-} text_types[] = {
-    { INT8OID, "bigint" }, { UUIDOID, "uuid" },
-    { DATEOID, "date" },   { TIMESTAMPTZOID, "timestamp with time zone" },
-    { TEXTOID, "text" },
+/* --- Subdirectories */
+
+struct listing {
+    int prefix_size;
+    bool is_forced;    /* tables 'each' */
+    bool shows_hidden; /* LIMIT TO, which may name a hidden directory */
+    List *directories; /* char *, in the database's encoding */
+    bool is_one_table;
+    uint64 other_count; /* files and directories that are in no table, apart from strays */
+    char *first_other;
 };
 
-struct member_guess {
-    char *name;       /* in the database's encoding */
-    const char *type; /* NULL if only nulls were seen */
-};
-
-/* What the sample below one prefix has shown so far. */
-struct guess {
-    const char *prefix;
-    int rows, objects;
-    bool has_bytes; /* some value is not valid text */
-    int parts;      /* segments in the first key; keys with another count are ignored */
-    size_t part_types[KEY_COLUMNS_MAX]; /* index into text_types */
-    List *members;                      /* struct member_guess * */
-};
-
-/* --- Types */
-
-/* Returns true if the text is a valid key segment for a column of this type. */
-static bool text_has_type(const char *text, int size, Oid type)
+/* Returns true for a file that describes a directory and is no row of it. */
+static bool is_note(const char *name, int size)
 {
-    struct column column = { .role = ROLE_KEY, .name = "", .type = type, .declared = type };
-    AttrNumber attnum = 1;
-    struct table table = { .prefix = "",
-                           .format = FORMAT_JSON,
-                           .column_count = 1,
-                           .columns = &column,
-                           .key_count = 1,
-                           .key_attnums = &attnum };
-    const char *problem;
-    Datum value;
+    static const char *const beginnings[] = { "readme", "license", "changelog" };
 
-    return key_decode(&table, text, size, &value, &problem);
-}
+    for (size_t i = 0; i < lengthof(beginnings); i++) {
+        int length = (int)strlen(beginnings[i]);
 
-/* Returns the index of the narrowest type that accepts the text, starting at index `from`. */
-static size_t type_of_text(const char *text, int size, size_t from)
-{
-    while (from < lengthof(text_types) - 1 && !text_has_type(text, size, text_types[from].type)) {
-        from++;
-    }
-    return from;
-}
-
-/* Returns the column type that reads this JSON value and writes it back unchanged, or NULL for
- * null. */
-static const char *type_of_member(const char *json, int size)
-{
-    const char *text;
-
-    switch (json[0]) {
-    case 'n':
-        return NULL;
-    case 't':
-    case 'f':
-        return "boolean";
-    case '"':
-        text = text_types[type_of_text(json + 1, size - 2, 1)].name;
-        return size > 2 && text[0] != 't' ? text : "text"; /* timestamp formats vary in JSON */
-    case '[':
-    case '{':
-        return "jsonb";
-    default:
-        return text_has_type(json, size, INT8OID) ? "bigint" : "numeric";
-    }
-}
-
-static const char *join_types(const char *a, const char *b)
-{
-    bool is_number = a != NULL && b != NULL && (a[0] == 'b' || a[0] == 'n') &&
-                     (b[0] == 'b' || b[0] == 'n') && strcmp(a, "boolean") != 0 &&
-                     strcmp(b, "boolean") != 0;
-    bool is_text =
-        a != NULL && b != NULL && strchr("udt", a[0]) != NULL && strchr("udt", b[0]) != NULL;
-
-    return a == NULL || (b != NULL && strcmp(a, b) == 0) ? b
-           : b == NULL                                   ? a
-           : is_number                                   ? "numeric"
-           : is_text                                     ? "text"
-                                                         : "jsonb";
-}
-
-/* --- Sampling */
-
-static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
-{
-    struct guess *guess = arg;
-    const char *problem, *type = type_of_member(value, size);
-    const char *text = memchr(name, '\\', name_size) != NULL
-                           ? json_unescape(name, name_size, &name_size, &problem)
-                           : name;
-    struct member_guess *member;
-    ListCell *cell;
-
-    text = text != NULL ? text_from_cluster(text, name_size, &name_size, &problem) : NULL;
-    if (text == NULL || name_size == 0) {
-        return;
-    }
-    foreach (cell, guess->members) {
-        member = lfirst(cell);
-        if (strlen(member->name) == (size_t)name_size &&
-            memcmp(member->name, text, name_size) == 0) {
-            member->type = join_types(member->type, type);
-            return;
-        }
-    }
-    member = palloc(sizeof *member);
-    *member = (struct member_guess){ pnstrdup(text, name_size), type };
-    guess->members = lappend(guess->members, member);
-}
-
-static int count_parts(const char *key, int size)
-{
-    int parts = 1;
-
-    for (int i = 0; i < size; i++) {
-        parts += key[i] == '/';
-    }
-    return parts;
-}
-
-static void visit_row(struct guess *guess, const struct cairn_entry *entry)
-{
-    const char *at = (const char *)entry->key + strlen(guess->prefix), *problem;
-    const char *end = (const char *)entry->key + entry->key_size;
-    int parts = count_parts(at, end - at), size;
-
-    if ((entry->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) != 0 || at == end) {
-        return;
-    }
-    guess->parts = guess->rows == 0 ? Min(parts, KEY_COLUMNS_MAX) : guess->parts;
-    if (parts != guess->parts) {
-        return;
-    }
-    guess->rows++;
-    for (int i = 0; i < parts; i++) {
-        const char *slash = memchr(at, '/', end - at);
-
-        size = (slash != NULL ? slash : end) - at;
-        guess->part_types[i] = type_of_text(at, size, guess->part_types[i]);
-        at += size + 1;
-    }
-    guess->objects +=
-        document_each(entry->value, entry->value_size, visit_member, guess) == NULL ? 1 : 0;
-    guess->has_bytes |= text_from_cluster(entry->value, entry->value_size, &size, &problem) == NULL;
-}
-
-/* Runs a scan and calls the callback for each entry, until it returns false. */
-static void scan_entries(struct connection *connection, struct cairn_scan_options options,
-                         bool (*visit)(void *arg, const struct cairn_entry *entry), void *arg)
-{
-    struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
-    struct cairn_entry entry;
-
-    connection->scans++;
-    PG_TRY();
-    {
-        while (connection_scan_next(connection, scan, &entry) == 1 && visit(arg, &entry)) {
-            CHECK_FOR_INTERRUPTS();
-        }
-    }
-    PG_FINALLY();
-    {
-        connection->scans--;
-        connection_scan_close(connection, scan);
-    }
-    PG_END_TRY();
-}
-
-struct sampling {
-    struct guess *guess;
-    uint64 seen, bytes;
-};
-
-static bool visit_sampled(void *arg, const struct cairn_entry *entry)
-{
-    struct sampling *sampling = arg;
-
-    visit_row(sampling->guess, entry);
-    sampling->bytes += entry->value_size;
-    return ++sampling->seen < ROWS_SAMPLED && sampling->bytes < BYTES_SAMPLED;
-}
-
-static bool visit_first(void *arg, const struct cairn_entry *entry)
-{
-    appendBinaryStringInfo(arg, entry->key, entry->key_size);
-    return false;
-}
-
-/* Returns the names of the subdirectories of the prefix. Returns NIL if the prefix should be one
- * table: a row lies directly in it, a subdirectory's name looks like a key value (unless any_name),
- * or there are too many subdirectories. */
-static List *find_directories(struct connection *connection, const char *prefix, bool any_name)
-{
-    int prefix_size = strlen(prefix), size;
-    List *directories = NIL;
-    StringInfoData from;
-    const char *problem;
-
-    initStringInfo(&from);
-    while (list_length(directories) < DIRECTORIES_MAX) {
-        struct cairn_scan_options options = { .prefix = prefix,
-                                              .prefix_size = prefix_size,
-                                              .from = from.data,
-                                              .from_size = from.len,
-                                              .limit = 1,
-                                              .meta_only = true };
-        StringInfoData key;
-        const char *name, *slash;
-
-        initStringInfo(&key);
-        scan_entries(connection, options, visit_first, &key);
-        if (key.len == 0) {
-            return directories;
-        }
-        resetStringInfo(&from);
-        if (key.len == prefix_size) { /* the directory's own marker */
-            appendBinaryStringInfo(&from, key.data, key.len);
-            appendStringInfoChar(&from, '\0');
-            continue;
-        }
-        name = key.data + prefix_size;
-        slash = memchr(name, '/', key.len - prefix_size);
-        if (slash == NULL) {
-            return NIL;
-        }
-        size = slash - name;
-        if (!any_name && text_types[type_of_text(name, size, 0)].type != TEXTOID) {
-            return NIL;
-        }
-        appendBinaryStringInfo(&from, key.data, slash - key.data);
-        appendStringInfoChar(&from, '/' + 1);
-        name = text_from_cluster(name, size, &size, &problem);
-        if (name != NULL && size > 0) {
-            directories = lappend(directories, pnstrdup(name, size));
-        }
-    }
-    return NIL;
-}
-
-/* --- Table definitions */
-
-static bool name_is_taken(const List *names, const char *name)
-{
-    ListCell *cell;
-
-    foreach (cell, names) {
-        if (strncmp(lfirst(cell), name, NAMEDATALEN - 1) == 0) {
+        if (size >= length && pg_strncasecmp(name, beginnings[i], length) == 0 &&
+            (size == length || name[length] == '.')) {
             return true;
         }
     }
     return false;
 }
 
-/* Returns the quoted name, with a numeric suffix if it is already taken, and adds it to *names. */
-static const char *unique_name(List **names, const char *name)
+static void note_other(struct listing *listing, const struct cairn_entry *entry)
 {
-    char *found = pstrdup(name);
-
-    found[pg_mbcliplen(found, strlen(found), NAMEDATALEN - 8)] = '\0';
-    name = found;
-    for (int i = 2; name_is_taken(*names, found); i++) {
-        found = psprintf("%s_%d", name, i);
-    }
-    *names = lappend(*names, found);
-    return quote_identifier(found);
-}
-
-static void append_keys(StringInfo out, const struct guess *guess, List **names)
-{
-    for (int i = 0; i < guess->parts; i++) {
-        Oid type = text_types[guess->part_types[i]].type;
-        const char *name = guess->parts > 1  ? psprintf("key%d", i + 1)
-                           : type == TEXTOID ? "key"
-                                             : "id";
-
-        appendStringInfo(out, "%s\n    %s %s OPTIONS (key '%d')%s NOT NULL", i > 0 ? "," : "",
-                         unique_name(names, name), text_types[guess->part_types[i]].name, i + 1,
-                         type == TEXTOID ? " COLLATE \"C\"" : "");
+    if (listing->other_count++ == 0) {
+        listing->first_other = key_quote(entry->key, (int)entry->key_size);
     }
 }
+
+/* Returns false if the directory shows that its parent is one table. */
+static bool add_directory(struct listing *listing, const struct cairn_entry *entry,
+                          const char *name, int size)
+{
+    const char *problem;
+
+    if (size > 0 && name[0] == '.' && !listing->shows_hidden) {
+        return true;
+    }
+    if (!listing->is_forced && (sample_key_type(name, size) != TEXTOID ||
+                                list_length(listing->directories) + 1 == DIRECTORIES_MAX)) {
+        return false;
+    }
+    name = text_from_cluster(name, size, &size, &problem);
+    if (name != NULL && size > 0) {
+        listing->directories = lappend(listing->directories, pnstrdup(name, size));
+    } else {
+        note_other(listing, entry);
+    }
+    return true;
+}
+
+static enum walk_step visit_child(void *arg, const struct cairn_entry *entry, int *directory_end)
+{
+    struct listing *listing = arg;
+    const char *name = (const char *)entry->key + listing->prefix_size;
+    int size = (int)entry->key_size - listing->prefix_size;
+    const char *slash = memchr(name, '/', size);
+
+    if (slash != NULL) {
+        *directory_end = (int)(slash - (const char *)entry->key);
+        listing->is_one_table = !add_directory(listing, entry, name, (int)(slash - name));
+        return listing->is_one_table ? WALK_STOP : WALK_SKIP_DIRECTORY;
+    }
+    if (size > 0 && sample_stray_pattern(name, size) == NULL) { /* 0: the directory's marker */
+        listing->is_one_table = !listing->is_forced && !is_note(name, size);
+        note_other(listing, entry);
+    }
+    return listing->is_one_table ? WALK_STOP : WALK_NEXT;
+}
+
+/* Returns the names of the subdirectories of the prefix. Returns NIL if the prefix should be one
+ * table: it has no subdirectories or, unless is_forced, a row lies directly in it, a subdirectory's
+ * name looks like a key value, or there are too many subdirectories. */
+static List *find_directories(struct connection *connection, const char *prefix, bool is_forced,
+                              bool shows_hidden)
+{
+    struct listing listing = { .prefix_size = (int)strlen(prefix),
+                               .is_forced = is_forced,
+                               .shows_hidden = shows_hidden };
+
+    sample_walk(connection, prefix, false, visit_child, &listing);
+    if (listing.is_one_table || listing.directories == NIL) {
+        return NIL;
+    }
+    if (listing.other_count > 0) {
+        unsigned long count = listing.other_count;
+
+        ereport(NOTICE,
+                (errmsg_plural("%lu file or directory is in none of the imported tables",
+                               "%lu files or directories are in none of the imported tables", count,
+                               count),
+                 errdetail("The first one is at key %s.", listing.first_other)));
+    }
+    return listing.directories;
+}
+
+/* --- Names */
+
+static bool name_is_taken(const List *names, const char *name, bool is_column)
+{
+    ListCell *cell;
+
+    foreach (cell, names) {
+        if (strcmp(lfirst(cell), name) == 0) {
+            return true;
+        }
+    }
+    return is_column && SystemAttributeByName(name) != NULL;
+}
+
+/* Returns a distinct identifier for each of the `wanted` names. A name that fits keeps its
+ * spelling. One that is too long is cut, and one that is taken gets a suffix: _2, _3 and so on. */
+static char **choose_names(const List *wanted, bool is_column)
+{
+    char **chosen = palloc0(sizeof *chosen * (list_length(wanted) + 1));
+    List *taken = NIL;
+
+    for (int i = 0; i < list_length(wanted); i++) {
+        char *name = list_nth(wanted, i);
+
+        CHECK_FOR_INTERRUPTS();
+        if (strlen(name) < NAMEDATALEN && !name_is_taken(taken, name, is_column)) {
+            chosen[i] = name;
+            taken = lappend(taken, name);
+        }
+    }
+    for (int i = 0; i < list_length(wanted); i++) {
+        const char *name = list_nth(wanted, i);
+
+        for (int number = 1; chosen[i] == NULL; number++) {
+            const char *suffix = number > 1 ? psprintf("_%d", number) : "";
+            int size = pg_mbcliplen(name, (int)strlen(name), NAMEDATALEN - 1 - (int)strlen(suffix));
+            char *candidate = psprintf("%s%s", pnstrdup(name, size), suffix);
+
+            CHECK_FOR_INTERRUPTS();
+            if (!name_is_taken(taken, candidate, is_column)) {
+                chosen[i] = candidate;
+                taken = lappend(taken, candidate);
+            }
+        }
+    }
+    return chosen;
+}
+
+/* --- Table definitions */
 
 /* Appends the columns of a json table. Members are named first, so only key columns get a suffix
  * when the two collide. */
 static void append_json(StringInfo out, const struct guess *guess)
 {
-    StringInfoData members;
-    List *names = NIL;
+    const List *members = guess->has_more_members ? NIL : guess->members;
+    List *wanted = NIL;
     ListCell *cell;
+    char **names;
 
-    initStringInfo(&members);
-    foreach (cell, guess->members) {
+    foreach (cell, members) {
+        wanted = lappend(wanted, ((struct member_guess *)lfirst(cell))->name);
+    }
+    for (int i = 0; i < guess->key_count; i++) {
+        wanted = lappend(wanted, guess->key_count > 1             ? psprintf("key%d", i + 1)
+                                 : guess->key_types[i] == TEXTOID ? "key"
+                                                                  : "id");
+    }
+    names = choose_names(wanted, true);
+    for (int i = 0; i < guess->key_count; i++) {
+        appendStringInfo(out, "%s\n    %s %s OPTIONS (key '%d')%s NOT NULL", i > 0 ? "," : "",
+                         quote_identifier(names[list_length(members) + i]),
+                         format_type_be(guess->key_types[i]), i + 1,
+                         guess->key_types[i] == TEXTOID ? " COLLATE \"C\"" : "");
+    }
+    foreach (cell, members) {
         const struct member_guess *member = lfirst(cell);
 
-        appendStringInfo(
-            &members, ",\n    %s %s OPTIONS (field %s)", unique_name(&names, member->name),
-            member->type != NULL ? member->type : "text", quote_literal_cstr(member->name));
+        appendStringInfo(out, ",\n    %s %s OPTIONS (field %s)",
+                         quote_identifier(names[foreach_current_index(cell)]),
+                         member->type != NULL ? member->type : "text",
+                         quote_literal_cstr(member->name));
     }
-    append_keys(out, guess, &names);
-    appendStringInfoString(out, members.data);
+    if (guess->has_more_members) {
+        appendStringInfoString(out, ",\n    document jsonb OPTIONS (role 'document')");
+    }
 }
 
-static char *define_table(struct connection *connection, const char *server, const char *prefix,
-                          const char *name)
+/* Appends the options that keep other files out of the table, and reports them. */
+static void append_filters(StringInfo out, const struct guess *guess, const char *name)
 {
-    struct guess guess = { .prefix = prefix };
-    struct sampling sampling = { .guess = &guess };
-    struct cairn_scan_options options = { .prefix = prefix, .prefix_size = strlen(prefix) };
+    StringInfoData patterns;
+    ListCell *cell;
+
+    initStringInfo(&patterns);
+    foreach (cell, guess->excluded) {
+        appendStringInfo(&patterns, "%s%s", patterns.len > 0 ? " " : "", (char *)lfirst(cell));
+    }
+    if (patterns.len > 0) {
+        appendStringInfo(out, ", exclude %s", quote_literal_cstr(patterns.data));
+        ereport(NOTICE, (errmsg("foreign table \"%s\" excludes names that match '%s'", name,
+                                patterns.data)));
+    }
+    if (guess->invalid_key != NULL) {
+        appendStringInfoString(out, ", on_invalid 'skip'");
+        ereport(NOTICE, (errmsg("foreign table \"%s\" skips invalid values", name),
+                         errdetail("The first one is in file %s.", guess->invalid_key)));
+    }
+}
+
+static char *write_command(const struct guess *guess, const char *server, const char *prefix,
+                           const char *name)
+{
     const char *problem;
     StringInfoData out;
-    bool is_json;
     int size;
 
-    scan_entries(connection, options, visit_sampled, &sampling);
-    if (guess.rows == 0) {
-        return NULL;
-    }
-    is_json = guess.objects * 2 > guess.rows;
     initStringInfo(&out);
     appendStringInfo(&out, "CREATE FOREIGN TABLE %s (", quote_identifier(name));
-    if (is_json) {
-        append_json(&out, &guess);
+    if (guess->is_json) {
+        append_json(&out, guess);
     } else {
         appendStringInfo(
             &out,
             "\n    key text COLLATE \"C\" NOT NULL,\n    value %s,\n    version bigint,"
             "\n    modified_at timestamp with time zone",
-            guess.has_bytes ? "bytea" : "text");
+            guess->has_bytes ? "bytea" : "text");
     }
-    prefix = text_from_cluster(prefix, strlen(prefix), &size, &problem);
-    appendStringInfo(&out, "\n) SERVER %s OPTIONS (prefix %s%s)", quote_identifier(server),
-                     quote_literal_cstr(pnstrdup(prefix, size)), is_json ? ", format 'json'" : "");
+    prefix = text_from_cluster(prefix, (int)strlen(prefix), &size, &problem);
+    appendStringInfo(&out, "\n) SERVER %s OPTIONS (prefix %s%s", quote_identifier(server),
+                     quote_literal_cstr(pnstrdup(prefix, size)),
+                     guess->is_json ? ", format 'json'" : "");
+    append_filters(&out, guess, name);
+    appendStringInfoChar(&out, ')');
     return out.data;
+}
+
+/* Returns the CREATE FOREIGN TABLE command for the keys below the prefix, or NULL if there are
+ * none. The sample is freed, because an import may define many tables. */
+static char *define_table(struct connection *connection, const char *server, const char *prefix,
+                          const char *name)
+{
+    MemoryContext sample =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw sample", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(sample);
+    struct guess guess;
+    char *command = NULL;
+
+    if (sample_guess(connection, prefix, &guess)) {
+        command = MemoryContextStrdup(old, write_command(&guess, server, prefix, name));
+    }
+    MemoryContextSwitchTo(old);
+    MemoryContextDelete(sample);
+    return command;
 }
 
 /* Returns the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set. */
@@ -411,6 +323,7 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
     char *directory = pstrdup(statement->remote_schema), *command, *name;
     List *directories = NIL, *commands = NIL;
     const char *prefix;
+    char **table_names;
     ListCell *cell;
     int size = strlen(directory);
 
@@ -420,16 +333,20 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
     prefix = size > 0 ? psprintf("%s/", directory) : "";
     prefix = text_to_cluster(prefix, strlen(prefix), &size);
     if (tables != 'o') {
-        directories = find_directories(connection, prefix, tables == 'e');
+        directories = find_directories(connection, prefix, tables == 'e',
+                                       statement->list_type == FDW_IMPORT_SCHEMA_LIMIT_TO);
     }
+    table_names = choose_names(directories, false);
     foreach (cell, directories) {
+        const char *table_name = table_names[foreach_current_index(cell)];
+
         name = lfirst(cell);
-        if (!IsImportableForeignTable(name, statement)) {
+        if (!IsImportableForeignTable(table_name, statement)) {
             continue;
         }
         command = define_table(
             connection, statement->server_name,
-            psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), name);
+            psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), table_name);
         commands = command != NULL ? lappend(commands, command) : commands;
     }
     if (directories == NIL) {
