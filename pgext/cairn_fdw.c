@@ -23,6 +23,7 @@ void _PG_init(void)
     lookahead_init();
     unique_init();
     upsert_init();
+    copy_freeze_init();
     dump_loss_init();
 }
 

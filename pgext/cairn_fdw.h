@@ -28,6 +28,7 @@
  *   unique.c        tells the planner that keys are unique
  *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c guesses one table's columns
  *   dump_loss.c     warns of what pg_dump leaves out
+ *   copy_freeze.c   accepts COPY … FREEZE
  *   lookahead.c     joins that look keys up by hundreds
  *   read_set.c      what was read of the rows that a statement changes
  *   reading.c       what a statement or a transaction reads is of one moment
@@ -67,5 +68,6 @@ extern void row_lock_init(FdwRoutine *routine);
 extern void direct_init(FdwRoutine *routine);
 extern void truncate_init(FdwRoutine *routine);
 extern void import_init(FdwRoutine *routine);
+extern void copy_freeze_init(void);
 
 #endif
