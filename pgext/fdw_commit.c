@@ -28,6 +28,7 @@
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "executor/spi.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
 #include "utils/memutils.h"
@@ -198,7 +199,7 @@ static void clock_start(void)
     long spent_s;
     int spent_us, left_ms;
 
-    if (StatementTimeout <= 0 || IsTransactionBlock()) {
+    if (StatementTimeout <= 0 || IsTransactionBlock() || SPI_inside_nonatomic_context()) {
         return;
     }
     TimestampDifference(GetCurrentStatementStartTimestamp(), GetCurrentTimestamp(), &spent_s,
@@ -209,12 +210,15 @@ static void clock_start(void)
 
 /* Is a cancel held off, because the cluster has committed? */
 static bool is_cancel_held;
+/* A procedure commits, so the statement goes on and keeps its timer and any pending cancel. */
+static bool statement_continues;
 
 /* From here to the end of the transaction a cancel or a timeout would tell the client that nothing
  * was done. */
 static void hold_cancel(void)
 {
-    if (get_timeout_active(STATEMENT_TIMEOUT)) {
+    statement_continues = SPI_inside_nonatomic_context();
+    if (!statement_continues && get_timeout_active(STATEMENT_TIMEOUT)) {
         disable_timeout(STATEMENT_TIMEOUT, false);
     }
     if (!is_cancel_held) {
@@ -227,7 +231,9 @@ static void resume_cancel(void)
 {
     if (is_cancel_held) {
         is_cancel_held = false;
-        QueryCancelPending = false;
+        if (!statement_continues) {
+            QueryCancelPending = false;
+        }
         if (QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
             RESUME_CANCEL_INTERRUPTS();
         }
