@@ -19,6 +19,7 @@
 #include "commit.h"
 #include "fdw_commit.h"
 #include "connection.h"
+#include "dump_loss.h"
 #include "option.h"
 #include "repeat.h"
 #include "row.h"
@@ -398,7 +399,7 @@ void refuse_duplicate(const struct write_key *key)
 
     ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
                     errmsg("duplicate key value in foreign table \"%s\"", table_name),
-                    errdetail("%s", detail)));
+                    errdetail("%s", detail), dump_duplicate_hint()));
 }
 
 char *describe_conflict(const char *key, int size, uint64 version, uint64 actual)
