@@ -155,18 +155,20 @@ static char **choose_names(const List *wanted, bool is_column)
 {
     char **chosen = palloc0(sizeof *chosen * (list_length(wanted) + 1));
     List *taken = NIL;
+    ListCell *cell;
 
-    for (int i = 0; i < list_length(wanted); i++) {
-        char *name = list_nth(wanted, i);
+    foreach (cell, wanted) {
+        char *name = lfirst(cell);
 
         CHECK_FOR_INTERRUPTS();
         if (strlen(name) < NAMEDATALEN && !name_is_taken(taken, name, is_column)) {
-            chosen[i] = name;
+            chosen[foreach_current_index(cell)] = name;
             taken = lappend(taken, name);
         }
     }
-    for (int i = 0; i < list_length(wanted); i++) {
-        const char *name = list_nth(wanted, i);
+    foreach (cell, wanted) {
+        const char *name = lfirst(cell);
+        int i = foreach_current_index(cell);
 
         for (int number = 1; chosen[i] == NULL; number++) {
             const char *suffix = number > 1 ? psprintf("_%d", number) : "";
