@@ -16,11 +16,16 @@
  *   load.c          sends the writes of bulk loads while they go on
  *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways
  *   move.c          what a row takes along when its key changes
- *   repeat.c        runs a statement again whose rows have changed meanwhile
+ *   repeat.c        retries an autocommit statement after a conflict
+ *   recompute.c     computes a transaction's only write again after a conflict
+ *   effects.c       what a statement's functions may do
+ *   lookups.c       batches of single-key reads
  *   function.c      SQL functions for people
  *   fdw_changes.c   cairn_changes
  *   truncate.c      TRUNCATE
- *   row_lock.c      SELECT … FOR UPDATE
+ *   key_lock.c      locks on keys, in PostgreSQL's lock manager
+ *   row_lock.c      locks rows and reads them again; SELECT … FOR UPDATE
+ *   lock_step.c     locks and rechecks the rows of UPDATE and DELETE
  *   conflict.c      ON CONFLICT (key): what an inserted row meets
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique

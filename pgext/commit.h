@@ -6,9 +6,9 @@
  *   move.c         completes the writes of rows whose keys were changed
  *   commit_send.c  sends writes individually: a single key, or what cannot be one transaction
  *
- * The writes come from the transaction's write buffer (write_buffer.h), and only commit_writes in
+ * The writes come from the transaction's write buffer (write_buffer.h), and only commit_attempt in
  * fdw_commit.c starts a commit. A conflict with another client is not raised as an error here. It
- * is stored in commit->conflict, so that commit_writes can rerun the statement. Other failures
+ * is stored in commit->conflict, so that the writes can be computed again. Other failures
  * raise an error, whose SQLSTATE says whether anything was applied (see fdw_commit.c). */
 #ifndef COMMIT_H
 #define COMMIT_H

@@ -124,7 +124,7 @@ static void check_locks(struct connection *connection, size_t count, struct comm
             const struct cairn_result *result = &chunk->results[at++];
             uint64 actual = result->status == 0 ? result->meta.version : 0;
 
-            if (actual != lock->version) {
+            if (lock->version == VERSION_ANY ? actual == 0 : actual != lock->version) {
                 commit->conflict = describe_conflict(lock->key, lock->size, lock->version, actual);
             }
         }

@@ -146,8 +146,9 @@ static void list_checks(struct connection *connection, struct cairn_transaction 
             checks[transaction->check_count++] =
                 (struct cairn_check){ .key = lock->key,
                                       .key_size = lock->size,
-                                      .condition =
-                                          lock->version != 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                                      .condition = lock->version == VERSION_ANY ? CAIRN_IF_PRESENT
+                                                   : lock->version != 0         ? CAIRN_IF_VERSION
+                                                                                : CAIRN_IF_ABSENT,
                                       .version = lock->version };
         }
     }

@@ -1,23 +1,31 @@
 /* conflict.c: executes INSERT … ON CONFLICT (key). upsert.c has the planner's part.
  *
- * PostgreSQL builds the SET and WHERE expressions. This file finds the existing row with the same
- * key, first among the transaction's own writes and then in the cluster. COMMIT verifies that the
- * result of the lookup still holds. If no RETURNING clause or trigger needs the rows one by one,
- * they come in batches and their keys are looked up together.
+ * PostgreSQL builds the SET and WHERE expressions. This file locks the proposed row's key and finds
+ * the existing row, first among the transaction's own writes and then in the cluster. COMMIT
+ * verifies that the result of the lookup still holds. If nothing needs the rows one by one, they
+ * come in batches and their keys are looked up together.
  *
  * fdw_modify.c calls conflict_find for each inserted row, and conflict_change if the key exists. It
  * also installs conflict_insert_batch as the callback for batches; modify_state.h declares all
  * three. A failed lookup raises an error, and so does a DO UPDATE of a row that the same statement
- * has written (21000). The results of a batch's lookups are freed at the next batch or with the
- * statement. */
+ * has written (21000).
+ *
+ * I1: The lookup reads the latest version, after the lock was granted. Above READ COMMITTED, that
+ *     version must be in the transaction's snapshot (else 40001).
+ * I2: DO NOTHING keeps no lock on an existing row, and holds none while it waits for another key.
+ *     Otherwise two statements that change nothing could deadlock. */
 #include "modify_state.h"
 #include "connection.h"
 #include "key_filter.h"
-#include "read_set.h"
+#include "key_set.h"
+#include "lookups.h"
+#include "reading.h"
 #include "row.h"
+#include "row_lock.h"
 #include "segment.h"
 #include "write_buffer.h"
 
+#include "access/xact.h"
 #include "executor/executor.h"
 #include "executor/nodeModifyTable.h"
 #include "utils/memutils.h"
@@ -25,87 +33,159 @@
 /* The number of rows whose keys are looked up together. */
 enum { BATCH_ROWS = 256 };
 
-/* Copies the result's value into the current memory context and frees the result. */
-static char *take_value(struct cairn_result *result)
-{
-    char *copy = MemoryContextAllocExtended(CurrentMemoryContext, result->value_size + 1,
-                                            MCXT_ALLOC_NO_OOM | MCXT_ALLOC_HUGE);
+/* What is stored under some locked keys. */
+struct existing {
+    struct lookups *latest;
+    struct lookups *visible; /* the same keys in the transaction's snapshot; NULL if not needed */
+    bool *is_lock_kept;
+};
 
-    if (copy != NULL && result->value_size > 0) {
-        memcpy(copy, result->value, result->value_size);
-    }
-    cairn_result_free(result);
-    if (copy == NULL) {
-        ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
-    }
-    return copy;
+static bool is_do_update(const struct modify_state *state)
+{
+    return castNode(ModifyTable, state->upsert->ps.plan)->onConflictAction == ONCONFLICT_UPDATE;
 }
 
-static struct cairn_request lookup_request(const struct modify_state *state, const char *key,
-                                           int size)
+void conflict_begin(struct modify_state *state, ModifyTableState *mtstate)
 {
-    bool needs_value = state->upsert->resultRelInfo->ri_onConflict != NULL;
-
-    return (struct cairn_request){ .verb = needs_value ? CAIRN_GET : CAIRN_GET_META,
-                                   .key = key,
-                                   .key_size = size };
+    state->upsert = mtstate;
+    if (IsolationUsesXactSnapshot()) {
+        state->reading = reading_join(state->connection, mtstate->ps.state, false);
+    }
 }
 
-bool conflict_find(struct modify_state *state, const StringInfo key, struct read_row *row,
-                   struct cairn_meta *meta)
-{
-    bool needs_value = state->upsert->resultRelInfo->ri_onConflict != NULL;
-    struct write_key *own = write_buffer_find(state->connection->buffer, key->data, key->len);
-    const struct write *newest = own != NULL ? own->newest : NULL;
-    struct cairn_request request = lookup_request(state, key->data, key->len);
-    struct cairn_result result;
+/* --- Looking up */
 
-    *row = (struct read_row){ .key = key->data, .key_size = key->len };
-    if (newest != NULL) {
-        if (newest->kind == WRITE_PUT && newest->cid >= state->cid && needs_value) {
-            ereport(ERROR, (errcode(ERRCODE_CARDINALITY_VIOLATION),
-                            errmsg("ON CONFLICT DO UPDATE command cannot affect row a second time"),
-                            errdetail("Key %s.", key_quote(key->data, key->len))));
+static struct lookups *look_up_visible(struct modify_state *state, const struct lookups *latest,
+                                       const struct cairn_snapshot *snapshot)
+{
+    struct lookups *visible = lookups_new(latest->count);
+    bool is_any_found = false;
+
+    for (int i = 0; i < latest->count; i++) {
+        struct cairn_request *request = &visible->requests[visible->count++];
+
+        *request = latest->requests[i];
+        request->verb = CAIRN_GET_META;
+        request->consistency = CAIRN_SNAPSHOT;
+        request->snapshot = snapshot;
+        is_any_found |= latest->results[i].status == 0;
+    }
+    if (!is_any_found) {
+        return NULL;
+    }
+    lookups_run(visible, state->connection);
+    return visible;
+}
+
+/* Locks and looks up the first key, and as many of the next as need no wait (I2). */
+static struct existing *look_up(struct modify_state *state, const StringInfoData *keys, int count)
+{
+    /* The snapshot must be older than the wait, as it is for a local table. */
+    const struct cairn_snapshot *snapshot =
+        state->reading != NULL ? reading_snapshot(state->reading) : NULL;
+    struct existing *existing = palloc0(sizeof *existing);
+    struct lookups *latest = lookups_new(count);
+
+    existing->is_lock_kept = palloc(sizeof *existing->is_lock_kept * count);
+    for (int i = 0; i < count; i++) {
+        struct key_lock lock = modify_lock_of(state, keys[i].data, keys[i].len, LCS_FORNOKEYUPDATE);
+        enum key_lock_result result =
+            key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
+
+        if (result == KEY_LOCK_BUSY) {
+            break;
         }
-        row->value = write_value(state->connection, newest);
-        row->value_size = newest->value_size;
-        row->expires_at_us = newest->expires_at_us;
-        return newest->kind == WRITE_PUT;
+        existing->is_lock_kept[i] = result == KEY_LOCK_KEPT;
+        latest->requests[latest->count++] =
+            (struct cairn_request){ .verb = is_do_update(state) ? CAIRN_GET : CAIRN_GET_META,
+                                    .key = keys[i].data,
+                                    .key_size = keys[i].len };
     }
-    if (state->existing != NULL) {
-        result = *state->existing;
-        *state->existing = (struct cairn_result){ .status = CAIRN_NOT_FOUND };
-    } else {
-        connection_call(state->connection, &request, &result);
+    lookups_run(latest, state->connection);
+    existing->latest = latest;
+    existing->visible = snapshot != NULL ? look_up_visible(state, latest, snapshot) : NULL;
+    return existing;
+}
+
+static bool find_own(struct modify_state *state, const struct write *write, struct stored_row *row)
+{
+    if (write->kind == WRITE_PUT && write->cid >= state->cid && is_do_update(state)) {
+        ereport(ERROR, (errcode(ERRCODE_CARDINALITY_VIOLATION),
+                        errmsg("ON CONFLICT DO UPDATE command cannot affect row a second time"),
+                        errdetail("Key %s.", key_quote(write->key->bytes, write->key->size))));
     }
-    if (result.status != 0) {
+    *row = (struct stored_row){ .key = write->key->bytes,
+                                .key_size = write->key->size,
+                                .value = write_value(state->connection, write),
+                                .value_size = write->value_size,
+                                .size = write->value_size,
+                                .expires_at_us = write->expires_at_us };
+    return write->kind == WRITE_PUT;
+}
+
+static bool find_stored(struct modify_state *state, const struct existing *existing, int index,
+                        struct stored_row *row)
+{
+    if (existing->latest->results[index].status != 0) {
         return false;
     }
-    *meta = result.meta;
-    row->version = meta->version;
-    row->expires_at_us =
-        meta->attributes.mask & CAIRN_ATTR_EXPIRES ? meta->attributes.expires_at_us : 0;
-    if (needs_value) {
-        row->value_size = (int)result.value_size;
-        row->value = take_value(&result);
+    *row = lookups_row(existing->latest, index);
+    if (existing->visible != NULL) {
+        const struct cairn_result *visible = &existing->visible->results[index];
+
+        if (visible->status != 0 || visible->meta.version != row->meta->version) {
+            row_lock_refuse_change(false); /* I1 */
+        }
+        reading_note_key(state->connection, &existing->visible->requests[index], visible);
+    }
+    if (!is_do_update(state) && existing->is_lock_kept[index]) {
+        struct key_lock lock = modify_lock_of(state, row->key, row->key_size, LCS_FORNOKEYUPDATE);
+
+        key_lock_release(&lock); /* I2 */
     }
     return true;
 }
 
+static bool is_in_batch(const struct modify_state *state, const StringInfo key)
+{
+    const struct cairn_request *request =
+        state->batch != NULL ? &state->batch->latest->requests[state->batch_index] : NULL;
+
+    return request != NULL &&
+           key_compare(request->key, (int)request->key_size, key->data, key->len) == 0;
+}
+
+static void note_proposed(struct modify_state *state, TupleTableSlot *proposed)
+{
+    MemoryContext old = MemoryContextSwitchTo(state->upsert->ps.state->es_query_cxt);
+
+    state->proposed = state->proposed_count++ == 0 ? ExecCopySlotHeapTuple(proposed) : NULL;
+    MemoryContextSwitchTo(old);
+}
+
+bool conflict_find(struct modify_state *state, const StringInfo key, TupleTableSlot *proposed,
+                   struct stored_row *row)
+{
+    const struct write_key *own = write_buffer_find(state->connection->buffer, key->data, key->len);
+
+    note_proposed(state, proposed);
+    if (own != NULL && own->newest != NULL) {
+        return find_own(state, own->newest, row);
+    }
+    return is_in_batch(state, key) ? find_stored(state, state->batch, state->batch_index, row)
+                                   : find_stored(state, look_up(state, key, 1), 0, row);
+}
+
+/* --- DO UPDATE */
+
 TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTableSlot *excluded,
-                                struct read_row *row, const struct cairn_meta *meta)
+                                const struct stored_row *stored)
 {
     struct modify_state *state = target->ri_FdwState;
     OnConflictSetState *action = target->ri_onConflict;
     ExprContext *context = state->upsert->ps.ps_ExprContext;
     const TupleConstr *constraints = target->ri_RelationDesc->rd_att->constr;
-    struct stored_row stored = { .key = row->key,
-                                 .key_size = row->key_size,
-                                 .value = row->value,
-                                 .value_size = row->value_size,
-                                 .meta = row->version != 0 ? meta : NULL,
-                                 .size = row->value_size,
-                                 .expires_at_us = row->expires_at_us };
+    struct read_row row = read_row_of(stored);
     struct key_filter filter = { 0 };
     struct oddities oddities = { .context = CurrentMemoryContext };
     bool *wanted;
@@ -115,11 +195,10 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
     }
     wanted = palloc(sizeof *wanted * (state->table->column_count + 1));
     memset(wanted, true, sizeof *wanted * (state->table->column_count + 1));
-    if (!row_store(state->table, &stored, wanted, &filter, action->oc_Existing, &oddities)) {
-        modify_raise_duplicate(state, row->key,
-                               row->key_size); /* the table hides the existing row */
+    if (!row_store(state->table, stored, wanted, &filter, action->oc_Existing, &oddities)) {
+        modify_raise_duplicate(state, row.key, row.key_size); /* the table hides the existing row */
     }
-    row->refused = oddities.refused;
+    row.refused = oddities.refused;
     action->oc_Existing->tts_tableOid = state->table->relid;
     /* A row that a security_barrier view hides must not reach WHERE or SET. */
     ExecWithCheckOptions(COMPAT_CONFLICT_CHECK, target, action->oc_Existing, estate);
@@ -134,7 +213,7 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
         ExecComputeStoredGenerated(target, estate, action->oc_ProjSlot, CMD_UPDATE);
     }
     modify_check_constraints(estate, target, action->oc_ProjSlot, true);
-    modify_write_change(estate, target, row, action->oc_Existing, action->oc_ProjSlot);
+    modify_write_change(estate, target, &row, action->oc_Existing, action->oc_ProjSlot);
     return action->oc_ProjSlot;
 }
 
@@ -146,59 +225,13 @@ int conflict_batch_size(ResultRelInfo *target)
     const TriggerDesc *triggers = target->ri_TrigDesc;
 
     /* Without ON CONFLICT a row costs no round trip, so a batch gains nothing. PostgreSQL does not
-     * pass a batch's rows to RETURNING. */
-    return state != NULL && state->upsert != NULL && target->ri_projectReturning == NULL &&
-                   target->ri_WithCheckOptions == NIL &&
+     * pass a batch's rows to RETURNING. A volatile function must see the rows before its own. */
+    return state != NULL && state->upsert != NULL && state->effects < EFFECTS_QUERIES &&
+                   target->ri_projectReturning == NULL && target->ri_WithCheckOptions == NIL &&
                    (triggers == NULL ||
                     (!triggers->trig_insert_before_row && !triggers->trig_insert_after_row))
                ? BATCH_ROWS
                : 1;
-}
-
-struct existing {
-    struct cairn_result *results;
-    int count;
-    MemoryContextCallback callback;
-};
-
-static void free_existing(void *arg)
-{
-    struct existing *existing = arg;
-
-    for (int i = 0; i < existing->count; i++) {
-        cairn_result_free(&existing->results[i]);
-    }
-}
-
-/* Looks up the keys of a batch. The results are freed when the current memory context is reset for
- * the next batch. */
-static struct existing *look_up(EState *estate, ResultRelInfo *target, TupleTableSlot **slots,
-                                int count)
-{
-    struct modify_state *state = target->ri_FdwState;
-    struct cairn_request *requests = palloc(sizeof *requests * count);
-    struct existing *existing = palloc0(sizeof *existing);
-
-    for (int i = 0; i < count; i++) {
-        StringInfoData key;
-
-        modify_check_constraints(estate, target, slots[i],
-                                 false); /* report errors in row order */
-        initStringInfo(&key);
-        row_key(state->table, slots[i], &key);
-        requests[i] = lookup_request(state, key.data, key.len);
-    }
-    existing->results = palloc0(sizeof *existing->results * count);
-    existing->count = count;
-    existing->callback = (MemoryContextCallback){ .func = free_existing, .arg = existing };
-    MemoryContextRegisterResetCallback(CurrentMemoryContext, &existing->callback);
-    connection_call_many(state->connection, requests, count, existing->results, false);
-    for (int i = 0; i < count; i++) {
-        if (existing->results[i].status != 0 && existing->results[i].status != CAIRN_NOT_FOUND) {
-            connection_raise(state->connection, existing->results[i].status, NULL);
-        }
-    }
-    return existing;
 }
 
 TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
@@ -206,26 +239,36 @@ TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
                                        int *count)
 {
     struct modify_state *state = target->ri_FdwState;
+    StringInfoData *keys;
     int inserted = 0;
     MemoryContext old;
-    struct existing *existing;
 
-    if (state->existing_context == NULL) {
-        state->existing_context = AllocSetContextCreate(
+    if (state->batch_context == NULL) {
+        state->batch_context = AllocSetContextCreate(
             estate->es_query_cxt, "cairn_fdw rows in conflict", ALLOCSET_DEFAULT_SIZES);
         state->inserted =
-            MemoryContextAlloc(estate->es_query_cxt, sizeof *state->inserted * BATCH_ROWS);
+            MemoryContextAlloc(estate->es_query_cxt, sizeof(TupleTableSlot *) * BATCH_ROWS);
     }
-    MemoryContextReset(state->existing_context);
-    old = MemoryContextSwitchTo(state->existing_context);
-    existing = look_up(estate, target, slots, *count);
-    MemoryContextSwitchTo(old);
+    MemoryContextReset(state->batch_context);
+    old = MemoryContextSwitchTo(state->batch_context);
+    keys = palloc(sizeof *keys * *count);
     for (int i = 0; i < *count; i++) {
-        state->existing = &existing->results[i];
+        modify_check_constraints(estate, target, slots[i], false); /* report errors in row order */
+        initStringInfo(&keys[i]);
+        row_key(state->table, slots[i], &keys[i]);
+    }
+    MemoryContextSwitchTo(old);
+    for (int i = 0; i < *count; i++, state->batch_index++) {
+        if (state->batch == NULL || state->batch_index == state->batch->latest->count) {
+            old = MemoryContextSwitchTo(state->batch_context);
+            state->batch = look_up(state, keys + i, *count - i);
+            state->batch_index = 0;
+            MemoryContextSwitchTo(old);
+        }
         state->inserted[inserted] = modify_insert(estate, target, slots[i], plan_slots[i]);
         inserted += state->inserted[inserted] != NULL;
     }
-    state->existing = NULL;
+    state->batch = NULL;
     *count = inserted;
     return state->inserted;
 }

@@ -16,6 +16,7 @@
 #include "write_buffer.h"
 
 #include "access/xact.h"
+#include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -162,6 +163,8 @@ static void connection_start(struct connection *connection)
     connection->server_name = MemoryContextStrdup(TopMemoryContext, server->servername);
     connection->server_hash =
         GetSysCacheHashValue1(FOREIGNSERVEROID, ObjectIdGetDatum(server->serverid));
+    connection->endpoints_hash = hash_bytes_extended((const unsigned char *)options.endpoints,
+                                                     (int)strlen(options.endpoints), 0);
     connection->is_stale = false;
     acquire_descriptors(server->servername);
     status = cairn_open(&options, &connection->handle, problem);

@@ -28,6 +28,7 @@ struct connection {
     struct server_options options; /* its strings are in TopMemoryContext */
     char *server_name;
     uint32 server_hash;
+    uint64 endpoints_hash; /* identifies the cluster in row locks */
     bool is_stale;      /* the options changed; reopen the handle when it is idle */
     int scans;          /* number of open scans and other users of the handle */
     int depth;          /* number of library calls on the stack */

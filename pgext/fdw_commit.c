@@ -12,14 +12,16 @@
  *
  * Errors tell clients what to do, so their class follows what was applied:
  *
- *   nothing             40001 (a statement alone is repeated first, see repeat.c), 23505, 08...
+ *   nothing             40001 (but see repeat.c and recompute.c), 23505, 08...
  *   all, maybe          08007
  *   a part, or maybe    40003 statement_completion_unknown, only piece by piece. Not 08007, which Npgsql and
  *                       what builds on it repeat by themselves: the part would be applied twice */
 #include "commit.h"
 #include "fdw_commit.h"
 #include "connection.h"
+#include "key_lock.h"
 #include "option.h"
+#include "recompute.h"
 #include "repeat.h"
 #include "row.h"
 #include "segment.h"
@@ -38,6 +40,7 @@
 enum piecemeal { PIECEMEAL_SERVERS, PIECEMEAL_OLD, PIECEMEAL_LARGE, PIECEMEAL_COUNT };
 static bool is_told[PIECEMEAL_COUNT];
 
+static void commit_writes(void);
 static void resume_cancel(void);
 
 static void subtransaction_abort(struct connection *connection, void *arg)
@@ -86,7 +89,7 @@ static void on_transaction(XactEvent event, void *arg)
 {
     switch (event) {
     case XACT_EVENT_PRE_COMMIT:
-        (void)commit_writes();
+        commit_writes();
         break;
     case XACT_EVENT_PRE_PREPARE:
         connection_each(refuse_prepare, NULL);
@@ -166,7 +169,7 @@ bool commit_checks(const struct write_buffer *buffer, const struct row_lock *loc
         return false;
     }
     return key == NULL || !commit_sends(key) || write_oldest(key)->condition != CAIRN_IF_VERSION ||
-           write_oldest(key)->version != lock->version;
+           (write_oldest(key)->version != lock->version && lock->version != VERSION_ANY);
 }
 
 static size_t count_locks(const struct connection *connection)
@@ -316,46 +319,56 @@ static void commit_server(struct connection *connection, void *arg)
     }
 }
 
-uint64 commit_writes(void)
+static void refuse_conflict(const struct commit_attempts *attempts)
 {
-    TimestampTz start = 0;
-    uint64 missed = 0;
-    int timeout_ms = 0;
+    ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                    errmsg("could not serialize access due to concurrent update"),
+                    errdetail("%s", attempts->conflict),
+                    errhint("The transaction might succeed if retried.")));
+}
 
-    for (;;) {
-        struct commit commit = { 0 };
+bool commit_attempt(struct commit_attempts *attempts)
+{
+    struct commit commit = { 0 };
 
-        connection_each(count_writes, &commit);
-        if (commit.total == 0 && !commit.has_locks) {
-            break;
-        }
-        if (start == 0) {
-            start = GetCurrentTimestamp();
-            clock_start();
-            connection_each(longest_timeout, &timeout_ms);
-        }
-        connection_each(move_prepare, &commit);
-        if (commit.servers > 1) {
-            connection_each(check_server, &commit);
-        }
-        connection_each(commit_server, &commit);
-        if (commit.conflict == NULL) {
-            missed = commit.missed;
-            break;
-        }
-        CHECK_FOR_INTERRUPTS();
-        if (TimestampDifferenceExceeds(start, GetCurrentTimestamp(), timeout_ms) ||
-            !repeat_statement()) {
-            ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-                            errmsg("could not serialize access due to concurrent update"),
-                            errdetail("%s", commit.conflict),
-                            errhint("The transaction might succeed if retried.")));
-        }
+    connection_each(count_writes, &commit);
+    if (commit.total == 0 && !commit.has_locks) {
+        return true;
     }
-    if (start != 0) {
+    if (attempts->deadline == 0) {
+        int timeout_ms = 0;
+
+        clock_start();
+        connection_each(longest_timeout, &timeout_ms);
+        attempts->deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
+    }
+    connection_each(move_prepare, &commit);
+    if (commit.servers > 1) {
+        connection_each(check_server, &commit);
+    }
+    connection_each(commit_server, &commit);
+    if (commit.conflict == NULL) {
+        attempts->missed = commit.missed;
         hold_cancel();
+        return true;
     }
-    return missed;
+    attempts->conflict = commit.conflict;
+    CHECK_FOR_INTERRUPTS();
+    if (GetCurrentTimestamp() >= attempts->deadline) {
+        refuse_conflict(attempts);
+    }
+    return false;
+}
+
+static void commit_writes(void)
+{
+    struct commit_attempts attempts = { 0 };
+
+    while (!commit_attempt(&attempts)) {
+        if (!recompute_write()) {
+            refuse_conflict(&attempts);
+        }
+    }
 }
 
 /* --- What the client is told */
@@ -402,9 +415,12 @@ char *describe_conflict(const char *key, int size, uint64 version, uint64 actual
                                           : pstrdup("is gone");
     char *text = version == 0
                      ? psprintf("Key %s was absent when it was looked up.", key_quote(key, size))
+                 : version == VERSION_ANY
+                     ? psprintf("Key %s was deleted after it was locked.", key_quote(key, size))
                      : psprintf("Key %s had version " UINT64_FORMAT " when it was read and %s.",
                                 key_quote(key, size), version, now);
 
+    key_lock_note_conflict(key, size); /* every conflict is described here */
     return MemoryContextStrdup(TopTransactionContext, text);
 }
 

@@ -1,9 +1,9 @@
 /* fdw_commit.h: sends the buffered writes before the local commit. commit.h has the internal
  * declarations.
  *
- * commit_init registers the transaction callbacks, which call commit_writes at PRE_COMMIT. repeat.c
- * calls it earlier for an autocommit statement. A failure raises an error and so aborts the local
- * transaction; a conflict that no rerun resolves is SQLSTATE 40001. The reverse does not hold: the
+ * commit_init registers the transaction callbacks, which commit at PRE_COMMIT. repeat.c
+ * commits earlier for an autocommit statement. A failure raises an error and so aborts the local
+ * transaction; a conflict that no retry resolves is SQLSTATE 40001. The reverse does not hold: the
  * local commit can still fail after Cairn has applied the writes. */
 #ifndef PGEXT_FDW_COMMIT_H
 #define PGEXT_FDW_COMMIT_H
@@ -11,9 +11,17 @@
 #include "cairn_fdw.h"
 
 extern void commit_init(void);
-/* Sends the transaction's writes. After a conflict with another client, it reruns the transaction's
- * statement if that is possible (repeat.h), and tries again. Returns the number of writes that were
- * made without reading their row (fdw_direct.c) and found none. */
-extern uint64 commit_writes(void);
+
+/* The state of a commit that is attempted again after conflicts. It starts zeroed. */
+struct commit_attempts {
+    TimestampTz deadline;
+    const char *conflict; /* describes the last one */
+    uint64 missed;        /* writes made without a read (fdw_direct.c) that found no row */
+};
+
+/* Sends the transaction's writes. Returns false if a row has changed and nothing was applied; the
+ * caller may then compute the writes again. Once commit_timeout has passed, that raises SQLSTATE
+ * 40001 instead. */
+extern bool commit_attempt(struct commit_attempts *attempts);
 
 #endif

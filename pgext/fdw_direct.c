@@ -6,7 +6,8 @@
  * The scan node makes the write itself (direct modify). An autocommit statement is committed before
  * the client receives its row count (repeat.c). The count can therefore come from the cluster's
  * reply, and the statement takes one round trip. In transaction blocks and functions the count is
- * needed immediately, so the row's version is read first and checked at commit as usual.
+ * needed immediately, so the row's version is read first and checked at commit as usual. The row
+ * is also read if another session has locked the key: only an existing row is waited for.
  *
  * direct_init installs the direct modify callbacks, which PostgreSQL's planner and executor call. A
  * statement that does not qualify takes the usual path through fdw_modify.c. The callbacks use the
@@ -17,13 +18,16 @@
  *     that), no CHECK constraint, no other condition, and no column except the key in the SET
  *     expression. */
 #include "scan_state.h"
+#include "effects.h"
 #include "fdw_modify.h"
 #include "fdw_plan.h"
+#include "key_lock.h"
 #include "key_set.h"
 #include "option.h"
 #include "pushdown.h"
 #include "repeat.h"
 #include "row.h"
+#include "row_lock.h"
 #include "write_buffer.h"
 
 #include "access/sysattr.h"
@@ -76,6 +80,7 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
     scan->operation = plan->operation;
     scan->resultRelation = result_relation;
     scan->fdw_private = lappend(scan->fdw_private, makeInteger(plan->canSetTag));
+    scan->fdw_private = lappend(scan->fdw_private, makeInteger(effects_of_statement(root)));
     return true;
 }
 
@@ -83,6 +88,7 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
 
 static void begin_direct(ForeignScanState *node, int eflags)
 {
+    const ForeignScan *plan = (const ForeignScan *)node->ss.ps.plan;
     struct scan_state *state;
 
     scan_begin(node, eflags);
@@ -90,12 +96,15 @@ static void begin_direct(ForeignScanState *node, int eflags)
     if (state->connection != NULL) {
         modify_check_allowed(state->table);
         write_buffer_get(state->connection); /* keeps the handle open from here on */
-        repeat_note_modify(node->ss.ps.state);
+        repeat_note_modify(node->ss.ps.state,
+                           intVal(list_nth(plan->fdw_private, SCAN_EFFECTS)) != EFFECTS_NONE ||
+                               node->resultRelInfo->ri_TrigDesc != NULL);
     }
 }
 
-/* For an UPDATE, evaluates the new value. state->row_slot must hold the row's key. */
-static void set_value(ForeignScanState *node, struct write_request *request)
+/* For an UPDATE, evaluates the new value. state->row_slot must hold the row's key. For NULL, returns
+ * false if `tolerates_null` is set, and raises an error otherwise. */
+static bool set_value(ForeignScanState *node, struct write_request *request, bool tolerates_null)
 {
     struct scan_state *state = node->fdw_state;
     ExprContext *context = node->ss.ps.ps_ExprContext;
@@ -105,8 +114,12 @@ static void set_value(ForeignScanState *node, struct write_request *request)
     if (request->kind == WRITE_PUT) {
         context->ecxt_scantuple = state->row_slot;
         value = ExecEvalExprSwitchContext(llast(state->expressions), context, &isnull);
+        if (isnull && tolerates_null) {
+            return false;
+        }
         request->value = raw_value(state->table, value, isnull, &request->value_size);
     }
+    return true;
 }
 
 /* Buffers a blind write to the single key, if the row count can wait for the commit. Returns false
@@ -117,6 +130,7 @@ static bool write_blindly(ForeignScanState *node, struct write_request *request)
     struct scan_state *state = node->fdw_state;
     const struct key_item *item = state->set.keys;
     struct stored_row row;
+    struct key_lock lock;
 
     if (state->set.key_count != 1 || !repeat_commits_first(node->ss.ps.state) ||
         item->bytes[item->size - 1] == '/' ||
@@ -128,13 +142,35 @@ static bool write_blindly(ForeignScanState *node, struct write_request *request)
                    &state->oddities)) {
         return false;
     }
+    /* NULL is an error only if the row exists. */
+    if (!set_value(node, request, true)) {
+        return false;
+    }
+    lock = (struct key_lock){ .connection = state->connection,
+                              .table = state->table,
+                              .key = item->bytes,
+                              .key_size = item->size,
+                              .strength = state->lock_strength };
+    if (key_lock_acquire(&lock, LockWaitSkip) == KEY_LOCK_BUSY) {
+        return false;
+    }
     request->key = item->bytes;
     request->key_size = item->size;
     request->condition = request->kind == WRITE_PUT ? CAIRN_IF_PRESENT : CAIRN_ALWAYS;
     request->expires_at_us = CAIRN_END_KEPT;
-    set_value(node, request);
     write_buffer_add(state->connection, request);
     return true;
+}
+
+/* Returns false if the row is gone. A newer version needs no recheck, because the statement uses
+ * only the key (I1), but the table may not show it. */
+static bool lock_row(struct read_row *row)
+{
+    TupleTableSlot *slot = row->scan->row_slot;
+    ItemPointerData handle = slot->tts_tid;
+
+    return row_lock_acquire(row, LockWaitBlock) &&
+           (row->state != READ_CHANGED || read_set_store(row, &handle, slot));
 }
 
 static TupleTableSlot *iterate_direct(ForeignScanState *node)
@@ -158,11 +194,16 @@ static TupleTableSlot *iterate_direct(ForeignScanState *node)
         written = 1;
     } else {
         while (scan_next(node, &row, &counted)) {
-            request.key = row.key;
-            request.key_size = row.key_size;
-            request.version = row.meta != NULL ? row.meta->version : 0;
-            request.expires_at_us = row_stored_end(&row);
-            set_value(node, &request);
+            struct read_row *read = scan_save_row(state, &row);
+
+            if (!lock_row(read)) {
+                continue;
+            }
+            request.key = read->key;
+            request.key_size = read->key_size;
+            request.version = read->version;
+            request.expires_at_us = read->expires_at_us;
+            set_value(node, &request, false);
             write_buffer_add(state->connection, &request);
             written++;
         }

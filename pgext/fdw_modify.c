@@ -8,7 +8,8 @@
  *
  * UPDATE and DELETE know their row by a handle in its ctid, into the statement's read set: key,
  * version and, for UPDATE, what was stored. So the version that is checked at commit is that of the
- * very row that the plan worked on, whatever shape the plan has.
+ * very row that the plan worked on, whatever shape the plan has. lock_step.c has locked that row
+ * before it arrives here. Keys that get a new row are locked here.
  *
  * I1: constraints hold: core does not check CHECK and NOT NULL of foreign tables, so it is done
  *     here.
@@ -23,6 +24,7 @@
 #include "read_set.h"
 #include "repeat.h"
 #include "row.h"
+#include "row_lock.h"
 #include "segment.h"
 #include "write_buffer.h"
 
@@ -58,16 +60,6 @@ static void add_targets(PlannerInfo *root, Index rtindex, RangeTblEntry *rte, Re
     }
 }
 
-static void refuse_on_conflict(OnConflictAction action, const char *name, const char *reason)
-{
-    if (action != ONCONFLICT_NONE) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("INSERT with ON CONFLICT is not supported for foreign table \"%s\"", name),
-                 errdetail("%s", reason)));
-    }
-}
-
 /* Core would call the triggers of an INSERT for a row that is changed. */
 static void check_upsert(Relation relation)
 {
@@ -75,8 +67,10 @@ static void check_upsert(Relation relation)
 
     if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
                              triggers->trig_insert_after_row)) {
-        refuse_on_conflict(ONCONFLICT_UPDATE, RelationGetRelationName(relation),
-                           "The table has row-level UPDATE or AFTER INSERT triggers.");
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("INSERT with ON CONFLICT is not supported for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errdetail("The table has row-level UPDATE or AFTER INSERT triggers.")));
     }
 }
 
@@ -137,7 +131,10 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
         }
     }
     RelationClose(relation);
-    return NIL;
+    if (plan->operation == CMD_INSERT && plan->onConflictAction == ONCONFLICT_NONE) {
+        return NIL;
+    }
+    return list_make1_int(effects_of_statement(root));
 }
 
 static int is_updatable(Relation relation)
@@ -214,12 +211,17 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
         return;
     }
     state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
-    if (castNode(ModifyTable, mtstate->ps.plan)->onConflictAction != ONCONFLICT_NONE) {
-        state->upsert = mtstate;
-        repeat_note_modify(estate);
+    if (private == NIL) {
+        return; /* a plain INSERT */
     }
-    if (mtstate->operation != CMD_INSERT) {
-        repeat_note_modify(estate);
+    state->effects = linitial_int(private);
+    state->updated = ExecGetUpdatedCols(target, estate);
+    repeat_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
+                                   mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
+    if (mtstate->operation == CMD_INSERT) {
+        conflict_begin(state, mtstate);
+    } else {
+        lock_step_install(mtstate);
         state->ctid_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "ctid");
         state->row_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "wholerow");
         if (!AttributeNumberIsValid(state->ctid_attnum)) {
@@ -233,16 +235,34 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
 {
     EState *estate = mtstate->ps.state;
     ModifyTable *plan = castNode(ModifyTable, mtstate->ps.plan);
+    struct modify_state *state;
 
-    if (plan != NULL) {
-        refuse_on_conflict(plan->onConflictAction, RelationGetRelationName(target->ri_RelationDesc),
-                           "The table is a partition. ON CONFLICT works only when inserting into "
-                           "it directly.");
+    if (target->ri_FdwState != NULL) {
+        return;
     }
-    if (target->ri_FdwState == NULL) {
-        begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
-              user_of(estate, target));
+    state = begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
+                  user_of(estate, target));
+    if (plan != NULL && plan->onConflictAction != ONCONFLICT_NONE) {
+        /* DO UPDATE needs a unique index on the partitioned table, which a foreign partition rules
+         * out. No callback has seen the query, but its plan lists the user's functions. */
+        Assert(plan->onConflictAction == ONCONFLICT_NOTHING);
+        state->effects =
+            estate->es_plannedstmt->invalItems != NIL ? EFFECTS_QUERIES : EFFECTS_LOCAL;
+        conflict_begin(state, mtstate);
     }
+}
+
+/* A lease read suffices to find a key absent, because COMMIT checks that again. Nothing would check
+ * a duplicate, so this confirms it. */
+static bool is_certainly_stored(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    request.consistency = CAIRN_LINEARIZABLE;
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    return status == 0;
 }
 
 /* Looks the inserted keys up: 23505 for one that is there. */
@@ -266,7 +286,7 @@ static void check_pending(struct modify_state *state)
     state->has_results = true;
     connection_call_many(state->connection, state->pending, asked, state->results, false);
     for (int i = 0; i < asked; i++) {
-        if (state->results[i].status == 0) {
+        if (state->results[i].status == 0 && is_certainly_stored(state, state->pending[i])) {
             ereport(ERROR,
                     (errcode(ERRCODE_UNIQUE_VIOLATION),
                      errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
@@ -288,7 +308,6 @@ static void end_modify(EState *estate, ResultRelInfo *target)
     if (state != NULL && state->pending_count > 0) {
         check_pending(state);
     }
-    repeat_note_end(estate);
 }
 
 static void add_pending(struct modify_state *state, const char *key, int size)
@@ -308,8 +327,9 @@ static void add_pending(struct modify_state *state, const char *key, int size)
         state->pending = repalloc(state->pending, sizeof *state->pending * state->pending_capacity);
     }
     copy = memcpy(palloc(size), key, size);
-    state->pending[state->pending_count++] =
-        (struct cairn_request){ .verb = CAIRN_GET_META, .key = copy, .key_size = size };
+    state->pending[state->pending_count++] = (struct cairn_request){
+        .verb = CAIRN_GET_META, .key = copy, .key_size = size, .consistency = CAIRN_LEASE
+    };
     MemoryContextSwitchTo(old);
     if (state->pending_count == PENDING_MAX) {
         check_pending(state);
@@ -365,6 +385,24 @@ static void refresh_document(const struct table *table, TupleTableSlot *slot, co
     }
 }
 
+struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
+                               LockClauseStrength strength)
+{
+    return (struct key_lock){ .connection = state->connection,
+                              .table = state->table,
+                              .key = key,
+                              .key_size = size,
+                              .strength = strength };
+}
+
+static void lock_key(const struct modify_state *state, const char *key, int size,
+                     LockClauseStrength strength)
+{
+    struct key_lock lock = modify_lock_of(state, key, size, strength);
+
+    key_lock_acquire(&lock, LockWaitBlock);
+}
+
 /* A row under a key that must have none. left, keeps_value: as in struct write_request. */
 static void add_insert(struct modify_state *state, const char *key, int key_size, const char *value,
                        int value_size, uint64_t expires_at_us, const struct write *left,
@@ -381,7 +419,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .is_insert = true,
         .left = left,
         .keeps_value = keeps_value,
-        .is_upsert = state->upsert != NULL,
+        .is_upsert = state->upsert != NULL && left == NULL,
         .condition = CAIRN_IF_ABSENT,
         .expires_at_us = expires_at_us,
         .relid = state->table->relid,
@@ -394,10 +432,13 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         write_buffer_add(state->connection, &request);
         return;
     }
-    write_buffer_add(state->connection, &request);
-    if (state->upsert == NULL) { /* else it was looked up */
-        add_pending(state, key, key_size);
+    if (request.is_upsert) { /* conflict_find has locked the key and looked it up */
+        write_buffer_add(state->connection, &request);
+        return;
     }
+    lock_key(state, key, key_size, LCS_FORNOKEYUPDATE);
+    write_buffer_add(state->connection, &request);
+    add_pending(state, key, key_size);
 }
 
 static struct read_row *row_of(EState *estate, struct modify_state *state,
@@ -458,7 +499,6 @@ static void find_changes(EState *estate, ResultRelInfo *target, TupleTableSlot *
                          TupleTableSlot *slot)
 {
     struct modify_state *state = target->ri_FdwState;
-    Bitmapset *updated = ExecGetUpdatedCols(target, estate);
     TupleDesc desc = slot->tts_tupleDescriptor;
 
     slot_getallattrs(slot);
@@ -467,7 +507,7 @@ static void find_changes(EState *estate, ResultRelInfo *target, TupleTableSlot *
         Form_pg_attribute attribute = TupleDescAttr(desc, i);
 
         state->is_set[i] =
-            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, updated) ||
+            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, state->updated) ||
             slot->tts_isnull[i] != old->tts_isnull[i] ||
             (!slot->tts_isnull[i] && !datum_image_eq(slot->tts_values[i], old->tts_values[i],
                                                      attribute->attbyval, attribute->attlen));
@@ -531,6 +571,7 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         request.expires_at_us = row_end(state->table, slot, kept_end(row));
         write_buffer_add(state->connection, &request);
     } else {
+        lock_key(state, row->key, row->key_size, LCS_FORUPDATE);
         request.kind = WRITE_DELETE;
         write_buffer_add(state->connection, &request);
         add_insert(state, key.data, key.len, value, size,
@@ -564,8 +605,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
 {
     struct modify_state *state = target->ri_FdwState;
     MemoryContext old;
-    struct read_row existing;
-    struct cairn_meta meta;
+    struct stored_row existing;
     StringInfoData key;
     char *value;
     int size;
@@ -581,8 +621,8 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     old = MemoryContextSwitchTo(state->row_context);
     initStringInfo(&key);
     row_key(state->table, slot, &key);
-    if (state->upsert != NULL && conflict_find(state, &key, &existing, &meta)) {
-        slot = conflict_change(estate, target, slot, &existing, &meta);
+    if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
+        slot = conflict_change(estate, target, slot, &existing);
         MemoryContextSwitchTo(old);
         return slot;
     }
@@ -594,11 +634,8 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     return slot;
 }
 
-static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
-                                   TupleTableSlot *plan_slot)
+void modify_write_delete(struct modify_state *state, const struct read_row *row)
 {
-    struct modify_state *state = target->ri_FdwState;
-    struct read_row *row = row_of(estate, state, plan_slot);
     struct write_request request = {
         .kind = WRITE_DELETE,
         .key = row->key,
@@ -609,10 +646,19 @@ static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleT
         .relid = state->table->relid,
     };
 
+    write_buffer_add(state->connection, &request);
+}
+
+static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                   TupleTableSlot *plan_slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    struct read_row *row = row_of(estate, state, plan_slot);
+
     if (!row_is_unchanged(state, row)) {
         return NULL;
     }
-    write_buffer_add(state->connection, &request);
+    modify_write_delete(state, row);
     if (AttributeNumberIsValid(state->row_attnum)) { /* for RETURNING */
         bool isnull;
         Datum datum = ExecGetJunkAttribute(plan_slot, state->row_attnum, &isnull);

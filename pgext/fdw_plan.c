@@ -26,6 +26,7 @@
 #include "optimizer/pathnode.h"
 #include "optimizer/paths.h"
 #include "optimizer/planmain.h"
+#include "optimizer/prep.h"
 #include "optimizer/restrictinfo.h"
 #include "optimizer/tlist.h"
 #include "parser/parsetree.h"
@@ -406,6 +407,17 @@ static int expected_entries(PlannerInfo *root, const RelOptInfo *rel, const stru
     return root->tuple_fraction <= 0 ? (int)Min(entries, FETCH_SIZE_MAX) : 0;
 }
 
+/* An UPDATE that changes the key strengthens its lock when it writes the row. */
+static LockClauseStrength lock_strength(PlannerInfo *root, const RelOptInfo *rel)
+{
+    const PlanRowMark *mark = get_plan_rowmark(root->rowMarks, rel->relid);
+
+    if (bms_is_member((int)rel->relid, root->all_result_relids)) {
+        return root->parse->commandType == CMD_DELETE ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE;
+    }
+    return mark != NULL ? mark->strength : LCS_NONE;
+}
+
 static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, ForeignPath *path,
                              List *tlist, List *scan_clauses, Plan *outer_plan)
 {
@@ -440,6 +452,9 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
     private = lappend(private, list_length(path->fdw_private) > 1 ? lsecond(path->fdw_private)
                                                                   : makeInteger(0));
     private = lappend(private, counted != NULL ? info->totals : NIL);
+    private = lappend(private, makeInteger(lock_strength(root, rel)));
+    private =
+        lappend(private, makeInteger(bms_is_member((int)rel->relid, root->all_result_relids)));
     return make_foreignscan(tlist, local, counted != NULL ? 0 : rel->relid, lists.expressions,
                             private, add_to_flat_tlist(NIL, counts),
                             counted != NULL ? NIL : extract_actual_clauses(access.exact, false),

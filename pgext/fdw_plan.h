@@ -24,9 +24,12 @@ enum scan_private {
     SCAN_NEEDS_HANDLE,
     /* expected number of entries if all are read; else 0, to start with small pages */
     SCAN_EXPECTED,
-    SCAN_AHEAD,    /* number of the plan node that prefetches keys (lookahead.c); 0 for none */
-    SCAN_TOTALS,   /* aggregates (enum total) to return as one row; NIL for a plain scan */
-    SCAN_SETS_TAG, /* the rows count towards the command tag (fdw_direct.c) */
+    SCAN_AHEAD,       /* number of the plan node that prefetches keys (lookahead.c); 0 for none */
+    SCAN_TOTALS,      /* aggregates (enum total) to return as one row; NIL for a plain scan */
+    SCAN_LOCK,        /* the LockClauseStrength with which the statement locks the rows it wants */
+    SCAN_IS_MODIFIED, /* the table is a target of UPDATE or DELETE */
+    SCAN_SETS_TAG,    /* the rows count towards the command tag; only for fdw_direct.c */
+    SCAN_EFFECTS,     /* the statement's enum effects; only for fdw_direct.c */
     SCAN_PRIVATE_COUNT
 };
 

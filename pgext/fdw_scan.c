@@ -25,6 +25,7 @@
 #include "reading.h"
 #include "repeat.h"
 #include "row.h"
+#include "row_lock.h"
 #include "segment.h"
 #include "write_buffer.h"
 
@@ -89,6 +90,8 @@ static void read_plan(struct scan_state *state, ForeignScan *plan)
     state->handle = intVal(list_nth(plan->fdw_private, SCAN_NEEDS_HANDLE));
     state->expected = intVal(list_nth(plan->fdw_private, SCAN_EXPECTED));
     state->totals = list_nth(plan->fdw_private, SCAN_TOTALS);
+    state->lock_strength = intVal(list_nth(plan->fdw_private, SCAN_LOCK));
+    state->is_modified = intVal(list_nth(plan->fdw_private, SCAN_IS_MODIFIED)) != 0;
     if (list_nth(plan->fdw_private, SCAN_WANTED) != NIL || state->handle != 0 ||
         plan->scan.plan.qual != NIL || !table_key_shape(state->table, state->shape)) {
         state->shape[0] = '\0';
@@ -156,6 +159,7 @@ void scan_begin(ForeignScanState *node, int eflags)
 
     find_table(node, state);
     node->fdw_state = state;
+    state->plan_state = &node->ss.ps;
     read_plan(state, plan);
     state->expressions = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
     state->run_context =
@@ -172,7 +176,7 @@ void scan_begin(ForeignScanState *node, int eflags)
     depends = depends_on_plan((Node *)plan->fdw_exprs);
     state->is_repeatable =
         !depends && !state->key_filter.depends && state->handle == 0 && state->totals == NIL;
-    state->reading = reading_join(state->connection, estate,
+    state->reading = reading_join(state->connection, statement_estate(estate),
                                   state->strategy == STRATEGY_POINT && !depends &&
                                       !depends_on_plan((Node *)plan->scan.plan.qual));
     state->is_checked = is_of_change_alone(node, state);
@@ -189,6 +193,7 @@ void scan_end(ForeignScanState *node)
     struct scan_state *state = node->fdw_state;
 
     if (state != NULL) {
+        row_lock_early_end(state);
         replay_end(state);
         close_scan(state);
         oddities_warn(state->table, &state->oddities);
@@ -202,6 +207,7 @@ static void rescan(ForeignScanState *node)
     if (replay_rescan(node)) {
         return;
     }
+    row_lock_early_end(state);
     close_run(state);
     state->is_started = false;
 }
@@ -455,6 +461,9 @@ static void fetch_one(struct scan_state *state)
     struct cairn_request *request = &state->requests[0];
     struct cairn_result *result = &state->results[0];
 
+    if (state->set.key_count == 1 && request->consistency != CAIRN_SNAPSHOT) {
+        row_lock_early(state, state->set.keys);
+    }
     if (state->is_checked && request->consistency == CAIRN_LINEARIZABLE) {
         request->consistency = CAIRN_LEASE;
         if (connection_call(state->connection, request, result) == 0 &&
@@ -698,6 +707,7 @@ bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
     MemoryContext old;
 
     *counted = 0;
+    row_lock_early_end(state);
     ExecClearTuple(state->row_slot);
     old = MemoryContextSwitchTo(state->row_context);
     do {
@@ -716,7 +726,18 @@ bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
                            &state->oddities);
     } while (is_there && !is_row);
     MemoryContextSwitchTo(old);
+    if (!is_there) {
+        row_lock_early_end(state);
+    }
     return is_there;
+}
+
+struct read_row *scan_save_row(struct scan_state *state, const struct stored_row *row)
+{
+    struct read_row *saved = read_set_add(state, row, &state->row_slot->tts_tid);
+
+    state->early.row = state->early.key != NULL ? saved : NULL;
+    return saved;
 }
 
 /* How many rows there are, and the sizes of their values together. False: a node of an older build has counted, and doesn't
@@ -779,7 +800,6 @@ static TupleTableSlot *iterate(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
     TupleTableSlot *slot = state->row_slot;
-    ItemPointerData handle;
     struct stored_row row;
     uint64 counted;
 
@@ -801,17 +821,30 @@ static TupleTableSlot *iterate(ForeignScanState *node)
         store_nothing(slot);
     }
     if (state->handle != 0) {
-        read_set_add(node->ss.ps.state, &row, state->handle == 2, state->oddities.refused, &handle);
-        slot->tts_tid = handle;
+        scan_save_row(state, &row);
     }
     replay_note(state, slot);
     return slot;
+}
+
+/* For a scan of totals, a recheck (EvalPlanQual) asks this callback for the row. */
+static bool recheck(ForeignScanState *node, TupleTableSlot *slot)
+{
+    if (((Scan *)node->ss.ps.plan)->scanrelid == 0) {
+        MemoryContext old =
+            MemoryContextSwitchTo(node->ss.ps.ps_ExprContext->ecxt_per_tuple_memory);
+
+        iterate(node);
+        MemoryContextSwitchTo(old);
+    }
+    return true;
 }
 
 void scan_init(FdwRoutine *routine)
 {
     routine->BeginForeignScan = scan_begin;
     routine->IterateForeignScan = iterate;
+    routine->RecheckForeignScan = recheck;
     routine->ReScanForeignScan = rescan;
     routine->EndForeignScan = scan_end;
     routine->ExplainForeignScan = scan_explain;

@@ -9,6 +9,8 @@
 
 #include "cairn_fdw.h"
 #include "connection.h"
+#include "effects.h"
+#include "key_lock.h"
 #include "option.h"
 #include "read_set.h"
 
@@ -18,6 +20,8 @@ struct modify_state {
     CommandId cid;
     AttrNumber ctid_attnum, row_attnum; /* junk columns of the plan */
     ModifyTableState *upsert;           /* NULL without ON CONFLICT */
+    enum effects effects;
+    Bitmapset *updated;  /* the targets of SET, as ExecGetUpdatedCols returns them */
     bool *is_set;        /* UPDATE: the columns to write, indexed by attnum - 1 */
     bool checks_at_once; /* report duplicate keys in this statement, not at commit */
     MemoryContext row_context, pending_context;
@@ -26,9 +30,14 @@ struct modify_state {
     struct cairn_result *results;
     int pending_count, pending_capacity;
     bool has_results;
-    /* ON CONFLICT: the prefetched lookup for the next row, or NULL */
-    struct cairn_result *existing;
-    MemoryContext existing_context;
+
+    /* The rest is for ON CONFLICT. */
+    struct reading *reading; /* NULL at READ COMMITTED */
+    uint64 proposed_count;
+    HeapTuple proposed;     /* the row to insert, if there was only one (recompute.c) */
+    struct existing *batch; /* the lookups of the current batch, or NULL */
+    int batch_index;        /* the current row's position in it */
+    MemoryContext batch_context;
     TupleTableSlot **inserted; /* the rows of a batch that were inserted or updated */
 };
 
@@ -43,20 +52,26 @@ extern void modify_raise_duplicate(struct modify_state *state, const char *key, 
  * context. */
 extern void modify_write_change(EState *estate, ResultRelInfo *target, const struct read_row *row,
                                 TupleTableSlot *old_slot, TupleTableSlot *slot);
+/* Returns the lock that writing the key needs. */
+extern struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
+                                      LockClauseStrength strength);
+extern void modify_write_delete(struct modify_state *state, const struct read_row *row);
 extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
                                      TupleTableSlot *plan_slot);
 
 /* --- conflict.c */
 
-/* Finds the existing row with this key, among the transaction's own writes or in the cluster.
- * Returns false if there is none. */
-extern bool conflict_find(struct modify_state *state, const StringInfo key, struct read_row *row,
-                          struct cairn_meta *meta);
+/* Prepares the state for a statement with ON CONFLICT. */
+extern void conflict_begin(struct modify_state *state, ModifyTableState *mtstate);
+/* Locks the key of the proposed row, and finds the existing row with this key among the
+ * transaction's own writes or in the cluster. Returns false if there is none. Call it in the per-row
+ * memory context. */
+extern bool conflict_find(struct modify_state *state, const StringInfo key,
+                          TupleTableSlot *proposed, struct stored_row *row);
 /* Applies DO UPDATE to the existing row and returns the new row. Returns NULL for DO NOTHING, or if
  * the WHERE condition is false. */
 extern TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target,
-                                       TupleTableSlot *excluded, struct read_row *row,
-                                       const struct cairn_meta *meta);
+                                       TupleTableSlot *excluded, const struct stored_row *stored);
 /* The GetForeignModifyBatchSize and ExecForeignBatchInsert callbacks. */
 extern int conflict_batch_size(ResultRelInfo *target);
 extern TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,

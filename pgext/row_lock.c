@@ -1,31 +1,214 @@
-/* row_lock.c: SELECT … FOR UPDATE, FOR SHARE and the other locking clauses.
+/* row_lock.c: locks rows for UPDATE, DELETE and SELECT … FOR UPDATE, and reads them again.
  *
- * The locks are optimistic, so no session waits. The transaction records the row's version, and
- * COMMIT fails with SQLSTATE 40001 if another client has changed the row since. As for UPDATE, the
- * scan gives each row a read set handle (read_set.c) as its ctid. PostgreSQL's LockRows node passes
- * that handle to lock_row for each row that is returned.
+ * A scan reads a row before the plan knows that it wants it. The row can change until its lock is
+ * granted, so it is read again after that:
  *
- * row_lock_init installs the two callbacks. lock_row copies the key and version into the write
- * buffer, where they stay until the commit or a rollback. SKIP LOCKED raises SQLSTATE 0A000,
- * because a session cannot see the locks of other sessions. */
+ *   scan ──▶ joins, WHERE ──▶ lock ──▶ read again ──same version──▶ proceed
+ *                                         ├──gone──▶ skip the row
+ *                                         └──changed──▶ recheck the plan on the new version
+ *
+ * Above READ COMMITTED the last two raise SQLSTATE 40001. A scan of one key avoids the second read
+ * by locking the key first. It does not wait for that *early* lock, because PostgreSQL waits only
+ * for rows that exist and satisfy the statement's conditions.
+ *
+ * I1: COMMIT checks the version of every row that was written or returned by a locking clause. A
+ *     lock that was not kept, or an outdated second read, can therefore only cause a conflict.
+ * I2: Nothing checks a row that is skipped. So a lease read may confirm a version or supply a newer
+ *     one, but only a linearizable read may report that the row is gone. */
 #include "cairn_fdw.h"
-#include "connection.h"
-#include "key_filter.h"
-#include "option.h"
-#include "read_set.h"
-#include "row.h"
-#include "write_buffer.h"
+#include "row_lock.h"
+#include "key_lock.h"
+#include "lookups.h"
+#include "scan_state.h"
 
+#include "access/xact.h"
 #include "executor/executor.h"
-#include "miscadmin.h"
+#include "optimizer/clauses.h"
+#include "optimizer/optimizer.h"
+#include "utils/memutils.h"
 
-/* The state for one locked table in a running statement. */
-struct lock_state {
-    struct table *table;
-    struct connection *connection;
-    bool *wanted;
-    MemoryContext context; /* holds the row in the slot */
-};
+/* Up to this size, the value of a single row is fetched together with its version. */
+enum { EAGER_VALUE_BYTES = 16 << 10 };
+
+static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
+{
+    return (struct key_lock){ .connection = scan->connection,
+                              .table = scan->table,
+                              .key = key,
+                              .key_size = size,
+                              .strength = scan->lock_strength };
+}
+
+/* --- Early locks */
+
+void row_lock_early(struct scan_state *scan, const struct key_item *item)
+{
+    struct key_lock lock = lock_of(scan, item->bytes, item->size);
+    enum key_lock_result result;
+
+    if (scan->lock_strength == LCS_NONE) {
+        return;
+    }
+    result = key_lock_acquire(&lock, LockWaitSkip);
+    scan->early.key = result != KEY_LOCK_BUSY ? item : NULL;
+    scan->early.is_kept = result == KEY_LOCK_KEPT;
+}
+
+void row_lock_early_end(struct scan_state *scan)
+{
+    if (scan->early.is_kept) {
+        struct key_lock lock = lock_of(scan, scan->early.key->bytes, scan->early.key->size);
+
+        key_lock_release(&lock);
+    }
+    scan->early = (struct early_lock){ 0 };
+}
+
+/* --- Locking */
+
+static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy policy)
+{
+    struct key_lock lock = lock_of(row->scan, row->key, row->key_size);
+    enum key_lock_result result = key_lock_acquire(&lock, policy);
+
+    row->is_locked = result != KEY_LOCK_BUSY;
+    row->is_lock_kept = result == KEY_LOCK_KEPT;
+    if (row->is_locked && row->state == READ_UNVERIFIED &&
+        (row->version == 0 || (row->scan->early.row == row && result != KEY_LOCK_BECAME_FREE))) {
+        row->state = READ_CURRENT;
+    }
+    return result;
+}
+
+static void give_up_lock(struct read_row *row)
+{
+    struct key_lock lock = lock_of(row->scan, row->key, row->key_size);
+
+    if (row->is_lock_kept) {
+        key_lock_release(&lock);
+    }
+    row->is_locked = row->is_lock_kept = false;
+}
+
+bool row_lock_try(struct read_row *row)
+{
+    return row->is_locked || row->state == READ_GONE ||
+           take_lock(row, LockWaitSkip) != KEY_LOCK_BUSY;
+}
+
+bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
+{
+    if (!row->is_locked && row->state != READ_GONE) {
+        enum key_lock_result result = take_lock(row, policy);
+
+        if (result == KEY_LOCK_BUSY) {
+            return false;
+        }
+        /* Without the lock, a second read would guarantee nothing, at a round trip per row. */
+        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED) {
+            row->state = READ_CURRENT;
+        }
+    }
+    if (row->state == READ_UNVERIFIED) {
+        row_lock_verify(&row, 1);
+    }
+    return row->state != READ_GONE;
+}
+
+/* --- Reading again */
+
+void row_lock_refuse_change(bool is_deleted)
+{
+    ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                    is_deleted ? errmsg("could not serialize access due to concurrent delete")
+                               : errmsg("could not serialize access due to concurrent update")));
+}
+
+static struct lookups *read_again(struct read_row **rows, int count, bool with_values,
+                                  enum cairn_consistency consistency)
+{
+    struct lookups *lookups = lookups_new(count);
+
+    for (int i = 0; i < count; i++) {
+        lookups->requests[lookups->count++] =
+            (struct cairn_request){ .verb = with_values ? CAIRN_GET : CAIRN_GET_META,
+                                    .key = rows[i]->key,
+                                    .key_size = rows[i]->key_size,
+                                    .consistency = consistency };
+    }
+    lookups_run(lookups, rows[0]->scan->connection);
+    rows[0]->scan->round_trips++;
+    return lookups;
+}
+
+/* FOR KEY SHARE lets other transactions update the row, so it only has to exist. */
+static bool is_unchanged(const struct read_row *row, const struct lookups *lookups, int index)
+{
+    return lookups_found_row(lookups, index) &&
+           (lookups->results[index].meta.version == row->version ||
+            row->scan->lock_strength == LCS_FORKEYSHARE);
+}
+
+/* Sets the row's state from result number `index`. */
+static void settle(struct read_row *row, const struct lookups *lookups, int index)
+{
+    bool is_row = lookups_found_row(lookups, index);
+
+    if (is_unchanged(row, lookups, index)) {
+        row->state = READ_CURRENT;
+    } else if (IsolationUsesXactSnapshot()) {
+        /* For a locking clause, PostgreSQL reports a deleted row as updated. */
+        row_lock_refuse_change(!is_row && row->scan->is_modified);
+    } else if (is_row) {
+        struct stored_row newer = lookups_row(lookups, index);
+
+        read_set_replace(row, &newer);
+        row->state = READ_CHANGED;
+    } else {
+        give_up_lock(row);
+        row->state = READ_GONE;
+    }
+}
+
+void row_lock_verify(struct read_row **rows, int count)
+{
+    MemoryContext context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw read again", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(context);
+    bool needs_values = rows[0]->scan->needs_value;
+    bool has_values = needs_values && count == 1 && rows[0]->value_size <= EAGER_VALUE_BYTES;
+    struct lookups *lookups = read_again(rows, count, has_values, CAIRN_LEASE);
+    struct read_row **doubtful = palloc(sizeof(struct read_row *) * count);
+    int doubtful_count = 0;
+
+    for (int i = 0; i < count; i++) {
+        bool is_newer =
+            lookups_found_row(lookups, i) && lookups->results[i].meta.version > rows[i]->version;
+
+        if (is_unchanged(rows[i], lookups, i) ||
+            (is_newer && has_values == needs_values && rows[i]->is_lock_kept)) {
+            settle(rows[i], lookups, i);
+            continue;
+        }
+        if (is_newer && !rows[i]->is_lock_kept) { /* a busy row: try to keep its lock after all */
+            key_lock_note_conflict(rows[i]->key, rows[i]->key_size);
+            if (take_lock(rows[i], LockWaitSkip) == KEY_LOCK_BUSY && count > 1) {
+                continue; /* row_lock_acquire will wait for it */
+            }
+        }
+        doubtful[doubtful_count++] = rows[i];
+    }
+    if (doubtful_count > 0) {
+        lookups = read_again(doubtful, doubtful_count, needs_values, CAIRN_LINEARIZABLE);
+    }
+    for (int i = 0; i < doubtful_count; i++) {
+        settle(doubtful[i], lookups, i);
+    }
+    MemoryContextSwitchTo(old);
+    MemoryContextDelete(context);
+}
+
+/* --- SELECT … FOR UPDATE */
 
 static RowMarkType mark_type(RangeTblEntry *rte, LockClauseStrength strength)
 {
@@ -43,67 +226,63 @@ static RowMarkType mark_type(RangeTblEntry *rte, LockClauseStrength strength)
     }
 }
 
-static struct lock_state *begin(EState *estate, const ExecRowMark *mark)
+/* Returns true if this command or a later one has written the row. LockRows ignores such rows of
+ * local tables. */
+static bool is_superseded(const struct read_row *row)
 {
-    MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
-    Oid user_id = compat_range_table_user(estate, mark->prti);
-    struct lock_state *state = palloc0(sizeof *state);
-    size_t size;
+    struct write_buffer *buffer = row->scan->connection->buffer;
+    const struct write_key *own =
+        buffer != NULL ? write_buffer_find(buffer, row->key, row->key_size) : NULL;
 
-    if (mark->waitPolicy == LockWaitSkip) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("SKIP LOCKED is not supported for foreign table \"%s\"",
-                        RelationGetRelationName(mark->relation)),
-                 errdetail("Row locks are checked only at COMMIT, so a session cannot see the "
-                           "locks of other sessions.")));
-    }
-    state->table = table_describe(mark->relation);
-    state->connection =
-        connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
-    size = sizeof *state->wanted * (state->table->column_count + 1);
-    state->wanted = memset(palloc(size), true, size);
-    state->context =
-        AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw locked row", ALLOCSET_SMALL_SIZES);
-    MemoryContextSwitchTo(old);
-    return state;
+    return own != NULL && own->newest != NULL && own->newest->cid >= row->scan->curcid;
 }
 
-/* Records the lock, and stores the row in the slot as it was read. PostgreSQL needs it to recheck a
- * join in which a row of another table has changed. */
-static void lock_row(EState *estate, ExecRowMark *mark, Datum handle, TupleTableSlot *slot,
+/* Returns true if the recheck is certain to reject the row in the slot. PostgreSQL does not report
+ * the result of a recheck, and COMMIT should not have to check a row that was never returned. */
+static bool fails_scan_conditions(const struct scan_state *scan, TupleTableSlot *slot)
+{
+    PlanState *node = scan->plan_state;
+    Node *conditions = (Node *)node->plan->qual;
+    ExprContext *context;
+    bool passes;
+
+    if (depends_on_plan(conditions) || contain_subplans(conditions) ||
+        contain_volatile_functions(conditions)) {
+        return false;
+    }
+    context = CreateExprContext(scan->estate);
+    context->ecxt_scantuple = slot;
+    passes = ExecQual(node->qual, context);
+    FreeExprContext(context, true);
+    return !passes;
+}
+
+/* The RefetchForeignRow callback. An empty slot makes LockRows skip the row. */
+static void lock_row(EState *estate, ExecRowMark *mark, Datum datum, TupleTableSlot *slot,
                      bool *updated)
 {
-    struct read_row *row = read_set_get(estate, (ItemPointer)DatumGetPointer(handle));
-    struct stored_row stored = { .key = row->key,
-                                 .key_size = row->key_size,
-                                 .value = row->value,
-                                 .value_size = row->value_size,
-                                 .size = row->value_size,
-                                 .expires_at_us = row->expires_at_us };
-    struct cairn_meta meta = { .version = row->version, .size = row->value_size };
-    struct oddities oddities = { 0 }; /* ignored: the scan has reported them */
-    struct key_filter filter = { 0 };
-    struct lock_state *state;
-    MemoryContext old;
+    ItemPointer handle = (ItemPointer)DatumGetPointer(datum);
+    struct read_row *row = read_set_get(estate, handle);
 
-    if (mark->ermExtra == NULL) {
-        mark->ermExtra = begin(estate, mark);
-    }
-    state = mark->ermExtra;
-    if (row->version != 0) { /* version 0 is a row that this transaction wrote */
-        write_buffer_lock(state->connection, row->key, row->key_size, row->version, false);
-        stored.meta = &meta;
-    }
     ExecClearTuple(slot);
-    MemoryContextReset(state->context);
-    old = MemoryContextSwitchTo(state->context);
-    oddities.context = state->context;
-    if (!row_store(state->table, &stored, state->wanted, &filter, slot, &oddities)) {
-        ExecStoreAllNullTuple(slot);
+    if (is_superseded(row) || !row_lock_acquire(row, mark->waitPolicy)) {
+        return;
     }
-    MemoryContextSwitchTo(old);
-    *updated = false;
+    *updated = row->state == READ_CHANGED;
+    if (!read_set_store(row, handle, slot) ||
+        (*updated && fails_scan_conditions(row->scan, slot))) {
+        ExecClearTuple(slot);
+        /* A queue's worker passes many finished jobs. They must not use up its locks. */
+        if (mark->waitPolicy == LockWaitSkip) {
+            give_up_lock(row);
+            row->state = READ_GONE;
+        }
+        return;
+    }
+    if (row->version != 0) {
+        write_buffer_lock(row->scan->connection, row->key, row->key_size,
+                          mark->strength == LCS_FORKEYSHARE ? VERSION_ANY : row->version, false);
+    }
 }
 
 void row_lock_init(FdwRoutine *routine)

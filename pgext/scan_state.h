@@ -14,6 +14,7 @@
 #include "key_set.h"
 #include "option.h"
 #include "pushdown.h"
+#include "read_set.h"
 #include "reading.h"
 #include "row.h"
 #include "segment.h"
@@ -25,10 +26,18 @@
 /* The number of ranges that are scanned concurrently. */
 enum { RANGES_AHEAD = 8 };
 
+/* The lock that a scan took on its single key before reading it (row_lock.c). */
+struct early_lock {
+    const struct key_item *key; /* NULL if there is none */
+    const struct read_row *row; /* what the scan read under the lock, or NULL */
+    bool is_kept;
+};
+
 struct scan_state {
     dlist_node node; /* in lookahead.c's numbered_scans, if `number` is not 0 */
     int number;
     EState *estate;
+    PlanState *plan_state;
     /* The prefetched keys and their results, in their own memory context. */
     struct key_set ahead;
     struct cairn_result *ahead_results;
@@ -43,6 +52,9 @@ struct scan_state {
     int limit_hint;
     int expected; /* expected number of entries; 0 if unknown */
     int handle;   /* rows need read set handles: 0 no, 1 for DELETE, 2 for UPDATE */
+    LockClauseStrength lock_strength; /* LCS_NONE if the statement locks none of the rows */
+    bool is_modified;                 /* the table is a target of UPDATE or DELETE */
+    struct early_lock early;
     /* COMMIT verifies that the row is unchanged, and nothing else depends on the read. */
     bool is_checked;
     bool *wanted;
@@ -103,6 +115,9 @@ extern void scan_evaluate(ForeignScanState *node);
 /* Stores the next row in state->row_slot, and its stored form in *row. Returns false at the end.
  * *counted receives the number of rows that the nodes counted without sending them. */
 extern bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted);
+
+/* Adds the row that scan_next returned to the read set. */
+extern struct read_row *scan_save_row(struct scan_state *state, const struct stored_row *row);
 
 /* In lookahead.c. ahead_announce registers a scan for prefetching if the plan gave it a number.
  * ahead_forget unregisters it. */

@@ -70,6 +70,9 @@ struct write_key {
     struct write_key *next[FLEXIBLE_ARRAY_MEMBER];
 };
 
+/* As the version of a row lock: the row only has to exist (FOR KEY SHARE). */
+#define VERSION_ANY UINT64_MAX
+
 /* A row that SELECT … FOR UPDATE has read. It must still have this version at commit. */
 struct row_lock {
     struct row_lock *below; /* the previous lock; locks form a stack, as writes do */

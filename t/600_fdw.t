@@ -42,36 +42,36 @@ subtest 'the same keys as the other doors' => sub {
     value("DELETE FROM kvb WHERE key = 'blob'");
 };
 
-subtest 'two backends' => sub {
+subtest 'a backend and another client' => sub {
     value("INSERT INTO kv VALUES ('counter', '0')");
-    my ($one, $two) = ($postgres->session, $postgres->session);
+    my $one = $postgres->session;
     $one->ask('BEGIN');
     is($one->ask("UPDATE kv SET value = (value::int + 1)::text WHERE key = 'counter' RETURNING value"), "1\n", 'one updates');
-    is($two->ask("UPDATE kv SET value = (value::int + 1)::text WHERE key = 'counter' RETURNING value"), "1\n", 'two does not wait for it');
+    is(($cluster->cairn('put', 'counter', '1'))[0], 0, 'the command line does not wait for it');
     my $answer = $one->ask('COMMIT');
     like($answer, qr/ERROR:  40001:.*\n(?s:.*)DETAIL:  Key "counter" had version \d+ when it was read and has version \d+ now/, 'the later commit is told');
     is(value("SELECT value FROM kv WHERE key = 'counter'"), '1', 'the first commit stands');
 
     $one->ask('BEGIN');
     $one->ask("DELETE FROM kv WHERE key = 'counter'");
-    $two->ask("DELETE FROM kv WHERE key = 'counter'");
+    $cluster->cairn('del', 'counter');
     like($one->ask('COMMIT'), qr/40001.*\n(?s:.*)is gone/, 'a row deleted meanwhile');
 
     $one->ask('BEGIN');
     $one->ask("INSERT INTO kv VALUES ('same', 'one')");
-    $two->ask("INSERT INTO kv VALUES ('same', 'two')");
+    $cluster->cairn('put', 'same', 'two');
     like($one->ask('COMMIT'), qr/23505.*\n(?s:.*)Key \(key\)=\(same\) already exists/, 'the same key inserted by both');
     is(value("SELECT value FROM kv WHERE key = 'same'"), 'two', 'the first commit stands');
 
     $one->ask('BEGIN');
     $one->ask("INSERT INTO kv VALUES ('m1', 'x'), ('m2', 'x')");
     $one->ask("UPDATE kv SET value = 'one' WHERE key = 'same'");
-    $two->ask("UPDATE kv SET value = 'again' WHERE key = 'same'");
+    $cluster->cairn('put', 'same', 'again');
     like($one->ask('COMMIT'), qr/^ERROR:  40001.*\n(?s:.*)Key "same" had version \d+ when it was read and has changed since/, 'a conflict among several keys');
     is(value("SELECT count(*) FROM kv WHERE key IN ('m1', 'm2')"), '0', 'nothing of it was applied');
     is($one->ask("INSERT INTO kv VALUES ('m1', 'x'), ('m2', 'x')"), '', 'without it');
     is($one->ask("DELETE FROM kv WHERE key IN ('m1', 'm2', 'same')"), '', 'and they are written');
-    $_->close for $one, $two;
+    $one->close;
 
     # A counter under contention: what is acknowledged is counted.
     value("INSERT INTO kv VALUES ('n', '0')");
@@ -84,7 +84,7 @@ subtest 'two backends' => sub {
             while ($done < 25) {
                 my $text = $session->ask("UPDATE kv SET value = (value::int + 1)::text WHERE key = 'n'");
                 $done++ if $text eq '';
-                POSIX::_exit(1) if $text ne '' && $text !~ /40001/;
+                POSIX::_exit(1) if $text ne '';
             }
             POSIX::_exit(0);
         }
@@ -92,7 +92,7 @@ subtest 'two backends' => sub {
     }
     my $failed = 0;
     for (@children) { waitpid $_, 0; $failed++ if $?; }
-    is($failed, 0, 'only 40001 was seen');
+    is($failed, 0, 'no statement fails');
     is(value("SELECT value FROM kv WHERE key = 'n'"), '100', '100 increments of four sessions are 100');
 };
 

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows what happens when several sessions change the same rows. A single statement is rerun on the
-# current row, including its WHERE clause, triggers and RETURNING. What cannot be rerun fails with
-# 40001, and nothing is applied.
+# Shows what happens when a client that takes no row locks changes a row before the commit. An
+# autocommit statement is rolled back and run again, and a block's only write is computed again if
+# that is certain to be right. Everything else fails with 40001, and nothing is applied.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -9,77 +9,95 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
 use POSIX ();
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my ($one, $two) = ($postgres->session, $postgres->session);
-is($postgres->value(<<'SQL'), '', 'tables');
-CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int, note text) SERVER cairn OPTIONS (prefix 't/', format 'json');
-CREATE FUNCTION slow(int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.5); RETURN $1; END $$;
-INSERT INTO t VALUES (1, 0, 'a');
-SQL
-
-# Session one's statement reads the row, then session two changes it, then session one continues.
-sub meanwhile {
-    my ($slow, $other) = @_;
-    $one->send($slow);
-    sleep 0.25;
-    is($two->ask($other), '', "meanwhile: $other");
-    return $one->receive;
-}
-sub row { return $postgres->value('SELECT v, note FROM t WHERE id = 1'); }
-
-subtest 'a statement that is a transaction' => sub {
-    is(meanwhile('UPDATE t SET v = slow(v) + 1 WHERE id = 1', 'UPDATE t SET v = v + 10, note = $$b$$ WHERE id = 1'), '', 'succeeds');
-    is(row(), '11|b', 'no update is lost');
-    is(meanwhile('UPDATE t SET v = slow(v) + 1 WHERE id = 1 RETURNING v, note', 'UPDATE t SET v = v + 10, note = $$c$$ WHERE id = 1'), "22|c\n",
-       'RETURNING has the new row, once');
-    is(meanwhile('UPDATE t SET v = slow(v) + 1 WHERE id = 1 AND note = $$c$$ RETURNING v', 'UPDATE t SET note = $$d$$ WHERE id = 1'), '',
-       'a row that WHERE no longer holds for is left alone');
-    is($one->ask('SELECT :ROW_COUNT'), "0\n", 'and not counted');
-    is(row(), '22|d', 'as it was');
-    is(meanwhile('WITH u AS (UPDATE t SET v = slow(v) + 1 WHERE id = 1 RETURNING v) SELECT v * 2 FROM u', 'UPDATE t SET v = 21 WHERE id = 1'), "44\n", 'in a WITH');
-    is(meanwhile('DELETE FROM t WHERE id = 1 AND slow(v) = 22', 'UPDATE t SET v = 23 WHERE id = 1'), '', 'DELETE looks again, too');
-    is(row(), '23|d', 'and finds another row');
-    is(meanwhile('UPDATE t SET v = slow(v) + 1', 'UPDATE t SET v = 30 WHERE id = 1'), '', 'without a key');
-    is(row(), '31|d', 'the same');
-};
-
-subtest 'triggers' => sub {
-    is($postgres->value(<<'SQL'), '', 'one that changes the row');
-CREATE TABLE log (v int);
-CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.note := 'was ' || OLD.v; RETURN NEW; END $$;
-CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO log VALUES (NEW.v); RETURN NEW; END $$;
-CREATE TRIGGER stamp BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION stamp();
-SQL
-    meanwhile('UPDATE t SET v = slow(v) + 1 WHERE id = 1', 'UPDATE t SET v = 40 WHERE id = 1');
-    is(row(), '41|was 40', 'sees the row as it is');
-    $postgres->value('CREATE TRIGGER log AFTER UPDATE ON t FOR EACH ROW EXECUTE FUNCTION log()');
-    like(meanwhile('UPDATE t SET v = slow(v) + 1 WHERE id = 1', 'UPDATE t SET v = 50 WHERE id = 1'), qr/ERROR:  40001/, 'one that writes a local table cannot run twice');
-    is($postgres->value('SELECT * FROM log'), '50', 'and leaves nothing');
-    $postgres->value('DROP TRIGGER log ON t; DROP TRIGGER stamp ON t');
-};
-
-subtest 'COMMIT repeats nothing that uses postgres_fdw' => sub {
-    my ($host, $port, $database) = split /\|/, $postgres->value(
-        q{SELECT current_setting('unix_socket_directories'), current_setting('port'), current_database()});
-    is($postgres->value(<<"SQL"), '', 'a table of postgres_fdw');
+chomp(my $pid = $one->ask('SELECT pg_backend_pid()'));
+my ($host, $port, $database) = split /\|/, $postgres->value(
+    q{SELECT current_setting('unix_socket_directories'), current_setting('port'), current_database()});
+is($postgres->value(<<"SQL" . <<'SQL'), '', 'tables');
 CREATE EXTENSION postgres_fdw;
 CREATE SERVER loop FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '$host', port '$port', dbname '$database');
-CREATE USER MAPPING FOR CURRENT_USER SERVER loop;
-CREATE TABLE rate AS SELECT 1 AS n;
-CREATE FOREIGN TABLE far (n int) SERVER loop OPTIONS (table_name 'rate');
-CREATE FUNCTION far_rate() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM far); END';
-CREATE TABLE notes (n int);
 SQL
-    for my $change ('v + n FROM far', 'v + far_rate()', 'CASE WHEN v = 110 THEN far_rate() ELSE 0 END') {
-        $two->ask('UPDATE t SET v = 10 WHERE id = 1');
-        is($one->ask("BEGIN; INSERT INTO notes VALUES (1); UPDATE t SET v = $change WHERE id = 1"), '', $change);
-        $two->ask('UPDATE t SET v = 110 WHERE id = 1');
-        like($one->ask('COMMIT'), qr/ERROR:  40001(?s:.*)foreign table "far"/, 'a conflict, and no crash');
-        is($two->ask('SELECT v, (SELECT count(*) FROM notes) FROM t WHERE id = 1'), "110|0\n", 'nothing is applied');
-    }
+CREATE USER MAPPING FOR CURRENT_USER SERVER loop;
+CREATE TABLE log (v int);
+CREATE TABLE rate AS SELECT 1 AS n;
+CREATE FOREIGN TABLE far_log (v int) SERVER loop OPTIONS (table_name 'log');
+CREATE FOREIGN TABLE far (n int) SERVER loop OPTIONS (table_name 'rate');
+CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int CHECK (v < 1000), note text) SERVER cairn OPTIONS (prefix 't/', format 'json');
+CREATE FUNCTION far_rate() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM far); END';
+CREATE FUNCTION gate(v int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN v; END';
+INSERT INTO t VALUES (1, 0, 'a'), (2, 0, 'a');
+SQL
+
+# Sets v of row 1 through the command line, or deletes the row.
+sub outside {
+    my ($v) = @_;
+    $cluster->cairn(defined $v ? ('put', 't/1', qq({"v":$v,"note":"outside"})) : ('del', 't/1'));
+}
+sub row { return $two->ask('SELECT v, note FROM t WHERE id = 1') =~ s/\n//r; }
+
+# Runs a statement in session one. It reads row 1 with v = 10, and then waits in gate() or for row 2.
+# Meanwhile another client sets v.
+sub meanwhile {
+    my ($statement, $v) = @_;
+    outside(10);
+    $two->ask('BEGIN; SELECT pg_advisory_xact_lock(1) FROM t WHERE id = 2 FOR UPDATE');
+    $one->send($statement);
+    $postgres->wait_locked($pid);
+    outside($v);
+    $two->ask('COMMIT');
+    return $one->receive;
+}
+
+subtest 'an autocommit statement' => sub {
+    is(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1', 20), '', 'succeeds');
+    is(row(), '21|outside', 'no update is lost');
+    is(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1 RETURNING v', 30), "31\n", 'RETURNING has the new row, once');
+    is(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1 AND v = 10 RETURNING v', 40), '', 'WHERE applies again');
+    is($one->ask('SELECT :ROW_COUNT') . row(), "0\n40|outside", 'and the row is neither counted nor changed');
+    is(meanwhile('WITH u AS (UPDATE t SET v = gate(v) + 1 WHERE id = 1 RETURNING v) SELECT v * 2 FROM u', 21), "44\n", 'in a WITH');
+    is(meanwhile('WITH u AS (UPDATE t SET v = gate(v) + 1 WHERE id = 1) INSERT INTO log VALUES (7)', 21), '', 'beside a local write');
+    is($two->ask('DELETE FROM log RETURNING v') . row(), "7\n22|outside", 'each of which happens once');
+    is(meanwhile('DELETE FROM t WHERE id = 1 AND gate(v) = 10', 23) . row(), '23|outside', 'DELETE checks again, too');
+    is(meanwhile('UPDATE t SET v = v + 1 RETURNING id, v', 50), "1|51\n2|1\n", 'several rows, without a function');
+    is(meanwhile('INSERT INTO t VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = gate(t.v) + 5 RETURNING v', undef), "5\n", 'an upsert');
+    like(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1', 999), qr/ERROR:  23514/, 'a later attempt can fail');
+    is($one->ask('SELECT v FROM t WHERE id = 1'), "999\n", 'which leaves the session usable');
+};
+
+subtest 'what triggers did is rolled back' => sub {
+    is($postgres->value(<<'SQL'), '', 'triggers');
+CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.note := 'was ' || OLD.v; RETURN NEW; END $$;
+CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO log VALUES (NEW.v); INSERT INTO far_log VALUES (-NEW.v); INSERT INTO kv VALUES ('log/' || NEW.v, ''); RETURN NEW;
+END $$;
+CREATE TRIGGER stamp BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION stamp();
+CREATE TRIGGER log AFTER UPDATE ON t FOR EACH ROW EXECUTE FUNCTION log();
+SQL
+    is(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1', 40) . row(), '41|was 40', 'a BEFORE trigger sees the new row');
+    is($two->ask("SELECT v::text FROM log UNION ALL SELECT key FROM kv WHERE key LIKE 'log/%' ORDER BY 1"), "-41\n41\nlog/41\n",
+       'local, postgres_fdw and Cairn tables show only the last attempt');
+    $postgres->value('DROP TRIGGER log ON t; DROP TRIGGER stamp ON t; DELETE FROM log');
+};
+
+subtest 'what can still fail comes before the commit' => sub {
+    is($postgres->value(<<'SQL'), '', 'a deferred constraint');
+CREATE TABLE parent (id int PRIMARY KEY);
+CREATE TABLE child (id int REFERENCES parent DEFERRABLE INITIALLY DEFERRED);
+CREATE FUNCTION orphan() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO child VALUES (5); RETURN NULL; END';
+CREATE TRIGGER orphan AFTER DELETE ON t FOR EACH STATEMENT EXECUTE FUNCTION orphan();
+SQL
+    outside(10);
+    like($one->ask('DELETE FROM t WHERE id = 1'), qr/ERROR:  23503/, 'fails the statement');
+    $postgres->value('DROP TRIGGER orphan ON t');
+    like($postgres->value("SET client_encoding = 'LATIN1';\nUPDATE t SET v = 0 WHERE id = 1 RETURNING chr(8364)"), qr/ERROR:  22P05/,
+         'and so does a result that the client cannot receive');
+    like(($postgres->bench("\\startpipeline\nUPDATE t SET v = 0 WHERE id = 1;\nSELECT 1 / 0;\n\\endpipeline\n", '-M', 'extended', '-t', 1))[2],
+         qr/division by zero/, 'a pipeline is one transaction');
+    like($one->ask('UPDATE t SET v = 0 WHERE id = 1\; SELECT 1 / 0'), qr/22012/, 'and so are statements that are sent together');
+    is(row(), '10|outside', 'none of them leaves anything');
 };
 
 subtest 'an upsert through a security_barrier view' => sub {
@@ -102,33 +120,59 @@ SQL
     is_deeply($came{ours}, $came{native}, 'as on a local table') if $came{native}[0] eq '55000';
 };
 
-subtest 'transaction blocks' => sub {
-    $one->ask('BEGIN');
-    is($one->ask('UPDATE t SET v = v + 1 WHERE id = 1'), '', 'a statement alone in its block');
-    $two->ask('UPDATE t SET v = 60 WHERE id = 1');
-    is($one->ask('COMMIT'), '', 'is repeated by COMMIT');
-    like(row(), qr/^61\|/, 'on the new row');
+# Runs the statements in a block while row 1 has v = 10. Before the COMMIT, another client sets v.
+sub block {
+    my ($statements, $v) = @_;
+    outside(10);
+    unlike($one->ask("BEGIN; $statements"), qr/ERROR/, $statements);
+    outside($v);
+    return $one->ask('COMMIT');
+}
 
-    for my $case (['SELECT v FROM t WHERE id = 1', 'that has read the row before', 'UPDATE t SET v = v + 1 WHERE id = 1'],
-                  ['SELECT 1', 'whose WHERE no longer holds', 'UPDATE t SET v = v + 1 WHERE v = 61'],
-                  ['SELECT 1', 'whose client has seen the result', 'UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v']) {
-        $postgres->value('UPDATE t SET v = 61 WHERE id = 1');
-        $one->ask('BEGIN');
-        $one->ask($case->[0]);
-        $one->ask($case->[2]);
-        $two->ask('UPDATE t SET v = 70 WHERE id = 1');
-        like($one->ask('COMMIT'), qr/ERROR:  40001(?s:.*)Key "t\/1" had version(?s:.*)HINT:.*retried/, "a block $case->[1] fails");
-        like(row(), qr/^70\|/, 'with nothing applied');
+subtest 'the only write of a block is computed again' => sub {
+    $one->ask('PREPARE add (int) AS UPDATE t SET v = v + $1 WHERE id = 1; SET plan_cache_mode = force_generic_plan');
+    for (['UPDATE t SET v = v + 1 WHERE id = 1', '61|outside'],
+         ['EXECUTE add (2)', '62|outside'],
+         ["UPDATE t SET note = v || note, v = 1 WHERE v > 5 AND now() > to_timestamp(v)", qr/^ERROR:  40001/],
+         ["UPDATE t SET note = v::text || note, v = 1 WHERE v > 5 AND now() > to_timestamp(v)", '1|60outside'],
+         ['UPDATE t SET v = v + 1 WHERE id = 1; INSERT INTO log VALUES (1); DELETE FROM log', '61|outside'],
+         ['INSERT INTO t VALUES (1, 3) ON CONFLICT (id) DO UPDATE SET v = t.v + excluded.v', '63|outside'],
+         [q(UPDATE kv SET value = '{"v":7}' WHERE key = 't/1'), '7|'],
+         ['DELETE FROM t WHERE id = 1', '']) {
+        my ($statements, $expected) = @$_;
+        my $got = block($statements, 60) . row();
+        ref $expected ? like($got, $expected, 'not with a stable function') : is($got, $expected, 'on the new row');
     }
-    like(($postgres->bench("\\startpipeline\nUPDATE t SET v = 0 WHERE id = 1;\nSELECT 1 / 0;\n\\endpipeline\n", '-M', 'extended', '-t', 1))[2],
-         qr/division by zero/, 'a pipeline is one transaction');
-    like($one->ask('UPDATE t SET v = 0 WHERE id = 1\; SELECT 1 / 0'), qr/22012/, 'and so are statements that are sent together');
-    like(row(), qr/^70\|/, 'their failures leave nothing');
+    like(block('UPDATE t SET v = v + 1 WHERE id = 1', 999), qr/ERROR:  23514/, 'constraints apply');
+    like(block('UPDATE t SET v = v + 1 WHERE id = 1', undef), qr/ERROR:  40001(?s:.*)is gone/, 'a deleted row is a conflict');
+};
+
+subtest 'other blocks fail' => sub {
+    for my $statements ('SELECT v FROM t WHERE id = 1; UPDATE t SET v = v + 1 WHERE id = 1',
+                        'UPDATE t SET v = v + 1 WHERE id = 1; SELECT v FROM t WHERE id = 1',
+                        'UPDATE t SET v = v + 1 WHERE v = 10',
+                        'UPDATE t SET v = v + 1',
+                        'UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v',
+                        'UPDATE t SET id = 5 WHERE id = 1',
+                        'UPDATE t SET v = v + (SELECT n FROM rate) WHERE id = 1',
+                        'INSERT INTO log VALUES (1); UPDATE t SET v = v + n FROM far WHERE id = 1',
+                        'INSERT INTO log VALUES (1); UPDATE t SET v = v + far_rate() WHERE id = 1',
+                        'UPDATE t SET v = v + 1 WHERE id = 1; ALTER TABLE t DROP COLUMN note',
+                        'SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; UPDATE t SET v = v + 1 WHERE id = 1',
+                        'SELECT v FROM t WHERE id = 1 FOR SHARE',
+                        'SELECT v FROM t WHERE id = 1 FOR UPDATE; UPDATE t SET v = 2 WHERE id = 2',
+                        'SELECT v FROM t WHERE id = 1 FOR UPDATE; UPDATE t SET v = 2 WHERE id = 1') {
+        like(block($statements, 70), qr/ERROR:  40001(?s:.*)Key "t\/1" had version(?s:.*)HINT:.*retried/, 'at COMMIT');
+        is(row() . $two->ask('SELECT v FROM log'), '70|outside', 'with nothing applied');
+    }
+    is(block('SAVEPOINT s; SELECT v FROM t WHERE id = 1 FOR UPDATE; ROLLBACK TO s', 70), '', 'ROLLBACK TO forgets a lock');
+    is(block('SELECT v FROM t WHERE id = 1 FOR KEY SHARE', 70), '', 'FOR KEY SHARE allows an update');
+    like(block('SELECT v FROM t WHERE id = 1 FOR KEY SHARE', undef), qr/ERROR:  40001(?s:.*)was deleted/, 'but no delete');
 };
 
 subtest 'eight clients, one row' => sub {
     my $total = 0;
-    $postgres->value('UPDATE t SET v = 0 WHERE id = 1');
+    outside(0);
     for my $case (['simple', 'UPDATE t SET v = v + 1 WHERE id = 1;'], ['prepared', 'UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v;'],
                   ['extended', "BEGIN;\nUPDATE t SET v = v + 1 WHERE id = 1;\nCOMMIT;"]) {
         my (undef, $out, $err) = $postgres->bench($case->[1], '-M', $case->[0], '-c', 8, '-t', 25);
@@ -138,21 +182,6 @@ subtest 'eight clients, one row' => sub {
     }
 };
 
-subtest 'FOR UPDATE' => sub {
-    $postgres->value("INSERT INTO t VALUES (7, 1, 'a'), (8, 1, 'b')");
-    for my $case (['UPDATE t SET v = 2 WHERE id = 8', 'another row is written'], ['UPDATE t SET v = 2 WHERE id = 7', 'the row is written'], ['SELECT 1', 'nothing is written']) {
-        $one->ask($_) for 'BEGIN', 'SELECT v FROM t WHERE id = 7 FOR UPDATE', $case->[0];
-        is($one->ask('COMMIT'), '', "nobody else: $case->[1]");
-        $one->ask($_) for 'BEGIN', 'SELECT v FROM t WHERE id = 7 FOR UPDATE', $case->[0];
-        is($two->ask('UPDATE t SET v = 70 WHERE id = 7'), '', 'another client does not wait');
-        like($one->ask('COMMIT'), qr/ERROR:  40001(?s:.*)Key "t\/7" had version/, "and is found at COMMIT: $case->[1]");
-        is($postgres->value('SELECT v FROM t WHERE id = 7'), 70, 'with nothing applied');
-    }
-    $one->ask($_) for 'BEGIN', 'SAVEPOINT s', 'SELECT v FROM t WHERE id = 7 FOR UPDATE', 'ROLLBACK TO s';
-    $two->ask('DELETE FROM t WHERE id = 7');
-    is($one->ask('COMMIT'), '', 'ROLLBACK TO forgets it');
-};
-
 subtest 'eight clients, one row that is not there yet' => sub {
     local $ENV{PGOPTIONS} = '-c session_preload_libraries=cairn_fdw';
     for my $id (101 .. 105) {
@@ -160,35 +189,6 @@ subtest 'eight clients, one row that is not there yet' => sub {
         like($out, qr/actually processed: 80\/80/, 'none fails') or diag $err;
         is($postgres->value("SELECT v FROM t WHERE id = $id"), 80, 'and each counts');
     }
-    $postgres->value('DELETE FROM t WHERE id > 1');
-};
-
-# One row changes repeatedly while a statement writes many rows.
-subtest 'many rows' => sub {
-    $postgres->value("INSERT INTO t SELECT g, 0, 'x' FROM generate_series(2, 6000) g");
-    my $pid = fork // die;
-    if ($pid == 0) {
-        my $session = $postgres->session;
-        while (1) {
-            $session->ask('UPDATE t SET note = $$y$$ WHERE id = 5990');
-            sleep rand 0.3;
-        }
-    }
-    my $deadline = time + 15;
-    my ($sum, %seen) = (0);
-    $postgres->value('UPDATE t SET v = 0');
-    while (time < $deadline) {
-        my $text = $one->ask('UPDATE t SET v = v + 1');
-        my $state = $text =~ /ERROR:  (\w+)/ ? $1 : 'none';
-        $seen{$state}++;
-        $sum += 6000 if $state eq 'none';
-        my $written = $postgres->value('SELECT sum(v), count(DISTINCT v) FROM t');
-        is($written, "$sum|1", "$state: all or none") if $written ne "$sum|1";
-    }
-    kill 'TERM', $pid;
-    waitpid $pid, 0;
-    cmp_ok($seen{none}, '>', 3, 'all are changed, each time') or diag explain \%seen;
-    is(join(' ', grep { !/^(none|40001)$/ } keys %seen), '', 'or none of them, and 40001 says so');
 };
 $_->close for $one, $two;
 # A DELETE or UPDATE that does not read its row gets its row count from the commit.
@@ -205,20 +205,20 @@ SQL
     my (@children, %count);
     for (1 .. 4) {
         pipe my $read, my $write or die;
-        my $pid = fork // die;
-        if ($pid == 0) {
+        my $child = fork // die;
+        if ($child == 0) {
             my (undef, $out) = run_command(['psql', '-XqAt'], input => $script, timeout => 120);
             print $write $out;
             close $write;
             POSIX::_exit(0);
         }
         close $write;
-        push @children, [$pid, $read];
+        push @children, [$child, $read];
     }
     for (@children) {
-        my ($pid, $read) = @$_;
+        my ($child, $read) = @$_;
         /^(\w+) (\d+)$/ and $count{$1} += $2 while <$read>;
-        waitpid $pid, 0;
+        waitpid $child, 0;
     }
     cmp_ok($count{made}, '>', 150, "$count{made} rows were made by four clients");
     is($count{gone} + $postgres->value("SELECT count(*) FROM kv WHERE key = 'once'"), $count{made}, 'each was deleted once, or is there');

@@ -38,6 +38,7 @@ subtest 'transfers while nodes are killed' => sub {
         if ($pid == 0) {
             srand $seed;
             my ($session, $end, %count) = ($postgres->session, time + $seconds);
+            $session->ask("SET deadlock_timeout = '50ms'");    # transfers lock their accounts in any order
             while (time < $end) {
                 my ($from, $to, $amount) = (1 + int rand $accounts, 1 + int rand $accounts, 1 + int rand 9);
                 my $text = join '', map { $session->ask($_) } 'BEGIN', "UPDATE accounts SET v = v - $amount WHERE id = $from",
@@ -71,7 +72,7 @@ subtest 'transfers while nodes are killed' => sub {
     is(sum(), $accounts * $each, "the sum holds, and held $looked times");
     is($postgres->value('SELECT sum(v), count(*) FROM accounts'), $accounts * $each . "|$accounts", 'and for SQL');
     cmp_ok($seen{done}, '>', 50, 'transfers were made');
-    is(join(' ', grep { !/^(done|40001|08\d\d\d)$/ } keys %seen), '', 'errors say that nothing was done, or that nobody answers');
+    is(join(' ', grep { !/^(done|40001|40P01|08\d\d\d)$/ } keys %seen), '', 'errors say that nothing was done, or that nobody answers');
 };
 
 subtest 'a cancelled COMMIT' => sub {

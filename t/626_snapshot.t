@@ -59,8 +59,7 @@ subtest 'REPEATABLE READ' => sub {
     is($one->ask('COMMIT'), '', 'and committed');
     $one->ask($_) for 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT v FROM ac WHERE id = 2';
     $other->ask('UPDATE ac SET v = 8 WHERE id = 2');
-    $one->ask('UPDATE ac SET v = v + 1 WHERE id = 2');
-    like($one->ask('COMMIT'), qr/ERROR:  40001/, 'the second of two changes fails');
+    like($one->ask('UPDATE ac SET v = v + 1 WHERE id = 2'), qr/ERROR:  40001/, 'the second of two changes fails');
     $_->close for $one, $other;
 };
 

@@ -1,4 +1,4 @@
--- SELECT … FOR UPDATE: rows are read as usual and checked at COMMIT. t/621 tests concurrency.
+-- SELECT … FOR UPDATE: one session. sql/isolation tests concurrency.
 CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int, note text) SERVER cairn OPTIONS (prefix 'lock/', format 'json');
 CREATE TABLE local (id int PRIMARY KEY, name text);
 INSERT INTO t SELECT g, g * 10, 'n' || g FROM generate_series(1, 5) g;
@@ -26,8 +26,8 @@ BEGIN
 END $$;
 SELECT sum(v) FROM t;
 EXPLAIN (COSTS OFF) SELECT v FROM t WHERE id = 1 FOR UPDATE;
--- Errors.
 SELECT id FROM t WHERE id = 1 FOR UPDATE SKIP LOCKED;
+-- Errors.
 BEGIN;
 SELECT id FROM t WHERE id = 1 FOR UPDATE;
 PREPARE TRANSACTION 'x';

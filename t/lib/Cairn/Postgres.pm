@@ -70,6 +70,12 @@ sub wait_blocked {
     wait_until('the backend to wait for the cluster', sub { $self->value($query) eq 'Extension' });
 }
 
+# Waits until the backend with that pid is waiting for a lock.
+sub wait_locked {
+    my ($self, $pid) = @_;
+    wait_until('the backend to wait for a lock', sub { $self->value("SELECT pg_blocking_pids($pid) <> '{}'") eq 't' });
+}
+
 sub session { return Cairn::Postgres::Session->new; }
 
 # A literal for bytea.
