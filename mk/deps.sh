@@ -5,7 +5,7 @@ set -eu
 
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
 libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev postgresql-15 postgresql-server-dev-15 libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf perl valgrind
-iproute2 procps"
+iproute2 procps python3-django python3-sqlalchemy python3-psycopg2"
 [ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck"
 [ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-14-dev"
 [ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
