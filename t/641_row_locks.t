@@ -1,0 +1,153 @@
+#!/usr/bin/perl
+# Shows that applications which expect to wait for rows run without retries: TPC-B, Django,
+# SQLAlchemy and a job queue. It also covers what local tables have no counterpart for: the bound on
+# a transaction's locks, and tables that share keys. t/640 compares the rest with local tables.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Postgres;
+use Test::More;
+
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
+my ($one, $two) = ($postgres->session, $postgres->session);
+my ($pid_one, $pid_two) = map { $_->ask('SELECT pg_backend_pid()') =~ s/\n//r } $one, $two;
+my $locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 25441";
+is($postgres->value(<<'SQL'), '', 'tables');
+CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 't/', format 'json');
+CREATE FOREIGN TABLE counter (id int OPTIONS (key '1') NOT NULL, n int, revision int) SERVER cairn OPTIONS (prefix 'counter/', format 'json');
+CREATE FOREIGN TABLE jobs (id int OPTIONS (key '1') NOT NULL, runs int) SERVER cairn OPTIONS (prefix 'jobs/', format 'json');
+INSERT INTO t SELECT g, 0 FROM generate_series(1, 2000) g;
+SQL
+
+subtest 'a lock belongs to the key' => sub {
+    $one->ask('BEGIN; UPDATE t SET v = v WHERE id = 1');
+    like($two->ask("SELECT key FROM kv WHERE key = 't/1' FOR UPDATE NOWAIT"), qr/ERROR:  55P03/, 'in another table');
+    $postgres->value('CREATE DATABASE other');
+    like($postgres->value(sprintf <<'SQL', $cluster->endpoints), qr/ERROR:  55P03/, 'and in another database');
+\connect other
+CREATE EXTENSION cairn_fdw;
+CREATE SERVER named_otherwise FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s');
+CREATE FOREIGN TABLE raw (key text) SERVER named_otherwise OPTIONS (prefix 't/');
+SELECT key FROM raw WHERE key = '1' FOR UPDATE NOWAIT;
+SQL
+    is($one->ask("SELECT pg_advisory_unlock_all(); $locks"), "\n1\n", 'pg_advisory_unlock_all leaves it');
+    is($one->ask("COMMIT; $locks"), "0\n", 'COMMIT releases it');
+};
+
+subtest 'round trips' => sub {
+    my $trips = sub {
+        my ($statement) = @_;
+        my @counts = split /\n/, $one->ask("SELECT round_trips FROM cairn_connections; $statement; SELECT round_trips FROM cairn_connections");
+        return $counts[-1] - $counts[0];
+    };
+    is($trips->('UPDATE t SET v = v WHERE id = 1'), 2, 'UPDATE by key reads once and writes');
+    is($trips->('UPDATE t SET v = v WHERE id = 1 AND v = 0'), 2, 'also with another condition');
+    is($trips->("INSERT INTO kv VALUES ('a', 'x'); UPDATE kv SET value = 'y' WHERE key = 'a'; DELETE FROM kv WHERE key = 'a'"), 3,
+       'blind writes only write');
+    is($trips->('BEGIN; SELECT v FROM t WHERE id = 1 FOR UPDATE; ROLLBACK'), 1, 'FOR UPDATE by key reads once');
+    is($trips->('UPDATE t SET v = v WHERE id IN (' . join(', ', 1 .. 50) . ')'), 4, 'many rows are read again together');
+};
+
+subtest 'more rows than locks' => sub {
+    is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "64\n", 'a transaction keeps max_locks_per_transaction locks');
+    is($two->ask('UPDATE t SET v = v + 10 WHERE id = 999'), '', 'so its other rows can be changed');
+    like($one->ask('COMMIT'), qr/ERROR:  40001/, 'which COMMIT notices');
+    is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "65\n", 'the retry keeps the lock on that row too');
+    $two->send('UPDATE t SET v = v + 10 WHERE id = 999');
+    $postgres->wait_locked($pid_two);
+    is($one->ask('COMMIT') . $two->receive, '', 'and succeeds');
+
+    $two->ask('BEGIN; UPDATE t SET v = v + 10 WHERE id = 998');
+    $one->send("BEGIN; UPDATE t SET v = v + 1; $locks");
+    $postgres->wait_locked($pid_one);
+    $two->ask('COMMIT');
+    is($one->receive . $one->ask('COMMIT'), "66\n", 'a locked row beyond the limit is waited for, and kept');
+    is($one->ask('SELECT v, count(*) FROM t GROUP BY v ORDER BY v'), "2|1998\n12|1\n22|1\n", 'no update is lost');
+    is($one->ask("BEGIN; SAVEPOINT s; DELETE FROM t; ROLLBACK TO s; DELETE FROM t WHERE id = 5; $locks; ROLLBACK"), "1\n",
+       'a rollback to a savepoint makes room');
+};
+
+subtest 'a large UPDATE beside a busy row' => sub {
+    $postgres->value('CREATE TABLE stop ()');
+    $two->send(<<'SQL');
+DO $$ BEGIN
+    WHILE NOT EXISTS (TABLE stop) LOOP
+        UPDATE t SET v = v WHERE id = 997;
+        PERFORM pg_sleep(0.002);
+        COMMIT;
+    END LOOP;
+END $$
+SQL
+    $postgres->wait_blocked($pid_two);
+    is($postgres->value('WITH changed AS (UPDATE t SET v = v + 1 RETURNING 1) SELECT count(*) FROM changed'), 2000, 'is not starved');
+    $postgres->value('INSERT INTO stop DEFAULT VALUES');
+    like($two->receive, qr/^$|ERROR:  40001/, 'the busy session fails at worst with a conflict');
+};
+
+subtest 'TPC-B' => sub {
+    is($postgres->value('\i pgext/tpcb.sql'), '', 'scale 1');
+    my (undef, $out, $err) = run_command([qw(pgbench -n -c 8 -t 25)], timeout => 120);
+    like($out, qr/actually processed: 200\/200/, 'no transaction fails') or diag $err;
+    is($postgres->value('SELECT *, (SELECT count(*) FROM pgbench_history) FROM balanced'), 't|200', 'the sums are equal');
+};
+
+subtest 'Django and SQLAlchemy' => sub {
+    my (undef, $out, $err) = run_command(['/usr/bin/python3', '-B', 't/lib/orm_threads.py'], timeout => 120);
+    my @lines = split /\n/, $out;
+    is(scalar @lines, 5, 'five ways to increment a row') or diag $err;
+    like($_, qr/^\w+ 60 \[\]$/, 'no failure and no lost update: ' . (split)[0]) for @lines;
+};
+
+# A sequence records every time that a job is handed out, also if the transaction then fails.
+subtest 'a job queue while a node is killed' => sub {
+    my $jobs = 240;
+    is($postgres->value(<<"SQL" . <<'SQL'), '', 'jobs');
+INSERT INTO jobs SELECT g, 0 FROM generate_series(1, $jobs) g;
+SQL
+CREATE SEQUENCE handed_out;
+CREATE TABLE done (id int, worker int);
+CREATE FUNCTION work() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    job int;
+BEGIN
+    SELECT id INTO job FROM jobs WHERE runs = 0 ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED;
+    IF FOUND THEN
+        UPDATE jobs SET runs = runs + 1 WHERE id = job;
+        INSERT INTO done VALUES (job, pg_backend_pid());
+        PERFORM nextval('handed_out');
+    END IF;
+    RETURN job IS NOT NULL;
+END $$;
+CREATE PROCEDURE worker() LANGUAGE plpgsql AS $$ BEGIN
+    WHILE work() LOOP
+        COMMIT;
+        IF (SELECT last_value FROM handed_out) > 80 THEN PERFORM pg_sleep(0.02); END IF;
+    END LOOP;
+END $$;
+SQL
+    my @workers = map { $postgres->session->send('CALL worker()') } 1 .. 8;
+    wait_until('a third of the jobs', sub { $one->ask('SELECT count(*) FROM done') >= $jobs / 3 });
+    $cluster->kill9($cluster->primary_of('jobs/200'));
+    cmp_ok($one->ask('SELECT count(*) FROM done'), '<', $jobs, 'jobs remain when the node dies');
+
+    # A statement whose snapshot was on that node fails before it has a job. A write to it can have an unknown outcome.
+    my @errors;
+    for my $worker (@workers) {
+        for (my $text = $worker->receive; $text ne ''; $text = $worker->ask('CALL worker()')) {
+            push @errors, $text =~ /ERROR:  (\w+)/ ? $1 : $text;
+            die "the workers keep failing: $text" if @errors > 100;
+        }
+        $worker->close;
+    }
+    note "errors: @errors";
+    my $unknown = grep { $_ eq '08007' } @errors;
+    is(join(' ', grep { !/^(72000|08007)$/ } @errors), '', 'no worker meets a conflict');
+    is($one->ask('SELECT runs, count(*) FROM jobs GROUP BY runs'), "1|$jobs\n", 'each job has run once');
+    is($one->ask('SELECT count(*) - count(DISTINCT id), count(DISTINCT worker) > 1 FROM done'), "0|t\n", 'by one of several workers');
+    cmp_ok($one->ask('SELECT count(*) FROM done'), '>=', $jobs - $unknown, 'which knows that it has');
+    cmp_ok($one->ask('SELECT last_value FROM handed_out'), '<=', $jobs + $unknown, 'and no other worker received it');
+};
+$_->close for $one, $two;
+done_testing;
