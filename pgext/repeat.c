@@ -205,12 +205,9 @@ static void execute(struct repeat *repeat, Snapshot snapshot)
         CreateQueryDesc(original->plannedstmt, original->sourceText, GetActiveSnapshot(),
                         InvalidSnapshot, repeat->receiver, original->params, original->queryEnv, 0);
     ExecutorStart(query, 0);
-    /* pg_stat_statements is to count one statement, with the time of all attempts. */
-    query->totaltime = original->totaltime;
     compat_run_to_end(query);
     repeat->processed = query->estate->es_processed;
     ExecutorFinish(query);
-    query->totaltime = NULL;
     ExecutorEnd(query);
     FreeQueryDesc(query);
     PopActiveSnapshot();
@@ -276,6 +273,9 @@ static void run_and_commit(COMPAT_RUN_PARAMETERS)
     if (statement.has_effects) {
         query->estate->es_auxmodifytables = NIL; /* or ExecutorFinish would run the WITH queries */
         ExecutorFinish(query);
+        if (next_run != NULL) { /* pg_stat_statements and auto_explain see the attempt instead */
+            query->totaltime = NULL;
+        }
         is_committed = attempt_in_subtransaction(&repeat, query->snapshot);
     } else {
         query->dest = repeat.receiver;
