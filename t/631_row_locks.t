@@ -69,6 +69,16 @@ subtest 'more rows than locks' => sub {
        'a rollback to a savepoint makes room');
 };
 
+subtest 'rechecks in a join with batched lookups' => sub {
+    my $join = 'UPDATE t SET v = t.v + o.id FROM t AS o WHERE o.id = t.id + 1000 AND t.id IN (1, 2, 3) RETURNING t.v';
+    like($one->ask("EXPLAIN $join"), qr/Cairn Lookahead/, 'the plan');
+    $two->ask('BEGIN; UPDATE t SET v = 0 WHERE id IN (1, 2, 3)');
+    $one->send($join);
+    $postgres->wait_locked($pid_one);
+    $two->ask('COMMIT');
+    is($one->receive, "1001\n1002\n1003\n", 'each row is computed from its new version');
+};
+
 subtest 'a large UPDATE beside a busy row' => sub {
     $postgres->value('CREATE TABLE stop ()');
     $two->send(<<'SQL');

@@ -14,7 +14,10 @@ step a_update_p { UPDATE p SET v = v + 1 WHERE id IN (2, 11); }
 step a_commit { COMMIT; }
 
 session b
-setup { SET client_min_messages = notice; }
+setup { RESET ALL; }
+step b_loops { SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_material = off; }
+step b_merges { SET enable_hashjoin = off; SET enable_nestloop = off; }
+step b_hashes { SET enable_mergejoin = off; SET enable_nestloop = off; }
 step b_where { UPDATE t SET v = 0 WHERE v = 10 RETURNING *; }
 step b_where_key { DELETE FROM t WHERE id = 1 AND v = 10 RETURNING *; }
 step b_join { UPDATE t SET v = t.v + u.v FROM u WHERE u.id = t.id; }
@@ -46,7 +49,9 @@ step b_show_u { SELECT * FROM u ORDER BY id; }
 
 permutation a_update b_where a_commit
 permutation a_update b_where_key a_commit
-permutation a_update_all a_update_u b_join a_commit b_show
+permutation b_loops a_update_all a_update_u b_join a_commit b_show
+permutation b_merges a_update_all a_update_u b_join a_commit b_show
+permutation b_hashes a_update_all a_update_u b_join a_commit b_show
 permutation a_update b_join_local a_commit b_show
 permutation a_update b_join_fails a_commit b_show
 permutation a_update b_join_rejects a_commit b_show

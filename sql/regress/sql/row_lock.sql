@@ -27,6 +27,18 @@ END $$;
 SELECT sum(v) FROM t;
 EXPLAIN (COSTS OFF) SELECT v FROM t WHERE id = 1 FOR UPDATE;
 SELECT id FROM t WHERE id = 1 FOR UPDATE SKIP LOCKED;
+-- Rows are locked and looked up in batches, unless a function could notice.
+CREATE FUNCTION total() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(v) FROM t WHERE id > 6); END';
+INSERT INTO t SELECT g, coalesce(total(), 0) + 1 FROM generate_series(7, 9) g ON CONFLICT DO NOTHING;
+SELECT id, v FROM t WHERE id > 6 ORDER BY id;
+UPDATE t SET v = total() WHERE id > 6;
+SELECT id, v FROM t WHERE id > 6 ORDER BY id;
+DROP FUNCTION total;
+-- A write without a read checks its value only if the row exists.
+CREATE FOREIGN TABLE lock_raw (key text, value text) SERVER cairn OPTIONS (prefix 'lock/');
+UPDATE lock_raw SET value = NULL WHERE key = 'absent';
+UPDATE lock_raw SET value = NULL WHERE key = '1';
+DROP FOREIGN TABLE lock_raw;
 -- Errors.
 BEGIN;
 SELECT id FROM t WHERE id = 1 FOR UPDATE;
