@@ -2,6 +2,7 @@
  * encoding, because replicas compare the bytes that they hold. */
 #include "base/batch.h"
 
+#include "base/batch_range.h"
 #include "base/hash.h"
 #include "base/limits.h"
 
@@ -72,6 +73,9 @@ static bool is_sound(const struct batch_item *item)
                                                item->condition != BATCH_ALWAYS));
     case BATCH_SETATTR:
         return is_bare && has_attributes;
+    case BATCH_RANGE:
+        return !has_attributes && item->condition == BATCH_ALWAYS && item->fence == 0 &&
+               batch_range_is_sound(item);
     default:
         return false;
     }

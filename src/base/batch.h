@@ -21,6 +21,9 @@
  * From LEVEL_0_2, a conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
  * record must refer to the same list of extended attributes as these flags (request/tickets.c).
  *
+ * From LEVEL_0_2, a BATCH_RANGE item is a condition on a key range. Its key is not a user's key
+ * (batch_range.h). Older nodes refuse the kind as malformed.
+ *
  * A *fence* is a number that grows with each holder of a lock. The client packs items with
  * batch_item_pack (client/features/txn.c); the node that receives them and every replica read them
  * with batch_next. Nothing here allocates: an unpacked item points into the batch, which must
@@ -32,7 +35,7 @@
 #include "base/attributes.h"
 #include "base/bytes.h"
 
-enum batch_kind { BATCH_CHECK, BATCH_PUT, BATCH_DELETE, BATCH_SETATTR };
+enum batch_kind { BATCH_CHECK, BATCH_PUT, BATCH_DELETE, BATCH_SETATTR, BATCH_RANGE };
 
 /* The first four have the same numbers as the conditions in commands and messages. */
 enum batch_condition {
@@ -54,7 +57,7 @@ struct batch_item {
 
 static inline bool batch_writes(const struct batch_item *item)
 {
-    return item->kind != BATCH_CHECK;
+    return item->kind != BATCH_CHECK && item->kind != BATCH_RANGE;
 }
 
 size_t batch_item_size(const struct batch_item *item);

@@ -818,6 +818,55 @@ uint64_t cairn_scan_counted_bytes(const struct cairn_scan *scan);
  * called. */
 void cairn_scan_close(struct cairn_scan *scan);
 
+/* --- Range conditions
+ *
+ * A range condition makes a transaction depend on a whole key range. It holds if the range has the
+ * same keys, with the same versions, as in a read snapshot. So a transaction that was computed from
+ * a scan of that snapshot fails if a key in the range has since been inserted, changed or deleted,
+ * or has expired. A key that was inserted and deleted again is no change.
+ *
+ *   cairn_snapshot_open, then scans with CAIRN_SNAPSHOT
+ *   cairn_range_read for the range of each scan, while the snapshot is open
+ *   cairn_transact_ranges, or cairn_load_range and cairn_load_commit
+ *
+ * The condition covers the record of a hard link, but not its linked inode. To depend on a link's
+ * value, add a condition on that key.
+ *
+ * A transaction with a range involves every partition, and writes into the range wait until it has
+ * ended. It may have 256 ranges, which together may contain 16,384 keys and 16 MiB of values per
+ * partition. Large values do not count toward the 16 MiB. */
+struct cairn_range;
+
+/* Blocking. Records the state of a range in a snapshot, and stores it in *out. The range is given
+ * by options->from, to and prefix. options->consistency must be CAIRN_SNAPSHOT. Only `snapshot` and
+ * `timeout_ms` are also used, so the options of the scan itself can be passed. If that scan stopped
+ * early, narrow the bounds to what it covered: a key with a zero byte appended is the `to` that
+ * still includes the key.
+ *
+ * The call reads the metadata of all keys in the range, so it does not matter what the scan itself
+ * returned, filtered or counted. It returns CAIRN_LIMIT if the range is too large, or any error of
+ * a scan. The result stays valid after the snapshot is closed, and any handle to the same cluster
+ * may use it. Free it with cairn_range_free. */
+int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *options,
+                     struct cairn_range **out);
+
+/* Frees the range. Accepts NULL. */
+void cairn_range_free(struct cairn_range *range);
+
+/* Blocking. Like cairn_transact, but also requires that the ranges are unchanged. The transaction
+ * needs no checks or writes, may write into its own ranges, and must have no `reads`.
+ *
+ * A changed range gives CAIRN_CONDITION_FAILED, and outcome->failed counts checks, then writes,
+ * then ranges. The other errors specific to ranges are CAIRN_LIMIT, CAIRN_DENIED if the user may
+ * not read every key that a range could contain, and CAIRN_UNSUPPORTED until all nodes run 0.2.0 or
+ * later. */
+int cairn_transact_ranges(struct cairn *cairn, const struct cairn_transaction *transaction,
+                          const struct cairn_range *const *ranges, size_t range_count,
+                          struct cairn_outcome *outcome);
+
+/* Like cairn_load_check, for a range. It counts as one item in outcome->failed. */
+int cairn_load_range(struct cairn_load *load, const struct cairn_range *range);
+
 /* --- Watches
  *
  * A watch reports the changes to a key or a prefix, from now on or from a saved token. Each key's

@@ -48,12 +48,19 @@ static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
 int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transaction,
                    struct cairn_outcome *outcome)
 {
+    return cairn_transact_ranges(cairn, transaction, NULL, 0, outcome);
+}
+
+int cairn_transact_ranges(struct cairn *cairn, const struct cairn_transaction *transaction,
+                          const struct cairn_range *const *ranges, size_t range_count,
+                          struct cairn_outcome *outcome)
+{
     struct waiting_txn waiting = { .outcome = outcome };
     struct core_txn *txn;
     memset(outcome, 0, sizeof *outcome);
     sockets_touch(cairn->sockets);
-    outcome->status =
-        core_transact(cairn->core, transaction, transaction_done, &waiting, sockets_now_us(), &txn);
+    outcome->status = core_transact_ranges(cairn->core, transaction, ranges, range_count,
+                                           transaction_done, &waiting, sockets_now_us(), &txn);
     return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
 }
 
@@ -87,11 +94,13 @@ int cairn_load_open(struct cairn *cairn, struct cairn_load **out)
 
 /* Adds one item and sends any piece that is ready. Blocks only while too much is in flight. */
 static int load_add(struct cairn_load *load, const struct cairn_request *write,
-                    const struct cairn_check *check)
+                    const struct cairn_check *check, const struct cairn_range *range)
 {
     struct cairn *cairn = load->cairn;
     int status;
-    while ((status = core_load_add(load->txn, write, check, sockets_now_us())) == CORE_LOAD_WAITS) {
+    while ((status = range ? core_load_range(load->txn, range, sockets_now_us())
+                           : core_load_add(load->txn, write, check, sockets_now_us())) ==
+           CORE_LOAD_WAITS) {
         load->has_moved = false;
         status = client_turn(cairn, &load->has_moved);
         if (status) {
@@ -110,12 +119,17 @@ static int load_add(struct cairn_load *load, const struct cairn_request *write,
 
 int cairn_load_write(struct cairn_load *load, const struct cairn_request *write)
 {
-    return load_add(load, write, NULL);
+    return load_add(load, write, NULL, NULL);
 }
 
 int cairn_load_check(struct cairn_load *load, const struct cairn_check *check)
 {
-    return load_add(load, NULL, check);
+    return load_add(load, NULL, check, NULL);
+}
+
+int cairn_load_range(struct cairn_load *load, const struct cairn_range *range)
+{
+    return load_add(load, NULL, NULL, range);
 }
 
 int cairn_load_commit(struct cairn_load *load, uint32_t timeout_ms, struct cairn_outcome *outcome)

@@ -96,6 +96,11 @@ int core_link(struct core *core, const struct cairn_linking *linking, cairn_done
 /* As cairn_submit_transaction and cairn_txn_outcome (`done` gets a result with that status). */
 int core_transact(struct core *core, const struct cairn_transaction *transaction, cairn_done_transaction done, void *arg, uint64_t now_us,
                   struct core_txn **out);
+/* Like core_transact, with range conditions (features/range.h). The ranges are copied. */
+int core_transact_ranges(struct core *core, const struct cairn_transaction *transaction,
+                         const struct cairn_range *const *ranges, size_t range_count,
+                         cairn_done_transaction done, void *arg, uint64_t now_us,
+                         struct core_txn **out);
 /* Forgets it without a callback; what was sent may take effect: `id` (CAIRN_TXN_ID_BYTES) names it. Only before the callback. */
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
 /* A transaction that is sent while it is written, as cairn_load_open says. core_load_add takes one of write and check; CORE_LOAD_WAITS: it has not, `moved`
@@ -104,6 +109,8 @@ void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
 enum { CORE_LOAD_WAITS = 2 }; /* no error: ERR_BUSY is what overloaded nodes answer */
 int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint64_t now_us, struct core_txn **out);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);
+/* Like core_load_add. After CORE_LOAD_WAITS, the next item added must be the same range. */
+int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint64_t now_us);
 int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_transaction done, void *arg, uint64_t now_us);
 int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *arg, uint64_t now_us, uint64_t *request_id);
 

@@ -29,6 +29,7 @@
 
 #include "base/check.h"
 #include "request/verb_kv_private.h"
+#include "store/store_range.h"
 
 static const char ended_text[] =
     "the key has expired, and removing it requires a majority of its replicas";
@@ -224,6 +225,7 @@ static void start_here(struct operation *operation, struct replica *replica)
     } else if (operation->space == CAIRN__V1__SPACE__KEYS &&
                store_is_locked(replica_store(replica), operation->key, true, UINT64_MAX)) {
         operation->text = err_info(ERR_LOCKED)->text;
+        store_range_note_writer(replica_store(replica), operation->key);
     } else if (store_is_due(replica_store(replica), operation->key,
                             env_now_us(operation->request->host->env))) {
         operation->text = ended_text;

@@ -10,6 +10,8 @@
  *   SETTLING   The other partitions write or discard what they prepared, and unlock their keys.
  *   ABORTING   Replaces DECIDING after a failure, if another coordinator might still commit.
  *
+ * A range condition (base/batch_range.h) has an item for every partition, so they all take part.
+ *
  * If the parts are too large for an entry, the client first "stages" them: it sends them in pieces
  * (the verb stage), which wait in their partitions. Home then prepares too, after all others. The
  * decision contains no items, and home is settled like the others.
@@ -34,6 +36,7 @@
  * ERR_UNAVAILABLE. */
 #include <stdlib.h>
 
+#include "base/batch_range.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/name.h"
@@ -66,12 +69,47 @@ struct division {
     struct placed *items; /* sorted by partition */
     size_t count;
     uint32_t part_count;
+    bool has_ranges;
 };
+
+/* Returns the index of the item's partition in the topology, or 0 if a range condition names no
+ * partition. */
+static uint32_t locate(const struct topology *topology, const struct batch_item *item)
+{
+    if (item->kind != BATCH_RANGE) {
+        return (uint32_t)topology_locate(topology, item->key);
+    }
+    const struct topology_partition *partition =
+        topology_find_group(topology, batch_range_unpack(item).group);
+    return partition ? (uint32_t)(partition - topology->partitions) : 0;
+}
+
+/* Checks that the feature level supports a range condition, and that the user may list every key
+ * that the range could contain. The result would otherwise reveal changes of hidden keys. */
+static int judge_range(struct request *request, const struct batch_item *item)
+{
+    const struct topology *topology = request->host->groups->topology;
+    struct batch_range range = batch_range_unpack(item);
+    struct span from = range.from, to = range.to, next;
+    if (topology->feature_level < LEVEL_0_2) {
+        return ERR_UNSUPPORTED;
+    }
+    if (locate(topology, item) == 0) {
+        return ERR_BAD_REQUEST;
+    }
+    bool is_allowed = !request_is_judged(request) ||
+                      (rights_narrow(request->origin->principal->user, false, &from, &to, &next) &&
+                       span_equal(from, range.from) && span_equal(to, range.to));
+    return is_allowed ? 0 : request_deny(request, "list", range.from);
+}
 
 /* Checks that the feature level supports the item and that the user may execute it. An item that
  * only checks, or that has a condition on the value, needs read permission. */
 static int judge_item(struct request *request, const struct batch_item *item)
 {
+    if (item->kind == BATCH_RANGE) {
+        return judge_range(request, item);
+    }
     if (item->attributes.ttl != 0 &&
         request->host->groups->topology->feature_level < LEVEL_EXPIRY) {
         return ERR_UNSUPPORTED;
@@ -151,6 +189,7 @@ static int divide(struct request *request, struct span payload, struct division 
             return status;
         }
         out->count++;
+        out->has_ranges = out->has_ranges || item.kind == BATCH_RANGE;
     }
     if (rest.size > 0 || out->count == 0 || !span_equal(moving.taken, moving.owed)) {
         return ERR_BAD_REQUEST;
@@ -163,7 +202,7 @@ static int divide(struct request *request, struct span payload, struct division 
     for (size_t i = 0; i < out->count; i++) {
         const uint8_t *begin = rest.data;
         batch_next(&rest, &item);
-        out->items[i] = (struct placed){ .partition = (uint32_t)topology_locate(topology, item.key),
+        out->items[i] = (struct placed){ .partition = locate(topology, &item),
                                          .number = (uint32_t)i,
                                          .hash = hash_key(topology->hash_seed, item.key),
                                          .key = item.key,
@@ -181,6 +220,30 @@ static int divide(struct request *request, struct span payload, struct division 
         }
     }
     return 0;
+}
+
+/* Adds up the range conditions. Returns false if those of one partition exceed the limits. Sets
+ * *is_heavy if checking all of them costs more than checking one partition may. */
+static bool weigh_ranges(const struct division *division, bool *is_heavy)
+{
+    struct range_cost part = { 0 }, all = { 0 };
+    for (size_t i = 0; division->has_ranges && i < division->count; i++) {
+        const struct placed *placed = &division->items[i];
+        struct span bytes = placed->bytes;
+        struct batch_item item;
+        if (i > 0 && placed[-1].partition != placed->partition) {
+            part = (struct range_cost){ 0 };
+        }
+        if (batch_next(&bytes, &item) && item.kind == BATCH_RANGE) {
+            struct batch_range range = batch_range_unpack(&item);
+            if (!range_cost_add(&part, &range.summary)) {
+                return false;
+            }
+            range_cost_add(&all, &range.summary);
+        }
+    }
+    *is_heavy = all.keys > BATCH_RANGE_KEYS_MAX || all.bytes > BATCH_RANGE_BYTES_MAX;
+    return true;
 }
 
 /* Returns the command for one partition's items. On failure returns NULL, with ERR_LIMIT or
@@ -368,7 +431,9 @@ static void aborted(struct request *request)
         return;
     }
     /* Status 0 means that another coordinator has already committed this attempt. */
-    txn->status = status == 0 ? 0 : txn->status == ERR_LATE ? ERR_ABORTED : txn->status;
+    bool needs_new_attempt =
+        txn->status == ERR_LATE || (txn->status == ERR_LOCKED && !txn->is_patient);
+    txn->status = status == 0 ? 0 : needs_new_attempt ? ERR_ABORTED : txn->status;
     settle(request);
 }
 
@@ -516,7 +581,7 @@ static int take_staged(struct request *request, const Cairn__V1__TxnRequest *mes
             txn->steps[i].is_patient = txn->is_patient;
         }
     }
-    txn->is_staged = true;
+    txn->is_staged = txn->is_heavy = true;
     return value ? 0 : ERR_NO_MEMORY;
 }
 
@@ -532,9 +597,10 @@ static struct command make_head(const struct request *request, const Cairn__V1__
                              .attributes = { .mask = ATTRIBUTE_MTIME } };
 }
 
-/* Sets up the transaction's steps and their commands. Returns 0 or an error. */
+/* Sets up the transaction's steps and their commands. Returns 0 or an error. After ERR_LIMIT,
+ * *limit describes the limit. */
 static int take_txn(struct request *request, const Cairn__V1__TxnRequest *message,
-                    struct span payload)
+                    struct span payload, const char **limit)
 {
     struct division division = { .part_count = (uint32_t)message->n_parts };
     bool is_staged = message->staged != 0;
@@ -551,6 +617,10 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     txn->client_time = head.client_time;
     txn->is_patient = message->is_patient;
     txn->next = txn->expired = expired;
+    if (!weigh_ranges(&division, &txn->is_heavy)) {
+        *limit = batch_range_limit_text;
+        return ERR_LIMIT;
+    }
     return is_staged ? take_staged(request, message, &head) : make_parts(request, &head, &division);
 }
 
@@ -578,13 +648,14 @@ static void txn_start(struct request *request, const struct frame *frame)
     if (status == 0 && message->tickets.len == 0) {
         status = tickets_take_renames(request, &batch);
     }
-    status = status ? status : take_txn(request, message, batch);
+    const char *limit =
+        "the transaction has more than 8 MiB for one partition; split it into smaller transactions";
+    status = status ? status : take_txn(request, message, batch, &limit);
     if (status != 0) {
         request_fail(request, status,
                      status == ERR_BAD_REQUEST
                          ? "the transaction has a malformed item, or writes a key twice"
-                     : status == ERR_LIMIT ? "the transaction has more than 8 MiB for one "
-                                             "partition; split it into smaller transactions"
+                     : status == ERR_LIMIT ? limit
                                            : NULL);
         return;
     }
@@ -670,7 +741,7 @@ static int judge_items(struct request *request, struct span items, uint32_t grou
     struct batch_item item;
     while (batch_next(&items, &item)) {
         if (!batch_item_is_whole(&item) ||
-            topology->partitions[topology_locate(topology, item.key)].group != group) {
+            topology->partitions[locate(topology, &item)].group != group) {
             return ERR_BAD_REQUEST;
         }
         int status = judge_item(request, &item);

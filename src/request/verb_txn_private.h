@@ -44,9 +44,9 @@ struct txn_step {
     struct store_result result;
 };
 
-/* How many steps of a staged transaction run concurrently. Each may keep its nodes busy for some
+/* How many steps of a heavy transaction run concurrently. Each may keep its nodes busy for some
  * milliseconds, and those nodes serve other groups too. */
-enum { TXN_STAGED_STEPS = 8 };
+enum { TXN_HEAVY_STEPS = 8 };
 
 enum txn_phase { TXN_PREPARING, TXN_DECIDING, TXN_ABORTING, TXN_SETTLING };
 
@@ -62,6 +62,7 @@ struct txn {
     struct blob **prepares; /* per step: the command that is still to be sent; [0] is home's */
     struct blob *own;       /* staged transactions only: home's prepare, which is sent last */
     bool is_staged;         /* home is prepared and settled like the others */
+    bool is_heavy;          /* staged, or checks large ranges: see TXN_HEAVY_STEPS */
     /* The first failure, which is reported to the client. */
     int status;
     uint32_t failed, failed_group;

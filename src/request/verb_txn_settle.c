@@ -21,6 +21,10 @@
 enum {
     LOCK_MS = 1000,       /* a live coordinator is far quicker */
     LOCK_BYTES_A_MS = 64, /* each this many bytes of a part add 1 ms */
+    LOCK_KEYS_A_MS = 4,   /* and so do this many keys in its ranges */
+    /* A range condition involves every partition, and a patient transaction prepares one at a
+     * time. */
+    LOCK_MS_A_PARTITION = 10,
     LOCK_MS_MAX = 20 * 1000,
     TRY_MS = 3000,         /* timeout of one attempt to settle, and time to the next */
     FORGOTTEN_MAX = 256,   /* decisions forgotten per log entry */
@@ -125,9 +129,12 @@ static bool is_due(uint64_t *seen_ms, uint64_t now_ms, bool is_primary, uint64_t
 }
 
 /* Returns the age of a lock at which its coordinator is presumed dead. */
-static uint64_t lock_ms(const struct txn_prepared *prepared)
+static uint64_t lock_ms(const struct txn_prepared *prepared, size_t partition_count)
 {
     uint64_t ms = LOCK_MS + prepared->part.items.size / LOCK_BYTES_A_MS;
+    if (prepared->range_count > 0) {
+        ms += prepared->range_keys / LOCK_KEYS_A_MS + partition_count * LOCK_MS_A_PARTITION;
+    }
     return ms < LOCK_MS_MAX ? ms : LOCK_MS_MAX;
 }
 
@@ -137,11 +144,11 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
     uint32_t group = replica_group(replica);
     bool is_primary = replica_is_primary(replica);
     struct txn_id ids[FORGOTTEN_MAX];
-    size_t count = 0;
+    size_t count = 0, partition_count = requests->host.groups->topology->partition_count;
     LIST_FOR(link, &txns->prepared)
     {
         struct txn_prepared *prepared = container_of(link, struct txn_prepared, link);
-        if (is_due(&prepared->seen_ms, now_ms, is_primary, lock_ms(prepared))) {
+        if (is_due(&prepared->seen_ms, now_ms, is_primary, lock_ms(prepared, partition_count))) {
             ask_home(requests, group, prepared);
         }
     }

@@ -19,6 +19,7 @@
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"
+#include "store/store_range.h"
 
 enum {
     OVERDUE_US = 250 * 1000,
@@ -218,11 +219,13 @@ static bool is_behind_overdue(const struct txn_step *step)
     return false;
 }
 
-/* Whether the step should wait instead of being proposed, because its keys are locked or have
- * expired and are about to be removed. A single-partition transaction holds no locks, so it can
- * always wait. One that is already prepared here (a repeated step, or a staged decision) must not
- * wait for its own locks. */
-static bool must_wait(const struct txn_step *step, struct replica *replica)
+enum admission { ADMIT_NOW, ADMIT_LATER, ADMIT_NEVER };
+
+/* Decides whether the step is proposed. It waits if its keys are locked, or have expired and are
+ * about to be removed. A single-partition transaction holds no locks, so it can always wait. One
+ * that is already prepared here (a repeated step, or a staged decision) must not wait for its own
+ * locks. A prepare that may not wait for locks fails if its ranges are contended. */
+static enum admission admit(const struct txn_step *step, struct replica *replica)
 {
     struct store_replica *store = replica_store(replica);
     struct command command;
@@ -230,21 +233,33 @@ static bool must_wait(const struct txn_step *step, struct replica *replica)
     int rc = command_unpack_blob(step->command, &command, &err);
     CHECK(rc == 0);
     if (command.type != COMMAND_TXN) {
-        return false;
+        return ADMIT_NOW;
     }
-    if (store_txn_is_due(store, command.value, env_now_us(step->request->host->env))) {
-        return true;
+    uint64_t now_us = env_now_us(step->request->host->env);
+    if (store_txn_is_due(store, command.value, now_us)) {
+        return ADMIT_LATER;
     }
     struct txn_id id = { command.session, command.number };
     if (txn_table_find(store_replica_txns(store), &id)) {
-        return false;
+        return ADMIT_NOW;
     }
     uint8_t stage = command.value.data[0];
+    bool may_wait = step->is_patient || stage == TXN_ALONE;
     if (step->is_patient &&
         (is_queued(step, replica) || (stage == TXN_PREPARE && is_behind_overdue(step)))) {
-        return true;
+        return ADMIT_LATER;
     }
-    return (step->is_patient || stage == TXN_ALONE) && store_txn_is_locked(store, &command);
+    if (may_wait && store_txn_is_locked(store, &command)) {
+        return ADMIT_LATER;
+    }
+    enum store_range_delay delay = store_range_delay(store, &command, now_us);
+    if (delay == STORE_RANGE_READY) {
+        return ADMIT_NOW;
+    }
+    /* A decision may wait too. With ranges, home is the lowest of all partitions, so whatever holds
+     * locks there is completely prepared and waits for nothing. */
+    return delay == STORE_RANGE_EXPIRING || may_wait || stage == TXN_DECIDE ? ADMIT_LATER
+                                                                            : ADMIT_NEVER;
 }
 
 static void propose(struct txn_step *step, struct replica *replica)
@@ -289,7 +304,12 @@ static void send(struct txn_step *step)
         request_park(request);
         return;
     }
-    step->is_blocked = is_primary && must_wait(step, replica);
+    enum admission admission = is_primary ? admit(step, replica) : ADMIT_NOW;
+    if (admission == ADMIT_NEVER) {
+        fail(step, ERR_LOCKED); /* not ERR_ABORTED, which says that the partition remembers it */
+        return;
+    }
+    step->is_blocked = admission == ADMIT_LATER;
     if (step->is_blocked) {
         start_waiting(step);
         request_park(request);
@@ -316,13 +336,13 @@ void txn_go_on(struct request *request)
 {
     struct txn *txn = request->txn;
     uint32_t busy = 0;
-    for (uint32_t i = 0; i < txn->step_count && txn->is_staged; i++) {
+    for (uint32_t i = 0; i < txn->step_count && txn->is_heavy; i++) {
         busy += txn->steps[i].state == STEP_WRITING || txn->steps[i].state == STEP_FORWARDED;
     }
     for (uint32_t i = 0; i < txn->step_count; i++) {
-        if (txn->steps[i].state == STEP_NEW && busy < TXN_STAGED_STEPS) {
+        if (txn->steps[i].state == STEP_NEW && busy < TXN_HEAVY_STEPS) {
             send(&txn->steps[i]);
-            busy += txn->is_staged;
+            busy += txn->is_heavy && txn->steps[i].state != STEP_DONE;
         }
     }
     if (txn->open == 0) {

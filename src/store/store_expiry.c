@@ -402,6 +402,19 @@ bool store_range_is_due(const struct store_replica *replica, struct span from, s
     return range.has_met;
 }
 
+struct removable {
+    const struct store_replica *replica;
+    bool is_found;
+};
+
+static bool find_removable(void *ctx, const struct expiry *expiry)
+{
+    struct removable *search = ctx;
+    search->is_found =
+        !expiry->is_gone && !store_is_locked(search->replica, expiry_key(expiry), true, UINT64_MAX);
+    return !search->is_found;
+}
+
 bool store_txn_is_due(const struct store_replica *replica, struct span value, uint64_t by_us)
 {
     struct txn_part part;
@@ -411,11 +424,13 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
     }
     if (part.is_staged) {
         /* The items are in the replica's state. Instead of reading them, wait for any expired
-         * key. */
-        return store_range_is_due(replica, span_of(NULL, 0), span_of(NULL, 0), by_us);
+         * key that can be removed. A locked one cannot, and the lock may be this transaction's. */
+        struct removable search = { replica, false };
+        expiry_table_visit(replica->expiries, by_us, find_removable, &search);
+        return search.is_found;
     }
     for (struct span rest = part.items; batch_next(&rest, &item);) {
-        if (store_is_due(replica, item.key, by_us) &&
+        if (item.kind != BATCH_RANGE && store_is_due(replica, item.key, by_us) &&
             !store_is_locked(replica, item.key, true, UINT64_MAX)) {
             return true;
         }

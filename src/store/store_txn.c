@@ -18,7 +18,8 @@
  *
  * Invariants
  *   T1  The replica's state and replica->txns have the same transactions.
- *   T2  A key is locked by one transaction for writing, or by any number for conditions.
+ *   T2  A key is locked by one transaction for writing, or by any number for conditions on
+ *       the key or on ranges that contain it.
  *   T3  A decision is kept until all its groups have settled it, so a group that still holds a lock
  *       will find it. A missing decision therefore was never made, and after an abort the session
  *       table ensures that it never will be. */
@@ -28,6 +29,7 @@
 #include "base/hlc.h"
 #include "base/internal_key.h"
 #include "base/name.h"
+#include "store/store_range.h"
 
 enum {
     KIND_PREPARED = 'P',
@@ -147,6 +149,26 @@ static int judge(const struct store_planned *planned, const struct batch_item *i
     return is_other ? ERR_CONDITION_FAILED : planned->status;
 }
 
+/* Checks the range conditions among the items. Reports a failure like make_plan. */
+static int check_ranges(struct store_replica *replica, struct span items,
+                        struct store_result *result, struct err *err)
+{
+    struct range_cost cost = { 0 };
+    struct batch_item item;
+    for (size_t at = 0; batch_next(&items, &item); at++) {
+        if (item.kind != BATCH_RANGE) {
+            continue;
+        }
+        struct batch_range range = batch_range_unpack(&item);
+        int rc = store_range_check(replica, &range, &cost, &result->status, err);
+        if (rc != 0 || result->status != 0) {
+            result->version = at;
+            return rc;
+        }
+    }
+    return 0;
+}
+
 /* Plans all items. If one fails, result->status is its error and result->version its position, and
  * the plan must not be installed. `settles` means that the conditions were checked and the keys
  * locked by an earlier prepare. `writes` means that the plan may be installed. Returns 0, or an
@@ -157,8 +179,17 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
 {
     struct batch_item item;
     size_t count = 0, at = 0;
+    bool has_ranges = false;
     for (struct span rest = items; batch_next(&rest, &item);) {
         count++;
+        has_ranges = has_ranges || item.kind == BATCH_RANGE;
+    }
+    if (has_ranges && !settles) {
+        int rc = check_ranges(replica, items, result, err);
+        if (rc != 0 || result->status != 0) {
+            *plan = (struct plan){ 0 };
+            return rc;
+        }
     }
     *plan = (struct plan){ .items = mem_try_zalloc(env_gate(replica->store->config.env, MEM_STORE),
                                                    (count + 1) * sizeof *plan->items) };
@@ -166,6 +197,9 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
         return refuse_starved(err);
     }
     for (struct span rest = items; batch_next(&rest, &item); at++) {
+        if (item.kind == BATCH_RANGE) {
+            continue;
+        }
         struct store_planned *planned = &plan->items[plan->count];
         result->status =
             !store_owns_key(replica, item.key) ? ERR_WRONG_PARTITION
@@ -608,25 +642,27 @@ bool store_range_is_locked(const struct store_replica *replica, struct span from
     return false;
 }
 
-static bool is_any_locked(const struct store_replica *replica, struct span items)
+static bool find_in(struct span items, bool (*matches)(void *ctx, const struct batch_item *item),
+                    void *ctx)
 {
     struct batch_item item;
     while (batch_next(&items, &item)) {
-        if (store_is_locked(replica, item.key, batch_writes(&item), UINT64_MAX)) {
+        if (matches(ctx, &item)) {
             return true;
         }
     }
     return false;
 }
 
-bool store_txn_is_locked(struct store_replica *replica, const struct command *command)
+bool store_txn_find_item(struct store_replica *replica, const struct command *command,
+                         bool (*matches)(void *ctx, const struct batch_item *item), void *ctx)
 {
     struct txn_part part;
-    if (!replica->has_locks || !txn_part_unpack(command->value, &part)) {
+    if (!txn_part_unpack(command->value, &part)) {
         return false;
     }
     if (!part.is_staged) {
-        return is_any_locked(replica, part.items);
+        return find_in(part.items, matches, ctx);
     }
     struct txn_id staged = { command->session, part.staged };
     for (uint32_t i = 0; i < part.pieces; i++) {
@@ -636,11 +672,30 @@ bool store_txn_is_locked(struct store_replica *replica, const struct command *co
         if (store_state_get(replica, make_piece_key(&staged, i, &key), &items, &err) != 0) {
             return false; /* applying the command reports it */
         }
-        if (is_any_locked(replica, items)) {
+        if (find_in(items, matches, ctx)) {
             return true;
         }
     }
     return false;
+}
+
+static bool meets_lock(void *ctx, const struct batch_item *item)
+{
+    struct store_replica *replica = ctx;
+    if (item->kind == BATCH_RANGE) {
+        struct batch_range range = batch_range_unpack(item);
+        return store_range_conflicts(replica, &range);
+    }
+    bool is_locked = store_is_locked(replica, item->key, batch_writes(item), UINT64_MAX);
+    if (is_locked && batch_writes(item)) {
+        store_range_note_writer(replica, item->key);
+    }
+    return is_locked;
+}
+
+bool store_txn_is_locked(struct store_replica *replica, const struct command *command)
+{
+    return replica->has_locks && store_txn_find_item(replica, command, meets_lock, replica);
 }
 
 bool store_has_txns(const struct store_replica *replica)

@@ -3,6 +3,7 @@
  * fails. */
 #include "store/txn_table.h"
 
+#include "base/batch_range.h"
 #include "base/check.h"
 #include "base/hash.h"
 
@@ -11,6 +12,7 @@ enum node_kind { NODE_LOCK, NODE_PREPARED, NODE_DECISION, NODE_STAGED, NODE_LARG
 void txn_table_init(struct txn_table *table)
 {
     *table = (struct txn_table){ .bucket_count = TXN_BUCKETS_FIRST };
+    list_init(&table->ranges);
     list_init(&table->prepared);
     list_init(&table->decisions);
     list_init(&table->staged);
@@ -128,19 +130,46 @@ static uint64_t hash_of_key(struct span key)
 
 /* --- Prepared parts */
 
+static void add_key_lock(struct txn_prepared *prepared, const struct batch_item *item)
+{
+    struct txn_lock *lock = &prepared->locks[prepared->lock_count++];
+    lock->owner = prepared;
+    lock->key = item->key;
+    lock->is_write = batch_writes(item);
+    if (!lock->is_write) {
+        return;
+    }
+    if (prepared->least_written.size == 0 || span_compare(item->key, prepared->least_written) < 0) {
+        prepared->least_written = item->key;
+    }
+    if (span_compare(item->key, prepared->greatest_written) > 0) {
+        prepared->greatest_written = item->key;
+    }
+}
+
+static void add_range_lock(struct txn_prepared *prepared, const struct batch_item *item)
+{
+    struct batch_range range = batch_range_unpack(item);
+    prepared->ranges[prepared->range_count++] =
+        (struct txn_range){ .owner = prepared, .from = range.from, .to = range.to };
+    prepared->range_keys += range.summary.keys;
+}
+
 struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id,
                                       uint64_t index, struct blob *bytes, struct span value)
 {
     struct txn_part part;
     struct batch_item item;
-    size_t lock_count = 0;
+    size_t lock_count = 0, range_count = 0;
     bool is_sound = txn_part_unpack(value, &part);
     CHECK(is_sound && part.stage == TXN_PREPARE);
     for (struct span rest = part.items; batch_next(&rest, &item);) {
-        lock_count++;
+        lock_count += item.kind != BATCH_RANGE;
+        range_count += item.kind == BATCH_RANGE;
     }
     struct txn_prepared *prepared =
-        mem_try_zalloc(gate, sizeof *prepared + lock_count * sizeof prepared->locks[0]);
+        mem_try_zalloc(gate, sizeof *prepared + lock_count * sizeof prepared->locks[0] +
+                                 range_count * sizeof *prepared->ranges);
     if (!prepared) {
         return NULL;
     }
@@ -149,21 +178,26 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
     prepared->home = txn_group(&part, 0);
     prepared->bytes = blob_ref(bytes);
     prepared->part = part;
+    prepared->ranges = (struct txn_range *)&prepared->locks[lock_count];
     for (struct span rest = part.items; batch_next(&rest, &item);) {
-        struct txn_lock *lock = &prepared->locks[prepared->lock_count++];
-        lock->owner = prepared;
-        lock->key = item.key;
-        lock->is_write = batch_writes(&item);
+        if (item.kind == BATCH_RANGE) {
+            add_range_lock(prepared, &item);
+        } else {
+            add_key_lock(prepared, &item);
+        }
     }
     return prepared;
 }
 
 bool txn_prepared_writes(const struct txn_prepared *prepared, struct span from, struct span to)
 {
+    if (prepared->least_written.size == 0 || span_compare(prepared->greatest_written, from) < 0 ||
+        (to.size > 0 && span_compare(prepared->least_written, to) >= 0)) {
+        return false; /* a scan of another table need not look at each key of a bulk load */
+    }
     for (size_t i = 0; i < prepared->lock_count; i++) {
         const struct txn_lock *lock = &prepared->locks[i];
-        if (lock->is_write && span_compare(lock->key, from) >= 0 &&
-            (to.size == 0 || span_compare(lock->key, to) < 0)) {
+        if (lock->is_write && range_contains(from, to, lock->key)) {
             return true;
         }
     }
@@ -186,7 +220,11 @@ void txn_table_add(struct txn_table *table, struct txn_prepared *prepared)
         struct txn_lock *lock = &prepared->locks[i];
         add(table, &lock->node, NODE_LOCK, hash_of_key(lock->key));
     }
-    table->lock_count += prepared->lock_count;
+    for (size_t i = 0; i < prepared->range_count; i++) {
+        list_append(&table->ranges, &prepared->ranges[i].link);
+    }
+    table->lock_count += prepared->lock_count + prepared->range_count;
+    table->range_count += prepared->range_count;
 }
 
 void txn_table_remove(struct txn_table *table, struct txn_prepared *prepared)
@@ -194,7 +232,11 @@ void txn_table_remove(struct txn_table *table, struct txn_prepared *prepared)
     for (size_t i = 0; i < prepared->lock_count; i++) {
         take(table, &prepared->locks[i].node);
     }
-    table->lock_count -= prepared->lock_count;
+    for (size_t i = 0; i < prepared->range_count; i++) {
+        list_remove(&prepared->ranges[i].link);
+    }
+    table->lock_count -= prepared->lock_count + prepared->range_count;
+    table->range_count -= prepared->range_count;
     take(table, &prepared->node);
     list_remove(&prepared->link);
     txn_prepared_free(prepared);
@@ -219,6 +261,18 @@ struct txn_prepared *txn_table_find(const struct txn_table *table, const struct 
     return NULL;
 }
 
+static bool is_in_locked_range(const struct txn_table *table, struct span key, uint64_t index)
+{
+    LIST_FOR(link, &table->ranges)
+    {
+        const struct txn_range *range = container_of(link, struct txn_range, link);
+        if (range->owner->index <= index && range_contains(range->from, range->to, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is_write,
                          uint64_t index)
 {
@@ -235,7 +289,7 @@ bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is
             }
         }
     }
-    return false;
+    return is_write && is_in_locked_range(table, key, index);
 }
 
 /* --- Staged pieces */

@@ -7,7 +7,8 @@
  * replica is opened or installs a replica snapshot. Fields marked "local" are not replicated; the
  * code in src/request sets them.
  *
- * A lock is shared if the transaction only has a condition on the key, and exclusive otherwise.
+ * A lock is shared if the transaction only has a condition on the key, and exclusive otherwise. A
+ * range condition takes a shared lock on all keys of its range, whether or not they exist.
  *
  * Each replica's store owns one table. Entries are added and removed only by store_txn.c and
  * store_large.c; the request layer reads them to finish abandoned work. A pointer from a find
@@ -34,6 +35,13 @@ struct txn_lock {
     bool is_write;
 };
 
+struct txn_range {
+    struct list link; /* in table->ranges */
+    const struct txn_prepared *owner;
+    struct span from, to; /* point into the owner's part; empty: unbounded */
+    bool has_waiter;      /* local: a write has waited for this lock (store_range.h) */
+};
+
 struct txn_prepared {
     struct txn_node node;
     struct list link;
@@ -43,6 +51,10 @@ struct txn_prepared {
     uint32_t home;
     struct blob *bytes;   /* holds the part */
     struct txn_part part; /* includes the items, even if they were staged */
+    struct span least_written, greatest_written; /* empty if the part writes no key */
+    struct txn_range *ranges;                    /* follow `locks` in the same allocation */
+    size_t range_count;
+    uint64_t range_keys; /* how many keys the ranges contain */
     size_t lock_count;
     struct txn_lock locks[];
 };
@@ -84,7 +96,9 @@ enum { TXN_BUCKETS_FIRST = 8 };
 struct txn_table {
     struct txn_node **buckets; /* NULL while `first` is used */
     size_t bucket_count, count;
-    size_t lock_count;
+    size_t lock_count;  /* locks on keys and on ranges */
+    size_t range_count; /* locks on ranges */
+    struct list ranges;
     size_t *all; /* a count of entries shared by several tables, or NULL */
     struct list prepared, decisions, staged;
     struct list uploads, ended, notes; /* struct large_item */

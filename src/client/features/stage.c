@@ -8,6 +8,7 @@
  *     flight. */
 #include "client/features/stage.h"
 
+#include "base/batch_range.h"
 #include "client/core_private.h"
 
 enum {
@@ -216,7 +217,13 @@ static bool reserve(struct stage *stage, struct part *part, size_t size)
 static int add(struct stage *stage, const struct batch_item *item)
 {
     size_t size = batch_item_size(item);
-    struct part *part = &stage->parts[topology_locate(stage->core->topology, item->key)];
+    bool is_range = item->kind == BATCH_RANGE;
+    size_t index = is_range ? route_find_group(stage->core, batch_range_unpack(item).group)
+                            : topology_locate(stage->core->topology, item->key);
+    if (index == 0) {
+        return ERR_USAGE; /* the range was read from another cluster */
+    }
+    struct part *part = &stage->parts[index];
     bool is_cut = part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
     int status = stage->bytes + size > STAGE_BYTES_MAX ? ERR_LIMIT : is_cut ? cut(stage, part) : 0;
     if (status) {
@@ -226,7 +233,9 @@ static int add(struct stage *stage, const struct batch_item *item)
         return ERR_NO_MEMORY;
     }
     batch_item_pack(buf_extend(&part->items, size), item);
-    part->numbers[part->count++] = stage->count++;
+    part->numbers[part->count++] = stage->count;
+    /* The items of a range, one for each partition, share an index. */
+    stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;
     stage->held_bytes += size;
     bool is_much = stage->held_bytes > HELD_BYTES;

@@ -42,7 +42,7 @@ bool stage_name(const struct stage *stage, struct buf *out);
 /* Returns the group that decides the transaction. At least one item must have been added. */
 uint32_t stage_home(const struct stage *stage);
 /* Converts a failed item as the response reports it (group << 32 | index in the group) to its index
- * in the order of stage_add, counted from 0. */
+ * in the order of stage_add, counted from 0. All items of one range count as one. */
 size_t stage_item(const struct stage *stage, uint64_t reported);
 
 #endif

@@ -29,9 +29,11 @@
 #include <stdlib.h>
 
 #include "base/batch.h"
+#include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/features/names.h"
+#include "client/features/range.h"
 #include "client/features/stage.h"
 #include "client/features/ticket_cache.h"
 
@@ -59,6 +61,10 @@ struct core_txn {
     struct span rest;        /* the part of the batch that is not staged yet */
     struct buf named;        /* the output of stage_name */
     struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
+    /* Range conditions. In `batch` they follow the `key_items` other items. */
+    struct range_cost *range_costs; /* by partition; NULL if there is no range */
+    size_t range_parts, key_items;
+    size_t range_next; /* the partition at which add_range continues */
     /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
     void *moved_arg;
@@ -78,6 +84,7 @@ static void txn_free(struct core_txn *txn)
     buf_fini(&txn->keys);
     mem_free(txn->asked);
     mem_free(txn->places);
+    mem_free(txn->range_costs);
     mem_free(txn);
 }
 
@@ -102,6 +109,13 @@ static const char *name_limit(int status)
 
 static void finish(struct core_txn *txn, int status)
 {
+    /* A node of 0.1.0 takes a range condition for a malformed item. */
+    const struct topology *topology = txn->core->topology;
+    if (txn->range_costs && (status == ERR_BAD_REQUEST || status == ERR_UNSUPPORTED) && topology &&
+        topology->feature_level < LEVEL_0_2) {
+        status = ERR_UNSUPPORTED;
+        core_set_error(txn->core, status, batch_range_level_text);
+    }
     txn->outcome.status = status;
     if (status == ERR_ABORTED) {
         core_set_error(txn->core, status, NULL);
@@ -142,7 +156,8 @@ static void note_id(struct core_txn *txn)
         return; /* never sent */
     }
     for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
-        size_t partition = topology_locate(core->topology, item.key);
+        /* a range condition involves all partitions */
+        size_t partition = item.kind == BATCH_RANGE ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
     }
     uint32_t group = txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
@@ -194,6 +209,14 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
     return txn->names != NULL;
 }
 
+/* Converts the position of an item in the batch to the caller's, for whom a range is one item. */
+static size_t caller_index(const struct core_txn *txn, size_t item)
+{
+    return txn->range_parts == 0 || item < txn->key_items
+               ? item
+               : txn->key_items + (item - txn->key_items) / txn->range_parts;
+}
+
 static void on_tried(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
@@ -212,7 +235,7 @@ static void on_tried(void *arg, struct cairn_result *result)
     txn->outcome.version = status == 0 ? result->meta.version : 0;
     txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED ? 0
                           : txn->stage ? stage_item(txn->stage, result->meta.size)
-                                       : result->meta.size & UINT32_MAX;
+                                       : caller_index(txn, result->meta.size & UINT32_MAX);
     if (is_refusal(status) && txn->read_count > 0) {
         txn->outcome.status = status;
         read_else(txn);
@@ -490,6 +513,50 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
     return add_item(txn, &item);
 }
 
+/* Adds a range to the transaction's costs. Returns 0, ERR_LIMIT, ERR_USAGE or ERR_NO_MEMORY. */
+static int count_range(struct core_txn *txn, const struct cairn_range *range)
+{
+    if (!txn->range_costs) {
+        txn->range_costs =
+            mem_try_zalloc(txn->core->gate, range->part_count * sizeof *txn->range_costs);
+        txn->range_parts = range->part_count;
+    }
+    int status = !txn->range_costs                       ? ERR_NO_MEMORY
+                 : range->part_count != txn->range_parts ? ERR_USAGE
+                                                         : 0;
+    for (size_t i = 0; i < range->part_count && status == 0; i++) {
+        status = range_cost_add(&txn->range_costs[i], &range->parts[i].summary) ? 0 : ERR_LIMIT;
+    }
+    return status;
+}
+
+/* Adds a range's item for each partition. Returns like add_item, and sets the handle's error. For a
+ * load it may also return CORE_LOAD_WAITS, and must then be called again with the same range. */
+static int add_range(struct core_txn *txn, const struct cairn_range *range)
+{
+    int status = txn->range_next == 0 ? count_range(txn, range) : 0;
+    if (status != 0) {
+        core_set_error(txn->core, status, status == ERR_LIMIT ? batch_range_limit_text : NULL);
+        return status;
+    }
+    bool has_piece = false;
+    while (status == 0 && txn->range_next < range->part_count) {
+        uint8_t room[BATCH_RANGE_ROOM];
+        struct batch_item item = range_item(range, txn->range_next++, room);
+        status = add_item(txn, &item);
+        has_piece = has_piece || status == 1;
+        if (status >= 0) {
+            status =
+                txn->stage && txn->range_next < range->part_count ? stage_status(txn->stage) : 0;
+        }
+    }
+    if (status < 0) {
+        core_set_error(txn->core, status, name_limit(status));
+    }
+    txn->range_next = status == CORE_LOAD_WAITS ? txn->range_next : 0;
+    return status ? status : has_piece;
+}
+
 /* Adds the condition's key to `asked` unless it is there already, and returns its index. */
 static uint32_t place_condition(struct core_txn *txn, const struct batch_item *item)
 {
@@ -552,8 +619,14 @@ static int add_reads(struct core_txn *txn, const struct cairn_transaction *trans
     return 0;
 }
 
-static int fill(struct core_txn *txn, const struct cairn_transaction *transaction)
+/* Packs the caller's items. Sets the handle's error on failure. */
+static int fill(struct core_txn *txn, const struct cairn_transaction *transaction,
+                const struct cairn_range *const *ranges, size_t range_count)
 {
+    if (range_count > 0 && transaction->read_count > 0) {
+        core_set_error(txn->core, ERR_USAGE, "a transaction with ranges cannot have reads");
+        return ERR_USAGE;
+    }
     int status = 0;
     for (size_t i = 0; i < transaction->check_count && status == 0; i++) {
         status = add_check(txn, &transaction->checks[i]);
@@ -561,17 +634,36 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
     for (size_t i = 0; i < transaction->write_count && status == 0; i++) {
         status = add_write(txn, &transaction->writes[i]);
     }
+    txn->key_items = transaction->check_count + transaction->write_count;
+    for (size_t i = 0; i < range_count && status == 0; i++) {
+        int added = add_range(txn, ranges[i]);
+        if (added != 0) {
+            return added;
+        }
+    }
     struct batch_item first;
     struct span rest = buf_span(&txn->batch);
     if (status == 0 && !batch_next(&rest, &first)) {
         status = ERR_USAGE; /* the transaction is empty */
     }
     txn->home = status == 0 ? first.key : span_of(NULL, 0);
-    return status == 0 && transaction->read_count > 0 ? add_reads(txn, transaction) : status;
+    status = status == 0 && transaction->read_count > 0 ? add_reads(txn, transaction) : status;
+    if (status) {
+        core_set_error(txn->core, status, name_limit(status));
+    }
+    return status;
 }
 
 int core_transact(struct core *core, const struct cairn_transaction *transaction,
                   cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+{
+    return core_transact_ranges(core, transaction, NULL, 0, done, arg, now_us, out);
+}
+
+int core_transact_ranges(struct core *core, const struct cairn_transaction *transaction,
+                         const struct cairn_range *const *ranges, size_t range_count,
+                         cairn_done_transaction done, void *arg, uint64_t now_us,
+                         struct core_txn **out)
 {
     struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
     if (!txn) {
@@ -585,14 +677,18 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     txn->arg = arg;
     txn->timeout_us = (uint64_t)timeout_ms * 1000;
     txn->deadline_us = core->now_us + txn->timeout_us;
-    int status = fill(txn, transaction);
+    int status = fill(txn, transaction, ranges, range_count);
+    if (status) {
+        txn_free(txn);
+        return status;
+    }
     bool is_large =
         txn->batch.size > core->frame_bytes &&
         (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
-    if (status == 0 && is_large) {
+    if (is_large) {
         txn->rest = buf_span(&txn->batch);
         status = stage_new(core, fill_stage, txn, &txn->stage);
-    } else if (status == 0) {
+    } else {
         struct core_question question = { .verb = CORE_TXN,
                                           .key = txn->home,
                                           .value = buf_span(&txn->batch),
@@ -650,26 +746,45 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
     return 0;
 }
 
+/* The first key of a load routes the transaction. Returns 0 or ERR_NO_MEMORY. */
+static int route_load(struct core_txn *txn, struct span key)
+{
+    if (txn->keys.size == 0) {
+        if (!buf_try_reserve(&txn->keys, txn->core->gate, key.size)) {
+            return ERR_NO_MEMORY;
+        }
+        buf_append_span(&txn->keys, key);
+        txn->home = buf_span(&txn->keys);
+    }
+    return 0;
+}
+
 int core_load_add(struct core_txn *txn, const struct cairn_request *write,
                   const struct cairn_check *check, uint64_t now_us)
 {
     struct core *core = txn->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     int status = stage_status(txn->stage);
-    if (status == 0 && txn->keys.size == 0) { /* the first key routes the transaction */
-        struct span key =
-            write ? span_of(write->key, write->key_size) : span_of(check->key, check->key_size);
-        if (!buf_try_reserve(&txn->keys, core->gate, key.size)) {
-            return ERR_NO_MEMORY;
-        }
-        buf_append_span(&txn->keys, key);
-        txn->home = buf_span(&txn->keys);
-    }
+    struct span key =
+        write ? span_of(write->key, write->key_size) : span_of(check->key, check->key_size);
+    status = status ? status : route_load(txn, key);
     status = status ? status : write ? add_write(txn, write) : add_check(txn, check);
     if (status < 0) {
         core_set_error(core, status, name_limit(status));
     }
     return status;
+}
+
+int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint64_t now_us)
+{
+    struct core *core = txn->core;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    int status = stage_status(txn->stage);
+    status = status ? status : route_load(txn, span_of_string("/")); /* any key will do */
+    if (status < 0) {
+        core_set_error(core, status, name_limit(status));
+    }
+    return status ? status : add_range(txn, range);
 }
 
 int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_transaction done,

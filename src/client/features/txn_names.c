@@ -247,7 +247,8 @@ static void on_names(void *arg, struct cairn_result *results, size_t count)
     size_t index = 0, asked = 0;
     names->request = 0;
     int status = !asks || !keys ? ERR_NO_MEMORY : judge(results, count);
-    for (struct span rest = names->batch; status == 0 && batch_next(&rest, &item); index++) {
+    for (struct span rest = names->batch; status == 0 && index < count && batch_next(&rest, &item);
+         index++) {
         struct named_item *named = &names->items[index];
         if (results[index].status == 0 && results[index].meta.attributes.form == CAIRN_NAME) {
             named->name = results[index].meta;
@@ -297,7 +298,8 @@ struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t 
                                  .done = done,
                                  .arg = arg };
     count = 0;
-    for (struct span rest = batch; batch_next(&rest, &item); count++) {
+    /* Range conditions come last, and have no key to resolve. */
+    for (struct span rest = batch; batch_next(&rest, &item) && item.kind != BATCH_RANGE; count++) {
         asks[count] = (struct cairn_request){ .verb = CAIRN_GET_META,
                                               .key = item.key.data,
                                               .key_size = item.key.size,
