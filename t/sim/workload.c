@@ -50,6 +50,7 @@ static const struct workload_module *const modules[WORKLOAD_COUNT] = {
     [WORKLOAD_LOCKS] = &workload_locks,
     [WORKLOAD_KEPT] = &workload_kept,
     [WORKLOAD_LOOK] = &workload_look,
+    [WORKLOAD_RANGES] = &workload_ranges,
 };
 
 const char *workload_name(enum workload_kind kind)
@@ -169,8 +170,8 @@ static bool must_succeed(const struct session *session)
 static bool outlasts_locks(const struct session *session, uint64_t bound_us)
 {
     const struct workload *workload = session->part->workload;
-    bool is_among_txns =
-        session->part->kind == WORKLOAD_TXN || session->part->kind == WORKLOAD_BANK;
+    enum workload_kind kind = session->part->kind;
+    bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
 }
@@ -447,8 +448,16 @@ static void on_outcome(void *arg, struct cairn_outcome *outcome)
     think(session);
 }
 
-void session_transact(struct session *session, const struct cairn_transaction *asked,
+void session_transact(struct session *session, const struct cairn_transaction *transaction,
                       void (*heard)(struct session *session, const struct cairn_outcome *outcome))
+{
+    session_transact_ranges(session, transaction, NULL, 0, heard);
+}
+
+void session_transact_ranges(struct session *session, const struct cairn_transaction *asked,
+                             const struct cairn_range *const *ranges, size_t range_count,
+                             void (*heard)(struct session *session,
+                                           const struct cairn_outcome *outcome))
 {
     struct workload *workload = session->part->workload;
     struct cairn_transaction transaction = *asked;
@@ -464,8 +473,8 @@ void session_transact(struct session *session, const struct cairn_transaction *a
     session->heard_outcome = heard;
     session->reads_instead = asked->read_count > 0;
     workload->stats.calls++;
-    int status = core_transact(session->caller->core, &transaction, on_outcome, session,
-                               caller_now_us(session->caller), &txn);
+    int status = core_transact_ranges(session->caller->core, &transaction, ranges, range_count,
+                                      on_outcome, session, caller_now_us(session->caller), &txn);
     CHECK(status == 0);
     submitted(session);
 }
@@ -922,9 +931,12 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
 {
     enum workload_kind kind;
     bool has_drawn = workload->config.mix & ((1u << WORKLOAD_DRAWN) - 1);
+    /* Later workloads are left out where possible, so that recorded seeds keep their traces. */
+    uint32_t bound = has_drawn                          ? WORKLOAD_DRAWN
+                     : workload->parts[WORKLOAD_RANGES] ? WORKLOAD_COUNT
+                                                        : WORKLOAD_RANGES;
     do {
-        kind = (enum workload_kind)random_below(&workload->random,
-                                                has_drawn ? WORKLOAD_DRAWN : WORKLOAD_COUNT);
+        kind = (enum workload_kind)random_below(&workload->random, bound);
     } while (!workload->parts[kind]);
     workload->lull = (struct workload_lull){ from_us, until_us, kind };
     LOG_INFO(workload->logger, "clients: a lull, only %s goes on", workload_name(kind));

@@ -16,21 +16,22 @@ enum { WORKLOAD_CLIENTS_MAX = 8, WORKLOAD_SESSIONS_MAX = 64, WORKLOAD_PARTITIONS
 enum workload_kind {
     WORKLOAD_REGISTER, /* put, get, delete, conditions on few keys; linearizable? */
     WORKLOAD_RECREATE, /* the same, mostly deletes and creations: versions grow, nothing rises from the dead */
-    WORKLOAD_MULTI,    /* the same, many operations in a frame */
-    WORKLOAD_LARGE,    /* the same, values of up to some 100 KB */
-    WORKLOAD_SET,      /* distinct elements; scans show each that was acknowledged */
-    WORKLOAD_COUNTER,  /* increments by compare-and-set; keys with one writer */
-    WORKLOAD_APPEND,   /* lists that grow by compare-and-set */
+    WORKLOAD_MULTI,       /* the same, many operations in a frame */
+    WORKLOAD_LARGE,       /* the same, values of up to some 100 KB */
+    WORKLOAD_SET,         /* distinct elements; scans show each that was acknowledged */
+    WORKLOAD_COUNTER,     /* increments by compare-and-set; keys with one writer */
+    WORKLOAD_APPEND,      /* lists that grow by compare-and-set */
     WORKLOAD_CONSISTENCY, /* lease and stale reads, writes that all replicas acknowledge */
-    WORKLOAD_SCAN,     /* scans of every kind against inserts and deletes in order */
-    WORKLOAD_TXN,      /* transactions on lists that grow, and reads of them in every way */
-    WORKLOAD_BANK,     /* transfers between accounts: the sum stays */
-    WORKLOAD_DRAWN,    /* any run may draw those before */
+    WORKLOAD_SCAN,        /* scans of every kind against inserts and deletes in order */
+    WORKLOAD_TXN,         /* transactions on lists that grow, and reads of them in every way */
+    WORKLOAD_BANK,        /* transfers between accounts: the sum stays */
+    WORKLOAD_DRAWN,       /* any run may draw those before */
     WORKLOAD_EXPIRY = WORKLOAD_DRAWN, /* keys that end, in runs that are made for them */
-    WORKLOAD_MOVES,  /* values that are renamed, in runs with large values */
+    WORKLOAD_MOVES,                   /* values that are renamed, in runs with large values */
     WORKLOAD_LOCKS,  /* locks between hosts, and writes under their fences; as WORKLOAD_EXPIRY */
     WORKLOAD_KEPT,   /* what clients keep of what they read, in runs that are made for it */
     WORKLOAD_LOOK,   /* looks at folders in which keys come and go, in some runs */
+    WORKLOAD_RANGES, /* transactions with range conditions, amid other writers of the ranges */
     WORKLOAD_COUNT
 };
 const char *workload_name(enum workload_kind kind);

@@ -70,6 +70,11 @@ void session_call(struct session *session, const struct cairn_request *requests,
 /* A transaction. `heard` may keep nothing of the outcome. */
 void session_transact(struct session *session, const struct cairn_transaction *transaction,
                       void (*heard)(struct session *session, const struct cairn_outcome *outcome));
+/* The same with range conditions. */
+void session_transact_ranges(struct session *session, const struct cairn_transaction *transaction,
+                             const struct cairn_range *const *ranges, size_t range_count,
+                             void (*heard)(struct session *session,
+                                           const struct cairn_outcome *outcome));
 /* What became of one: `heard` gets a result with the status alone. */
 void session_ask_outcome(struct session *session, const char *id,
                          void (*heard)(struct session *session, const struct cairn_result *results, size_t count));
@@ -117,8 +122,9 @@ void value_make(struct buf *out, struct span key, const struct value *value, siz
 /* False: it was never written so for this key. The content borrows. */
 bool value_read(struct span key, struct span bytes, struct value *out);
 
-extern const struct workload_module workload_register, workload_recreate, workload_multi, workload_large, workload_set,
-    workload_counter, workload_append, workload_scan, workload_consistency, workload_txn, workload_bank,
-    workload_expiry, workload_moves, workload_locks, workload_kept, workload_look;
+extern const struct workload_module workload_register, workload_recreate, workload_multi,
+    workload_large, workload_set, workload_counter, workload_append, workload_scan,
+    workload_consistency, workload_txn, workload_bank, workload_expiry, workload_moves,
+    workload_locks, workload_kept, workload_look, workload_ranges;
 
 #endif

@@ -53,21 +53,22 @@ enum world_bias {
     BIAS_IMAGES,  /* short logs, long absences, slow images, crashes at the swap */
     BIAS_SCANS,   /* scans in many pages while leadership moves */
     BIAS_DISKS,   /* disks are put back after changes of leadership that others are to remember */
-    BIAS_CUTOFF,  /* leaders are cut off while their disks hang, or before clients rest; clients in a hurry fill their logs */
-    BIAS_LOGS,    /* short logs, many writes, slow flushes */
-    BIAS_TXNS,    /* transactions only, while those who coordinate and lead die */
+    BIAS_CUTOFF, /* leaders are cut off while their disks hang, or before clients rest; clients in a hurry fill their logs */
+    BIAS_LOGS,   /* short logs, many writes, slow flushes */
+    BIAS_TXNS,   /* transactions only, while those who coordinate and lead die */
     BIAS_SNAPSHOTS, /* the same with most reads from snapshots, while some ways between nodes are slow */
     BIAS_WATCHES, /* by option only: what changed is forgotten soon, by rings and by images, while leaders fall */
-    BIAS_EXPIRY,  /* by option, and in some runs beside others: keys that end, while leaders fall and one clock is hours off, or nodes start again */
-    BIAS_CHUNKS,  /* by option, and in some runs beside others: puts go as large values, of small chunks */
-    BIAS_KEPT,    /* by option, and in some runs beside others: what clients keep, while leaders fall, nodes start again and clocks drift */
-    BIAS_LOOKS,   /* by option only: nothing but looks at folders, with the faults of any run */
+    BIAS_EXPIRY, /* by option, and in some runs beside others: keys that end, while leaders fall and one clock is hours off, or nodes start again */
+    BIAS_CHUNKS, /* by option, and in some runs beside others: puts go as large values, of small chunks */
+    BIAS_KEPT, /* by option, and in some runs beside others: what clients keep, while leaders fall, nodes start again and clocks drift */
+    BIAS_LOOKS,    /* by option only: nothing but looks at folders, with the faults of any run */
     BIAS_RESTARTS, /* by option only: all nodes restart soon after a flush, and watches must go on */
     BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */
     BIAS_HANDOVERS, /* by option only: one node keeps restarting, and crashes as primaries return to it */
     BIAS_LEAPS, /* by option only: coordinators crash after a commit, as all clocks leap ahead */
     BIAS_PINS,  /* by option only: primaries resign while they are pinned for a read snapshot */
     BIAS_REJOINS, /* by option only: one node misses the guest's removal, and is down until it joins again */
+    BIAS_RANGES, /* by option, and in some runs beside others: range conditions, with the faults of any run */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };

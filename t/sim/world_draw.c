@@ -21,6 +21,8 @@ enum {
     EXPIRY_PERCENT = 10,   /* of those without a bias: WORKLOAD_EXPIRY beside others */
     LOCKS_PERCENT = 5,     /* ... WORKLOAD_LOCKS */
     LOOK_PERCENT = 10,     /* the same of WORKLOAD_LOOK */
+    RANGES_PERCENT = 10,   /* ... WORKLOAD_RANGES, from RANGES_SEED on */
+    RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
@@ -257,6 +259,10 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_LOOKS:
         world->mix = 1u << WORKLOAD_LOOK;
         return;
+    case BIAS_RANGES:
+        world->mix = random_percent(draw, 70) ? 0 : 1u << random_below(draw, WORKLOAD_DRAWN);
+        world->mix |= 1u << WORKLOAD_RANGES;
+        return;
     default:
         return;
     }
@@ -342,7 +348,7 @@ static void draw_builds(struct world *world)
 {
     struct random draw = shape_stream(world, 4); /* the others are what they were */
     if (random_percent(&draw, OLDER_PERCENT) &&
-        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS)) {
+        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS || world->bias == BIAS_RANGES)) {
         for (uint32_t i = 0; i < world->node_count; i++) {
             world->nodes[i].known_level = random_percent(&draw, 70) ? LEVEL_FIRST : 0;
         }
@@ -432,6 +438,13 @@ static void init_workload(struct world *world)
     struct random looks = shape_stream(world, 8); /* likewise */
     if (world->bias == BIAS_NONE && is_known && random_percent(&looks, LOOK_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOOK;
+    }
+    struct random ranges = shape_stream(world, 9); /* likewise */
+    uint64_t like = world->options->like ? world->options->like : world->options->seed;
+    if (world->bias == BIAS_NONE && like >= RANGES_SEED &&
+        random_percent(&ranges, RANGES_PERCENT)) {
+        world->mix |= 1u << WORKLOAD_RANGES;
+        may_stop = false;
     }
     struct random *draw = &world->draw;
     struct workload_config config = {
