@@ -11,7 +11,7 @@
  *   pushdown.c      which clauses become keys or ranges (planner)
  *   key_set.c       which keys or ranges those are (executor)
  *   estimate.c      how many rows there are; ANALYZE
- *   connection.c    one handle per server and user; waiting on the latch; errors
+ *   connection.c    one handle per server and credentials; waiting on the latch; errors
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
  *   load.c          sends the writes of bulk loads while they go on
  *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways

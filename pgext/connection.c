@@ -1,4 +1,4 @@
-/* connection.c: one handle of the client library per server and local user, for the life of the
+/* connection.c: one handle of the client library per server and credentials, for the life of the
  * backend.
  *
  * The library waits through wait_hook: on its descriptor and on the backend's latch, so that
@@ -32,8 +32,21 @@
  * what waits, a timer, and a socket for each node of a usual cluster. */
 enum { HANDLE_DESCRIPTORS = 5 };
 
+/* Which connection a role uses for a server. */
+struct route {
+    struct route_key {
+        Oid server_id, user_id;
+    } id;                          /* hash key, must be first */
+    struct connection *connection; /* NULL if it could not be determined */
+    uint64 transaction;            /* transactions_ended when the role last used it */
+    uint64 mapping_changes;        /* the value of that counter when it was determined */
+};
+
 /* A backend's own state: PostgreSQL backends are processes of one thread. */
-static HTAB *connections;
+static struct connection *connections;
+static HTAB *routes;
+static uint64 transactions_ended;
+static uint64 mapping_changes; /* counts the invalidations of user mappings */
 
 static void close_idle(struct connection *connection);
 static void connection_start(struct connection *connection);
@@ -55,19 +68,12 @@ static void close_idle(struct connection *connection)
 
 static void invalidate(Datum arg, int cache_id, uint32 hash_value)
 {
-    HASH_SEQ_STATUS walk;
-    struct connection *connection;
-
-    if (connections == NULL) {
-        return;
-    }
-    hash_seq_init(&walk, connections);
-    while ((connection = hash_seq_search(&walk)) != NULL) {
-        if (hash_value == 0 ||
-            (cache_id == FOREIGNSERVEROID && connection->server_hash == hash_value) ||
-            cache_id == USERMAPPINGOID) { /* also one that is new, and counts more than the old */
-            connection->is_stale = true;
-            close_idle(connection);
+    /* A new mapping can take precedence over any other, so all of them count as changed. */
+    mapping_changes += cache_id == USERMAPPINGOID;
+    for (struct connection *each = connections; each != NULL; each = each->next) {
+        if (hash_value == 0 || cache_id == USERMAPPINGOID || each->server_hash == hash_value) {
+            each->is_stale = true;
+            close_idle(each);
         }
     }
 }
@@ -78,24 +84,84 @@ void connection_init(void)
     CacheRegisterSyscacheCallback(USERMAPPINGOID, invalidate, (Datum)0);
 }
 
-struct connection *connection_get(Oid server_id, Oid user_id)
+static struct credentials credentials_of(Oid server_id, Oid user_id)
 {
-    struct connection_key key;
-    struct connection *connection;
+    struct server_options options = { 0 };
+
+    user_options_get(server_id, user_id, &options);
+    return (struct credentials){ .token = options.identity.token,
+                                 .token_file = options.identity.token_file,
+                                 .tls_cert = options.tls.cert,
+                                 .tls_key = options.tls.key };
+}
+
+static bool is_same_option(const char *a, const char *b)
+{
+    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
+}
+
+static const char *keep_option(const char *value)
+{
+    return value != NULL ? MemoryContextStrdup(TopMemoryContext, value) : NULL;
+}
+
+static struct connection *find_or_add(Oid server_id, struct credentials wanted)
+{
+    struct connection **place = &connections, *connection;
+
+    for (; *place != NULL; place = &(*place)->next) {
+        const struct credentials *own = &(*place)->credentials;
+
+        if ((*place)->server_id == server_id && is_same_option(own->token, wanted.token) &&
+            is_same_option(own->token_file, wanted.token_file) &&
+            is_same_option(own->tls_cert, wanted.tls_cert) &&
+            is_same_option(own->tls_key, wanted.tls_key)) {
+            return *place;
+        }
+    }
+    connection = MemoryContextAllocZero(TopMemoryContext, sizeof *connection);
+    connection->server_id = server_id;
+    connection->credentials = (struct credentials){ .token = keep_option(wanted.token),
+                                                    .token_file = keep_option(wanted.token_file),
+                                                    .tls_cert = keep_option(wanted.tls_cert),
+                                                    .tls_key = keep_option(wanted.tls_key) };
+    *place = connection;
+    return connection;
+}
+
+static struct connection *connection_of_role(Oid server_id, Oid user_id)
+{
+    struct route_key key = { .server_id = server_id, .user_id = user_id };
+    uint64 changes = mapping_changes; /* reading the catalog can advance it */
+    struct route *route;
     bool is_found;
 
-    memset(&key, 0, sizeof key);
-    key.server_id = server_id;
-    key.user_id = user_id;
-    if (connections == NULL) {
-        HASHCTL control = { .keysize = sizeof key, .entrysize = sizeof(struct connection) };
+    if (routes == NULL) {
+        HASHCTL control = { .keysize = sizeof key, .entrysize = sizeof(struct route) };
 
-        connections = hash_create("cairn_fdw connections", 8, &control, HASH_ELEM | HASH_BLOBS);
+        routes = hash_create("cairn_fdw routes", 8, &control, HASH_ELEM | HASH_BLOBS);
     }
-    connection = hash_search(connections, &key, HASH_ENTER, &is_found);
+    route = hash_search(routes, &key, HASH_ENTER, &is_found);
     if (!is_found) {
-        memset((char *)connection + sizeof key, 0, sizeof *connection - sizeof key);
+        route->connection = NULL;
     }
+    /* Only a role that has taken part in this transaction keeps outdated credentials. Another one
+     * must not, merely because some other role is using them. */
+    if (route->connection == NULL ||
+        (route->mapping_changes != changes &&
+         (route->transaction != transactions_ended || connection_is_idle(route->connection)))) {
+        route->connection = find_or_add(server_id, credentials_of(server_id, user_id));
+        route->mapping_changes = changes;
+    }
+    route->transaction = transactions_ended;
+    return route->connection;
+}
+
+struct connection *connection_get(Oid server_id, Oid user_id)
+{
+    struct connection *connection = connection_of_role(server_id, user_id);
+
+    connection->user_id = user_id;
     if (connection->is_stale) {
         close_idle(connection);
     }
@@ -139,9 +205,21 @@ void connection_close(struct connection *connection)
     }
 }
 
+static void use_credentials(const struct credentials *credentials, struct server_options *options)
+{
+    options->identity.token = credentials->token;
+    options->identity.token_file = credentials->token_file;
+    if (credentials->tls_cert != NULL) {
+        options->tls.cert = credentials->tls_cert;
+    }
+    if (credentials->tls_key != NULL) {
+        options->tls.key = credentials->tls_key;
+    }
+}
+
 static void connection_start(struct connection *connection)
 {
-    ForeignServer *server = GetForeignServer(connection->id.server_id);
+    ForeignServer *server = GetForeignServer(connection->server_id);
     struct cairn_options options = { .program = "cairn_fdw",
                                      .wait = wait_hook,
                                      .wait_ctx = connection };
@@ -149,7 +227,7 @@ static void connection_start(struct connection *connection)
     int status;
 
     server_options_get(server->serverid, &connection->options);
-    user_options_get(server->serverid, connection->id.user_id, &connection->options);
+    use_credentials(&connection->credentials, &connection->options);
     options.endpoints = connection->options.endpoints;
     options.timeout_ms = connection->options.timeout_ms;
     if (connection->pending_context == NULL) {
@@ -191,15 +269,8 @@ static void connection_start(struct connection *connection)
 
 void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg)
 {
-    HASH_SEQ_STATUS walk;
-    struct connection *connection;
-
-    if (connections == NULL) {
-        return;
-    }
-    hash_seq_init(&walk, connections);
-    while ((connection = hash_seq_search(&walk)) != NULL) {
-        visit(connection, arg);
+    for (struct connection *each = connections; each != NULL; each = each->next) {
+        visit(each, arg);
     }
 }
 
@@ -215,6 +286,7 @@ static void end_one(struct connection *connection, void *arg)
 
 void connection_transaction_end(void)
 {
+    transactions_ended++;
     connection_each(end_one, NULL);
 }
 

@@ -1,5 +1,5 @@
-/* connection.h: one client library handle per server and user, and wrappers for the library's calls
- * that handle interrupts and errors.
+/* connection.h: one client library handle per server and credentials, and wrappers for the
+ * library's calls that handle interrupts and errors.
  *
  * While the library waits, it runs the *wait hook*, which checks for interrupts. The hook catches
  * any error that this raises, so that no longjmp crosses the library. The error is thrown again
@@ -17,12 +17,19 @@
 
 struct write_buffer;
 
-/* A connection to one cluster, for one foreign server and one local user. The struct lives as long
- * as the backend. */
+/* The options of a user mapping. Those that it lacks are NULL. */
+struct credentials {
+    const char *token, *token_file, *tls_cert, *tls_key;
+};
+
+/* A connection to one cluster. All roles that reach a foreign server with the same credentials
+ * share it, and with it their uncommitted writes and snapshots. The struct lives as long as the
+ * backend. */
 struct connection {
-    struct connection_key {
-        Oid server_id, user_id;
-    } id; /* hash key, must be first */
+    struct connection *next; /* in the order of their creation */
+    Oid server_id;
+    struct credentials credentials;
+    Oid user_id; /* the role that used it last */
     struct cairn *handle;
     struct WaitEventSet *waits;
     struct server_options options; /* its strings are in TopMemoryContext */
@@ -42,8 +49,10 @@ struct connection {
 };
 
 extern void connection_init(void);
+/* Returns the role's connection to the server. The answer stays the same while that connection is
+ * in use, even if a user mapping changes. */
 extern struct connection *connection_get(Oid server_id, Oid user_id);
-/* Calls `visit` for every open connection. */
+/* Calls `visit` for every connection, open or closed. */
 extern void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg);
 extern void connection_transaction_end(void);
 /* Returns true if nothing is using the handle. */

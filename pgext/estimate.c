@@ -40,7 +40,7 @@ enum {
 
 struct estimate {
     struct estimate_key {
-        Oid server_id, user_id;
+        const struct connection *connection;
         uint64 range;
     } id; /* hash key, must be first */
     double keys;
@@ -135,8 +135,7 @@ static struct estimate *find_cached(const struct connection *connection,
     struct estimate_key key;
 
     memset(&key, 0, sizeof key);
-    key.server_id = connection->id.server_id;
-    key.user_id = connection->id.user_id;
+    key.connection = connection;
     key.range =
         hash_bytes_extended((unsigned char *)range->from.data, range->from.len, range->to.len) ^
         hash_bytes_extended((unsigned char *)range->to.data, range->to.len, 1);

@@ -28,7 +28,7 @@ static void put_connection(struct connection *connection, void *arg)
     Datum values[CONNECTION_COLUMNS];
     bool nulls[CONNECTION_COLUMNS] = { false };
     struct cairn_stats stats;
-    char *user = GetUserNameFromId(connection->id.user_id, true);
+    char *user = GetUserNameFromId(connection->user_id, true);
 
     if (connection->handle == NULL) {
         return;

@@ -17,6 +17,7 @@
 #include "connection.h"
 #include "key_set.h"
 #include "load.h"
+#include "segment.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -292,6 +293,37 @@ static void check_room(const struct connection *connection, const struct write *
     }
 }
 
+/* The arguments of refuse_second_writer. */
+struct writing {
+    const struct connection *connection;
+    const struct write_request *request;
+};
+
+/* Each connection commits separately, so the second write would conflict with the first. */
+static void refuse_second_writer(struct connection *other, void *arg)
+{
+    const struct writing *writing = arg;
+    const struct write_request *request = writing->request;
+    const struct write_key *key;
+
+    if (other == writing->connection || other->server_id != writing->connection->server_id ||
+        other->buffer == NULL) {
+        return;
+    }
+    key = write_buffer_find(other->buffer, request->key, request->key_size);
+    if (key != NULL && key->newest != NULL) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot write a key of server \"%s\" with two different credentials in one "
+                        "transaction",
+                        other->server_name),
+                 errdetail("Key %s was written through another user mapping.",
+                           key_quote(request->key, request->key_size)),
+                 errhint("A view uses the user mapping of its owner. Give both roles the same "
+                         "credentials, or use two transactions.")));
+    }
+}
+
 void write_buffer_add(struct connection *connection, const struct write_request *request)
 {
     struct write_buffer *buffer = write_buffer_get(connection);
@@ -316,6 +348,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     };
     struct write *write;
 
+    connection_each(refuse_second_writer, &(struct writing){ connection, request });
     trace_origin(&draft, request);
     check_room(connection, &draft);
     write = write_new(buffer, &draft, request->value);

@@ -98,7 +98,8 @@ extern uint64 write_buffer_bytes(const struct write_buffer *buffer);
 extern bool write_buffer_has_moves(const struct write_buffer *buffer);
 
 /* The argument of write_buffer_add, which appends one write and copies its key and value. It raises
- * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max. */
+ * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max, and
+ * feature_not_supported (0A000) if it has written the key with other credentials. */
 struct write_request {
     enum write_kind kind;
     const char *key;
