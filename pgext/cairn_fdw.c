@@ -4,6 +4,7 @@
 #include "connection.h"
 #include "estimate.h"
 #include "fdw_commit.h"
+#include "reading.h"
 #include "repeat.h"
 
 PG_MODULE_MAGIC;
@@ -18,6 +19,7 @@ void _PG_init(void)
 {
     connection_init();
     commit_init();
+    reading_init();
     repeat_init();
     lookahead_init();
     unique_init();

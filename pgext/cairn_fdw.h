@@ -15,6 +15,7 @@
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
  *   load.c          sends the writes of bulk loads while they go on
  *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways
+ *   commit_order.c  puts that commit after everything that can fail locally
  *   move.c          what a row takes along when its key changes
  *   repeat.c        runs a statement again whose rows have changed meanwhile
  *   function.c      SQL functions for people
@@ -28,6 +29,7 @@
  *   lookahead.c     joins that look keys up by hundreds
  *   read_set.c      what was read of the rows that a statement changes
  *   reading.c       what a statement or a transaction reads is of one moment
+ *   serial.c        the reads of a SERIALIZABLE transaction, which COMMIT checks
  *   replay.c        scans that run for each row of another table read once
  *   scan_state.h    a running scan: fdw_scan.c, fdw_direct.c, scan_explain.c
  *   fdw_plan.c, fdw_scan.c, fdw_modify.c   the planner's and executor's callbacks

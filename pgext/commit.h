@@ -1,6 +1,7 @@
 /* commit.h: declarations shared by the files that send a transaction's writes at COMMIT.
  *
  *   fdw_commit.c   decides when and how to commit, and reports errors to the client
+ *   commit_order.c puts that commit after everything that can fail locally
  *   commit_txn.c   sends a server's writes as one Cairn transaction
  *   load.c         streams a large transaction to the cluster before COMMIT
  *   move.c         completes the writes of rows whose keys were changed
@@ -57,7 +58,7 @@ struct failure {
     const struct write_key *key;
     const struct cairn_check *lock; /* set instead of `key` if the row was only locked */
     uint64 actual;                  /* the stored version, 0 if absent, or VERSION_UNKNOWN */
-    bool is_duplicate, is_conflict;
+    bool is_duplicate, is_conflict; /* a conflict without `key` and `lock` is in a range */
 };
 
 /* Sets is_duplicate or is_conflict if the status means that the write's condition failed. */
@@ -78,21 +79,25 @@ extern char *describe_failure(const struct failure *failure);
 /* Returns true if the lock needs a check of its own. It does not if the row is also written on
  * condition of the same version. */
 extern bool commit_checks(const struct write_buffer *buffer, const struct row_lock *lock);
-/* Applies `count` writes and `locks` checks atomically. Returns 0 on success, and also on a
+/* Applies `count` writes atomically with `locks` checks and the ranges. Returns 0 on success, and also on a
  * conflict, which sets commit->conflict. Returns CAIRN_UNSUPPORTED if the cluster has no
  * transactions and CAIRN_LIMIT if this one is too large; nothing was applied then. Raises an error
  * for all other failures. */
 extern int commit_transact(struct connection *connection, size_t count, size_t locks,
-                           struct commit *commit);
+                           const struct range_conditions *ranges, struct commit *commit);
+/* Checks the ranges without writing anything, and sets commit->conflict if one has changed. */
+extern void commit_check_ranges(struct connection *connection,
+                                const struct range_conditions *ranges, struct commit *commit);
 
 /* --- load.c */
 
 /* Returns true if the buffered writes are large enough to be sent as a bulk load. */
 extern bool load_is_large(const struct write_buffer *buffer);
 /* Like cairn_transact, with all writes of the buffer. If outcome->failed is below load_size, it is
- * a write's number for load_find. The checks are numbered from load_size on. */
+ * a write's number for load_find. The checks are numbered from load_size on, and then the ranges. */
 extern int load_commit(struct connection *connection, const struct cairn_check *checks,
-                       size_t check_count, int timeout_ms, struct cairn_outcome *outcome);
+                       size_t check_count, const struct range_conditions *ranges, int timeout_ms,
+                       struct cairn_outcome *outcome);
 extern size_t load_size(struct write_buffer *buffer);
 extern struct write_key *load_find(struct write_buffer *buffer, size_t number);
 
@@ -116,6 +121,10 @@ extern void move_refuse_piecemeal(const struct connection *connection);
 /* Checks the conditions of the writes and row locks without writing anything. Raises an error for a
  * duplicate key, and sets commit->conflict for a changed row. */
 extern void check_conditions(struct connection *connection, size_t locks, struct commit *commit);
+/* Raises unique_violation (23505) if a row that was inserted without a lookup, and deleted again,
+ * had the key of a stored row. No write is sent for such a key, so nothing else would notice. It is
+ * a callback for connection_each. */
+extern void check_vanished_inserts(struct connection *connection, void *arg);
 extern void send_writes(struct connection *connection, struct commit *commit);
 
 #endif

@@ -10,6 +10,7 @@
  * in chunks, which are batches of up to 8,192 requests. A chunk has its own memory context, which
  * also frees the client library's results when an error is raised. */
 #include "commit.h"
+#include "commit_order.h"
 #include "connection.h"
 #include "segment.h"
 #include "write_buffer.h"
@@ -68,8 +69,7 @@ static struct chunk *chunk_new(size_t writes, MemoryContext *context)
     return chunk;
 }
 
-static struct cairn_request *chunk_add(struct connection *connection, struct chunk *chunk,
-                                       struct write_key *key)
+static void chunk_add(struct connection *connection, struct chunk *chunk, struct write_key *key)
 {
     struct cairn_request *request = &chunk->requests[chunk->count];
     MemoryContext old = MemoryContextSwitchTo(chunk->values);
@@ -78,7 +78,17 @@ static struct cairn_request *chunk_add(struct connection *connection, struct chu
     *request = commit_request(connection, key);
     chunk->bytes += request->key_size + request->value_size;
     MemoryContextSwitchTo(old);
-    return request;
+}
+
+static void add_lookup(const struct connection *connection, struct chunk *chunk,
+                       struct write_key *key)
+{
+    chunk->keys[chunk->count] = key;
+    chunk->requests[chunk->count++] =
+        (struct cairn_request){ .verb = CAIRN_GET_META,
+                                .key = key->bytes,
+                                .key_size = key->size,
+                                .timeout_ms = connection->options.commit_timeout_ms };
 }
 
 static void check_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit)
@@ -142,11 +152,7 @@ void check_conditions(struct connection *connection, size_t locks, struct commit
     for (struct write_key *key = write_buffer_first(connection->buffer);
          key != NULL && commit->conflict == NULL; key = key->next[0]) {
         if (commit_sends(key) && write_oldest(key)->condition != CAIRN_ALWAYS) {
-            *chunk_add(connection, chunk, key) =
-                (struct cairn_request){ .verb = CAIRN_GET_META,
-                                        .key = key->bytes,
-                                        .key_size = key->size,
-                                        .timeout_ms = connection->options.commit_timeout_ms };
+            add_lookup(connection, chunk, key);
             if (chunk->count == CHUNK_WRITES) {
                 check_chunk(connection, chunk, commit);
             }
@@ -159,6 +165,27 @@ void check_conditions(struct connection *connection, size_t locks, struct commit
     if (locks > 0 && commit->conflict == NULL) {
         check_locks(connection, locks, commit);
     }
+}
+
+void check_vanished_inserts(struct connection *connection, void *arg)
+{
+    struct write_buffer *buffer = connection->buffer;
+    MemoryContext context;
+    struct chunk *chunk;
+
+    if (buffer == NULL || !write_buffer_has_vanished_inserts(buffer)) {
+        return;
+    }
+    chunk = chunk_new(write_buffer_count(buffer), &context);
+    for (struct write_key *key = write_buffer_first(buffer); key != NULL; key = key->next[0]) {
+        if (key->newest != NULL && !commit_sends(key) && write_oldest(key)->is_unchecked) {
+            add_lookup(connection, chunk, key);
+        }
+        if (chunk->count == CHUNK_WRITES || (chunk->count > 0 && key->next[0] == NULL)) {
+            check_chunk(connection, chunk, arg);
+        }
+    }
+    MemoryContextDelete(context);
 }
 
 static bool send_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit);
@@ -242,7 +269,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
     char *detail = NULL;
 
     if (failure.status == 0 && commit->applied == commit->total) {
-        connection->pending = NULL; /* ignore a cancel that came after the commit */
+        commit_order_postpone_cancel(connection);
     }
     if (commit->total > 1) {
         detail = psprintf("%zu of %zu writes were applied and cannot be rolled back; %zu more may "

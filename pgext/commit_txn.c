@@ -13,7 +13,9 @@
  * commit_send.c. The requests are built from the write buffer in a memory context that lasts for
  * the call. */
 #include "commit.h"
+#include "commit_order.h"
 #include "connection.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "utils/memutils.h"
@@ -45,17 +47,17 @@ static int query_outcome(struct connection *connection, const char *id, Timestam
 
 /* Makes one attempt, as a single request or as a bulk load. */
 static int transact_once(struct connection *connection, struct cairn_transaction *transaction,
-                         struct cairn_outcome *outcome)
+                         const struct range_conditions *ranges, struct cairn_outcome *outcome)
 {
     return load_is_large(connection->buffer)
-               ? load_commit(connection, transaction->checks, transaction->check_count,
+               ? load_commit(connection, transaction->checks, transaction->check_count, ranges,
                              (int)transaction->timeout_ms, outcome)
-               : connection_transact(connection, transaction, outcome);
+               : connection_transact(connection, transaction, ranges, outcome);
 }
 
 /* Retries the transaction until its outcome is known or the timeout expires. */
 static int transact(struct connection *connection, struct cairn_transaction *transaction,
-                    struct cairn_outcome *outcome)
+                    const struct range_conditions *ranges, struct cairn_outcome *outcome)
 {
     int64 steps = (int64)(write_buffer_bytes(connection->buffer) / STEP_BYTES) + 1;
     int timeout_ms = (int)Min(connection->options.commit_timeout_ms * steps, INT_MAX / 2);
@@ -66,7 +68,7 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
     for (;;) {
         transaction->timeout_ms =
             (uint32_t)Max(TimestampDifferenceMilliseconds(GetCurrentTimestamp(), end), 1);
-        status = transact_once(connection, transaction, outcome);
+        status = transact_once(connection, transaction, ranges, outcome);
         if (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL) {
             return status;
         }
@@ -155,7 +157,7 @@ static void list_checks(struct connection *connection, struct cairn_transaction 
 }
 
 /* Finds the write or check with index `failed`. A single request numbers its checks before its
- * writes; a bulk load numbers them after. */
+ * writes; a bulk load numbers them after. The ranges come last. */
 static void find_failed(struct write_buffer *buffer, const struct cairn_transaction *transaction,
                         size_t failed, struct failure *failure)
 {
@@ -164,6 +166,10 @@ static void find_failed(struct write_buffer *buffer, const struct cairn_transact
 
     if (failed >= first && at < transaction->check_count) {
         failure->lock = &transaction->checks[at];
+        failure->is_conflict = true;
+        return;
+    }
+    if (failed >= first + transaction->check_count + transaction->write_count) {
         failure->is_conflict = true;
         return;
     }
@@ -178,7 +184,7 @@ static void find_failed(struct write_buffer *buffer, const struct cairn_transact
 }
 
 int commit_transact(struct connection *connection, size_t count, size_t locks,
-                    struct commit *commit)
+                    const struct range_conditions *ranges, struct commit *commit)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw commit", ALLOCSET_DEFAULT_SIZES);
@@ -186,13 +192,15 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
     struct failure failure = { .actual = VERSION_UNKNOWN };
     struct cairn_outcome outcome;
 
-    list_checks(connection, &transaction, locks, context);
+    if (locks > 0) {
+        list_checks(connection, &transaction, locks, context);
+    }
     if (!load_is_large(connection->buffer)) {
         list_writes(connection, &transaction, count, context);
     }
-    failure.status = transact(connection, &transaction, &outcome);
+    failure.status = transact(connection, &transaction, ranges, &outcome);
     if (failure.status == 0) {
-        connection->pending = NULL; /* ignore a cancel that came after the commit */
+        commit_order_postpone_cancel(connection);
         connection->writes += count;
         commit->applied += count;
     } else if (connection->pending != NULL ||
@@ -203,7 +211,25 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
         }
         report_failure(connection, &failure, outcome.id, commit);
         failure.status = 0;
+    } else if (ranges->count > 0) {
+        serial_refuse_ranges(connection, failure.status);
     }
     MemoryContextDelete(context);
     return failure.status;
+}
+
+void commit_check_ranges(struct connection *connection, const struct range_conditions *ranges,
+                         struct commit *commit)
+{
+    struct cairn_transaction transaction = { .timeout_ms = connection->options.commit_timeout_ms };
+    struct cairn_outcome outcome;
+    int status = connection_transact(connection, &transaction, ranges, &outcome);
+
+    connection_rethrow(connection, NULL);
+    if (status == CAIRN_CONDITION_FAILED || status == CAIRN_ABORTED) {
+        commit->conflict = describe_failure(&(struct failure){ .is_conflict = true });
+    } else if (status != 0) {
+        /* It had no writes, so an unknown outcome is a plain failure. */
+        serial_refuse_ranges(connection, status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status);
+    }
 }

@@ -277,6 +277,7 @@ void connection_each(void (*visit)(struct connection *connection, void *arg), vo
 static void end_one(struct connection *connection, void *arg)
 {
     write_buffer_forget(connection, NULL);
+    connection->reads = NULL; /* they are freed with the transaction's memory */
     if (connection->snapshot != NULL) {
         connection_snapshot_close(connection, connection->snapshot);
         connection->snapshot = NULL;
@@ -465,12 +466,14 @@ int connection_put_large(struct connection *connection, const struct cairn_reque
 }
 
 int connection_transact(struct connection *connection, const struct cairn_transaction *transaction,
-                        struct cairn_outcome *outcome)
+                        const struct range_conditions *ranges, struct cairn_outcome *outcome)
 {
     int status;
 
     library_enter(connection);
-    status = cairn_transact(connection->handle, transaction, outcome);
+    status = cairn_transact_ranges(connection->handle, transaction,
+                                   (const struct cairn_range *const *)ranges->items, ranges->count,
+                                   outcome);
     library_leave(connection);
     return status;
 }
@@ -505,6 +508,18 @@ int connection_load_add(struct connection *connection, struct cairn_load *load,
     return status;
 }
 
+int connection_load_range(struct connection *connection, struct cairn_load *load,
+                          const struct cairn_range *range)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_load_range(load, range);
+    library_leave(connection);
+    connection->round_trips--;
+    return status;
+}
+
 int connection_load_commit(struct connection *connection, struct cairn_load *load, int timeout_ms,
                            struct cairn_outcome *outcome)
 {
@@ -521,6 +536,17 @@ void connection_load_abandon(struct connection *connection, struct cairn_load *l
     if (connection->depth == 0) {
         cairn_load_abandon(load);
     }
+}
+
+int connection_range_read(struct connection *connection, const struct cairn_scan_options *options,
+                          struct cairn_range **out)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_range_read(connection->handle, options, out);
+    library_leave(connection);
+    return status;
 }
 
 int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out)

@@ -22,6 +22,12 @@ struct credentials {
     const char *token, *token_file, *tls_cert, *tls_key;
 };
 
+/* The ranges that must be unchanged for a transaction to commit. */
+struct range_conditions {
+    struct cairn_range **items;
+    size_t count;
+};
+
 /* A connection to one cluster. All roles that reach a foreign server with the same credentials
  * share it, and with it their uncommitted writes and snapshots. The struct lives as long as the
  * backend. */
@@ -43,6 +49,7 @@ struct connection {
     TimestampTz wait_until;      /* the wait hook's deadline; 0 for none */
     struct write_buffer *buffer; /* NULL if this transaction has written nothing */
     struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
+    struct serial_reads *reads;      /* what a SERIALIZABLE transaction has read, or NULL */
     TimestampTz old_until; /* until then, assume that the cluster has no snapshots (reading.c) */
     uint64 round_trips;          /* number of blocking calls, for EXPLAIN */
     uint64 writes; /* keys written by this session, which row estimates may not include */
@@ -76,6 +83,7 @@ extern int connection_put_large(struct connection *connection, const struct cair
  * transaction's outcome. */
 extern int connection_transact(struct connection *connection,
                                const struct cairn_transaction *transaction,
+                               const struct range_conditions *ranges,
                                struct cairn_outcome *outcome);
 extern int connection_txn_outcome(struct connection *connection, const char *id, TimestampTz until);
 /* The same for a bulk load, which is a transaction that is sent item by item. connection_load_add
@@ -83,8 +91,14 @@ extern int connection_txn_outcome(struct connection *connection, const char *id,
 extern int connection_load_open(struct connection *connection, struct cairn_load **out);
 extern int connection_load_add(struct connection *connection, struct cairn_load *load,
                                const struct cairn_request *write, const struct cairn_check *check);
+extern int connection_load_range(struct connection *connection, struct cairn_load *load,
+                                 const struct cairn_range *range);
 extern int connection_load_commit(struct connection *connection, struct cairn_load *load,
                                   int timeout_ms, struct cairn_outcome *outcome);
+/* Like cairn_range_read. Returns the status and never raises an error. */
+extern int connection_range_read(struct connection *connection,
+                                 const struct cairn_scan_options *options,
+                                 struct cairn_range **out);
 /* Opens a read snapshot of all keys. Returns the status and never raises an error. */
 extern int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out);
 /* These two do nothing if the process is exiting from inside a library call. */

@@ -3,8 +3,8 @@
  *
  *   deferred triggers -> XACT_EVENT_PRE_COMMIT: check, send -> local commit record
  *
- * "Committed in PostgreSQL" so implies "committed in Cairn". The reverse fails only in the window
- * after PRE_COMMIT: a later callback or the server's end may still abort the local transaction.
+ * "Committed in PostgreSQL" so implies "committed in Cairn". commit_order.c has what is done for the
+ * reverse.
  *
  * One key is one conditional write. Several are one transaction of the cluster (commit_txn.c): all or
  * none. Two things remain that can't be one, and are sent piece by piece (commit_send.c), with a NOTICE once per
@@ -14,31 +14,30 @@
  *
  *   nothing             40001 (a statement alone is repeated first, see repeat.c), 23505, 08...
  *   all, maybe          08007
- *   a part, or maybe    40003 statement_completion_unknown, only piece by piece. Not 08007, which Npgsql and
+ *   a part, or maybe    40003 statement_completion_unknown, piece by piece or if the
+ *                       local commit fails after ours. Not 08007, which Npgsql and
  *                       what builds on it repeat by themselves: the part would be applied twice */
 #include "commit.h"
 #include "fdw_commit.h"
+#include "commit_order.h"
 #include "connection.h"
 #include "option.h"
 #include "repeat.h"
 #include "row.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "storage/proc.h"
 #include "utils/memutils.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 /* Why a commit is no transaction; each is told once per session. */
 enum piecemeal { PIECEMEAL_SERVERS, PIECEMEAL_OLD, PIECEMEAL_LARGE, PIECEMEAL_COUNT };
 static bool is_told[PIECEMEAL_COUNT];
-
-static void resume_cancel(void);
 
 static void subtransaction_abort(struct connection *connection, void *arg)
 {
@@ -80,6 +79,13 @@ static void refuse_prepare(struct connection *connection, void *arg)
                                             "server \"%s\"",
                                             connection->server_name)));
     }
+    if (serial_must_check(connection)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot PREPARE a SERIALIZABLE transaction that has read from server "
+                        "\"%s\" and has written",
+                        connection->server_name)));
+    }
 }
 
 static void on_transaction(XactEvent event, void *arg)
@@ -96,7 +102,7 @@ static void on_transaction(XactEvent event, void *arg)
     case XACT_EVENT_PREPARE:
         connection_transaction_end();
         repeat_transaction_end();
-        resume_cancel();
+        commit_order_transaction_end();
         break;
     default: /* parallel workers never hold writes */
         break;
@@ -107,6 +113,7 @@ void commit_init(void)
 {
     RegisterXactCallback(on_transaction, NULL);
     RegisterSubXactCallback(on_subtransaction, NULL);
+    commit_order_init();
 }
 
 struct cairn_request commit_request(const struct connection *connection,
@@ -162,9 +169,6 @@ bool commit_checks(const struct write_buffer *buffer, const struct row_lock *loc
 {
     struct write_key *key = write_buffer_find((struct write_buffer *)buffer, lock->key, lock->size);
 
-    if (lock->is_read && write_buffer_count(buffer) == 0) {
-        return false;
-    }
     return key == NULL || !commit_sends(key) || write_oldest(key)->condition != CAIRN_IF_VERSION ||
            write_oldest(key)->version != lock->version;
 }
@@ -188,50 +192,8 @@ static void count_writes(struct connection *connection, void *arg)
 
     commit->total += count;
     commit->servers += count > 0;
-    commit->has_locks = commit->has_locks || count_locks(connection) > 0;
-}
-
-/* PostgreSQL stops a statement's clock before its commit, which here is part of the work. COMMIT of
- * a transaction block has commit_timeout alone, as it has no limit for local tables. */
-static void clock_start(void)
-{
-    long spent_s;
-    int spent_us, left_ms;
-
-    if (StatementTimeout <= 0 || IsTransactionBlock()) {
-        return;
-    }
-    TimestampDifference(GetCurrentStatementStartTimestamp(), GetCurrentTimestamp(), &spent_s,
-                        &spent_us);
-    left_ms = (int)Max(StatementTimeout - (int64)spent_s * 1000 - spent_us / 1000, 1);
-    enable_timeout_after(STATEMENT_TIMEOUT, left_ms);
-}
-
-/* Is a cancel held off, because the cluster has committed? */
-static bool is_cancel_held;
-
-/* From here to the end of the transaction a cancel or a timeout would tell the client that nothing
- * was done. */
-static void hold_cancel(void)
-{
-    if (get_timeout_active(STATEMENT_TIMEOUT)) {
-        disable_timeout(STATEMENT_TIMEOUT, false);
-    }
-    if (!is_cancel_held) {
-        is_cancel_held = true;
-        HOLD_CANCEL_INTERRUPTS();
-    }
-}
-
-static void resume_cancel(void)
-{
-    if (is_cancel_held) {
-        is_cancel_held = false;
-        QueryCancelPending = false;
-        if (QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
-            RESUME_CANCEL_INTERRUPTS();
-        }
-    }
+    commit->has_locks =
+        commit->has_locks || count_locks(connection) > 0 || serial_ranges(connection).count > 0;
 }
 
 static void longest_timeout(struct connection *connection, void *arg)
@@ -260,16 +222,6 @@ static void tell_piecemeal(const struct connection *connection, enum piecemeal w
     }
 }
 
-static void check_server(struct connection *connection, void *arg)
-{
-    struct commit *commit = arg;
-
-    if (commit->conflict == NULL && count_keys(connection) > 0) {
-        tell_piecemeal(connection, PIECEMEAL_SERVERS);
-        check_conditions(connection, count_locks(connection), commit);
-    }
-}
-
 /* The cluster's transactions have none. Sent beside them, such a value could be all that is applied. */
 static void refuse_large(const struct connection *connection)
 {
@@ -290,29 +242,61 @@ static void refuse_large(const struct connection *connection)
     }
 }
 
-static void commit_server(struct connection *connection, void *arg)
+/* Checks what would otherwise be found only after another connection has committed. */
+static void check_server(struct connection *connection, void *arg)
 {
     struct commit *commit = arg;
     size_t count = count_keys(connection), locks = count_locks(connection);
-    int status;
+    struct range_conditions ranges = serial_ranges(connection);
 
-    if (count + locks == 0 || commit->conflict != NULL) {
+    if (commit->conflict != NULL || (count > 0 && commit->servers == 1)) {
         return;
     }
-    if (count > 1 || locks > 0) {
-        refuse_large(connection);
-        status = commit_transact(connection, count, locks, commit);
-        if (status == 0) {
-            return;
-        }
-        move_refuse_piecemeal(connection);
-        if (count > 0) {
-            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+    if (count > 0) {
+        tell_piecemeal(connection, PIECEMEAL_SERVERS);
+        if (count > 1 || locks + ranges.count > 0) {
+            refuse_large(connection);
         }
         check_conditions(connection, locks, commit);
+    } else if (locks > 0 && commit_transact(connection, 0, locks, &(struct range_conditions){ 0 },
+                                            commit) != 0) {
+        check_conditions(connection, locks, commit);
     }
-    if (count > 0 && commit->conflict == NULL) {
+    if (ranges.count > 0 && commit->conflict == NULL) {
+        commit_check_ranges(connection, &ranges, commit);
+    }
+}
+
+static void commit_server(struct connection *connection, void *arg)
+{
+    struct commit *commit = arg;
+    /* Once writes have been applied, failing on a row that was only read could not undo them. */
+    bool is_first = commit->applied == 0;
+    size_t count = count_keys(connection), locks = is_first ? count_locks(connection) : 0;
+    struct range_conditions ranges =
+        is_first ? serial_ranges(connection) : (struct range_conditions){ 0 };
+    bool is_sent = false;
+
+    if (count == 0 || commit->conflict != NULL) {
+        return;
+    }
+    if (count > 1 || locks + ranges.count > 0) {
+        int status;
+
+        refuse_large(connection);
+        status = commit_transact(connection, count, locks, &ranges, commit);
+        is_sent = status == 0;
+        if (!is_sent) {
+            move_refuse_piecemeal(connection);
+            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+            check_conditions(connection, locks, commit);
+        }
+    }
+    if (!is_sent && commit->conflict == NULL) {
         send_writes(connection, commit);
+    }
+    if (commit->applied > 0) {
+        commit_order_note_applied();
     }
 }
 
@@ -322,22 +306,22 @@ uint64 commit_writes(void)
     uint64 missed = 0;
     int timeout_ms = 0;
 
+    connection_each(serial_collect, NULL);
     for (;;) {
         struct commit commit = { 0 };
 
+        connection_each(check_vanished_inserts, &commit);
         connection_each(count_writes, &commit);
         if (commit.total == 0 && !commit.has_locks) {
             break;
         }
         if (start == 0) {
             start = GetCurrentTimestamp();
-            clock_start();
+            commit_order_begin();
             connection_each(longest_timeout, &timeout_ms);
         }
         connection_each(move_prepare, &commit);
-        if (commit.servers > 1) {
-            connection_each(check_server, &commit);
-        }
+        connection_each(check_server, &commit);
         connection_each(commit_server, &commit);
         if (commit.conflict == NULL) {
             missed = commit.missed;
@@ -352,9 +336,9 @@ uint64 commit_writes(void)
                             errhint("The transaction might succeed if retried.")));
         }
     }
-    if (start != 0) {
-        hold_cancel();
-    }
+    connection_each(write_buffer_forget, NULL);
+    connection_each(serial_forget, NULL);
+    commit_order_finish();
     return missed;
 }
 
@@ -410,6 +394,10 @@ char *describe_conflict(const char *key, int size, uint64 version, uint64 actual
 
 char *describe_failure(const struct failure *failure)
 {
+    if (failure->lock == NULL && failure->key == NULL) {
+        return "Rows were inserted, changed or deleted in a range of keys that the transaction has "
+               "scanned.";
+    }
     if (failure->lock != NULL) {
         return describe_conflict(failure->lock->key, (int)failure->lock->key_size,
                                  failure->lock->version, failure->actual);

@@ -11,7 +11,7 @@
 #include "cairn_fdw.h"
 
 extern void commit_init(void);
-/* Sends the transaction's writes. After a conflict with another client, it reruns the transaction's
+/* Sends the transaction's writes, and forgets them. After a conflict with another client, it reruns the transaction's
  * statement if that is possible (repeat.h), and tries again. Returns the number of writes that were
  * made without reading their row (fdw_direct.c) and found none. */
 extern uint64 commit_writes(void);

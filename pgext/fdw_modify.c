@@ -382,6 +382,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .left = left,
         .keeps_value = keeps_value,
         .is_upsert = state->upsert != NULL,
+        .is_unchecked = state->upsert == NULL && !state->checks_at_once,
         .condition = CAIRN_IF_ABSENT,
         .expires_at_us = expires_at_us,
         .relid = state->table->relid,

@@ -26,6 +26,7 @@
 #include "repeat.h"
 #include "row.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/table.h"
@@ -325,8 +326,6 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         .snapshot = snapshot,
     };
 
-    reading_check_range(state->connection);
-
     if (range->is_sparse && !state->is_reverse &&
         table_key_shape(state->table, state->sparse_shape)) {
         options.meta_only = true;
@@ -382,6 +381,7 @@ static void next_range(struct scan_state *state)
         }
     }
     state->range = nth_range(state, state->next_range);
+    state->serial_range = serial_note_range(state->connection, state->range, state->is_reverse);
     state->own = first_own(state);
     state->has_entry = false;
     state->is_scan_over = false;
@@ -503,7 +503,7 @@ static void fetch_chunk(ForeignScanState *node)
     state->keys_read += asked;
     for (int i = 0; i < asked; i++) {
         bytes += state->results[i].value_size;
-        reading_note_key(state->connection, &state->requests[i], &state->results[i]);
+        serial_note_key(state->connection, &state->requests[i], &state->results[i]);
     }
     state->chunk_at = 0;
     state->chunk_count = count;
@@ -593,11 +593,13 @@ static void peek_entry(struct scan_state *state)
 
         if (connection_scan_next(state->connection, state->scans[0], &state->entry) == 0) {
             state->is_scan_over = true;
+            serial_range_finish(state->serial_range);
             state->counted = state->range->is_sparse ? 0 : cairn_scan_counted(state->scans[0]);
             state->counted_bytes = cairn_scan_counted_bytes(state->scans[0]);
             state->keys_read += state->counted;
         } else {
             state->keys_read++;
+            serial_range_reach(state->serial_range, &state->entry);
             state->has_entry =
                 (state->entry.meta.attributes.flags & CAIRN_FLAG_DIRECTORY) == 0 &&
                 key_range_contains(state->range, state->entry.key, state->entry.key_size);

@@ -152,13 +152,16 @@ static bool rebuild(struct connection *connection, struct load *load)
 }
 
 static int commit(struct connection *connection, struct load *load,
-                  const struct cairn_check *checks, size_t check_count, int timeout_ms,
+                  const struct cairn_check *checks, size_t check_count,
+                  const struct range_conditions *ranges, int timeout_ms,
                   struct cairn_outcome *outcome)
 {
     struct cairn_load *handle = load->handle;
 
-    for (size_t i = 0; i < check_count; i++) {
-        int status = connection_load_add(connection, handle, NULL, &checks[i]);
+    for (size_t i = 0; i < check_count + ranges->count; i++) {
+        int status = i < check_count ? connection_load_add(connection, handle, NULL, &checks[i])
+                                     : connection_load_range(connection, handle,
+                                                             ranges->items[i - check_count]);
 
         if (status != 0) {
             abandon_stream(connection, load, status);
@@ -170,7 +173,8 @@ static int commit(struct connection *connection, struct load *load,
 }
 
 int load_commit(struct connection *connection, const struct cairn_check *checks, size_t check_count,
-                int timeout_ms, struct cairn_outcome *outcome)
+                const struct range_conditions *ranges, int timeout_ms,
+                struct cairn_outcome *outcome)
 {
     struct load **place = write_buffer_load(connection->buffer), *load = *place;
     int status = CAIRN_ABORTED;
@@ -180,7 +184,7 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
         return load->status;
     }
     if (load != NULL && load->handle != NULL && !load->is_spoiled) {
-        status = commit(connection, load, checks, check_count, timeout_ms, outcome);
+        status = commit(connection, load, checks, check_count, ranges, timeout_ms, outcome);
     }
     /* No commit was attempted: there was no usable load, or the nodes have discarded its first
      * items. Rebuild it. */
@@ -188,7 +192,7 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
         load_abandon(connection, place);
         load = begin(connection);
         status = rebuild(connection, load)
-                     ? commit(connection, load, checks, check_count, timeout_ms, outcome)
+                     ? commit(connection, load, checks, check_count, ranges, timeout_ms, outcome)
                      : load->status;
     }
     return status;

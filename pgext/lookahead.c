@@ -28,7 +28,7 @@
 #include "key_set.h"
 #include "option.h"
 #include "pushdown.h"
-#include "reading.h"
+#include "serial.h"
 
 #include "commands/explain.h"
 #include "executor/executor.h"
@@ -256,7 +256,7 @@ static Size prefetch(struct scan_state *state, const struct key_set *keys)
     state->keys_read += ahead.key_count;
     for (int i = 0; i < ahead.key_count; i++) {
         bytes += state->ahead_results[i].value_size;
-        reading_note_key(state->connection, &requests[i], &state->ahead_results[i]);
+        serial_note_key(state->connection, &requests[i], &state->ahead_results[i]);
     }
     return bytes;
 }

@@ -1,10 +1,10 @@
 /* reading.h: chooses the read snapshot for a statement, according to the isolation level.
  *
  * A read snapshot shows all keys of the cluster as of one point in time. fdw_scan.c calls
- * reading_join when a scan begins, and reading_snapshot before it reads. All scans of a statement
- * on one connection share the snapshot, and must not close it: it is closed when the statement or
- * the transaction ends. If the cluster has no snapshots, READ COMMITTED reads the latest data and
- * the higher levels raise an error. */
+ * reading_join when a scan begins, and reading_snapshot before it reads. All scans that run under
+ * one PostgreSQL snapshot on one connection share the read snapshot, and must not close it. If the
+ * cluster has no snapshots, READ COMMITTED reads the latest data and the higher levels raise an
+ * error. */
 #ifndef PGEXT_READING_H
 #define PGEXT_READING_H
 
@@ -12,17 +12,14 @@
 #include "connection.h"
 
 struct reading;
+
+/* Installs the executor hooks and the callbacks that release snapshots. */
+extern void reading_init(void);
 /* Registers a scan that is about to begin. `is_single` says that the scan reads one key, once.
  * Returns the statement's read state, which lives as long as the statement. */
 extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
 /* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
  * (0A000) if the cluster cannot provide the isolation level. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
-/* Call before reading a range. Raises feature_not_supported (0A000) if the transaction may read
- * only single keys, which is the case for read-write SERIALIZABLE transactions. */
-extern void reading_check_range(const struct connection *connection);
-/* Records that a key was read, so that a SERIALIZABLE transaction can check it at COMMIT. */
-extern void reading_note_key(struct connection *connection, const struct cairn_request *request,
-                             const struct cairn_result *result);
 
 #endif

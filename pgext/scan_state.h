@@ -80,6 +80,7 @@ struct scan_state {
     const struct key_range *range; /* NULL after the last range */
     struct cairn_scan *scans[RANGES_AHEAD];
     int scan_count; /* scans[0] belongs to the current range */
+    struct serial_range *serial_range; /* how far it was read; NULL unless COMMIT checks that */
     struct cairn_entry entry;
     struct cairn_result sparse; /* the current row of a sparse range */
     bool has_entry, is_scan_over;

@@ -40,7 +40,7 @@ struct write_buffer {
     BufFile *file; /* of values; NULL: all are in memory */
     uint64 file_end;
     uint64 values_bytes; /* in memory */
-    bool has_moves;
+    bool has_moves, has_vanished_inserts;
     struct load *load; /* load.c's; NULL: none */
 };
 
@@ -178,6 +178,11 @@ uint64 write_buffer_bytes(const struct write_buffer *buffer)
 bool write_buffer_has_moves(const struct write_buffer *buffer)
 {
     return buffer->has_moves;
+}
+
+bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer)
+{
+    return buffer->has_vanished_inserts;
 }
 
 struct load **write_buffer_load(struct write_buffer *buffer)
@@ -334,6 +339,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
         .kind = request->kind,
         .is_insert = request->is_insert,
         .is_upsert = request->is_upsert,
+        .is_unchecked = request->is_unchecked,
         .cid = request->cid,
         .level = GetCurrentTransactionNestLevel(),
         .value_size = request->value_size,
@@ -355,6 +361,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     buffer->has_moves = buffer->has_moves || write_is_moved(write);
     buffer->count += key->newest == NULL;
     key->newest = write;
+    buffer->has_vanished_inserts |= write->kind == WRITE_DELETE && write_oldest(key)->is_unchecked;
     buffer->top = write;
     buffer->bytes += write_cost(write);
     load_follow(connection, write, request->value);

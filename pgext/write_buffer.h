@@ -22,6 +22,7 @@ struct write {
     bool is_insert; /* it created a row that did not exist */
     /* it would have updated an existing row, so finding one is no duplicate error */
     bool is_upsert;
+    bool is_unchecked; /* an insert whose statement did not look for a duplicate */
     CommandId cid;
     int level; /* subtransaction nesting level */
     char *value; /* NULL if the value is in the temporary file, at `place`; use write_value */
@@ -96,6 +97,8 @@ extern size_t write_buffer_count(const struct write_buffer *buffer); /* counts k
 extern uint64 write_buffer_bytes(const struct write_buffer *buffer);
 /* Returns true if any row's key was changed, even if that was rolled back. */
 extern bool write_buffer_has_moves(const struct write_buffer *buffer);
+/* Returns true if a row may have been deleted whose insert was unchecked. */
+extern bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer);
 
 /* The argument of write_buffer_add, which appends one write and copies its key and value. It raises
  * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max, and
@@ -107,7 +110,7 @@ struct write_request {
     const char *value;
     int value_size;
     CommandId cid;
-    bool is_insert, is_upsert;
+    bool is_insert, is_upsert, is_unchecked;
     enum cairn_condition condition;
     uint64_t version;
     uint64_t expires_at_us;
