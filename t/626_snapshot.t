@@ -82,9 +82,9 @@ subtest 'SERIALIZABLE' => sub {
     $other->ask('INSERT INTO ac VALUES (999, 1)');
     like($one->ask('COMMIT'), qr/ERROR:  40001/, 'is missed');
     $one->ask('BEGIN ISOLATION LEVEL SERIALIZABLE');
-    like($one->ask('SELECT sum(v) FROM ac'), qr/ERROR:  0A000/, 'ranges are refused');
+    like($one->ask('SELECT count(*) FROM ac'), qr/^302$/, 'a range can be read');
     $one->ask($_) for 'ROLLBACK', 'BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY';
-    like($one->ask('SELECT count(*) FROM ac'), qr/^302$/, 'unless nothing can be written');
+    like($one->ask('SELECT count(*) FROM ac'), qr/^302$/, 'also in a READ ONLY transaction');
     $_->close for $one, $other;
 };
 
