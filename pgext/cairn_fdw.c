@@ -4,6 +4,7 @@
 #include "connection.h"
 #include "estimate.h"
 #include "fdw_commit.h"
+#include "key_lock.h"
 #include "reading.h"
 #include "repeat.h"
 
@@ -20,6 +21,7 @@ void _PG_init(void)
     connection_init();
     commit_init();
     reading_init();
+    key_lock_init();
     repeat_init();
     lookahead_init();
     unique_init();

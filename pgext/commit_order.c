@@ -43,7 +43,7 @@ static ProcessUtility_hook_type next_utility;
 static void commit_first(XactEvent event, void *arg)
 {
     if (event == XACT_EVENT_PRE_COMMIT) {
-        (void)commit_writes();
+        commit_writes();
     }
 }
 

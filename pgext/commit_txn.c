@@ -148,8 +148,9 @@ static void list_checks(struct connection *connection, struct cairn_transaction 
             checks[transaction->check_count++] =
                 (struct cairn_check){ .key = lock->key,
                                       .key_size = lock->size,
-                                      .condition =
-                                          lock->version != 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                                      .condition = lock->version == VERSION_ANY ? CAIRN_IF_PRESENT
+                                                   : lock->version != 0         ? CAIRN_IF_VERSION
+                                                                                : CAIRN_IF_ABSENT,
                                       .version = lock->version };
         }
     }
@@ -199,7 +200,9 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
         list_writes(connection, &transaction, count, context);
     }
     failure.status = transact(connection, &transaction, ranges, &outcome);
-    if (failure.status == 0) {
+    if (failure.status == 0 && count == 0) {
+        connection_rethrow(connection, NULL); /* it is not too late for a cancel */
+    } else if (failure.status == 0) {
         commit_order_postpone_cancel(connection);
         connection->writes += count;
         commit->applied += count;

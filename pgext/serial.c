@@ -309,7 +309,7 @@ static void lock_link(struct connection *connection, const struct cairn_entry *e
     uint64 version = status == 0 ? result.meta.version : 0;
 
     cairn_result_free(&result);
-    write_buffer_lock(connection, entry->key, (int)entry->key_size, version, false);
+    write_buffer_lock(connection, entry->key, (int)entry->key_size, version);
 }
 
 static void lock_links(struct connection *connection, const struct cairn_scan_options *options)
@@ -367,7 +367,7 @@ void serial_collect(struct connection *connection, void *arg)
     write_buffer_get(connection);
     hash_seq_init(&walk, reads->keys);
     while ((entry = hash_seq_search(&walk)) != NULL) {
-        write_buffer_lock(connection, entry->key.bytes, entry->key.size, entry->version, false);
+        write_buffer_lock(connection, entry->key.bytes, entry->key.size, entry->version);
     }
     old = MemoryContextSwitchTo(reads->context);
     ranges = choose_ranges(reads->ranges);

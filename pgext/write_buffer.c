@@ -367,8 +367,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     load_follow(connection, write, request->value);
 }
 
-void write_buffer_lock(struct connection *connection, const char *key, int size, uint64_t version,
-                       bool is_read)
+void write_buffer_lock(struct connection *connection, const char *key, int size, uint64_t version)
 {
     struct write_buffer *buffer = write_buffer_get(connection);
     struct row_lock *lock =
@@ -378,7 +377,6 @@ void write_buffer_lock(struct connection *connection, const char *key, int size,
     lock->level = GetCurrentTransactionNestLevel();
     lock->size = size;
     lock->version = version;
-    lock->is_read = is_read;
     memcpy(lock->key, key, size);
     buffer->locks = lock;
 }

@@ -71,12 +71,13 @@ struct write_key {
     struct write_key *next[FLEXIBLE_ARRAY_MEMBER];
 };
 
-/* A row that SELECT … FOR UPDATE has read. It must still have this version at commit. */
+/* As the version of a row lock: the row only has to exist (FOR KEY SHARE). */
+#define VERSION_ANY UINT64_MAX
+
+/* A row that SELECT … FOR UPDATE or a SERIALIZABLE transaction has read. It must still have this
+ * version at commit. */
 struct row_lock {
     struct row_lock *below; /* the previous lock; locks form a stack, as writes do */
-    /* The row was only read, by a SERIALIZABLE transaction. The lock is ignored if that transaction
-     * writes nothing. */
-    bool is_read;
     int level, size;
     uint64_t version; /* 0 if the row did not exist */
     char key[FLEXIBLE_ARRAY_MEMBER];
@@ -84,7 +85,7 @@ struct row_lock {
 
 extern struct write_buffer *write_buffer_get(struct connection *connection);
 extern void write_buffer_lock(struct connection *connection, const char *key, int size,
-                              uint64_t version, bool is_read);
+                              uint64_t version);
 /* Returns the newest lock, or NULL if there is none. */
 extern struct row_lock *write_buffer_locks(const struct write_buffer *buffer);
 extern struct write_key *write_buffer_find(struct write_buffer *buffer, const char *key, int size);
