@@ -5,6 +5,7 @@
 #include "estimate.h"
 #include "fdw_commit.h"
 #include "key_lock.h"
+#include "reading.h"
 #include "repeat.h"
 
 PG_MODULE_MAGIC;
@@ -19,6 +20,7 @@ void _PG_init(void)
 {
     connection_init();
     commit_init();
+    reading_init();
     key_lock_init();
     repeat_init();
     lookahead_init();

@@ -23,6 +23,7 @@
 #include "row.h"
 #include "row_lock.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/xact.h"
@@ -136,7 +137,7 @@ static bool find_stored(struct modify_state *state, const struct existing *exist
         if (visible->status != 0 || visible->meta.version != row->meta->version) {
             row_lock_refuse_change(false); /* I1 */
         }
-        reading_note_key(state->connection, &existing->visible->requests[index], visible);
+        serial_note_key(state->connection, &existing->visible->requests[index], visible);
     }
     if (!is_do_update(state) && existing->is_lock_kept[index]) {
         struct key_lock lock = modify_lock_of(state, row->key, row->key_size, LCS_FORNOKEYUPDATE);

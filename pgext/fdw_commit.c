@@ -3,8 +3,8 @@
  *
  *   deferred triggers -> XACT_EVENT_PRE_COMMIT: check, send -> local commit record
  *
- * "Committed in PostgreSQL" so implies "committed in Cairn". The reverse fails only in the window
- * after PRE_COMMIT: a later callback or the server's end may still abort the local transaction.
+ * "Committed in PostgreSQL" so implies "committed in Cairn". commit_order.c has what is done for the
+ * reverse.
  *
  * One key is one conditional write. Several are one transaction of the cluster (commit_txn.c): all or
  * none. Two things remain that can't be one, and are sent piece by piece (commit_send.c), with a NOTICE once per
@@ -14,10 +14,12 @@
  *
  *   nothing             40001 (but see repeat.c and recompute.c), 23505, 08...
  *   all, maybe          08007
- *   a part, or maybe    40003 statement_completion_unknown, only piece by piece. Not 08007, which Npgsql and
+ *   a part, or maybe    40003 statement_completion_unknown, piece by piece or if the
+ *                       local commit fails after ours. Not 08007, which Npgsql and
  *                       what builds on it repeat by themselves: the part would be applied twice */
 #include "commit.h"
 #include "fdw_commit.h"
+#include "commit_order.h"
 #include "connection.h"
 #include "key_lock.h"
 #include "option.h"
@@ -25,23 +27,19 @@
 #include "repeat.h"
 #include "row.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "storage/proc.h"
 #include "utils/memutils.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 /* Why a commit is no transaction; each is told once per session. */
 enum piecemeal { PIECEMEAL_SERVERS, PIECEMEAL_OLD, PIECEMEAL_LARGE, PIECEMEAL_COUNT };
 static bool is_told[PIECEMEAL_COUNT];
-
-static void commit_writes(void);
-static void resume_cancel(void);
 
 static void subtransaction_abort(struct connection *connection, void *arg)
 {
@@ -83,6 +81,13 @@ static void refuse_prepare(struct connection *connection, void *arg)
                                             "server \"%s\"",
                                             connection->server_name)));
     }
+    if (serial_must_check(connection)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot PREPARE a SERIALIZABLE transaction that has read from server "
+                        "\"%s\" and has written",
+                        connection->server_name)));
+    }
 }
 
 static void on_transaction(XactEvent event, void *arg)
@@ -99,7 +104,7 @@ static void on_transaction(XactEvent event, void *arg)
     case XACT_EVENT_PREPARE:
         connection_transaction_end();
         repeat_transaction_end();
-        resume_cancel();
+        commit_order_transaction_end();
         break;
     default: /* parallel workers never hold writes */
         break;
@@ -110,6 +115,7 @@ void commit_init(void)
 {
     RegisterXactCallback(on_transaction, NULL);
     RegisterSubXactCallback(on_subtransaction, NULL);
+    commit_order_init();
 }
 
 struct cairn_request commit_request(const struct connection *connection,
@@ -165,9 +171,6 @@ bool commit_checks(const struct write_buffer *buffer, const struct row_lock *loc
 {
     struct write_key *key = write_buffer_find((struct write_buffer *)buffer, lock->key, lock->size);
 
-    if (lock->is_read && write_buffer_count(buffer) == 0) {
-        return false;
-    }
     return key == NULL || !commit_sends(key) || write_oldest(key)->condition != CAIRN_IF_VERSION ||
            (write_oldest(key)->version != lock->version && lock->version != VERSION_ANY);
 }
@@ -191,50 +194,8 @@ static void count_writes(struct connection *connection, void *arg)
 
     commit->total += count;
     commit->servers += count > 0;
-    commit->has_locks = commit->has_locks || count_locks(connection) > 0;
-}
-
-/* PostgreSQL stops a statement's clock before its commit, which here is part of the work. COMMIT of
- * a transaction block has commit_timeout alone, as it has no limit for local tables. */
-static void clock_start(void)
-{
-    long spent_s;
-    int spent_us, left_ms;
-
-    if (StatementTimeout <= 0 || IsTransactionBlock()) {
-        return;
-    }
-    TimestampDifference(GetCurrentStatementStartTimestamp(), GetCurrentTimestamp(), &spent_s,
-                        &spent_us);
-    left_ms = (int)Max(StatementTimeout - (int64)spent_s * 1000 - spent_us / 1000, 1);
-    enable_timeout_after(STATEMENT_TIMEOUT, left_ms);
-}
-
-/* Is a cancel held off, because the cluster has committed? */
-static bool is_cancel_held;
-
-/* From here to the end of the transaction a cancel or a timeout would tell the client that nothing
- * was done. */
-static void hold_cancel(void)
-{
-    if (get_timeout_active(STATEMENT_TIMEOUT)) {
-        disable_timeout(STATEMENT_TIMEOUT, false);
-    }
-    if (!is_cancel_held) {
-        is_cancel_held = true;
-        HOLD_CANCEL_INTERRUPTS();
-    }
-}
-
-static void resume_cancel(void)
-{
-    if (is_cancel_held) {
-        is_cancel_held = false;
-        QueryCancelPending = false;
-        if (QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
-            RESUME_CANCEL_INTERRUPTS();
-        }
-    }
+    commit->has_locks =
+        commit->has_locks || count_locks(connection) > 0 || serial_ranges(connection).count > 0;
 }
 
 static void longest_timeout(struct connection *connection, void *arg)
@@ -263,16 +224,6 @@ static void tell_piecemeal(const struct connection *connection, enum piecemeal w
     }
 }
 
-static void check_server(struct connection *connection, void *arg)
-{
-    struct commit *commit = arg;
-
-    if (commit->conflict == NULL && count_keys(connection) > 0) {
-        tell_piecemeal(connection, PIECEMEAL_SERVERS);
-        check_conditions(connection, count_locks(connection), commit);
-    }
-}
-
 /* The cluster's transactions have none. Sent beside them, such a value could be all that is applied. */
 static void refuse_large(const struct connection *connection)
 {
@@ -293,29 +244,61 @@ static void refuse_large(const struct connection *connection)
     }
 }
 
-static void commit_server(struct connection *connection, void *arg)
+/* Checks what would otherwise be found only after another connection has committed. */
+static void check_server(struct connection *connection, void *arg)
 {
     struct commit *commit = arg;
     size_t count = count_keys(connection), locks = count_locks(connection);
-    int status;
+    struct range_conditions ranges = serial_ranges(connection);
 
-    if (count + locks == 0 || commit->conflict != NULL) {
+    if (commit->conflict != NULL || (count > 0 && commit->servers == 1)) {
         return;
     }
-    if (count > 1 || locks > 0) {
-        refuse_large(connection);
-        status = commit_transact(connection, count, locks, commit);
-        if (status == 0) {
-            return;
-        }
-        move_refuse_piecemeal(connection);
-        if (count > 0) {
-            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+    if (count > 0) {
+        tell_piecemeal(connection, PIECEMEAL_SERVERS);
+        if (count > 1 || locks + ranges.count > 0) {
+            refuse_large(connection);
         }
         check_conditions(connection, locks, commit);
+    } else if (locks > 0 && commit_transact(connection, 0, locks, &(struct range_conditions){ 0 },
+                                            commit) != 0) {
+        check_conditions(connection, locks, commit);
     }
-    if (count > 0 && commit->conflict == NULL) {
+    if (ranges.count > 0 && commit->conflict == NULL) {
+        commit_check_ranges(connection, &ranges, commit);
+    }
+}
+
+static void commit_server(struct connection *connection, void *arg)
+{
+    struct commit *commit = arg;
+    /* Once writes have been applied, failing on a row that was only read could not undo them. */
+    bool is_first = commit->applied == 0;
+    size_t count = count_keys(connection), locks = is_first ? count_locks(connection) : 0;
+    struct range_conditions ranges =
+        is_first ? serial_ranges(connection) : (struct range_conditions){ 0 };
+    bool is_sent = false;
+
+    if (count == 0 || commit->conflict != NULL) {
+        return;
+    }
+    if (count > 1 || locks + ranges.count > 0) {
+        int status;
+
+        refuse_large(connection);
+        status = commit_transact(connection, count, locks, &ranges, commit);
+        is_sent = status == 0;
+        if (!is_sent) {
+            move_refuse_piecemeal(connection);
+            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+            check_conditions(connection, locks, commit);
+        }
+    }
+    if (!is_sent && commit->conflict == NULL) {
         send_writes(connection, commit);
+    }
+    if (commit->applied > 0) {
+        commit_order_note_applied();
     }
 }
 
@@ -331,25 +314,25 @@ bool commit_attempt(struct commit_attempts *attempts)
 {
     struct commit commit = { 0 };
 
+    connection_each(check_vanished_inserts, &commit);
     connection_each(count_writes, &commit);
     if (commit.total == 0 && !commit.has_locks) {
+        commit_order_finish(); /* an autocommit statement may have committed already */
         return true;
     }
     if (attempts->deadline == 0) {
         int timeout_ms = 0;
 
-        clock_start();
+        commit_order_begin();
         connection_each(longest_timeout, &timeout_ms);
         attempts->deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
     }
     connection_each(move_prepare, &commit);
-    if (commit.servers > 1) {
-        connection_each(check_server, &commit);
-    }
+    connection_each(check_server, &commit);
     connection_each(commit_server, &commit);
     if (commit.conflict == NULL) {
         attempts->missed = commit.missed;
-        hold_cancel();
+        commit_order_finish();
         return true;
     }
     attempts->conflict = commit.conflict;
@@ -360,15 +343,18 @@ bool commit_attempt(struct commit_attempts *attempts)
     return false;
 }
 
-static void commit_writes(void)
+void commit_writes(void)
 {
     struct commit_attempts attempts = { 0 };
 
+    connection_each(serial_collect, NULL);
     while (!commit_attempt(&attempts)) {
         if (!recompute_write()) {
             refuse_conflict(&attempts);
         }
     }
+    connection_each(write_buffer_forget, NULL);
+    connection_each(serial_forget, NULL);
 }
 
 /* --- What the client is told */
@@ -426,6 +412,10 @@ char *describe_conflict(const char *key, int size, uint64 version, uint64 actual
 
 char *describe_failure(const struct failure *failure)
 {
+    if (failure->lock == NULL && failure->key == NULL) {
+        return "Rows were inserted, changed or deleted in a range of keys that the transaction has "
+               "scanned.";
+    }
     if (failure->lock != NULL) {
         return describe_conflict(failure->lock->key, (int)failure->lock->key_size,
                                  failure->lock->version, failure->actual);

@@ -23,5 +23,7 @@ struct commit_attempts {
  * caller may then compute the writes again. Once commit_timeout has passed, that raises SQLSTATE
  * 40001 instead. */
 extern bool commit_attempt(struct commit_attempts *attempts);
+/* Commits at PRE_COMMIT, and forgets what it has sent, so that a second call does nothing. */
+extern void commit_writes(void);
 
 #endif

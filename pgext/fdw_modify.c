@@ -409,6 +409,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
                        bool keeps_value)
 {
     struct write_key *own = write_buffer_find(write_buffer_get(state->connection), key, key_size);
+    bool is_upsert = state->upsert != NULL && left == NULL;
     struct write_request request = {
         .kind = WRITE_PUT,
         .key = key,
@@ -419,7 +420,8 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .is_insert = true,
         .left = left,
         .keeps_value = keeps_value,
-        .is_upsert = state->upsert != NULL && left == NULL,
+        .is_upsert = is_upsert,
+        .is_unchecked = !is_upsert && !state->checks_at_once,
         .condition = CAIRN_IF_ABSENT,
         .expires_at_us = expires_at_us,
         .relid = state->table->relid,

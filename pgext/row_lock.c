@@ -281,7 +281,7 @@ static void lock_row(EState *estate, ExecRowMark *mark, Datum datum, TupleTableS
     }
     if (row->version != 0) {
         write_buffer_lock(row->scan->connection, row->key, row->key_size,
-                          mark->strength == LCS_FORKEYSHARE ? VERSION_ANY : row->version, false);
+                          mark->strength == LCS_FORKEYSHARE ? VERSION_ANY : row->version);
     }
 }
 
