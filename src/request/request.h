@@ -109,7 +109,9 @@ struct requests {
     /* steps of patient transactions that are being proposed here (verb_txn_step.c) */
     struct list patient;
     struct list waiting; /* steps that wait for locks here, oldest first */
-    uint64_t freed;      /* counts the steps that have left either list, which may unblock others */
+    uint64_t proposed_cost; /* of the large steps that are being proposed here */
+    /* counts the steps that have left either list or proposed_cost, which may unblock others */
+    uint64_t freed;
     uint32_t freeing;    /* rounds of freeing chunks that are in progress (verb_large.c) */
     struct list watching; /* watch requests that wait for a change (verb_watch.c) */
     uint64_t watched;     /* they have seen all changes up to here; see changes_end */

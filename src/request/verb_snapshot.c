@@ -19,6 +19,7 @@
 
 #include "base/level.h"
 #include "request/snapshot_private.h"
+#include "store/txn_cost.h"
 
 enum {
     HOLD_FIRST_US = 5 * 1000,
@@ -399,6 +400,17 @@ static void hand_on_openings(struct snapshots *snapshots)
     }
 }
 
+/* Whether a large transaction is under way, as far as this node's replicas show. */
+static bool is_loading(const struct request_host *host)
+{
+    uint64_t cost = 0;
+    for (size_t i = 1; i < host->groups->count && cost < TXN_COST_TURN; i++) {
+        struct replica *replica = host->groups->replicas[i];
+        cost += replica ? txn_cost_of_staged(store_replica_txns(replica_store(replica))) : 0;
+    }
+    return cost >= TXN_COST_TURN;
+}
+
 static void begin_round(struct snapshots *snapshots)
 {
     const struct request_host *host = &snapshots->requests->host;
@@ -430,6 +442,9 @@ static void begin_round(struct snapshots *snapshots)
     list_init(&round->readers);
     request->round = round;
     snapshots->round = request;
+    /* During a load, healthy nodes take longer than HOLD_FIRST_US to answer. Shorter holds would
+     * only fail, each with its pause. A hold still ends as soon as all nodes have answered. */
+    snapshots->hold_us = is_loading(host) ? HOLD_MOST_US : snapshots->hold_us;
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     message.step = CAIRN__V1__PIN_REQUEST__STEP__HOLD;
     message.id = round->id;

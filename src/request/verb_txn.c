@@ -222,11 +222,10 @@ static int divide(struct request *request, struct span payload, struct division 
     return 0;
 }
 
-/* Adds up the range conditions. Returns false if those of one partition exceed the limits. Sets
- * *is_heavy if checking all of them costs more than checking one partition may. */
-static bool weigh_ranges(const struct division *division, bool *is_heavy)
+/* Whether the range conditions of each partition are within the limits. */
+static bool do_ranges_fit(const struct division *division)
 {
-    struct range_cost part = { 0 }, all = { 0 };
+    struct range_cost part = { 0 };
     for (size_t i = 0; division->has_ranges && i < division->count; i++) {
         const struct placed *placed = &division->items[i];
         struct span bytes = placed->bytes;
@@ -239,10 +238,8 @@ static bool weigh_ranges(const struct division *division, bool *is_heavy)
             if (!range_cost_add(&part, &range.summary)) {
                 return false;
             }
-            range_cost_add(&all, &range.summary);
         }
     }
-    *is_heavy = all.keys > BATCH_RANGE_KEYS_MAX || all.bytes > BATCH_RANGE_BYTES_MAX;
     return true;
 }
 
@@ -581,7 +578,7 @@ static int take_staged(struct request *request, const Cairn__V1__TxnRequest *mes
             txn->steps[i].is_patient = txn->is_patient;
         }
     }
-    txn->is_staged = txn->is_heavy = true;
+    txn->is_staged = true;
     return value ? 0 : ERR_NO_MEMORY;
 }
 
@@ -617,7 +614,7 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     txn->client_time = head.client_time;
     txn->is_patient = message->is_patient;
     txn->next = txn->expired = expired;
-    if (!weigh_ranges(&division, &txn->is_heavy)) {
+    if (!do_ranges_fit(&division)) {
         *limit = batch_range_limit_text;
         return ERR_LIMIT;
     }

@@ -34,6 +34,7 @@ struct txn_step {
     uint64_t waiting_us;      /* when it entered that list */
     /* after the local replica refused the step: do not propose it there before this time */
     uint64_t retry_us;
+    uint64_t cost;        /* its share of requests->proposed_cost while it is being proposed */
     struct blob *command; /* a reference owned by the step */
     struct replica *replica;
     struct replica_write write;
@@ -44,9 +45,9 @@ struct txn_step {
     struct store_result result;
 };
 
-/* How many steps of a heavy transaction run concurrently. Each may keep its nodes busy for some
+/* How many steps of a staged transaction run concurrently. Each may keep its nodes busy for some
  * milliseconds, and those nodes serve other groups too. */
-enum { TXN_HEAVY_STEPS = 8 };
+enum { TXN_STAGED_STEPS = 8 };
 
 enum txn_phase { TXN_PREPARING, TXN_DECIDING, TXN_ABORTING, TXN_SETTLING };
 
@@ -62,7 +63,6 @@ struct txn {
     struct blob **prepares; /* per step: the command that is still to be sent; [0] is home's */
     struct blob *own;       /* staged transactions only: home's prepare, which is sent last */
     bool is_staged;         /* home is prepared and settled like the others */
-    bool is_heavy;          /* staged, or checks large ranges: see TXN_HEAVY_STEPS */
     /* The first failure, which is reported to the client. */
     int status;
     uint32_t failed, failed_group;

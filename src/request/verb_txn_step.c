@@ -11,6 +11,11 @@
  * its group that has waited for OVERDUE_US. This cannot deadlock: the holders that the overdue step
  * waits for are already prepared in this group, and wait only in lower ones.
  *
+ * Preparing or settling a large part takes milliseconds on every replica, and a node applies all
+ * committed entries in one turn of its event loop. So a node proposes a large step only while those
+ * that it is already proposing cost less than TXN_COST_TURN, over all its groups. The limit is here
+ * and not at the coordinator, because recovery sends such steps too (verb_txn_settle.c).
+ *
  * The files listed in verb_txn_private.h allocate steps with txn_make, start them with
  * txn_step_begin and call txn_go_on, which calls txn->next once all are done. The steps live in the
  * request's memory, and txn_drop releases their commands. At the deadline, an unfinished step fails
@@ -20,6 +25,7 @@
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"
 #include "store/store_range.h"
+#include "store/txn_cost.h"
 
 enum {
     OVERDUE_US = 250 * 1000,
@@ -141,6 +147,11 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
 static void leave_replica(struct txn_step *step)
 {
     step->replica = NULL;
+    if (step->cost > 0) {
+        request_owner(step->request)->proposed_cost -= step->cost;
+        request_owner(step->request)->freed++;
+        step->cost = 0;
+    }
     if (list_is_linked(&step->patient_link)) {
         list_remove(&step->patient_link);
         request_owner(step->request)->freed++;
@@ -219,6 +230,23 @@ static bool is_behind_overdue(const struct txn_step *step)
     return false;
 }
 
+static struct command command_of(const struct txn_step *step)
+{
+    struct command command;
+    struct err err;
+    int rc = command_unpack_blob(step->command, &command, &err);
+    CHECK(rc == 0);
+    return command;
+}
+
+/* Returns what proposing the step adds to requests->proposed_cost. */
+static uint64_t cost_of(const struct txn_step *step, struct replica *replica)
+{
+    struct command command = command_of(step);
+    uint64_t cost = txn_cost_of_command(store_replica_txns(replica_store(replica)), &command);
+    return cost < TXN_COST_SMALL ? 0 : cost;
+}
+
 enum admission { ADMIT_NOW, ADMIT_LATER, ADMIT_NEVER };
 
 /* Decides whether the step is proposed. It waits if its keys are locked, or have expired and are
@@ -228,10 +256,7 @@ enum admission { ADMIT_NOW, ADMIT_LATER, ADMIT_NEVER };
 static enum admission admit(const struct txn_step *step, struct replica *replica)
 {
     struct store_replica *store = replica_store(replica);
-    struct command command;
-    struct err err;
-    int rc = command_unpack_blob(step->command, &command, &err);
-    CHECK(rc == 0);
+    struct command command = command_of(step);
     if (command.type != COMMAND_TXN) {
         return ADMIT_NOW;
     }
@@ -262,8 +287,10 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
                                                                             : ADMIT_NEVER;
 }
 
-static void propose(struct txn_step *step, struct replica *replica)
+static void propose(struct txn_step *step, struct replica *replica, uint64_t cost)
 {
+    step->cost = cost;
+    request_owner(step->request)->proposed_cost += cost;
     step->replica = replica;
     step->state = STEP_WRITING;
     step->request->may_have_written = true;
@@ -300,7 +327,9 @@ static void send(struct txn_step *step)
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
     bool is_primary = replica && replica_is_primary(replica);
-    if (is_primary && env_now_us(request->host->env) < step->retry_us) {
+    uint64_t cost = is_primary ? cost_of(step, replica) : 0;
+    if ((is_primary && env_now_us(request->host->env) < step->retry_us) ||
+        (cost > 0 && request_owner(request)->proposed_cost >= TXN_COST_TURN)) {
         request_park(request);
         return;
     }
@@ -321,7 +350,7 @@ static void send(struct txn_step *step)
             request_park(request);
             return;
         }
-        propose(step, replica);
+        propose(step, replica, cost);
         return;
     }
     struct peer_link *link = request_link_to(request, step->group, &status);
@@ -336,13 +365,13 @@ void txn_go_on(struct request *request)
 {
     struct txn *txn = request->txn;
     uint32_t busy = 0;
-    for (uint32_t i = 0; i < txn->step_count && txn->is_heavy; i++) {
+    for (uint32_t i = 0; i < txn->step_count && txn->is_staged; i++) {
         busy += txn->steps[i].state == STEP_WRITING || txn->steps[i].state == STEP_FORWARDED;
     }
     for (uint32_t i = 0; i < txn->step_count; i++) {
-        if (txn->steps[i].state == STEP_NEW && busy < TXN_HEAVY_STEPS) {
+        if (txn->steps[i].state == STEP_NEW && busy < TXN_STAGED_STEPS) {
             send(&txn->steps[i]);
-            busy += txn->is_heavy && txn->steps[i].state != STEP_DONE;
+            busy += txn->is_staged && txn->steps[i].state != STEP_DONE;
         }
     }
     if (txn->open == 0) {

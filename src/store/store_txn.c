@@ -30,6 +30,7 @@
 #include "base/internal_key.h"
 #include "base/name.h"
 #include "store/store_range.h"
+#include "store/txn_cost.h"
 
 enum {
     KIND_PREPARED = 'P',
@@ -330,7 +331,7 @@ static int stage(struct store_replica *replica, const struct command *command, u
     struct span items =
         span_of(value.data + TXN_PIECE_HEAD_BYTES, value.size - TXN_PIECE_HEAD_BYTES);
     /* Update the table first: that is safe to repeat if the second step fails. */
-    return txn_table_stage(replica->txns, &id, piece)
+    return txn_table_stage(replica->txns, &id, piece, txn_cost_of_items(items))
                ? store_state_set(replica, make_piece_key(&id, piece, &key), &items, err)
                : refuse_starved(err);
 }
@@ -786,7 +787,8 @@ static int load_one(struct loading *loading, struct span key, struct span value,
     }
     struct txn_id id = txn_id_unpack(key.data + 1);
     if (key.data[0] == KIND_STAGED && key.size == PIECE_KEY_BYTES) {
-        return txn_table_stage(table, &id, get_u32(key.data + STATE_KEY_BYTES))
+        return txn_table_stage(table, &id, get_u32(key.data + STATE_KEY_BYTES),
+                               txn_cost_of_items(value))
                    ? 0
                    : refuse_starved(err);
     }

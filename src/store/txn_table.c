@@ -308,7 +308,8 @@ struct txn_staged *txn_table_find_staged(const struct txn_table *table, const st
     return NULL;
 }
 
-bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece)
+bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece,
+                     uint64_t cost)
 {
     struct txn_staged *staged = txn_table_find_staged(table, id);
     if (!staged) {
@@ -322,6 +323,7 @@ bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t 
     }
     staged->pieces = piece >= staged->pieces ? piece + 1 : staged->pieces;
     staged->seen_ms = 0;
+    staged->cost += cost;
     return true;
 }
 

@@ -67,6 +67,7 @@ struct txn_staged {
     uint32_t pieces;         /* the highest piece number received, plus 1 */
     uint64_t seen_ms;        /* local; reset to 0 by each new piece */
     uint32_t prepared_count; /* prepared transactions that use the pieces */
+    uint64_t cost;           /* local (txn_cost.h); a repeated piece counts again */
 };
 
 struct txn_decision {
@@ -130,7 +131,8 @@ void txn_table_add_decision(struct txn_table *table, struct txn_decision *decisi
 void txn_table_remove_decision(struct txn_table *table, struct txn_decision *decision);
 
 /* Records that a piece was staged. Returns false if out of memory. */
-bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece);
+bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece,
+                     uint64_t cost);
 void txn_table_remove_staged(struct txn_table *table, struct txn_staged *staged);
 struct txn_staged *txn_table_find_staged(const struct txn_table *table, const struct txn_id *id);
 

@@ -1,10 +1,14 @@
 /* Tests how "patient" prepares (request/verb_txn.c) wait for locks. None is starved, a staged one
  * waits like any other, and a repeated one does not wait for its own locks. Each character of
- * `keys` is one key. */
+ * `keys` is one key.
+ *
+ * It also tests that large parts leave room for other requests: a node proposes them one at a time,
+ * and does not spend short holds on a read snapshot meanwhile. */
 #include "primary_fixture.h"
 
 #include "proto/peer.pb-c.h"
-#include "store/txn_table.h"
+#include "request/snapshot_private.h"
+#include "store/txn_cost.h"
 
 enum { SESSION = 9, STAGED_NUMBER = 1000, MESSAGE_BYTES = 32 };
 
@@ -18,13 +22,13 @@ static void pass(struct primary *primary, uint64_t us)
     }
 }
 
-/* Frees `value`. */
-static void send_step(struct primary *primary, struct call *call, uint8_t type, uint64_t number,
-                      struct buf *value)
+/* Frees `value`. No time passes. */
+static void start_step(struct primary *primary, struct call *call, uint8_t type, uint64_t number,
+                       bool is_patient, struct buf *value)
 {
     Cairn__V1__StepRequest message = CAIRN__V1__STEP_REQUEST__INIT;
     message.group = GROUP;
-    message.is_patient = true;
+    message.is_patient = is_patient;
     uint8_t packed[MESSAGE_BYTES];
     message_pack(&message.base, packed);
     struct blob *command = command_pack(&(struct command){ .type = type,
@@ -38,6 +42,12 @@ static void send_step(struct primary *primary, struct call *call, uint8_t type, 
                  blob_span(command));
     blob_unref(command);
     buf_fini(value);
+}
+
+static void send_step(struct primary *primary, struct call *call, uint8_t type, uint64_t number,
+                      struct buf *value)
+{
+    start_step(primary, call, type, number, true, value);
     pass(primary, TICK_US);
 }
 
@@ -150,12 +160,107 @@ static void a_repeated_step_does_not_wait_for_its_own_locks(void **state)
     primary_fini(&primary);
 }
 
+enum { LARGE_PARTS = 5, LARGE_PIECES = 8, SMALL_NUMBER = LARGE_PARTS + 1 };
+
+/* Stages a large part for transaction `number`, under the same number. */
+static void stage_large(struct primary *primary, uint64_t number)
+{
+    struct buf value = { 0 };
+    struct call call;
+    uint64_t key = number * TXN_COST_TURN;
+    for (uint32_t piece = 0; piece < LARGE_PIECES; piece++) {
+        txn_id_pack(&(struct txn_id){ { SESSION, 0 }, number }, buf_extend(&value, TXN_ID_BYTES));
+        put_u32(buf_extend(&value, sizeof piece), piece);
+        for (int i = 0; i < TXN_COST_TURN / LARGE_PIECES; i++, key++) {
+            struct batch_item item = { .kind = BATCH_PUT, .key = span_of(&key, sizeof key) };
+            batch_item_pack(buf_extend(&value, batch_item_size(&item)), &item);
+        }
+        send_step(primary, &call, COMMAND_STAGE, 0, &value);
+        assert_int_equal(call.status, 0);
+    }
+    /* The log admits only so many bytes until the node looks at its budget again. */
+    log_budget_look(&primary->world.budget, &(struct log_budget_view){ .budget = 1 << 20,
+                                                                       .node_count = 1,
+                                                                       .room = UINT64_MAX,
+                                                                       .segment_bytes = 64 << 10 });
+}
+
+/* The calls are large steps and a last, small one, all just started. Checks that each turn of the
+ * event loop applies one large step, and that the small one does not wait. */
+static void expect_one_large_step_a_turn(struct primary *primary, const struct call *calls)
+{
+    for (int turn = 0; turn < LARGE_PARTS; turn++) {
+        world_end_turn(&primary->world);
+        for (int i = 0; i < LARGE_PARTS; i++) {
+            assert_int_equal(calls[i].status, i <= turn ? 0 : UNANSWERED);
+        }
+        assert_int_equal(calls[LARGE_PARTS].status, 0);
+        requests_sweep(&primary->requests, false);
+    }
+    assert_int_equal(primary->requests.proposed_cost, 0);
+}
+
+static void large_parts_take_turns(void **state)
+{
+    struct primary primary;
+    struct call calls[LARGE_PARTS + 1];
+    struct buf value = { 0 };
+    primary_init(&primary);
+    for (uint64_t number = 1; number <= LARGE_PARTS; number++) {
+        stage_large(&primary, number);
+    }
+    for (uint64_t number = 1; number <= LARGE_PARTS; number++) {
+        begin_prepare(&value, TXN_STAGED);
+        put_u64(buf_extend(&value, sizeof(uint64_t)), number);
+        put_u32(buf_extend(&value, sizeof(uint32_t)), LARGE_PIECES);
+        start_step(&primary, &calls[number - 1], COMMAND_TXN, number, false, &value);
+    }
+    begin_prepare(&value, 0);
+    add_puts(&value, "a");
+    start_step(&primary, &calls[LARGE_PARTS], COMMAND_TXN, SMALL_NUMBER, false, &value);
+    expect_one_large_step_a_turn(&primary, calls);
+
+    /* Recovery sends all settle commands at once. */
+    for (uint64_t number = 1; number <= SMALL_NUMBER; number++) {
+        txn_settled_pack(&(struct txn_id){ { SESSION, 0 }, number }, TXN_COMMITTED,
+                         buf_extend(&value, TXN_SETTLED_BYTES));
+        start_step(&primary, &calls[number - 1], COMMAND_SETTLE, 0, false, &value);
+    }
+    expect_one_large_step_a_turn(&primary, calls);
+    primary_fini(&primary);
+}
+
+/* Returns how long the first attempt at a read snapshot may hold commits. */
+static uint32_t first_hold_us(bool is_loading)
+{
+    struct primary primary;
+    struct call call;
+    primary_init(&primary);
+    if (is_loading) {
+        stage_large(&primary, 1);
+    }
+    primary_call(&primary, &call, VERB_SNAPSHOT, (struct span){ 0 }, (struct span){ 0 });
+    assert_non_null(primary.requests.snapshots->round);
+    uint32_t hold_us = primary.requests.snapshots->hold_us;
+    request_origin_gone(&call.origin);
+    primary_fini(&primary);
+    return hold_us;
+}
+
+static void a_load_gets_snapshots_the_longest_hold(void **state)
+{
+    assert_int_equal(first_hold_us(false), 5 * 1000);
+    assert_int_equal(first_hold_us(true), 100 * 1000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_overdue_step_is_not_overtaken),
         cmocka_unit_test(a_staged_part_waits_for_its_keys_only),
         cmocka_unit_test(a_repeated_step_does_not_wait_for_its_own_locks),
+        cmocka_unit_test(large_parts_take_turns),
+        cmocka_unit_test(a_load_gets_snapshots_the_longest_hold),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
