@@ -5,6 +5,8 @@
 #include "dump_loss.h"
 #include "estimate.h"
 #include "fdw_commit.h"
+#include "key_lock.h"
+#include "reading.h"
 #include "repeat.h"
 
 PG_MODULE_MAGIC;
@@ -19,6 +21,8 @@ void _PG_init(void)
 {
     connection_init();
     commit_init();
+    reading_init();
+    key_lock_init();
     repeat_init();
     lookahead_init();
     unique_init();

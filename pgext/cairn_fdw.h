@@ -13,16 +13,22 @@
  *   pushdown.c      which clauses become keys or ranges (planner)
  *   key_set.c       which keys or ranges those are (executor)
  *   estimate.c      how many rows there are; ANALYZE
- *   connection.c    one handle per server and user; waiting on the latch; errors
+ *   connection.c    one handle per server and credentials; waiting on the latch; errors
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
  *   load.c          sends the writes of bulk loads while they go on
  *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways
+ *   commit_order.c  puts that commit after everything that can fail locally
  *   move.c          what a row takes along when its key changes
- *   repeat.c        runs a statement again whose rows have changed meanwhile
+ *   repeat.c        retries an autocommit statement after a conflict
+ *   recompute.c     computes a transaction's only write again after a conflict
+ *   effects.c       what a statement's functions may do
+ *   lookups.c       batches of single-key reads
  *   function.c      SQL functions for people
  *   fdw_changes.c   cairn_changes
  *   truncate.c      TRUNCATE
- *   row_lock.c      SELECT … FOR UPDATE
+ *   key_lock.c      locks on keys, in PostgreSQL's lock manager
+ *   row_lock.c      locks rows and reads them again; SELECT … FOR UPDATE
+ *   lock_step.c     locks and rechecks the rows of UPDATE and DELETE
  *   conflict.c      ON CONFLICT (key): what an inserted row meets
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique
@@ -32,6 +38,7 @@
  *   lookahead.c     joins that look keys up by hundreds
  *   read_set.c      what was read of the rows that a statement changes
  *   reading.c       what a statement or a transaction reads is of one moment
+ *   serial.c        the reads of a SERIALIZABLE transaction, which COMMIT checks
  *   replay.c        scans that run for each row of another table read once
  *   scan_state.h    a running scan: fdw_scan.c, fdw_direct.c, scan_explain.c
  *   fdw_plan.c, fdw_scan.c, fdw_modify.c   the planner's and executor's callbacks

@@ -25,7 +25,9 @@
 #include "reading.h"
 #include "repeat.h"
 #include "row.h"
+#include "row_lock.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/table.h"
@@ -89,6 +91,8 @@ static void read_plan(struct scan_state *state, ForeignScan *plan)
     state->handle = intVal(list_nth(plan->fdw_private, SCAN_NEEDS_HANDLE));
     state->expected = intVal(list_nth(plan->fdw_private, SCAN_EXPECTED));
     state->totals = list_nth(plan->fdw_private, SCAN_TOTALS);
+    state->lock_strength = intVal(list_nth(plan->fdw_private, SCAN_LOCK));
+    state->is_modified = intVal(list_nth(plan->fdw_private, SCAN_IS_MODIFIED)) != 0;
     if (list_nth(plan->fdw_private, SCAN_WANTED) != NIL || state->handle != 0 ||
         plan->scan.plan.qual != NIL || state->table->skips_values ||
         state->table->excluded != NIL || !table_key_shape(state->table, state->shape)) {
@@ -157,6 +161,7 @@ void scan_begin(ForeignScanState *node, int eflags)
 
     find_table(node, state);
     node->fdw_state = state;
+    state->plan_state = &node->ss.ps;
     read_plan(state, plan);
     state->expressions = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
     state->run_context =
@@ -173,7 +178,7 @@ void scan_begin(ForeignScanState *node, int eflags)
     depends = depends_on_plan((Node *)plan->fdw_exprs);
     state->is_repeatable =
         !depends && !state->key_filter.depends && state->handle == 0 && state->totals == NIL;
-    state->reading = reading_join(state->connection, estate,
+    state->reading = reading_join(state->connection, statement_estate(estate),
                                   state->strategy == STRATEGY_POINT && !depends &&
                                       !depends_on_plan((Node *)plan->scan.plan.qual));
     state->is_checked = is_of_change_alone(node, state);
@@ -190,6 +195,7 @@ void scan_end(ForeignScanState *node)
     struct scan_state *state = node->fdw_state;
 
     if (state != NULL) {
+        row_lock_early_end(state);
         replay_end(state);
         close_scan(state);
         oddities_warn(state->table, &state->oddities);
@@ -203,6 +209,7 @@ static void rescan(ForeignScanState *node)
     if (replay_rescan(node)) {
         return;
     }
+    row_lock_early_end(state);
     close_run(state);
     state->is_started = false;
 }
@@ -326,8 +333,6 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         .snapshot = snapshot,
     };
 
-    reading_check_range(state->connection);
-
     if (range->is_sparse && !state->is_reverse &&
         table_key_shape(state->table, state->sparse_shape)) {
         options.meta_only = true;
@@ -383,6 +388,7 @@ static void next_range(struct scan_state *state)
         }
     }
     state->range = nth_range(state, state->next_range);
+    state->serial_range = serial_note_range(state->connection, state->range, state->is_reverse);
     state->own = first_own(state);
     state->has_entry = false;
     state->is_scan_over = false;
@@ -456,6 +462,9 @@ static void fetch_one(struct scan_state *state)
     struct cairn_request *request = &state->requests[0];
     struct cairn_result *result = &state->results[0];
 
+    if (state->set.key_count == 1 && request->consistency != CAIRN_SNAPSHOT) {
+        row_lock_early(state, state->set.keys);
+    }
     if (state->is_checked && request->consistency == CAIRN_LINEARIZABLE) {
         request->consistency = CAIRN_LEASE;
         if (connection_call(state->connection, request, result) == 0 &&
@@ -504,7 +513,7 @@ static void fetch_chunk(ForeignScanState *node)
     state->keys_read += asked;
     for (int i = 0; i < asked; i++) {
         bytes += state->results[i].value_size;
-        reading_note_key(state->connection, &state->requests[i], &state->results[i]);
+        serial_note_key(state->connection, &state->requests[i], &state->results[i]);
     }
     state->chunk_at = 0;
     state->chunk_count = count;
@@ -594,11 +603,13 @@ static void peek_entry(struct scan_state *state)
 
         if (connection_scan_next(state->connection, state->scans[0], &state->entry) == 0) {
             state->is_scan_over = true;
+            serial_range_finish(state->serial_range);
             state->counted = state->range->is_sparse ? 0 : cairn_scan_counted(state->scans[0]);
             state->counted_bytes = cairn_scan_counted_bytes(state->scans[0]);
             state->keys_read += state->counted;
         } else {
             state->keys_read++;
+            serial_range_reach(state->serial_range, &state->entry);
             state->has_entry =
                 (state->entry.meta.attributes.flags & CAIRN_FLAG_DIRECTORY) == 0 &&
                 key_range_contains(state->range, state->entry.key, state->entry.key_size);
@@ -699,6 +710,7 @@ bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
     MemoryContext old;
 
     *counted = 0;
+    row_lock_early_end(state);
     ExecClearTuple(state->row_slot);
     old = MemoryContextSwitchTo(state->row_context);
     do {
@@ -717,7 +729,18 @@ bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
                            &state->oddities);
     } while (is_there && !is_row);
     MemoryContextSwitchTo(old);
+    if (!is_there) {
+        row_lock_early_end(state);
+    }
     return is_there;
+}
+
+struct read_row *scan_save_row(struct scan_state *state, const struct stored_row *row)
+{
+    struct read_row *saved = read_set_add(state, row, &state->row_slot->tts_tid);
+
+    state->early.row = state->early.key != NULL ? saved : NULL;
+    return saved;
 }
 
 /* How many rows there are, and the sizes of their values together. False: a node of an older build has counted, and doesn't
@@ -780,7 +803,6 @@ static TupleTableSlot *iterate(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
     TupleTableSlot *slot = state->row_slot;
-    ItemPointerData handle;
     struct stored_row row;
     uint64 counted;
 
@@ -802,17 +824,30 @@ static TupleTableSlot *iterate(ForeignScanState *node)
         store_nothing(slot);
     }
     if (state->handle != 0) {
-        read_set_add(node->ss.ps.state, &row, state->handle == 2, state->oddities.refused, &handle);
-        slot->tts_tid = handle;
+        scan_save_row(state, &row);
     }
     replay_note(state, slot);
     return slot;
+}
+
+/* For a scan of totals, a recheck (EvalPlanQual) asks this callback for the row. */
+static bool recheck(ForeignScanState *node, TupleTableSlot *slot)
+{
+    if (((Scan *)node->ss.ps.plan)->scanrelid == 0) {
+        MemoryContext old =
+            MemoryContextSwitchTo(node->ss.ps.ps_ExprContext->ecxt_per_tuple_memory);
+
+        iterate(node);
+        MemoryContextSwitchTo(old);
+    }
+    return true;
 }
 
 void scan_init(FdwRoutine *routine)
 {
     routine->BeginForeignScan = scan_begin;
     routine->IterateForeignScan = iterate;
+    routine->RecheckForeignScan = recheck;
     routine->ReScanForeignScan = rescan;
     routine->EndForeignScan = scan_end;
     routine->ExplainForeignScan = scan_explain;

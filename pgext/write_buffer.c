@@ -17,6 +17,7 @@
 #include "connection.h"
 #include "key_set.h"
 #include "load.h"
+#include "segment.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -39,7 +40,7 @@ struct write_buffer {
     BufFile *file; /* of values; NULL: all are in memory */
     uint64 file_end;
     uint64 values_bytes; /* in memory */
-    bool has_moves;
+    bool has_moves, has_vanished_inserts;
     struct load *load; /* load.c's; NULL: none */
 };
 
@@ -179,6 +180,11 @@ bool write_buffer_has_moves(const struct write_buffer *buffer)
     return buffer->has_moves;
 }
 
+bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer)
+{
+    return buffer->has_vanished_inserts;
+}
+
 struct load **write_buffer_load(struct write_buffer *buffer)
 {
     return &buffer->load;
@@ -292,6 +298,37 @@ static void check_room(const struct connection *connection, const struct write *
     }
 }
 
+/* The arguments of refuse_second_writer. */
+struct writing {
+    const struct connection *connection;
+    const struct write_request *request;
+};
+
+/* Each connection commits separately, so the second write would conflict with the first. */
+static void refuse_second_writer(struct connection *other, void *arg)
+{
+    const struct writing *writing = arg;
+    const struct write_request *request = writing->request;
+    const struct write_key *key;
+
+    if (other == writing->connection || other->server_id != writing->connection->server_id ||
+        other->buffer == NULL) {
+        return;
+    }
+    key = write_buffer_find(other->buffer, request->key, request->key_size);
+    if (key != NULL && key->newest != NULL) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot write a key of server \"%s\" with two different credentials in one "
+                        "transaction",
+                        other->server_name),
+                 errdetail("Key %s was written through another user mapping.",
+                           key_quote(request->key, request->key_size)),
+                 errhint("A view uses the user mapping of its owner. Give both roles the same "
+                         "credentials, or use two transactions.")));
+    }
+}
+
 void write_buffer_add(struct connection *connection, const struct write_request *request)
 {
     struct write_buffer *buffer = write_buffer_get(connection);
@@ -302,6 +339,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
         .kind = request->kind,
         .is_insert = request->is_insert,
         .is_upsert = request->is_upsert,
+        .is_unchecked = request->is_unchecked,
         .cid = request->cid,
         .level = GetCurrentTransactionNestLevel(),
         .value_size = request->value_size,
@@ -316,19 +354,20 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     };
     struct write *write;
 
+    connection_each(refuse_second_writer, &(struct writing){ connection, request });
     trace_origin(&draft, request);
     check_room(connection, &draft);
     write = write_new(buffer, &draft, request->value);
     buffer->has_moves = buffer->has_moves || write_is_moved(write);
     buffer->count += key->newest == NULL;
     key->newest = write;
+    buffer->has_vanished_inserts |= write->kind == WRITE_DELETE && write_oldest(key)->is_unchecked;
     buffer->top = write;
     buffer->bytes += write_cost(write);
     load_follow(connection, write, request->value);
 }
 
-void write_buffer_lock(struct connection *connection, const char *key, int size, uint64_t version,
-                       bool is_read)
+void write_buffer_lock(struct connection *connection, const char *key, int size, uint64_t version)
 {
     struct write_buffer *buffer = write_buffer_get(connection);
     struct row_lock *lock =
@@ -338,7 +377,6 @@ void write_buffer_lock(struct connection *connection, const char *key, int size,
     lock->level = GetCurrentTransactionNestLevel();
     lock->size = size;
     lock->version = version;
-    lock->is_read = is_read;
     memcpy(lock->key, key, size);
     buffer->locks = lock;
 }
