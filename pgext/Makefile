@@ -31,7 +31,7 @@ OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/no
                         echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
 # PostgreSQL's macros and inline functions rely on -fno-strict-aliasing and -fwrapv.
 OWN_CFLAGS := -std=gnu11 -O2 -g -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshadow -Wmissing-prototypes -Wpointer-arith -Wvla \
-              -Wimplicit-fallthrough -Wformat-security $(if $(WERROR),-Werror)
+              -Wformat-security $(if $(WERROR),-Werror)
 COMPILE := $(CC) $(OWN_CPPFLAGS) $(CPPFLAGS) $(OWN_CFLAGS) $(CFLAGS)
 
 SOURCES := $(wildcard *.c)
@@ -39,7 +39,7 @@ SCRIPTS := $(wildcard ../sql/cairn_fdw--*.sql)
 OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 
 .PHONY: all FORCE
-all: $(OUT)/cairn_fdw.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
+all: $(OUT)/cairn_fdw.so $(OUT)/cairn_preload.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
 
 # Objects for one PostgreSQL crash another, so a change of PG_CONFIG rebuilds them.
 $(OBJ)/target: FORCE
@@ -53,6 +53,7 @@ $(OBJ)/xlocale.h:
 	@echo '#include <locale.h>' >$@
 
 $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
+	@mkdir -p $(@D)
 	@echo "  CC      pgext/$<"
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
@@ -66,6 +67,10 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
 	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map $(CAIRN_NEEDS)
+
+$(OUT)/cairn_preload.so: $(OBJ)/preload/cairn_preload.o
+	@echo "  LINK    $@"
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $<
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)

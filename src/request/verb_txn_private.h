@@ -34,6 +34,7 @@ struct txn_step {
     uint64_t waiting_us;      /* when it entered that list */
     /* after the local replica refused the step: do not propose it there before this time */
     uint64_t retry_us;
+    uint64_t cost;        /* its share of requests->proposed_cost while it is being proposed */
     struct blob *command; /* a reference owned by the step */
     struct replica *replica;
     struct replica_write write;

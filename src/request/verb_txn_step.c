@@ -11,6 +11,11 @@
  * its group that has waited for OVERDUE_US. This cannot deadlock: the holders that the overdue step
  * waits for are already prepared in this group, and wait only in lower ones.
  *
+ * Preparing or settling a large part takes milliseconds on every replica, and a node applies all
+ * committed entries in one turn of its event loop. So a node proposes a large step only while those
+ * that it is already proposing cost less than TXN_COST_TURN, over all its groups. The limit is here
+ * and not at the coordinator, because recovery sends such steps too (verb_txn_settle.c).
+ *
  * The files listed in verb_txn_private.h allocate steps with txn_make, start them with
  * txn_step_begin and call txn_go_on, which calls txn->next once all are done. The steps live in the
  * request's memory, and txn_drop releases their commands. At the deadline, an unfinished step fails
@@ -19,6 +24,8 @@
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
 #include "request/verb_txn_private.h"
+#include "store/store_range.h"
+#include "store/txn_cost.h"
 
 enum {
     OVERDUE_US = 250 * 1000,
@@ -140,6 +147,11 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
 static void leave_replica(struct txn_step *step)
 {
     step->replica = NULL;
+    if (step->cost > 0) {
+        request_owner(step->request)->proposed_cost -= step->cost;
+        request_owner(step->request)->freed++;
+        step->cost = 0;
+    }
     if (list_is_linked(&step->patient_link)) {
         list_remove(&step->patient_link);
         request_owner(step->request)->freed++;
@@ -218,37 +230,67 @@ static bool is_behind_overdue(const struct txn_step *step)
     return false;
 }
 
-/* Whether the step should wait instead of being proposed, because its keys are locked or have
- * expired and are about to be removed. A single-partition transaction holds no locks, so it can
- * always wait. One that is already prepared here (a repeated step, or a staged decision) must not
- * wait for its own locks. */
-static bool must_wait(const struct txn_step *step, struct replica *replica)
+static struct command command_of(const struct txn_step *step)
 {
-    struct store_replica *store = replica_store(replica);
     struct command command;
     struct err err;
     int rc = command_unpack_blob(step->command, &command, &err);
     CHECK(rc == 0);
+    return command;
+}
+
+/* Returns what proposing the step adds to requests->proposed_cost. */
+static uint64_t cost_of(const struct txn_step *step, struct replica *replica)
+{
+    struct command command = command_of(step);
+    uint64_t cost = txn_cost_of_command(store_replica_txns(replica_store(replica)), &command);
+    return cost < TXN_COST_SMALL ? 0 : cost;
+}
+
+enum admission { ADMIT_NOW, ADMIT_LATER, ADMIT_NEVER };
+
+/* Decides whether the step is proposed. It waits if its keys are locked, or have expired and are
+ * about to be removed. A single-partition transaction holds no locks, so it can always wait. One
+ * that is already prepared here (a repeated step, or a staged decision) must not wait for its own
+ * locks. A prepare that may not wait for locks fails if its ranges are contended. */
+static enum admission admit(const struct txn_step *step, struct replica *replica)
+{
+    struct store_replica *store = replica_store(replica);
+    struct command command = command_of(step);
     if (command.type != COMMAND_TXN) {
-        return false;
+        return ADMIT_NOW;
     }
-    if (store_txn_is_due(store, command.value, env_now_us(step->request->host->env))) {
-        return true;
+    uint64_t now_us = env_now_us(step->request->host->env);
+    if (store_txn_is_due(store, command.value, now_us)) {
+        return ADMIT_LATER;
     }
     struct txn_id id = { command.session, command.number };
     if (txn_table_find(store_replica_txns(store), &id)) {
-        return false;
+        return ADMIT_NOW;
     }
     uint8_t stage = command.value.data[0];
+    bool may_wait = step->is_patient || stage == TXN_ALONE;
     if (step->is_patient &&
         (is_queued(step, replica) || (stage == TXN_PREPARE && is_behind_overdue(step)))) {
-        return true;
+        return ADMIT_LATER;
     }
-    return (step->is_patient || stage == TXN_ALONE) && store_txn_is_locked(store, &command);
+    if (may_wait && store_txn_is_locked(store, &command)) {
+        return ADMIT_LATER;
+    }
+    enum store_range_delay delay = store_range_delay(store, &command, now_us);
+    if (delay == STORE_RANGE_READY) {
+        return ADMIT_NOW;
+    }
+    /* A decision may wait too. With ranges, home is the lowest of all partitions, so whatever holds
+     * locks there is completely prepared and waits for nothing. */
+    return delay == STORE_RANGE_EXPIRING || may_wait || stage == TXN_DECIDE ? ADMIT_LATER
+                                                                            : ADMIT_NEVER;
 }
 
-static void propose(struct txn_step *step, struct replica *replica)
+static void propose(struct txn_step *step, struct replica *replica, uint64_t cost)
 {
+    step->cost = cost;
+    request_owner(step->request)->proposed_cost += cost;
     step->replica = replica;
     step->state = STEP_WRITING;
     step->request->may_have_written = true;
@@ -285,11 +327,18 @@ static void send(struct txn_step *step)
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
     bool is_primary = replica && replica_is_primary(replica);
-    if (is_primary && env_now_us(request->host->env) < step->retry_us) {
+    uint64_t cost = is_primary ? cost_of(step, replica) : 0;
+    if ((is_primary && env_now_us(request->host->env) < step->retry_us) ||
+        (cost > 0 && request_owner(request)->proposed_cost >= TXN_COST_TURN)) {
         request_park(request);
         return;
     }
-    step->is_blocked = is_primary && must_wait(step, replica);
+    enum admission admission = is_primary ? admit(step, replica) : ADMIT_NOW;
+    if (admission == ADMIT_NEVER) {
+        fail(step, ERR_LOCKED); /* not ERR_ABORTED, which says that the partition remembers it */
+        return;
+    }
+    step->is_blocked = admission == ADMIT_LATER;
     if (step->is_blocked) {
         start_waiting(step);
         request_park(request);
@@ -301,7 +350,7 @@ static void send(struct txn_step *step)
             request_park(request);
             return;
         }
-        propose(step, replica);
+        propose(step, replica, cost);
         return;
     }
     struct peer_link *link = request_link_to(request, step->group, &status);
@@ -322,7 +371,7 @@ void txn_go_on(struct request *request)
     for (uint32_t i = 0; i < txn->step_count; i++) {
         if (txn->steps[i].state == STEP_NEW && busy < TXN_STAGED_STEPS) {
             send(&txn->steps[i]);
-            busy += txn->is_staged;
+            busy += txn->is_staged && txn->steps[i].state != STEP_DONE;
         }
     }
     if (txn->open == 0) {
