@@ -14,7 +14,7 @@ has_postgres_file() { [ -e "$("$pg_config" "$1" 2>/dev/null)/$2" ]; }
 missing_for_build() {
     has_header stdio.h || echo 'gcc or clang, and the C library headers (or set CC)'
     has_program "$pkg_config" || echo 'pkg-config (or set PKG_CONFIG)'
-    for program in protoc protoc-c perl; do
+    for program in protoc protoc-gen-c perl; do
         has_program $program || echo "the program $program"
     done
     for library in libuv libprotobuf-c libxxhash 'openssl >= 3' 'fuse3 >= 3.14' libnghttp2 jansson; do
@@ -24,6 +24,9 @@ missing_for_build() {
     has_library libllhttp || has_header http_parser.h || echo 'development files of llhttp, or of http_parser'
     has_postgres_file --includedir libpq-fe.h || echo 'development files of libpq'
     has_postgres_file --includedir-server postgres.h || echo "PostgreSQL's server headers (or set PG_CONFIG)"
+    if grep -qs '^#define USE_ICU' "$("$pg_config" --includedir-server 2>/dev/null)/pg_config.h"; then
+        has_library icu-i18n || echo "development files of ICU, which PostgreSQL's headers include"
+    fi
 }
 
 missing_for_tests() {

@@ -12,9 +12,10 @@ if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
     exec "$(dirname "$0")/deps-other.sh" "$@"
 fi
 
+# PostgreSQL's headers include ICU's, but its packages do not depend on them.
 # The tests build the earlier releases, which need http_parser even where llhttp exists.
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
-libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf perl valgrind
+libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libicu-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf perl valgrind
 iproute2 procps"
 [ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck"
 [ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-dev"
