@@ -32,7 +32,7 @@ all: $(BINARIES) $(BUILD)/lib/libcairn.a pgext ## build the programs, the client
 $(BUILD)/proto/%.pb-c.c $(BUILD)/proto/%.pb-c.h: proto/%.proto
 	@mkdir -p $(BUILD)/proto
 	@echo "  PROTOC  $<"
-	@protoc-c --proto_path=proto --c_out=$(BUILD)/proto $<
+	@protoc --proto_path=proto --c_out=$(BUILD)/proto $<
 
 $(BUILD)/obj/proto/%.o: $(BUILD)/proto/%.pb-c.c
 	@mkdir -p $(@D)
