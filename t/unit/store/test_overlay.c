@@ -17,7 +17,7 @@ enum { KEYS = 3000 };
 /* Even numbers are keys, so that odd ones lie between them. */
 static struct span key_of(char *room, size_t number)
 {
-    snprintf(room, 16, "k%08zu", number * 2);
+    snprintf(room, 16, "k%08u", (unsigned)number * 2);
     return span_of_string(room);
 }
 
