@@ -463,7 +463,10 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     struct txn_staged *staged =
         prepared->part.is_staged ? txn_table_find_staged(replica->txns, &pieces) : NULL;
     bool ends_staged = staged && staged->prepared_count == 1 && verdict == TXN_COMMITTED;
-    size_t state_count = ends_staged ? staged->pieces + 1 : 1;
+    size_t state_count = 1;
+    if (ends_staged) { /* gcc 14.2 miscompiles this as a conditional expression */
+        state_count += staged->pieces;
+    }
     rc = store_large_plan(replica, plan.items, plan.count, err);
     if (rc != 0) {
         plan_free(&plan);

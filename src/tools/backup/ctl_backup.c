@@ -356,7 +356,7 @@ static int choose_base(struct run *run)
 static int begin_layer(struct run *run)
 {
     struct backup_set *set = &run->set;
-    uint32_t number = set->count ? set->layers[set->count - 1].number + 1 : 1;
+    uint32_t number = set->count > 0 ? set->layers[set->count - 1].number + 1 : 1;
     run->end = (struct layer_end){ 0 };
     run->head.begun_us = now_us();
     int code = layer_new_id(&run->head.id, &run->err);
@@ -504,7 +504,8 @@ static int take_backup(struct run *run)
     }
     exit_code = apply_retention(run, run->keep);
     status =
-        print_summary(run, run->set.count ? run->set.layers[run->set.count - 1].number + 1 : 1);
+        print_summary(run,
+                      run->set.count > 0 ? run->set.layers[run->set.count - 1].number + 1 : 1);
     return exit_code ? exit_code : status;
 }
 
