@@ -504,8 +504,7 @@ static int take_backup(struct run *run)
     }
     exit_code = apply_retention(run, run->keep);
     status =
-        print_summary(run,
-                      run->set.count > 0 ? run->set.layers[run->set.count - 1].number + 1 : 1);
+        print_summary(run, run->set.count > 0 ? run->set.layers[run->set.count - 1].number + 1 : 1);
     return exit_code ? exit_code : status;
 }
 

@@ -138,9 +138,8 @@ static int link_entries(const char *from, const char *to, const char *except, st
     }
     dir = opendir(from);
     if (!dir) {
-        return err_set(err, ERR_NOT_FOUND,
-                       "%.100s: %s; is PostgreSQL " PG_MAJOR " installed?", from,
-                       strerror(errno));
+        return err_set(err, ERR_NOT_FOUND, "%.100s: %s; is PostgreSQL " PG_MAJOR " installed?",
+                       from, strerror(errno));
     }
     while (!status && (entry = readdir(dir))) {
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
