@@ -69,6 +69,7 @@ sleep 1;
 my %now = partitions();
 like($now{$group}, qr/n4/, 'where it stays');
 for ([ [ 'partition', 'move', $group, $from, 'n4' ], qr/no replica on $from/ ], [ [ 'partition', 'move', 99, 'n1', 'n2' ], qr/no partition 99/ ],
+    [ [ 'partition', 'move', $group, 'n4', 'x' x 70 ], qr/no node named 'x{64}'/ ],
     [ [ 'partition', 'move', $group, 'n4', 'n9' ], qr/no node named 'n9'/ ], [ [ 'topology', 'plan', 'n1' ], qr/not NODE=WEIGHT/ ], [ [ 'topology', 'apply', 'n7=2' ], qr/no node named 'n7'/ ])
 {
     ($exit, $out, $err) = $cluster->cairn(@{ $_->[0] });

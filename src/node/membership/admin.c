@@ -217,7 +217,9 @@ static int take_weights(struct admin *admin, const uint64_t *sizes)
 static int take_move(struct admin *admin)
 {
     struct topology *changed = &admin->changed;
-    char from[LIMIT_NAME_BYTES + 1], to[LIMIT_NAME_BYTES + 1];
+    /* One byte more than a name can have, so that a longer word matches no node. */
+    char from[LIMIT_NAME_BYTES + 2], to[LIMIT_NAME_BYTES + 2];
+    _Static_assert(LIMIT_NAME_BYTES + 1 == 64, "the format below names this width");
     unsigned group;
     if (sscanf(admin->request->node, "%u %64s %64s", &group, from, to) != 3) {
         return err_set(admin->err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO",
