@@ -83,7 +83,7 @@ void rest_add_staleness(struct exchange *exchange, const struct rest_reading *re
 /* Decodes the key from the path or the query. Returns false after sending an error. */
 static bool take_key(struct exchange *exchange, struct buf *key)
 {
-    size_t skipped = sizeof kv_path - 1;
+    size_t skipped = strlen(kv_path);
 
     if (exchange->path.size < skipped) {
         return rest_parameter(exchange, "key", key);

@@ -92,8 +92,8 @@ static void get_done(void *arg, struct cairn_result *result)
     }
     /* The JSON is built without jansson, because base64 needs no escaping and a value can be many
      * MiB. The key is echoed as the client spelled it. */
-    struct span key = span_of(exchange->path.data + sizeof key_path - 1,
-                              exchange->path.size - (sizeof key_path - 1));
+    struct span key =
+        span_of(exchange->path.data + strlen(key_path), exchange->path.size - strlen(key_path));
     if (http_text_decode(key, &text)) {
         buf_printf(&exchange->built, "{\"key\":\"%.*s\",\"value\":\"", (int)text.size,
                    (const char *)text.data);
@@ -109,8 +109,8 @@ static void get_done(void *arg, struct cairn_result *result)
 static void get_run(struct exchange *exchange)
 {
     struct buf text = { 0 }, key = { 0 };
-    struct span path = span_of(exchange->path.data + sizeof key_path - 1,
-                               exchange->path.size - (sizeof key_path - 1));
+    struct span path =
+        span_of(exchange->path.data + strlen(key_path), exchange->path.size - strlen(key_path));
 
     if (!http_text_decode(path, &text) || !http_text_base64_decode(buf_span(&text), &key)) {
         exchange_refuse(exchange, 400, "the key in the path must be base64");

@@ -30,7 +30,6 @@ static void items_keep_what_is_written_until_they_are_given_back(void **state)
 {
     static uint8_t *things[THINGS];
     struct pool pool;
-    size_t used = 0;
     pool_init(&pool, ITEM_BYTES);
     for (uint64_t round = 0; round < ROUNDS; round++) {
         size_t at = hash_u64(round) % THINGS;
@@ -38,12 +37,10 @@ static void items_keep_what_is_written_until_they_are_given_back(void **state)
             assert_filled(things[at], at);
             pool_give(&pool, things[at]);
             things[at] = NULL;
-            used--;
         } else {
             assert_non_null(things[at] = pool_try_take(&pool, NULL));
             assert_int_equal((uintptr_t)things[at] % 16, 0);
             fill(things[at], at);
-            used++;
         }
     }
     assert_true(pool.chunk_count <=

@@ -267,7 +267,7 @@ static void test_slow_clients(void **state)
     for (int i = 0; i < 60 && !fake_conn_is_closed(slow);
          i++) { /* one byte per second does not extend the header timeout */
         fake_conn_send(
-            slow, span_of("GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy" + i, 1));
+            slow, span_of(&"GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy"[i], 1));
         fake_env_pass(&fixture->fake, 1000000);
     }
     assert_true(fake_conn_is_closed(slow));

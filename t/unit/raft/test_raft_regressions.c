@@ -643,8 +643,8 @@ static void r20_bytes_in_flight_are_bounded(void **state)
     struct raft_progress *slow = &leader->progress[2];
     assert_true(slow->inflight_bytes <= 1000);
     assert_true(slow->inflight_messages <= 4);
-    int count = 0, entries = 0;
-    for (int at; (at = world_find(w, 1, 3, RAFT_APPEND)) >= 0; count++) {
+    int entries = 0;
+    for (int at; (at = world_find(w, 1, 3, RAFT_APPEND)) >= 0;) {
         struct world_packet packet = world_packet_take(w, at);
         assert_true(packet.message.count * WORLD_ENTRY_BYTES <= 300);
         entries += (int)packet.message.count;
