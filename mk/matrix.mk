@@ -27,7 +27,7 @@ CLANG_BUILD  = $(BUILD)/$(notdir $(CLANG))
 .PHONY: matrix-clang matrix-clang-build
 matrix-clang-build:
 	@$(call matrix_require,$(CLANG),clang)
-	@$(MAKE) --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror all \
+	@$(MAKE) -s --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror all \
 	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(HOTPATH) $(UNIT_TESTS))
 
 matrix-clang: matrix-clang-build $(SIM_BINARY) ## build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
@@ -57,7 +57,7 @@ matrix-arm64-tools:
 matrix-arm64-build: matrix-arm64-tools | $(ARM64_SYSROOT)
 	@PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(ARM64_SYSROOT) \
 	  PKG_CONFIG_LIBDIR=$(ARM64_SYSROOT)/usr/lib/aarch64-linux-gnu/pkgconfig \
-	  $(MAKE) --no-print-directory BUILD=$(ARM64_BUILD) CC='$(ARM64_CC) --sysroot=$(ARM64_SYSROOT)' WERROR=-Werror \
+	  $(MAKE) -s --no-print-directory BUILD=$(ARM64_BUILD) CC='$(ARM64_CC) --sysroot=$(ARM64_SYSROOT)' WERROR=-Werror \
 	  $(call matrix_files,$(ARM64_BUILD),$(MATRIX_PROGRAMS) $(BUILD)/lib/$(SONAME) $(UNIT_TESTS))
 	@for script in $(ARM64_SCRIPTS); do \
 	  mkdir -p $$(dirname $$script); \
@@ -65,6 +65,11 @@ matrix-arm64-build: matrix-arm64-tools | $(ARM64_SYSROOT)
 	  chmod +x $$script; \
 	done
 
+# Emulation is slow, so the random tests make fewer rounds, and CPU time is not judged.
+matrix-arm64-unit: export CAIRN_EMULATED = 1
+matrix-arm64-unit: export LOG_SEEDS ?= 20
+matrix-arm64-unit: export LOG_DAMAGE_SEEDS ?= 20
+matrix-arm64-unit: export MODEL_SEEDS ?= 40
 matrix-arm64-unit: matrix-arm64-build
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '$(ARM64_RUN)' $(call matrix_files,$(ARM64_BUILD),$(UNIT_TESTS))
 

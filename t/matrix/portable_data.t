@@ -12,6 +12,8 @@ use Cairn::Cluster qw(wait_until);
 use Released;
 
 my @builds = ($ENV{BUILD} // 'build', $ENV{OTHER_BUILD} // die "set OTHER_BUILD to a build directory\n");
+# qemu-user first maps a file's range as anonymous memory, which fails for the default of 64 GiB.
+my @common = qw(--partitions 16 --map-bytes 256MiB);
 
 sub cairn {
     my ($cluster, @arguments) = @_;
@@ -52,7 +54,7 @@ for my $pair ([@builds], [reverse @builds]) {
     my ($writer, $reader) = @$pair;
     note "$writer writes, $reader reads";
     local $ENV{BUILD} = $writer;
-    my @arguments = qw(--partitions 16 --flush-idle-ms 1h);
+    my @arguments = (@common, qw(--flush-idle-ms 1h));
     my $node = Cairn::Cluster->new(standalone => 1, args => \@arguments);
     write_keys($node, 'flushed');
     cairn($node, 'put', 'tree/large', { input => $large });
@@ -89,7 +91,7 @@ for my $pair ([@builds], [reverse @builds]) {
 }
 
 # With n1 stopped, every write needs one node of each architecture.
-my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)]);
+my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => \@common);
 $cluster->program(3, "$builds[1]/bin/cairnd");
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;

@@ -3,6 +3,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 #include <cmocka.h>
 
@@ -298,7 +299,7 @@ static void any_cluster_gets_a_sound_plan(void **state)
     }
     print_message("# the longest of 300 plans and the one after it: %.3f s\n",
                   (double)longest / CLOCKS_PER_SEC);
-    assert_true(longest < CLOCKS_PER_SEC);
+    assert_true(longest < CLOCKS_PER_SEC || getenv("CAIRN_EMULATED"));
 }
 
 static void copies_lie_on_different_hosts(void **state)
@@ -338,7 +339,7 @@ static void the_largest_cluster_takes_less_than_a_second(void **state)
     assert_true(plan_make(&topology, bytes, 0));
     double seconds = (double)(clock() - begun) / CLOCKS_PER_SEC;
     print_message("# 4,096 partitions, 32 nodes for 32 others: %.3f s\n", seconds);
-    assert_true(seconds < 1);
+    assert_true(seconds < 1 || getenv("CAIRN_EMULATED"));
     assert_even_costs(&topology, bytes);
     mem_free(bytes);
     done(&topology);
