@@ -14,7 +14,7 @@ NM        ?= nm
 OBJCOPY   ?= objcopy
 
 PKG_CONFIG  ?= pkg-config
-CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl)
+CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl) -lm
 
 PG_SERVER_HEADERS := $(shell $(PG_CONFIG) --includedir-server)
 ifeq ($(wildcard $(PG_SERVER_HEADERS)/postgres.h),)
