@@ -256,6 +256,7 @@ static void watch_run(struct exchange *exchange)
     stream->exchange = exchange;
     stream->timer.fire = on_tick;
     exchange->state = stream;
+    exchange->ends_at_eof = true; /* or only a failed keepalive would reveal a closed connection */
     if (!rest_parameter(exchange, "prefix", &prefix) || !rest_parameter(exchange, "key", &key) ||
         !take_since(exchange, &since)) {
         mem_free(stream); /* an error has been sent */

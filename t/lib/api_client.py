@@ -4,6 +4,7 @@
 import base64
 import json
 import re
+import socket
 import subprocess
 import sys
 import time
@@ -328,7 +329,7 @@ def description(a):
     for target in ("/", "/page.css", "/page.js", "/metrics", "/healthz", "/readyz", "/v1/openapi.json"):
         a.send("GET", target)
         a.send("HEAD", target)
-    watcher = Http(addresses[2]).link  # this node notices the disconnect only at a keepalive
+    watcher = Http(addresses[2]).link
     watcher.request("GET", "/v1/watch?prefix=HTTP/&initial=1")
     response = watcher.getresponse()
     api_description.inspect("GET", "/v1/watch", None, response, b":")
@@ -336,7 +337,15 @@ def description(a):
         api_description.validate("an event", {"$ref": "#/components/schemas/Change"}, change)
         if change["kind"] == "ready":
             break
+    response.close()
     watcher.close()
+    with socket.create_connection(addresses[2].split(":"), timeout=60) as link:
+        link.sendall(b"GET /v1/watch?key=quiet HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        lines = link.makefile("rb")
+        next(line for line in lines if b'"ready"' in line)
+        link.shutdown(socket.SHUT_WR)
+        check("a watch ends with the client's input, before any keepalive", b":\n" in lines, False)
+    wait_until("closed watches to be freed", lambda: in_flight(2) == 0)
     api_description.compare_messages()
     check("every described operation has succeeded", api_description.operations() - api_description.seen, set())
 
