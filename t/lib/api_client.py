@@ -208,6 +208,18 @@ def large_values(a):
     check("pages end by size, and omit it", [([len(r.get("value", "")) for r in page["records"]], page["more"]) for page in pages],
           [([1], True), ([0], True), ([700000], True), ([700000], False)])
 
+    text = "x" * (1 << 20)
+    put(a, "chunked", text)
+    a.call("append", key="chunked", value="y")  # now it is stored in chunks
+    compare = lambda tail, **more: a.call("txn", conditions=[{"key": "large/a", "value": "a"}, {"key": "chunked", "value": text + tail}], **more)
+    check("a large value differs", [compare(tail).get("failed_condition") for tail in ("z", "yy")], [1, 1])
+    touch = lambda n: connect(Http, 1).call("attributes", key="chunked", attributes={"uid": n})
+    touches = pool.submit(lambda: [touch(n) for n in range(20)])
+    check("it is equal, also while its version changes", [compare("y")["committed"] for _ in range(3)], [True] * 3)
+    touches.result()
+    swap = dict(id="chunked/id", writes=[{"key": "chunked", "value": "new"}], else_reads=["large/a"])
+    check("it is replaced once", [(r["committed"], r["replayed"]) for r in (compare("y", **swap) for _ in range(2))], [(True, False), (True, True)])
+
 
 def locks(p, a, b, c):
     key, kind = p + "lock", type(a)
