@@ -26,6 +26,7 @@ void api_start(struct api_call *call, const struct api_operation *operation,
                const ProtobufCMessage *request)
 {
     CHECK(request->descriptor == operation->request);
+    call->operation = operation;
     call->request = request;
     operation->run(call);
 }
@@ -71,17 +72,28 @@ static void fail_with(struct api_call *call, int code, const char *detail)
 void api_refuse(struct api_call *call, int code, const char *format, ...)
 {
     char detail[API_DETAIL_BYTES];
+    size_t size = 0;
     va_list arguments;
 
+    if (call->item_array) {
+        size = (size_t)snprintf(detail, sizeof detail, "%s[%zu]: ", call->item_array,
+                                call->item_index);
+    }
     va_start(arguments, format);
-    vsnprintf(detail, sizeof detail, format, arguments);
+    vsnprintf(detail + size, sizeof detail - size, format, arguments);
     va_end(arguments);
     fail_with(call, code, detail);
 }
 
 void api_fail(struct api_call *call, int code)
 {
-    fail_with(call, code, NULL);
+    if (code == ERR_SNAPSHOT_LOST && call->has_own_snapshot) {
+        fail_with(call, ERR_UNAVAILABLE,
+                  "the request's snapshot was lost, probably because a node stopped; repeat the "
+                  "request");
+    } else {
+        fail_with(call, code, code == ERR_DENIED ? call->operation->rights : NULL);
+    }
 }
 
 bool api_stops(struct api_call *call, int status)

@@ -33,6 +33,7 @@ struct api_call;
 struct api_operation {
     const ProtobufCMessageDescriptor *request;
     void (*run)(struct api_call *call);
+    const char *rights; /* the detail of ERR_DENIED: what the user must be allowed to do */
 };
 
 extern const struct api_operation api_commit, api_outcome;                   /* api_txn.c */
@@ -50,6 +51,7 @@ struct api_front {
 struct api_call {
     struct exchange *exchange;
     const struct api_front *front;
+    const struct api_operation *operation;
     const void *request; /* the operation's request message; valid until the call ends */
     struct cairn *cairn; /* the user's handle */
     uint32_t timeout_ms; /* for each request to the cluster */
@@ -57,6 +59,10 @@ struct api_call {
     void *state;         /* for the operation's use */
     void (*on_gone)(struct api_call *call); /* see I3; NULL if a pending callback ends the call */
     void (*on_end)(struct api_call *call);  /* frees what the operation holds; may be NULL */
+    bool has_own_snapshot; /* the call reads from a snapshot that the client does not know */
+    /* The array element being checked, which api_refuse names. item_array is NULL otherwise. */
+    const char *item_array;
+    size_t item_index;
 };
 
 /* --- For front ends (api.c) */
@@ -76,7 +82,7 @@ void api_answer(struct api_call *call, const ProtobufCMessage *response);
 /* Ends the call with an error of tbl/errors.def and a detail that is formatted like printf. */
 void api_refuse(struct api_call *call, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Ends the call with the error's default text. */
+/* Ends the call with the error's default text, or with a detail if that text would mislead. */
 void api_fail(struct api_call *call, int code);
 /* Ends the call if `status` is an error or the client has disconnected, and returns true then. */
 bool api_stops(struct api_call *call, int status);
@@ -99,6 +105,11 @@ static inline struct span api_span(ProtobufCBinaryData bytes)
 /* --- Keys, attributes and records (api_record.c). The functions that return bool return false
  * after ending the call with an error. */
 
+/* Checks the size of a key, so that the error can name the element that has it. */
+bool api_check_key(struct api_call *call, ProtobufCBinaryData key);
+/* Like api_check_key, for each element of the array `name`. */
+bool api_check_keys(struct api_call *call, const char *name, const ProtobufCBinaryData *keys,
+                    size_t count);
 /* Converts the attributes of a write whose verb is set. `from` may be NULL. */
 bool api_take_attributes(struct api_call *call, const Cairn__V1__KeyAttributes *from,
                          struct cairn_request *write);

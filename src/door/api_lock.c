@@ -193,7 +193,11 @@ static void release_run(struct api_call *call)
     }
 }
 
+static const char rights[] = "the user must be allowed to read and to write the lock's key";
+
 const struct api_operation api_lock_acquire = { &cairn__v1__acquire_request__descriptor,
-                                                acquire_run };
-const struct api_operation api_lock_renew = { &cairn__v1__held_lock__descriptor, renew_run };
-const struct api_operation api_lock_release = { &cairn__v1__held_lock__descriptor, release_run };
+                                                acquire_run, rights };
+const struct api_operation api_lock_renew = { &cairn__v1__held_lock__descriptor, renew_run,
+                                              rights };
+const struct api_operation api_lock_release = { &cairn__v1__held_lock__descriptor, release_run,
+                                                rights };

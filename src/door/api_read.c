@@ -30,9 +30,16 @@ struct reading {
 
 /* --- Opening and releasing */
 
-static int snapshot_status(const struct cairn_result *result)
+/* Ends a call that got no snapshot. */
+static void fail_snapshot(struct api_call *call, int status)
 {
-    return result->status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : result->status;
+    if (status == ERR_BUSY) {
+        api_refuse(call, status,
+                   "no snapshot could be taken in time: a partition has no majority, the nodes are "
+                   "overloaded, or 256 snapshots are open; release each snapshot after use");
+    } else {
+        api_fail(call, status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status);
+    }
 }
 
 static void open_done(void *arg, struct cairn_result *result)
@@ -41,10 +48,14 @@ static void open_done(void *arg, struct cairn_result *result)
     Cairn__V1__Snapshot response = CAIRN__V1__SNAPSHOT__INIT;
     uint64_t id = result->meta.version;
 
-    if (result->status == 0 && api_is_gone(call)) {
+    if (result->status) {
+        fail_snapshot(call, result->status);
+        return;
+    }
+    if (api_is_gone(call)) {
         cairn_snapshot_release(call->cairn, id);
     }
-    if (!api_stops(call, snapshot_status(result))) {
+    if (!api_stops(call, 0)) {
         response.snapshot = api_token_seal(call, span_of("", 0), &id, sizeof id);
         api_answer(call, &response.base);
     }
@@ -104,10 +115,11 @@ static void own_snapshot_taken(void *arg, struct cairn_result *result)
     struct reading *reading = arg;
 
     if (result->status) {
-        api_fail(reading->call, snapshot_status(result));
+        fail_snapshot(reading->call, result->status);
         return;
     }
     reading->own_id = result->meta.version;
+    reading->call->has_own_snapshot = true;
     use_snapshot(reading, reading->own_id);
 }
 
@@ -172,6 +184,9 @@ static void read_run(struct api_call *call)
     const Cairn__V1__ReadRequest *request = call->request;
     const char *token = request->optional_snapshot_case ? request->snapshot : NULL;
 
+    if (!api_check_keys(call, "keys", request->keys, request->n_keys)) {
+        return;
+    }
     if (request->n_keys == 0) {
         api_refuse(call, ERR_USAGE, "keys must name at least one key");
     } else if (request->n_keys > API_RECORDS_MAX) {
@@ -327,7 +342,12 @@ static void list_run(struct api_call *call)
     find_snapshot(reading, request->optional_snapshot_case ? request->snapshot : NULL);
 }
 
-const struct api_operation api_open = { &cairn__v1__open_snapshot_request__descriptor, open_run };
-const struct api_operation api_release = { &cairn__v1__snapshot__descriptor, release_run };
-const struct api_operation api_read = { &cairn__v1__read_request__descriptor, read_run };
-const struct api_operation api_list = { &cairn__v1__list_request__descriptor, list_run };
+const struct api_operation api_open = { &cairn__v1__open_snapshot_request__descriptor, open_run,
+                                        NULL };
+const struct api_operation api_release = { &cairn__v1__snapshot__descriptor, release_run, NULL };
+const struct api_operation api_read = { &cairn__v1__read_request__descriptor, read_run,
+                                        "the user must be allowed to read all the keys" };
+const struct api_operation api_list = {
+    &cairn__v1__list_request__descriptor, list_run,
+    "the user must be allowed to read some of the keys with this prefix"
+};

@@ -8,6 +8,35 @@ enum {
     ENCODED_TIMES = 2, /* a value is held by the library and again in the response */
 };
 
+/* --- Keys */
+
+bool api_check_key(struct api_call *call, ProtobufCBinaryData key)
+{
+    if (key.len == 0) {
+        api_refuse(call, ERR_KEY_EMPTY, "the key is missing or empty");
+    } else if (key.len > LIMIT_KEY_BYTES) {
+        api_refuse(call, ERR_KEY_TOO_LONG, "the key has %zu bytes; the limit is %d bytes", key.len,
+                   LIMIT_KEY_BYTES);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+bool api_check_keys(struct api_call *call, const char *name, const ProtobufCBinaryData *keys,
+                    size_t count)
+{
+    call->item_array = name;
+    for (size_t i = 0; i < count; i++) {
+        call->item_index = i;
+        if (!api_check_key(call, keys[i])) {
+            return false;
+        }
+    }
+    call->item_array = NULL;
+    return true;
+}
+
 /* --- Writes */
 
 /* Returns NULL, or why the expiry is invalid. */

@@ -110,11 +110,7 @@ static bool receipt_parse(struct span value, struct receipt *out)
 /* Ends a call that could neither write nor read the receipt. */
 static void fail_undecided(struct api_call *call, int status)
 {
-    if (status == ERR_DENIED) {
-        api_refuse(call, status,
-                   "a transaction's id is a key, and the user needs the rights to read and to "
-                   "write it");
-    } else if (cairn_error(status)->is_retryable || status == ERR_NOT_FOUND) {
+    if (cairn_error(status)->is_retryable || status == ERR_NOT_FOUND) {
         api_refuse(call, ERR_UNKNOWN_OUTCOME,
                    "cannot determine the outcome for this id (%s); repeat the request",
                    cairn_error(status)->name);
@@ -269,13 +265,6 @@ static void commit_done(void *arg, struct cairn_outcome *outcome)
     struct api_call *call = deciding->call;
     bool has_id = deciding->id.len > 0;
 
-    if (outcome->status == ERR_DENIED) {
-        api_refuse(call, ERR_DENIED,
-                   "the user must be allowed to read the keys of the conditions and to write the "
-                   "keys of the writes%s",
-                   has_id ? "; the id is a key too, and needs both rights" : "");
-        return;
-    }
     if (has_stale_comparison(deciding, outcome)) {
         bool is_late = env_now_us(call->exchange->door->env) >= deciding->deadline_us;
         if (!api_stops(call, is_late ? ERR_ABORTED : 0)) {
@@ -482,8 +471,14 @@ static bool check_distinct(struct api_call *call, const struct cairn_request *wr
     qsort(keys, count, sizeof *keys, compare_keys);
     for (size_t i = 1; i < count; i++) {
         if (span_equal(keys[i - 1], keys[i])) {
+            call->item_array = "writes"; /* the id comes last, so it is never the first of two */
+            call->item_index = 0;
+            while (!span_equal(keys[i], span_of(writes[call->item_index].key,
+                                                writes[call->item_index].key_size))) {
+                call->item_index++;
+            }
             api_refuse(call, ERR_USAGE,
-                       "a key is written twice; each write, and the id, needs a key of its own");
+                       "the key is written twice; each write, and the id, needs a key of its own");
             return false;
         }
     }
@@ -511,15 +506,25 @@ static bool take_transaction(struct deciding *deciding)
     struct cairn_request *writes = api_alloc(call, request->n_writes + 1, sizeof *writes);
     size_t write_count = request->n_writes;
 
+    call->item_array = "conditions";
     for (size_t i = 0; i < request->n_conditions; i++) {
-        if (!take_condition(call, request->conditions[i], &checks[i])) {
+        call->item_index = i;
+        if (!api_check_key(call, request->conditions[i]->key) ||
+            !take_condition(call, request->conditions[i], &checks[i])) {
             return false;
         }
     }
+    call->item_array = "writes";
     for (size_t i = 0; i < request->n_writes; i++) {
-        if (!take_write(call, request->writes[i], &writes[i])) {
+        call->item_index = i;
+        if (!api_check_key(call, request->writes[i]->key) ||
+            !take_write(call, request->writes[i], &writes[i])) {
             return false;
         }
+    }
+    call->item_array = NULL;
+    if (!api_check_keys(call, "else_reads", request->else_reads, request->n_else_reads)) {
+        return false;
     }
     if (request->optional_id_case) {
         deciding->id = request->id;
@@ -550,5 +555,12 @@ static void commit_run(struct api_call *call)
     }
 }
 
-const struct api_operation api_commit = { &cairn__v1__transaction__descriptor, commit_run };
-const struct api_operation api_outcome = { &cairn__v1__transaction_id__descriptor, outcome_run };
+const struct api_operation api_commit = {
+    &cairn__v1__transaction__descriptor, commit_run,
+    "the user must be allowed to read the keys of conditions and else_reads, and to write the keys "
+    "of writes; an id is a key too, and needs both rights"
+};
+const struct api_operation api_outcome = {
+    &cairn__v1__transaction_id__descriptor, outcome_run,
+    "a transaction's id is a key, and the user must be allowed to read and to write it"
+};

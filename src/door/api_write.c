@@ -187,6 +187,8 @@ static void set_attributes_run(struct api_call *call)
     }
 }
 
-const struct api_operation api_append = { &cairn__v1__append_request__descriptor, append_run };
+const struct api_operation api_append = { &cairn__v1__append_request__descriptor, append_run,
+                                          "the user must be allowed to read and to write the key" };
 const struct api_operation api_set_attributes = { &cairn__v1__set_attributes_request__descriptor,
-                                                  set_attributes_run };
+                                                  set_attributes_run,
+                                                  "the user must be allowed to write the key" };

@@ -20,6 +20,7 @@ enum {
 #define EXACT_NUMBER_MAX ((1ll << 53) - 1)
 
 static const char base64_suffix[] = "_b64";
+static const char utf8_bom[] = "\xef\xbb\xbf"; /* RFC 8259, 8.1 lets a parser ignore it */
 
 struct parser {
     struct arena *arena;
@@ -274,6 +275,9 @@ ProtobufCMessage *json_message_parse(const ProtobufCMessageDescriptor *descripto
     struct parser parser = { .arena = arena, .err = err };
     json_error_t error;
 
+    if (span_has_prefix(text, span_of_string(utf8_bom))) {
+        text = span_of(text.data + strlen(utf8_bom), text.size - strlen(utf8_bom));
+    }
     if (count_values(text) > VALUES_MAX) {
         err_set(err, ERR_LIMIT, "the body exceeds the limit of %d JSON values", VALUES_MAX);
         return NULL;

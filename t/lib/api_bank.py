@@ -17,7 +17,7 @@ from api_fronts import Failure, Grpc, Http
 
 seconds, addresses = float(sys.argv[1]), sys.argv[2:]
 KEYS, START = [f"account/{i:03}" for i in range(100)], 1000
-TEMPORARY = {None, "ERR_UNKNOWN_OUTCOME", "ERR_UNAVAILABLE", "ERR_TIMEOUT", "ERR_BUSY", "ERR_ABORTED", "ERR_LOCKED", "ERR_SNAPSHOT_LOST",
+TEMPORARY = {None, "ERR_UNKNOWN_OUTCOME", "ERR_UNAVAILABLE", "ERR_TIMEOUT", "ERR_BUSY", "ERR_ABORTED", "ERR_LOCKED",
              "ERR_CONNECT", "ERR_CLOSED", "ERR_LATE", "ERR_NOT_PRIMARY"}
 PAUSE = 0.02  # between a client's rounds; it bounds the test's use of CPU
 is_over = threading.Event()
@@ -35,7 +35,7 @@ class Client(threading.Thread):
         try:
             return random.choice(self.nodes).call(route, **body)
         except Failure as error:
-            if error.code not in TEMPORARY:
+            if error.code not in TEMPORARY and not (error.code == "ERR_SNAPSHOT_LOST" and "snapshot" in body):
                 raise
             self.counts[error.code or "no response"] += 1
             time.sleep(PAUSE)

@@ -119,15 +119,16 @@ def transactions(p, a, b, c):
     write = {"key": p + "a", "value": "0"}
     for text, code, body in [
         ("no conditions and no writes", "ERR_USAGE", {}),
-        ("one of version, exists and value", "ERR_USAGE", dict(conditions=[{"key": p + "a"}], writes=[write])),
-        ("changes nothing", "ERR_USAGE", dict(writes=[{"key": p + "a"}])),
+        ("conditions[0]: a condition must have one of version, exists and value", "ERR_USAGE", dict(conditions=[{"key": p + "a"}], writes=[write])),
+        ("writes[1]: the write changes nothing", "ERR_USAGE", dict(writes=[write, {"key": p + "b"}])),
         ("delete must be true", "ERR_USAGE", dict(writes=[{"key": p + "a", "delete": False}])),
-        ("written twice", "ERR_USAGE", dict(writes=[write, write])),
+        ("writes[1]: the key is written twice", "ERR_USAGE", dict(writes=[{"key": p + "b", "value": ""}, write, write])),
         ("written twice", "ERR_USAGE", dict(writes=[write], id=p + "a")),
         ("id is empty", "ERR_USAGE", dict(writes=[write], id="")),
         ("at least 60000", "ERR_USAGE", dict(writes=[write], id=p + "id/5", id_ttl_ms=5)),
-        ("empty", "ERR_KEY_EMPTY", dict(writes=[{"value": "1"}])),
-        ("511 bytes", "ERR_KEY_TOO_LONG", dict(writes=[write, {"key": "k" * 512, "value": "1"}])),
+        ("else_reads[1]: the key is missing or empty", "ERR_KEY_EMPTY", dict(writes=[write], else_reads=["k", ""])),
+        ("writes[0]: the key is missing or empty", "ERR_KEY_EMPTY", dict(writes=[{"value": "1"}])),
+        ("writes[1]: the key has 512 bytes; the limit is 511 bytes", "ERR_KEY_TOO_LONG", dict(writes=[write, {"key": "k" * 512, "value": "1"}])),
         ("limit is 10000", "ERR_LIMIT", dict(writes=[write] * 10001)),
         ("limit is 1000", "ERR_LIMIT", dict(writes=[write], else_reads=["k"] * 1001)),
         ("8388608 bytes", "ERR_VALUE_TOO_LARGE", dict(writes=[{"key": p + "a", "value": "v" * (8 << 20) + "v"}])),
@@ -161,6 +162,7 @@ def snapshots(p, a, b, c):
     check("its status", error.status in (410, "FAILED_PRECONDITION"))
     refused("an empty token is not ignored", "ERR_USAGE", "malformed", b.call, "read", keys=asked, snapshot="")
     refused("no keys", "ERR_USAGE", "at least one", b.call, "read", keys=[])
+    refused("an empty key", "ERR_KEY_EMPTY", "keys[1]: ", b.call, "read", keys=["k", ""])
     refused("too many keys", "ERR_LIMIT", "limit is 1000", b.call, "read", keys=["k"] * 1001)
     refused("too long a page", "ERR_LIMIT", "at most 1000", b.call, "list", limit=1001)
 
@@ -298,6 +300,7 @@ def strict_input(a, g):
         ("ü", "not valid JSON"),
     ]:
         refused(f"refused: {text}", "ERR_USAGE", text, a.post, "txn", f"{{{members}, {write}}}".encode())
+    check("a byte order mark is ignored", a.post("read", b'\xef\xbb\xbf{"keys": ["strict"]}\r\n')["records"][0]["key"], "strict")
     refused("too many values", "ERR_LIMIT", "100000 JSON values", a.post, "txn", "[" + "[]," * 100000 + "0]")
     refused("a header of /v1/kv", "ERR_USAGE", "if-match applies only", a.post, "txn", f"{{{write}}}", {"If-Match": '"1"'})
     refused("a query parameter", None, "unknown query parameter", a.post, "txn?fence=1", f"{{{write}}}")
@@ -377,7 +380,8 @@ def rights(kind, tokens):
         ("append", dict(key=p + "a", value="2")), ("attributes", dict(key=p + "a", attributes={"ttl_ms": "1"})),
         ("lock/acquire", dict(key=p + "other")), ("lock/keep-alive", held), ("lock/release", held),
     ]:
-        check(f"another user's {route} with {list(body)}", failure(bob.call, route, **body).code, "ERR_DENIED")
+        text = "not issued for these credentials" if {"snapshot", "token"} & set(body) else "must be allowed to"
+        refused(f"another user's {route} with {list(body)}", "ERR_DENIED", text, bob.call, route, **body)
         check("and without credentials", failure(nobody.call, route, **body).code in ("ERR_UNAUTHENTICATED", "ERR_DENIED"))
     check("a snapshot needs credentials", failure(nobody.call, "snapshot/open").code, "ERR_UNAUTHENTICATED")
     check("a listing shows only what may be read", bob.call("list")["records"], [])
@@ -423,6 +427,7 @@ calls = [pool.submit(failure, clients[0].call, "txn", **bodies[0]), pool.submit(
 errors = [call.result() for call in calls]
 request("resume")
 check("a read says that nothing was applied", (errors[2].status, errors[2].is_unknown), (503, False))
+check("and does not blame only the load", errors[2].code != "ERR_BUSY" or "no majority" in errors[2].text)
 reader = connect(Http, 1, tokens["alice"])
 for error, body in zip(errors, bodies):
     wait_until("the outcome", lambda: failure(reader.call, "txn/outcome", id=body["id"]).code == "success")
