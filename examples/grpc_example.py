@@ -10,7 +10,11 @@ import grpc
 import service_pb2 as pb
 
 URLS = os.environ.get("CAIRN_URL", "http://127.0.0.1:7481").split(",")
-CHANNELS = [grpc.insecure_channel(url.removeprefix("http://")) for url in URLS]
+TIMEOUT_S = 8  # short enough to renew a lock at another node if one hangs
+# Without pings, a watch would wait forever for a node that hangs or has lost power.
+OPTIONS = [("grpc.keepalive_time_ms", 5000), ("grpc.keepalive_timeout_ms", 5000),
+           ("grpc.http2.max_pings_without_data", 0)]
+CHANNELS = [grpc.insecure_channel(url.removeprefix("http://"), OPTIONS) for url in URLS]
 TOKEN = os.environ.get("CAIRN_TOKEN")
 METADATA = [("authorization", f"Bearer {TOKEN}")] if TOKEN else []
 
@@ -25,14 +29,16 @@ def recover(error: grpc.RpcError) -> None:
 
 def call(method: str, request: Any, response_type: Any) -> Any:
     """Sends a request that is safe to repeat, until some node answers it."""
+    timeout = TIMEOUT_S + getattr(request, "wait_ms", 0) / 1000
     for _ in range(50):
         send = CHANNELS[0].unary_unary(f"/cairn.v1.{method}")
         try:
-            answer = send(request.SerializeToString(), timeout=70, metadata=METADATA)
+            answer = send(request.SerializeToString(), timeout=timeout, metadata=METADATA)
             return response_type.FromString(answer)
         except grpc.RpcError as error:
             recover(error)
-    sys.exit("no node answers")
+            last = error.details()
+    sys.exit(f"giving up after 50 attempts: {last}")
 
 
 def read(*keys: str) -> Any:
@@ -66,6 +72,8 @@ def increment(key: str) -> None:
 
 def transfer(source: str, target: str, amount: str) -> None:
     """Moves an amount between two keys atomically."""
+    if not amount.isdecimal():
+        sys.exit("the amount must be a whole number, and not negative")
     while True:
         records = read(source, target)
         balances = [int(record.value or 0) for record in records]
@@ -77,7 +85,7 @@ def transfer(source: str, target: str, amount: str) -> None:
 
 def lock(name: str, key: str) -> None:
     """Works in steps under a lock. The fence stops the writes of a holder that has lost it."""
-    request = pb.AcquireRequest(key=name.encode(), ttl_ms=10_000, wait_ms=60_000)
+    request = pb.AcquireRequest(key=name.encode(), ttl_ms=30_000, wait_ms=60_000)
     acquired = call("Locks/Acquire", request, pb.Lock)
     held = pb.HeldLock(key=name.encode(), token=acquired.token)
     try:

@@ -14,6 +14,7 @@ from urllib.request import Request, urlopen
 NODES = os.environ.get("CAIRN_URL", "http://127.0.0.1:7481").split(",")
 TOKEN = os.environ.get("CAIRN_TOKEN")
 HEADERS = {"Authorization": f"Bearer {TOKEN}"} if TOKEN else {}
+TIMEOUT_S = 8  # short enough to renew a lock at another node if one hangs
 
 
 def recover(error: Exception) -> None:
@@ -27,14 +28,21 @@ def recover(error: Exception) -> None:
 def call(path: str, **body: Any) -> Any:
     """Sends a request that is safe to repeat, until some node answers it."""
     headers = {**HEADERS, "Content-Type": "application/json"}
+    timeout = TIMEOUT_S + body.get("wait_ms", 0) / 1000
     for _ in range(50):
         request = Request(NODES[0] + path, json.dumps(body).encode(), headers)
         try:
-            with urlopen(request, timeout=70) as response:
+            with urlopen(request, timeout=timeout) as response:
                 return json.load(response)
         except (OSError, http.client.HTTPException) as error:
             recover(error)
-    sys.exit("no node answers")
+            last = str(error)
+    sys.exit(f"giving up after 50 attempts: {last}")
+
+
+def number(record: Any) -> int:
+    """Returns the value, or 0 for an absent key. A value that is not text comes as value_b64."""
+    return int(record["value"]) if record["exists"] else 0
 
 
 def commit(read: list[Any], values: list[int]) -> bool:
@@ -52,7 +60,7 @@ def increment(key: str) -> None:
     """Compare-and-set. An absent key has version 0."""
     while True:
         [record] = call("/v1/read", keys=[key])["records"]
-        count = int(record.get("value", 0)) + 1
+        count = number(record) + 1
         if commit([record], [count]):
             print(count)
             return
@@ -60,9 +68,11 @@ def increment(key: str) -> None:
 
 def transfer(source: str, target: str, amount: str) -> None:
     """Moves an amount between two keys atomically."""
+    if not amount.isdecimal():
+        sys.exit("the amount must be a whole number, and not negative")
     while True:
         read = call("/v1/read", keys=[source, target])["records"]
-        balances = [int(record.get("value", 0)) for record in read]
+        balances = [number(record) for record in read]
         if balances[0] < int(amount):
             sys.exit("insufficient funds")
         if commit(read, [balances[0] - int(amount), balances[1] + int(amount)]):
@@ -71,7 +81,7 @@ def transfer(source: str, target: str, amount: str) -> None:
 
 def lock(name: str, key: str) -> None:
     """Works in steps under a lock. The fence stops the writes of a holder that has lost it."""
-    held = call("/v1/lock/acquire", key=name, ttl_ms=10_000, wait_ms=60_000)
+    held = call("/v1/lock/acquire", key=name, ttl_ms=30_000, wait_ms=60_000)
     try:
         for step in ("started", "done"):
             call("/v1/txn", id=f"txn/{uuid.uuid4()}", fence=held["fence"],

@@ -61,4 +61,11 @@ for my $name (@names) {
     is(value("report/$name") . ' ' . ($cluster->cairn('get', 'locks/report'))[0], 'done 3', "$name: it has written and released");
 }
 is(example($_, 'transfer', 'account/a', 'account/b', 30), "1||insufficient funds\n", "$_: no overdraft") for @names;
+$cluster->cairn('put', 'binary', "\xff");
+$cluster->cairn('put', 'text', 'abc');
+for my $name (@names) {
+    like(example($name, 'transfer', 'account/a', 'account/b', $_), qr/^1\|\|the amount must be/, "$name: the amount $_ is refused") for '-5', 'x';
+    like(example($name, 'increment', $_), qr/^1\|\|/, "$name: $_ is not incremented") for qw(binary text);
+}
+is(join(' ', map { value($_) } qw(account/a binary text)), "10 \xff abc", 'and nothing is overwritten');
 done_testing;
