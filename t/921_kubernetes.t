@@ -142,10 +142,12 @@ for my $name (sort keys %objects) {
 }
 
 follow('cairn cert client app --dir pki');
-my $service = "cairn-http.$NAMESPACE.svc:$objects{'Service/cairn-http'}{spec}{ports}[0]{port}";
-my @put     = run_command([ 'env', "--chdir=$home/pki", qw(curl -sSf --noproxy * --cacert ca.crt --cert app.crt --key app.key),
-    '--connect-to', "$service:" . $pods[1]->address . ':', qw(-X PUT -d hello), "https://$service/v1/kv/greeting" ]);
-is($put[0], 0, 'an HTTP client writes through the service') or diag $put[2];
+for my $name ('cairn-http', map {"cairn-http.$NAMESPACE$_"} '', '.svc', '.svc.cluster.local') {
+    my $service = "$name:$objects{'Service/cairn-http'}{spec}{ports}[0]{port}";
+    my @put     = run_command([ 'env', "--chdir=$home/pki", qw(curl -sSf --noproxy * --cacert ca.crt --cert app.crt --key app.key),
+        '--connect-to', "$service:" . $pods[1]->address . ':', qw(-X PUT -d hello), "https://$service/v1/kv/greeting" ]);
+    is($put[0], 0, "an HTTP client writes through the service as $name") or diag $put[2];
+}
 
 # From here on the probes and the entry point need credentials.
 is(($pods[0]->run(qw(cairn user), @$_))[0], 0, "cairn user @$_") for [qw(add root --admin)], [qw(remove anonymous)];

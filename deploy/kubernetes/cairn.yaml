@@ -90,8 +90,11 @@ spec:
             # The founding nodes. Do not extend the list when you add replicas.
             - name: CAIRN_BOOTSTRAP
               value: cairn-0=cairn-0.$(DOMAIN):7400,cairn-1=cairn-1.$(DOMAIN):7400,cairn-2=cairn-2.$(DOMAIN):7400
+            # Other names get status 403. Add those of an ingress, here and in the certificate.
+            - name: SERVICE
+              value: cairn-http.$(NAMESPACE)
             - name: CAIRN_HTTP_NAMES
-              value: $(CAIRN_NAME).$(DOMAIN),cairn-http.$(NAMESPACE).svc
+              value: $(CAIRN_NAME).$(DOMAIN),cairn-http,$(SERVICE),$(SERVICE).svc,$(SERVICE).svc.cluster.local
             - { name: CAIRN_HTTP_TLS, value: "yes" }
             - { name: CAIRN_TLS_CA, value: /etc/cairn/tls/ca.crt }
             - { name: CAIRN_TLS_CERT, value: /etc/cairn/tls/node.crt }
