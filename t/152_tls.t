@@ -27,11 +27,17 @@ sub files {
 # Makes an expired certificate, which `cairn cert` cannot do.
 sub make_old {
     my ($name) = @_;
-    open my $file, '>', "$pki/names" or die;
-    print $file "subjectAltName=IP:127.0.0.1\n";
+    # Only `openssl ca` can set dates in the past in both OpenSSL 3.0 and 3.5.
+    my $records = tempdir(CLEANUP => 1);
+    open my $index, '>', "$records/index" or die;
+    open my $file, '>', "$records/config" or die;
+    print $file "[old]\ndatabase=$records/index\nserial=$records/serial\npolicy=subject\nx509_extensions=names\n",
+        "[subject]\ncommonName=supplied\n[names]\nsubjectAltName=IP:127.0.0.1\n";
     close $file;
     for my $command ([qw(req -new -subj /CN=old -key), "$pki/$name.key", '-out', "$pki/old.csr"],
-        [qw(x509 -req -days -1 -in), "$pki/old.csr", '-CA', "$pki/ca.crt", '-CAkey', "$pki/ca.key", '-extfile', "$pki/names", '-out', "$pki/$name.crt"]) {
+        [qw(ca -batch -notext -name old -md sha256 -rand_serial -startdate 20200101000000Z -enddate 20210101000000Z),
+            '-config', "$records/config", '-outdir', $records, '-in', "$pki/old.csr",
+            '-cert', "$pki/ca.crt", '-keyfile', "$pki/ca.key", '-out', "$pki/$name.crt"]) {
         my ($exit, undef, $err) = run_command(['openssl', @$command]);
         die $err if $exit ne '0';
     }
