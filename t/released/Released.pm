@@ -145,8 +145,9 @@ sub members_of_outputs {
 sub run_program {
     my ($release, $cluster, $scratch, $include) = @_;
     my $build = abs_path($ENV{BUILD} // 'build');
-    my ($libraries) = do { open my $file, '<', 'mk/install.mk' or die; local $/; <$file> } =~ /^CLIENT_LIBS := (.*)$/m
-        or croak 'mk/install.mk names no CLIENT_LIBS';
+    my (undef, $libraries) = run_command([qw(env -u BUILD -u MAKEFLAGS make --no-print-directory),
+        '--eval=client-libs: ; @echo $(CLIENT_LIBS)', 'client-libs']);
+    croak 'the Makefile names no CLIENT_LIBS' if $libraries !~ /\S/;
     my @sanitize = $build =~ m{/san-([\w-]+)$} ? '-fsanitize=' . $1 =~ tr/-/,/r : ();
     my ($exit, $out, $err) = run_command(['cc', '-std=gnu11', '-Wall', '-Werror', @sanitize, "-I$include", "$release/program.c",
         "$build/lib/libcairn.a", split(' ', $libraries), '-lpthread', '-o', "$scratch/program"]);
