@@ -140,7 +140,7 @@ PREPARE chained AS SELECT a.n, value FROM wanted a LEFT JOIN (wanted b LEFT JOIN
 SELECT count(*) FROM plan('EXECUTE chained') line WHERE line LIKE '%Cairn Lookahead%';
 EXECUTE chained;
 DEALLOCATE chained;
-SELECT plan($$ SELECT * FROM wanted WHERE EXISTS (SELECT 1 FROM kv WHERE key = k) $$);
+SELECT replace(plan, '($0)::text = kv.key', 'kv.key = ($0)::text') AS plan FROM plan($$ SELECT * FROM wanted WHERE EXISTS (SELECT 1 FROM kv WHERE key = k) $$);
 SELECT count(*) FROM wanted WHERE EXISTS (SELECT 1 FROM kv WHERE key = k);
 SELECT n, (SELECT value FROM kv WHERE key = k) FROM wanted WHERE n > 198 AND n < 203 ORDER BY n;
 SELECT n, l.key FROM wanted, LATERAL (SELECT key FROM kv WHERE key > k ORDER BY key LIMIT 1) l WHERE n < 198 ORDER BY n;
