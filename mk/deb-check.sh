@@ -15,6 +15,7 @@ if [ "${1:-}" != --inside ]; then
     here=$(dirname "$0")
     work=$(mktemp -d /tmp/cairn-deb-check-XXXXXX)
     trap 'rm -rf --one-file-system "$work"' EXIT
+    trap 'exit 1' INT TERM HUP
     chmod 755 "$work"
     mkdir "$work/packages"
     ln "$packages"/*.deb "$work/packages" 2>/dev/null || cp "$packages"/*.deb "$work/packages"

@@ -10,6 +10,7 @@ if [ "${1:-}" != --inside ]; then
     [ "$(id -u)" = 0 ] || { echo 'mk/install-check.sh: this needs root' >&2; exit 2; }
     work=$(mktemp -d /tmp/cairn-install-XXXXXX)
     trap 'rmdir "$work"' EXIT
+    trap 'exit 1' INT TERM HUP
     unshare --mount --net --pid --ipc --fork --kill-child --mount-proc "$0" --inside "$work" "$@"
     exit
 fi
