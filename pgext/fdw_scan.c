@@ -461,9 +461,6 @@ static void fetch_one(struct scan_state *state)
     struct cairn_request *request = &state->requests[0];
     struct cairn_result *result = &state->results[0];
 
-    if (state->set.key_count == 1 && request->consistency != CAIRN_SNAPSHOT) {
-        row_lock_early(state, state->set.keys);
-    }
     if (state->is_checked && request->consistency == CAIRN_LINEARIZABLE) {
         request->consistency = CAIRN_LEASE;
         if (connection_call(state->connection, request, result) == 0 &&
@@ -497,6 +494,9 @@ static void fetch_chunk(ForeignScanState *node)
         state->chunk_writes[i] = own != NULL ? write_visible(own, state->curcid) : NULL;
         state->chunk_result[i] = ahead >= 0 ? &state->ahead_results[ahead] : NULL;
         if (state->chunk_writes[i] == NULL && ahead < 0) {
+            if (state->set.key_count == 1 && reading_sees_latest(state->reading)) {
+                row_lock_early(state, item);
+            }
             state->requests[asked] = scan_request(state, item);
             state->chunk_result[i] = &state->results[asked++];
         }

@@ -300,6 +300,15 @@ const struct cairn_snapshot *reading_snapshot(struct reading *reading)
     return reading->snapshot;
 }
 
+bool reading_sees_latest(const struct reading *reading)
+{
+    if (reading->connection->options.isolation_downgrade) {
+        return true;
+    }
+    return !IsolationUsesXactSnapshot() && reading->snapshot == NULL &&
+           pair_find(reading->estate->es_snapshot) == NULL;
+}
+
 /* --- Executor hooks */
 
 static bool calls_user_function(const PlannedStmt *plan)

@@ -21,5 +21,8 @@ extern struct reading *reading_join(struct connection *connection, EState *estat
 /* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
  * (0A000) if the cluster cannot provide the isolation level. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
+/* Returns true if the next read will see every write that has been committed by now, because no
+ * snapshot has been taken for it yet. */
+extern bool reading_sees_latest(const struct reading *reading);
 
 #endif

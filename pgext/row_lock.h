@@ -20,7 +20,7 @@ extern bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy);
 extern bool row_lock_try(struct read_row *row);
 extern void row_lock_verify(struct read_row **rows, int count);
 
-/* For a scan that is about to read one key without a snapshot: locks the key if that needs no wait,
+/* For a scan that is about to read the latest version of one key: locks it if that needs no wait,
  * so that the row need not be read again. The scan must call
  * row_lock_early_end before it reads on, and when it ends. The lock then stays only if the plan has
  * acquired it for the row meanwhile. */
