@@ -20,6 +20,7 @@
  *     When that registration is the only reference left, the pair is released. */
 #include "cairn_fdw.h"
 #include "reading.h"
+#include "caller.h"
 #include "connection.h"
 
 #include "access/xact.h"
@@ -331,16 +332,6 @@ static bool is_read_only(const QueryDesc *query)
     return query->operation == CMD_SELECT && !plan->hasModifyingCTE && plan->canSetTag;
 }
 
-/* Returns true if the statement may be running under its caller's snapshot. PostgreSQL does not
- * reveal whether the function that runs it is VOLATILE. */
-static bool may_be_in_stable_function(const QueryDesc *query)
-{
-    CommandDest dest = query->dest != NULL ? query->dest->mydest : DestNone;
-
-    return is_read_only(query) &&
-           (dest == DestSPI || dest == DestSQLFunction || dest == DestTuplestore);
-}
-
 /* Returns true while a cursor is being opened. The portals of plain statements have no name, and
  * those of EXECUTE are invisible. */
 static bool is_cursor(const QueryDesc *query)
@@ -369,7 +360,8 @@ static void executor_start(QueryDesc *query, int flags)
         if (is_cursor(query)) {
             reading->is_single = false;
             (void)reading_snapshot(reading);
-        } else if (calls_user_function(query->plannedstmt) || may_be_in_stable_function(query)) {
+        } else if (calls_user_function(query->plannedstmt) ||
+                   (is_read_only(query) && caller_may_share_snapshot(query))) {
             reading->is_single = false;
         }
     }
@@ -393,6 +385,7 @@ static void executor_end(QueryDesc *query)
 
 void reading_init(void)
 {
+    caller_init();
     next_start = ExecutorStart_hook;
     ExecutorStart_hook = executor_start;
     next_end = ExecutorEnd_hook;

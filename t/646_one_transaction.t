@@ -42,7 +42,7 @@ CREATE FUNCTION transfer() RETURNS int LANGUAGE plpgsql AS \$\$ BEGIN
                         format('UPDATE %I.t SET v = v + CASE id WHEN 1 THEN -5 ELSE 5 END', current_schema));
     RETURN 0;
 END \$\$;
-CREATE FUNCTION expression() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN stable(1) + transfer() + stable(2); END';
+CREATE FUNCTION trips() RETURNS numeric LANGUAGE sql AS 'SELECT sum(round_trips) FROM cairn_connections';
 SQL
 
 my %sessions = map { $_ => $postgres->session } qw(A B);
@@ -135,8 +135,9 @@ subtest 'Cairn commits last' => sub {
 subtest 'snapshots' => sub {
     both("a STABLE function shares its caller's: $_", '30', "SELECT $_(1) + transfer() + $_(2)") for qw(stable stable_sql stable_loop);
     both('also with a scan of one key', '30', 'SELECT v + transfer() + stable(2) FROM t WHERE id = 1');
-    both('also in an expression of PL/pgSQL', '30', 'SELECT expression()');
+    both("also in an expression of PL/pgSQL: $_", '', "DO 'BEGIN ASSERT $_(1) + transfer() + $_(2) = 30; END'") for qw(stable stable_sql);
     both('a VOLATILE function takes its own', '35', 'SELECT volatile(1) + transfer() + volatile(2)');
+    ours('but needs none for one key', '10 10 1', 'SELECT volatile(1)', 'UPDATE n SET v = trips()', 'SELECT volatile(1)', 'SELECT trips() - v FROM n WHERE id = 1');
     both('the next statement takes a new one', '10 0 5', 'BEGIN; SELECT stable(1); SELECT transfer(); SELECT stable(1)');
     both('a cursor takes it at DECLARE', '10 20 10 5',
         'BEGIN; DECLARE scan CURSOR FOR SELECT v FROM t ORDER BY id; DECLARE point CURSOR FOR SELECT v FROM t WHERE id = 1',
