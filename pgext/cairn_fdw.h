@@ -34,7 +34,7 @@
  *   lookahead.c     joins that look keys up by hundreds
  *   read_set.c      what was read of the rows that a statement changes
  *   reading.c       what a statement or a transaction reads is of one moment
- *   caller.c        whether a statement may share the snapshot of its function's caller
+ *   sharing.c       whether a statement may share the snapshot of its function's caller
  *   serial.c        the reads of a SERIALIZABLE transaction, which COMMIT checks
  *   replay.c        scans that run for each row of another table read once
  *   scan_state.h    a running scan: fdw_scan.c, fdw_direct.c, scan_explain.c

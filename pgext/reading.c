@@ -20,8 +20,8 @@
  *     When that registration is the only reference left, the pair is released. */
 #include "cairn_fdw.h"
 #include "reading.h"
-#include "caller.h"
 #include "connection.h"
+#include "sharing.h"
 
 #include "access/xact.h"
 #include "lib/ilist.h"
@@ -361,7 +361,7 @@ static void executor_start(QueryDesc *query, int flags)
             reading->is_single = false;
             (void)reading_snapshot(reading);
         } else if (calls_user_function(query->plannedstmt) ||
-                   (is_read_only(query) && caller_may_share_snapshot(query))) {
+                   (is_read_only(query) && sharing_is_possible(query))) {
             reading->is_single = false;
         }
     }
@@ -385,7 +385,7 @@ static void executor_end(QueryDesc *query)
 
 void reading_init(void)
 {
-    caller_init();
+    sharing_init();
     next_start = ExecutorStart_hook;
     ExecutorStart_hook = executor_start;
     next_end = ExecutorEnd_hook;

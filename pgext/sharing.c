@@ -1,16 +1,16 @@
-/* caller.c: tells whether a statement may be running under the snapshot of its function's caller.
+/* sharing.c: tells whether a statement may be running under the snapshot of its function's caller.
  *
  * The statement's receiver shows whether a function runs it. The function's volatility is known
  * only for PL/pgSQL, which keeps its state in the error context stack and tells a plugin how to
  * recognize that entry. Functions in other languages are assumed to be STABLE. */
 #include "cairn_fdw.h"
-#include "caller.h"
+#include "sharing.h"
 
 #include "plpgsql.h"
 
 static PLpgSQL_plugin **plugin;
 
-void caller_init(void)
+void sharing_init(void)
 {
     static PLpgSQL_plugin without_hooks;
 
@@ -31,7 +31,7 @@ static bool is_in_volatile_plpgsql(void)
            !((const PLpgSQL_execstate *)function->arg)->readonly_func;
 }
 
-bool caller_may_share_snapshot(const QueryDesc *query)
+bool sharing_is_possible(const QueryDesc *query)
 {
     CommandDest dest = query->dest != NULL ? query->dest->mydest : DestNone;
 
