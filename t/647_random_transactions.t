@@ -116,27 +116,32 @@ sub random_block {
 }
 
 # Runs a transaction. Returns how it ended, and the effects that this implies.
+#
+# In READ COMMITTED, a block's own write hides a later change of that row through the other server.
+# A sum is then not 0. That is acceptable only if the write never commits.
 sub run_transaction {
     my ($session, @steps) = @_;
-    my (@effects, @savepoints);
+    my $may_hide = $steps[0][0] =~ /READ COMMITTED/;
+    my (@effects, @savepoints, @wrong_sums);    # the last two are positions in @effects
     for my $step (@steps) {
         my ($sql, @own) = @$step;
         my $answer = $session->ask($sql);
         my ($state) = $answer =~ /^ERROR:  (\w+)/m;
-        if (!$state) {
-            return "unexpected answer to $sql: $answer" if $answer !~ /\A(0\n)?\z/;
-            push @effects, @own;
-            push @savepoints, scalar @effects if $sql =~ /^SAVEPOINT/;
-            splice @effects, $savepoints[-1] if $sql =~ /^ROLLBACK TO/;
-            pop @savepoints if $sql =~ /RELEASE/;
-            return 'rolled back' if $sql eq 'ROLLBACK';
-            next;
+        if ($may_hide && $sql =~ /^SELECT sum.*(account_view|balance)/ && $answer =~ /\A-?[1-9]\d*\n\z/) {
+            push @wrong_sums, scalar @effects;
+        } elsif ($answer !~ /\A(0\n)?\z/) {
+            $session->ask('ROLLBACK');
+            return $state if $state && ($state =~ /^(40001|40P01)$/ || ($state eq '23505' && $sql eq 'COMMIT'));
+            return "unexpected answer to $sql: $answer";
         }
-        $session->ask('ROLLBACK');
-        return $state if $state =~ /^(40001|40P01)$/ || ($state eq '23505' && $sql eq 'COMMIT');
-        return "unexpected error of $sql: $answer";
+        return 'rolled back' if $sql eq 'ROLLBACK';
+        push @effects, @own;
+        push @savepoints, scalar @effects if $sql =~ /^SAVEPOINT/;
+        splice @effects, $savepoints[-1] if $sql =~ /^ROLLBACK TO/;
+        pop @savepoints if $sql =~ /RELEASE/;
+        @wrong_sums = grep { $_ <= @effects } @wrong_sums;
     }
-    return 'committed', @effects;
+    return @wrong_sums ? 'unexpected commit after a wrong sum' : 'committed', @effects;
 }
 
 sub run_session {
