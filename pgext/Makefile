@@ -3,7 +3,7 @@
 #   PG_CONFIG  the PostgreSQL to build for
 #   CAIRN_LIB  the client library to link: an archive, or objects (default: the real one)
 #   WERROR     if not empty, warnings are errors
-#   CC, LD, NM, OBJCOPY, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
+#   CC, LD, NM, OBJCOPY, PKG_CONFIG, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
 
 BUILD     ?= $(abspath ../build)
 PG_CONFIG ?= pg_config
@@ -12,6 +12,9 @@ OUT       := $(BUILD)/pgext
 OBJ       := $(OUT)/obj
 NM        ?= nm
 OBJCOPY   ?= objcopy
+
+PKG_CONFIG  ?= pkg-config
+CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl) -lm
 
 PG_SERVER_HEADERS := $(shell $(PG_CONFIG) --includedir-server)
 ifeq ($(wildcard $(PG_SERVER_HEADERS)/postgres.h),)
@@ -36,7 +39,7 @@ SCRIPTS := $(wildcard ../sql/cairn_fdw--*.sql)
 OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 
 .PHONY: all FORCE
-all: $(OUT)/cairn_fdw.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
+all: $(OUT)/cairn_fdw.so $(OUT)/cairn_preload.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
 
 # Objects for one PostgreSQL crash another, so a change of PG_CONFIG rebuilds them.
 $(OBJ)/target: FORCE
@@ -50,6 +53,7 @@ $(OBJ)/xlocale.h:
 	@echo '#include <locale.h>' >$@
 
 $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
+	@mkdir -p $(@D)
 	@echo "  CC      pgext/$<"
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
@@ -62,7 +66,11 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
-	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map -lprotobuf-c -lxxhash -lssl -lcrypto -lm
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map $(CAIRN_NEEDS)
+
+$(OUT)/cairn_preload.so: $(OBJ)/preload/cairn_preload.o
+	@echo "  LINK    $@"
+	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $<
 
 $(OUT)/cairn_fdw.control: cairn_fdw.control
 	@mkdir -p $(@D)

@@ -88,6 +88,23 @@ static void test_framing(void **state)
         { CHUNKED "0\r\nX : y\r\n\r\n", "400" },
         { "GET /healthz HTTP/1.1\r\n\r\n", "400" },
         { "GET /healthz HTTP/3.0\r\nHost: localhost\r\n\r\n", "505" },
+        /* llhttp and http_parser, left to themselves, disagree about the following. */
+        { "GET /healthz HTTP/1.0\n\n", "200" },
+        { "GET /healthz HTTP/1.2\r\nHost: localhost\r\n\r\n", "200 200" },
+        { "GET /healthz\r\n\r\n", "505" },
+        { "GET /healthz RTSP/1.0\r\n\r\n", "400" },
+        { "GET /healthz HaTP/1.0\r\n\r\n", "400" },
+        { "QUERY a[ HTTP/1.1\r\n\r\n", "400" },
+        { "SOURCE /healthz ICE/1.0\r\n\r\n", "400" },
+        { "QUERY /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", "400" },
+        { PUT "\r\nPRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "204 400" },
+        { PUT "Transfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n", "501" },
+        { PUT "Connection: Upgrade\r\nUpgrade: h2c\r\n\r\n", "204 200" },
+        { PUT "Connection: a, close\r\n\r\n", "204" },
+        { "PUT /v1/kv/a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", "204 200" },
+        { "PUT /v1/kv/\xc3\xa9\t1 HTTP/1.1\r\nHost: localhost\r\nX: \xc3\xa9\r\n\r\n"
+          "GET /v1/kv/%C3%A9%091 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+          "204 200 200" },
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -110,13 +127,35 @@ static void test_framing(void **state)
     }
 }
 
+/* Blanks and empty lines are not stored, but a header cannot have any number of them. */
+static void test_endless_padding(void **state)
+{
+    static const struct {
+        const char *before, *padding;
+    } cases[] = { { "", "\r\n" }, { "", "\n" }, { "GET", " " }, { PUT "X:", " " } };
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct buf bytes = { 0 };
+        buf_printf(&bytes, "%s", cases[i].before);
+        while (bytes.size <= 2 * LIMIT_HTTP_HEADER_BYTES) {
+            buf_append_span(&bytes, span_of_string(cases[i].padding));
+        }
+        http_input_try(buf_span(&bytes), 1000);
+        struct buf answer = http_input_answer(buf_span(&bytes), 0);
+        assert_true(span_has_prefix(buf_span(&answer), span_of_string("HTTP/1.1 431")));
+        buf_fini(&bytes);
+        buf_fini(&answer);
+    }
+}
+
 /* Reads one of the fuzzer's sample inputs, which include HTTP/2 and gRPC. Drops the first byte,
  * which is the piece size. */
 static void read_sample(int number, struct buf *out)
 {
-    static const char *const names[] = { "api", "http2", "kv", "reflection", "rest", "v0" };
+    static const char *const names[] = { "api", "http2",    "kv",        "reflection", "rest",
+                                         "v0",  "json_txn", "json_read", "json_lock",  "grpc_api" };
     char path[64];
-    snprintf(path, sizeof path, "t/fuzz/http/%s", names[number % 6]);
+    snprintf(path, sizeof path, "t/fuzz/http/%s", names[number % (sizeof names / sizeof names[0])]);
     FILE *file = fopen(path, "r");
 
     assert_non_null(file); /* run from the top directory, as make does */
@@ -229,7 +268,7 @@ static void test_slow_clients(void **state)
     for (int i = 0; i < 60 && !fake_conn_is_closed(slow);
          i++) { /* one byte per second does not extend the header timeout */
         fake_conn_send(
-            slow, span_of("GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy" + i, 1));
+            slow, span_of(&"GET / HTTP/1.1\r\nX: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy"[i], 1));
         fake_env_pass(&fixture->fake, 1000000);
     }
     assert_true(fake_conn_is_closed(slow));
@@ -465,6 +504,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pieces),
         cmocka_unit_test(test_framing),
+        cmocka_unit_test(test_endless_padding),
         cmocka_unit_test(test_rubbish),
         cmocka_unit_test_setup_teardown(test_http2_quiet_stream, setup, teardown),
         cmocka_unit_test_setup_teardown(test_http2_slow_clients, setup, teardown),
