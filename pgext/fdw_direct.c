@@ -102,8 +102,8 @@ static void begin_direct(ForeignScanState *node, int eflags)
     }
 }
 
-/* For an UPDATE, evaluates the new value. state->row_slot must hold the row's key. For NULL, returns
- * false if `tolerates_null` is set, and raises an error otherwise. */
+/* For an UPDATE, evaluates the new value. state->row_slot must hold the row's key. For NULL,
+ * returns false if `tolerates_null` is set, and raises an error otherwise. */
 static bool set_value(ForeignScanState *node, struct write_request *request, bool tolerates_null)
 {
     struct scan_state *state = node->fdw_state;

@@ -55,6 +55,7 @@ extern void modify_write_change(EState *estate, ResultRelInfo *target, const str
 /* Returns the lock that writing the key needs. */
 extern struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
                                       LockClauseStrength strength);
+/* Buffers the delete of `row`. */
 extern void modify_write_delete(struct modify_state *state, const struct read_row *row);
 extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
                                      TupleTableSlot *plan_slot);
@@ -64,8 +65,8 @@ extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, Tupl
 /* Prepares the state for a statement with ON CONFLICT. */
 extern void conflict_begin(struct modify_state *state, ModifyTableState *mtstate);
 /* Locks the key of the proposed row, and finds the existing row with this key among the
- * transaction's own writes or in the cluster. Returns false if there is none. Call it in the per-row
- * memory context. */
+ * transaction's own writes or in the cluster. Returns false if there is none. Call it in the
+ * per-row memory context. */
 extern bool conflict_find(struct modify_state *state, const StringInfo key,
                           TupleTableSlot *proposed, struct stored_row *row);
 /* Applies DO UPDATE to the existing row and returns the new row. Returns NULL for DO NOTHING, or if

@@ -1,9 +1,9 @@
 /* read_set.c: remembers the rows that a statement has read in order to change or lock them.
  *
- * UPDATE, DELETE and FOR UPDATE identify a row by a handle in its ctid column. The handle is an index into the
- * statement's read set, which holds the key, the version and, for UPDATE, the stored value. The
- * version that is checked at commit is therefore that of exactly the row that the plan processed,
- * whatever the shape of the plan. */
+ * UPDATE, DELETE and FOR UPDATE identify a row by a handle in its ctid column. The handle is an
+ * index into the statement's read set, which holds the key, the version and, for UPDATE, the stored
+ * value. The version that is checked at commit is therefore that of exactly the row that the plan
+ * processed, whatever the shape of the plan. */
 #include "cairn_fdw.h"
 #include "read_set.h"
 #include "row.h"

@@ -21,9 +21,8 @@ extern bool row_lock_try(struct read_row *row);
 extern void row_lock_verify(struct read_row **rows, int count);
 
 /* For a scan that is about to read the latest version of one key: locks it if that needs no wait,
- * so that the row need not be read again. The scan must call
- * row_lock_early_end before it reads on, and when it ends. The lock then stays only if the plan has
- * acquired it for the row meanwhile. */
+ * so that the row need not be read again. The scan must call row_lock_early_end before it reads on,
+ * and when it ends. The lock then stays only if the plan has acquired it for the row meanwhile. */
 extern void row_lock_early(struct scan_state *scan, const struct key_item *item);
 extern void row_lock_early_end(struct scan_state *scan);
 
