@@ -26,6 +26,8 @@ CREATE TABLE rate AS SELECT 1 AS n;
 CREATE FOREIGN TABLE far_log (v int) SERVER loop OPTIONS (table_name 'log');
 CREATE FOREIGN TABLE far (n int) SERVER loop OPTIONS (table_name 'rate');
 CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int CHECK (v < 1000), note text) SERVER cairn OPTIONS (prefix 't/', format 'json');
+CREATE FOREIGN TABLE whole (id int OPTIONS (key '1'), v int CHECK (v < 1000), doc jsonb OPTIONS (role 'document'))
+    SERVER cairn OPTIONS (prefix 't/', format 'json');
 CREATE FUNCTION far_rate() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM far); END';
 CREATE FUNCTION gate(v int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN v; END';
 INSERT INTO t VALUES (1, 0, 'a'), (2, 0, 'a');
@@ -133,17 +135,18 @@ subtest 'the only write of a block is computed again' => sub {
     $one->ask('PREPARE add (int) AS UPDATE t SET v = v + $1 WHERE id = 1; SET plan_cache_mode = force_generic_plan');
     for (['UPDATE t SET v = v + 1 WHERE id = 1', '61|outside'],
          ['EXECUTE add (2)', '62|outside'],
-         ["UPDATE t SET note = v || note, v = 1 WHERE v > 5 AND now() > to_timestamp(v)", qr/^ERROR:  40001/],
          ["UPDATE t SET note = v::text || note, v = 1 WHERE v > 5 AND now() > to_timestamp(v)", '1|60outside'],
          ['UPDATE t SET v = v + 1 WHERE id = 1; INSERT INTO log VALUES (1); DELETE FROM log', '61|outside'],
          ['INSERT INTO t VALUES (1, 3) ON CONFLICT (id) DO UPDATE SET v = t.v + excluded.v', '63|outside'],
          [q(UPDATE kv SET value = '{"v":7}' WHERE key = 't/1'), '7|'],
+         [q(UPDATE whole SET doc = doc || '{"note":"doc"}' WHERE id = 1), '60|doc'],
+         [q(INSERT INTO whole (id, doc) VALUES (1, '{"note":"new"}') ON CONFLICT (id) DO UPDATE SET doc = whole.doc || excluded.doc), '60|new'],
          ['DELETE FROM t WHERE id = 1', '']) {
         my ($statements, $expected) = @$_;
-        my $got = block($statements, 60) . row();
-        ref $expected ? like($got, $expected, 'not with a stable function') : is($got, $expected, 'on the new row');
+        is(block($statements, 60) . row(), $expected, 'on the new row');
     }
     like(block('UPDATE t SET v = v + 1 WHERE id = 1', 999), qr/ERROR:  23514/, 'constraints apply');
+    like(block(q(UPDATE whole SET doc = jsonb_set(doc, '{v}', (v + 1)::text::jsonb) WHERE id = 1), 999), qr/ERROR:  23514/, 'also through a document');
     like(block('UPDATE t SET v = v + 1 WHERE id = 1', undef), qr/ERROR:  40001(?s:.*)is gone/, 'a deleted row is a conflict');
 };
 
@@ -153,6 +156,7 @@ subtest 'other blocks fail' => sub {
                         'UPDATE t SET v = v + 1 WHERE v = 10',
                         'UPDATE t SET v = v + 1',
                         'UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v',
+                        'UPDATE t SET note = concat(v, note) WHERE id = 1',
                         'UPDATE t SET id = 5 WHERE id = 1',
                         'UPDATE t SET v = v + (SELECT n FROM rate) WHERE id = 1',
                         'INSERT INTO log VALUES (1); UPDATE t SET v = v + n FROM far WHERE id = 1',

@@ -127,20 +127,21 @@ BEGIN
         UPDATE jobs SET runs = runs + 1 WHERE id = job;
         INSERT INTO done VALUES (job, pg_backend_pid());
         PERFORM nextval('handed_out');
+        PERFORM pg_advisory_xact_lock_shared(1) WHERE job > 160;    -- until the node is dead
     END IF;
     RETURN job IS NOT NULL;
 END $$;
 CREATE PROCEDURE worker() LANGUAGE plpgsql AS $$ BEGIN
-    WHILE work() LOOP
-        COMMIT;
-        IF (SELECT last_value FROM handed_out) > 80 THEN PERFORM pg_sleep(0.02); END IF;
-    END LOOP;
+    WHILE work() LOOP COMMIT; END LOOP;
 END $$;
 SQL
+    my $victim = $cluster->primary_of('jobs/161');
+    $one->ask('SELECT pg_advisory_lock(1)');
     my @workers = map { $postgres->session->send('CALL worker()') } 1 .. 8;
     wait_until('a third of the jobs', sub { $one->ask('SELECT count(*) FROM done') >= $jobs / 3 });
-    $cluster->kill9($cluster->primary_of('jobs/200'));
+    $cluster->kill9($victim);
     cmp_ok($one->ask('SELECT count(*) FROM done'), '<', $jobs, 'jobs remain when the node dies');
+    $one->ask('SELECT pg_advisory_unlock(1)');
 
     # A statement whose snapshot was on that node fails before it has a job. A write to it can have an unknown outcome.
     my @errors;
