@@ -21,6 +21,7 @@
 #include "cairn_fdw.h"
 #include "reading.h"
 #include "connection.h"
+#include "sharing.h"
 
 #include "access/xact.h"
 #include "lib/ilist.h"
@@ -300,6 +301,15 @@ const struct cairn_snapshot *reading_snapshot(struct reading *reading)
     return reading->snapshot;
 }
 
+bool reading_sees_latest(const struct reading *reading)
+{
+    if (reading->connection->options.isolation_downgrade) {
+        return true;
+    }
+    return !IsolationUsesXactSnapshot() && reading->snapshot == NULL &&
+           pair_find(reading->estate->es_snapshot) == NULL;
+}
+
 /* --- Executor hooks */
 
 static bool calls_user_function(const PlannedStmt *plan)
@@ -320,16 +330,6 @@ static bool is_read_only(const QueryDesc *query)
     const PlannedStmt *plan = query->plannedstmt;
 
     return query->operation == CMD_SELECT && !plan->hasModifyingCTE && plan->canSetTag;
-}
-
-/* Returns true if the statement may be running under its caller's snapshot. PostgreSQL does not
- * reveal whether the function that runs it is VOLATILE. */
-static bool may_be_in_stable_function(const QueryDesc *query)
-{
-    CommandDest dest = query->dest != NULL ? query->dest->mydest : DestNone;
-
-    return is_read_only(query) &&
-           (dest == DestSPI || dest == DestSQLFunction || dest == DestTuplestore);
 }
 
 /* Returns true while a cursor is being opened. The portals of plain statements have no name, and
@@ -360,7 +360,8 @@ static void executor_start(QueryDesc *query, int flags)
         if (is_cursor(query)) {
             reading->is_single = false;
             (void)reading_snapshot(reading);
-        } else if (calls_user_function(query->plannedstmt) || may_be_in_stable_function(query)) {
+        } else if (calls_user_function(query->plannedstmt) ||
+                   (is_read_only(query) && sharing_is_possible(query))) {
             reading->is_single = false;
         }
     }
@@ -384,6 +385,7 @@ static void executor_end(QueryDesc *query)
 
 void reading_init(void)
 {
+    sharing_init();
     next_start = ExecutorStart_hook;
     ExecutorStart_hook = executor_start;
     next_end = ExecutorEnd_hook;
