@@ -57,7 +57,8 @@ uint64_t txn_cost_of_staged(const struct txn_table *table)
     uint64_t cost = 0;
     LIST_FOR(link, &table->staged)
     {
-        cost += container_of(link, struct txn_staged, link)->cost;
+        const struct txn_staged *staged = container_of(link, struct txn_staged, link);
+        cost += staged->cost < TXN_COST_SMALL ? 0 : staged->cost;
     }
     return cost;
 }

@@ -16,7 +16,7 @@ enum {
 uint64_t txn_cost_of_items(struct span items);
 /* Returns the cost of applying any command to the replica that has this table. */
 uint64_t txn_cost_of_command(const struct txn_table *table, const struct command *command);
-/* Returns the cost of the staged pieces in the table, whether or not they are prepared. */
+/* Returns the cost of the staged parts that are not small, whether or not they are prepared. */
 uint64_t txn_cost_of_staged(const struct txn_table *table);
 
 #endif
