@@ -439,7 +439,7 @@ static void init_workload(struct world *world)
     if (world->bias == BIAS_NONE && is_known && random_percent(&looks, LOOK_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOOK;
     }
-    struct random ranges = shape_stream(world, 9); /* likewise */
+    struct random ranges = shape_stream(world, 10); /* likewise */
     uint64_t like = world->options->like ? world->options->like : world->options->seed;
     if (world->bias == BIAS_NONE && like >= RANGES_SEED &&
         random_percent(&ranges, RANGES_PERCENT)) {
