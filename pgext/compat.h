@@ -198,6 +198,31 @@ static inline bool compat_collation_is_c(Oid collation)
 #endif
 }
 
+#if PG_VERSION_NUM >= 180000
+static inline bool compat_find_old(Node *node, void *arg)
+{
+    if (node == NULL) {
+        return false;
+    }
+    if (IsA(node, Query)) {
+        return query_tree_walker((Query *)node, compat_find_old, arg, 0);
+    }
+    return (IsA(node, Var) && ((Var *)node)->varreturningtype == VAR_RETURNING_OLD) ||
+           (IsA(node, ReturningExpr) && ((ReturningExpr *)node)->retold) ||
+           expression_tree_walker(node, compat_find_old, arg);
+}
+#endif
+
+/* Returns true if the query's RETURNING refers to OLD, which 18 introduced. */
+static inline bool compat_returns_old(const Query *query)
+{
+#if PG_VERSION_NUM >= 180000
+    return compat_find_old((Node *)query->returningList, NULL);
+#else
+    return false;
+#endif
+}
+
 /* --- The executor */
 
 /* The parameters of an ExecutorRun hook, and the arguments with which it calls the next one. */

@@ -62,11 +62,18 @@ static void add_targets(PlannerInfo *root, Index rtindex, RangeTblEntry *rte, Re
     }
 }
 
-/* Core would call the triggers of an INSERT for a row that is changed. */
-static void check_upsert(Relation relation)
+/* PostgreSQL takes a row that DO UPDATE has changed for an inserted one. It would call the wrong
+ * triggers, and return NULL for OLD. */
+static void check_upsert(const Query *query, Relation relation)
 {
     const TriggerDesc *triggers = relation->trigdesc;
 
+    if (compat_returns_old(query)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("ON CONFLICT DO UPDATE cannot return OLD for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errhint("Read the old row with SELECT ... FOR UPDATE first.")));
+    }
     if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
                              triggers->trig_insert_after_row)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -120,7 +127,7 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
     struct table *table = table_describe(relation);
 
     if (plan->onConflictAction == ONCONFLICT_UPDATE) {
-        check_upsert(relation);
+        check_upsert(root->parse, relation);
     }
     if (plan->operation == CMD_UPDATE || plan->onConflictAction == ONCONFLICT_UPDATE) {
         Bitmapset *updated = updated_columns(root, plan, result_relation);

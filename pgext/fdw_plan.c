@@ -140,6 +140,63 @@ struct table *plan_table(RelOptInfo *rel, Oid relid)
     return info->table;
 }
 
+/* Looks for a whole-row reference to the statement's target. */
+struct whole_row_search {
+    int relation_index;
+    Index level;
+};
+
+static bool find_whole_row(Node *node, void *arg)
+{
+    struct whole_row_search *search = arg;
+    bool is_found;
+
+    if (node == NULL) {
+        return false;
+    }
+    if (IsA(node, Var)) {
+        const Var *var = (const Var *)node;
+
+        /* The one that PostgreSQL adds to identify the row has the type record. */
+        return var->varno == search->relation_index && var->varlevelsup == search->level &&
+               var->varattno == InvalidAttrNumber && var->vartype != RECORDOID;
+    }
+    if (!IsA(node, Query)) {
+        return expression_tree_walker(node, find_whole_row, search);
+    }
+    search->level++;
+    is_found = query_tree_walker((Query *)node, find_whole_row, search, 0);
+    search->level--;
+    return is_found;
+}
+
+/* Returns true if an UPDATE or DELETE uses the old row as one value, as in `SET s = to_json(t)`. */
+static bool uses_whole_old_row(const Query *query)
+{
+    struct whole_row_search search = { .relation_index = query->resultRelation };
+
+    return find_whole_row((Node *)query->targetList, &search) ||
+           find_whole_row((Node *)query->jointree, &search) ||
+           range_table_walker(query->rtable, find_whole_row, &search, 0);
+}
+
+/* A scan below a join outputs the whole row only once, for the statement's own references and for
+ * the row's identity. Their types differ, which the executor refuses. So this gives all of them the
+ * table's type. */
+static void unify_whole_rows(PlannerInfo *root, RelOptInfo *rel, Oid relid)
+{
+    ListCell *cell;
+
+    foreach (cell, list_concat_copy(get_tlist_exprs(root->processed_tlist, true),
+                                    rel->reltarget->exprs)) {
+        Var *var = lfirst(cell);
+
+        if (IsA(var, Var) && var->varno == (int)rel->relid && var->varattno == InvalidAttrNumber) {
+            var->vartype = get_rel_type_id(relid);
+        }
+    }
+}
+
 static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 {
     const struct table *table = plan_table(rel, relid);
@@ -147,6 +204,9 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
     const struct access *access = &info->access;
     bool is_small;
 
+    if ((int)rel->relid == root->parse->resultRelation && uses_whole_old_row(root->parse)) {
+        unify_whole_rows(root, rel, relid);
+    }
     pushdown_choose(root, rel, table, rel->baserestrictinfo, &info->access);
     is_small = access->strategy <= STRATEGY_MULTI && access->requests <= FEW_KEYS;
     if (!is_small) {
@@ -367,20 +427,22 @@ static List *wanted_columns(PlannerInfo *root, RelOptInfo *rel, Oid relid, List 
 {
     Bitmapset *used = NULL, *updated = NULL;
     Relation relation = table_open(relid, NoLock);
-    bool is_whole, is_updated;
+    bool is_whole, is_pruned;
     List *wanted = NIL;
 
     pull_varattnos((Node *)rel->reltarget->exprs, rel->relid, &used);
     pull_varattnos((Node *)local_quals, rel->relid, &used);
     *has_ctid = column_is_used(used, SelfItemPointerAttributeNumber);
     is_whole = column_is_used(used, 0);
-    is_updated = *has_ctid && root->parse->commandType == CMD_UPDATE;
-    if (is_updated) {
+    is_pruned = root->parse->commandType == CMD_UPDATE &&
+                bms_is_member((int)rel->relid, root->all_result_relids) &&
+                !uses_whole_old_row(root->parse) && !compat_returns_old(root->parse);
+    if (is_pruned) {
         updated = get_rel_all_updated_cols(root, rel);
     }
     for (int i = 1; i <= RelationGetNumberOfAttributes(relation); i++) {
         if (column_is_used(used, i) ||
-            (is_whole && (!is_updated || old_column_is_needed(root, relation, updated, i)))) {
+            (is_whole && (!is_pruned || old_column_is_needed(root, relation, updated, i)))) {
             wanted = lappend_int(wanted, i);
         }
     }

@@ -1,0 +1,49 @@
+-- What UPDATE and DELETE see of the old row. Each statement runs on a Cairn table and on a local
+-- one. differs() returns nothing if the results, the errors and the final rows are the same.
+CREATE SCHEMA ours;
+CREATE SCHEMA native;
+CREATE FOREIGN TABLE ours.t (id int OPTIONS (key '1'), n int, s text) SERVER cairn OPTIONS (prefix 'old/t/', format 'json');
+CREATE FOREIGN TABLE ours.raw (key text, value text) SERVER cairn OPTIONS (prefix 'old/raw/');
+CREATE TABLE native.t (id int PRIMARY KEY, n int, s text);
+CREATE TABLE native.raw (key text PRIMARY KEY, value text);
+CREATE TABLE other AS SELECT 1 AS k UNION SELECT 2;
+CREATE FUNCTION outcome(schema text, setup text, statement text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    count int;
+BEGIN
+    PERFORM set_config('search_path', schema || ', public', true);
+    INSERT INTO t VALUES (1, 10, 'a'), (2, 20, 'b');
+    INSERT INTO raw VALUES ('a', 'old');
+    EXECUTE setup;
+    EXECUTE statement;
+    GET DIAGNOSTICS count = ROW_COUNT;
+    RAISE '% % %', count, ARRAY(SELECT t FROM t ORDER BY id), ARRAY(SELECT raw FROM raw ORDER BY key);
+EXCEPTION WHEN OTHERS THEN
+    RETURN CASE SQLSTATE WHEN 'P0001' THEN SQLERRM ELSE SQLSTATE END;
+END $$;
+CREATE FUNCTION differs(statement text, setup text DEFAULT '') RETURNS SETOF text LANGUAGE sql AS $$
+    SELECT format('%s instead of %s', ours, native)
+    FROM outcome('ours', setup, statement) ours, outcome('native', setup, statement) native WHERE ours <> native
+$$;
+\pset tuples_only
+\pset format unaligned
+SELECT outcome('ours', '', 'UPDATE t SET s = t::text');
+-- A reference to the whole row includes the columns that are replaced or otherwise unused.
+SELECT differs('UPDATE t SET s = to_jsonb(t)');
+SELECT differs('UPDATE t SET n = 0 WHERE t IS NOT NULL');
+SELECT differs('UPDATE t SET n = (SELECT length(t::text))');
+SELECT differs('UPDATE t SET n = 0 WHERE EXISTS (SELECT FROM other WHERE k + 7 = length(t::text))');
+SELECT differs('UPDATE t SET n = 0 WHERE id IN (SELECT length(t::text) - 6 - k FROM other GROUP BY k)');
+SELECT differs('UPDATE t SET s = t::text FROM other WHERE k = id');
+SELECT differs('UPDATE t SET n = k FROM other WHERE length(t::text) = k + 7');
+SELECT differs('DELETE FROM t USING other WHERE length(t::text) = k + 7 RETURNING id');
+SELECT differs('UPDATE t SET s = o::text FROM t AS o WHERE o.id = t.id + 1');
+SELECT differs('UPDATE raw SET value = to_json(raw) WHERE key = $$a$$');
+SELECT differs('UPDATE p SET s = p::text', 'CREATE TABLE p (s text, n int); ALTER TABLE t INHERIT p');
+-- RETURNING OLD is an error before PostgreSQL 18.
+SELECT differs('WITH u AS (UPDATE t SET n = 0 RETURNING id, old.n) INSERT INTO raw TABLE u');
+SELECT outcome('ours', '', 'INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET n = 0 RETURNING old.n') IN ('0A000', '42P01');
+SET client_min_messages = warning;
+DROP SCHEMA ours, native CASCADE;
+DROP FUNCTION outcome, differs;
+DROP TABLE other;
