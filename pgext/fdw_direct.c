@@ -16,7 +16,9 @@
  *
  * I1: This is used only if nothing else needs the row: no RETURNING, no triggers (PostgreSQL checks
  *     that), no CHECK constraint, no other condition, and no column except the key in the SET
- *     expression. */
+ *     expression.
+ * I2: Nothing else in the statement can write the row: no WITH query, and no function that runs
+ *     queries. Only fdw_modify.c makes sure that a command changes a row once. */
 #include "scan_state.h"
 #include "effects.h"
 #include "fdw_modify.h"
@@ -64,6 +66,7 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
                         int subplan_index)
 {
     ForeignScan *scan = (ForeignScan *)outerPlan(plan);
+    enum effects effects;
 
     if (plan->returningLists != NIL || plan->rootRelation != 0 ||
         list_length(plan->resultRelations) != 1 || !IsA(scan, ForeignScan) ||
@@ -71,6 +74,10 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
         intVal(list_nth(scan->fdw_private, SCAN_STRATEGY)) != STRATEGY_POINT ||
         (plan->operation == CMD_UPDATE && !sets_value_alone(root, plan, scan))) {
         return false;
+    }
+    effects = effects_of_statement(root);
+    if (root->parent_root != NULL || root->parse->hasModifyingCTE || effects == EFFECTS_QUERIES) {
+        return false; /* I2 */
     }
     if (plan->operation == CMD_UPDATE) { /* append the new value after the key arguments */
         TargetEntry *target = linitial(scan->scan.plan.targetlist);
@@ -80,7 +87,7 @@ static bool plan_direct(PlannerInfo *root, ModifyTable *plan, Index result_relat
     scan->operation = plan->operation;
     scan->resultRelation = result_relation;
     scan->fdw_private = lappend(scan->fdw_private, makeInteger(plan->canSetTag));
-    scan->fdw_private = lappend(scan->fdw_private, makeInteger(effects_of_statement(root)));
+    scan->fdw_private = lappend(scan->fdw_private, makeInteger(effects));
     return true;
 }
 

@@ -43,6 +43,13 @@ SELECT differs('UPDATE p SET s = p::text', 'CREATE TABLE p (s text, n int); ALTE
 -- RETURNING OLD is an error before PostgreSQL 18.
 SELECT differs('WITH u AS (UPDATE t SET n = 0 RETURNING id, old.n) INSERT INTO raw TABLE u');
 SELECT outcome('ours', '', 'INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET n = 0 RETURNING old.n') IN ('0A000', '42P01');
+-- A command changes a row once, also if it could write the row without reading it.
+SELECT differs('WITH u AS (UPDATE raw SET value = 1 WHERE key = $$a$$) UPDATE raw SET value = 2 WHERE key = $$a$$');
+SELECT differs('WITH u AS (UPDATE raw SET value = 1 WHERE key = $$a$$) DELETE FROM raw WHERE key = $$a$$');
+SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1) UPDATE t SET n = 0 WHERE id = 1');
+SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1 RETURNING id) DELETE FROM t WHERE id = (TABLE d)');
+SELECT differs('UPDATE raw SET value = take() WHERE key = $$a$$',
+               'CREATE FUNCTION take() RETURNS text LANGUAGE sql AS $$DELETE FROM raw RETURNING value$$');
 SET client_min_messages = warning;
 DROP SCHEMA ours, native CASCADE;
 DROP FUNCTION outcome, differs;
