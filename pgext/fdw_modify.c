@@ -462,8 +462,7 @@ static struct read_row *row_of(EState *estate, struct modify_state *state,
     return read_set_get(estate, (ItemPointer)DatumGetPointer(handle));
 }
 
-/* May this command still change the row? False: it has already done so (I2). */
-static bool row_is_unchanged(struct modify_state *state, const struct read_row *row)
+bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row)
 {
     struct write_key *own =
         write_buffer_find(write_buffer_get(state->connection), row->key, row->key_size);
@@ -599,7 +598,7 @@ static TupleTableSlot *exec_update(EState *estate, ResultRelInfo *target, TupleT
     MemoryContext old;
 
     modify_check_constraints(estate, target, slot, true);
-    if (!row_is_unchanged(state, row)) {
+    if (!modify_row_is_unchanged(state, row)) {
         return NULL;
     }
     MemoryContextReset(state->row_context);
@@ -668,7 +667,7 @@ static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleT
     struct modify_state *state = target->ri_FdwState;
     struct read_row *row = row_of(estate, state, plan_slot);
 
-    if (!row_is_unchanged(state, row)) {
+    if (!modify_row_is_unchanged(state, row)) {
         return NULL;
     }
     modify_write_delete(state, row);

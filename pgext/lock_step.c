@@ -152,14 +152,19 @@ static void read_ahead(struct lock_step *step, TupleTableSlot *slot, const struc
     row_lock_verify(rows, row_count);
 }
 
-static bool may_read_ahead(const ResultRelInfo *target)
+static bool has_before_trigger(const ModifyTableState *modify, const ResultRelInfo *target)
 {
-    const struct modify_state *state = target->ri_FdwState;
     const TriggerDesc *triggers = target->ri_TrigDesc;
 
-    return state->effects < EFFECTS_QUERIES &&
-           (triggers == NULL ||
-            (!triggers->trig_update_before_row && !triggers->trig_delete_before_row));
+    return triggers != NULL && (modify->operation == CMD_UPDATE ? triggers->trig_update_before_row
+                                                                : triggers->trig_delete_before_row);
+}
+
+static bool may_read_ahead(const ModifyTableState *modify, const ResultRelInfo *target)
+{
+    const struct modify_state *state = target->ri_FdwState;
+
+    return state->effects < EFFECTS_QUERIES && !has_before_trigger(modify, target);
 }
 
 /* Returns the subplan's next row, or NULL. */
@@ -172,7 +177,7 @@ static TupleTableSlot *next_row(struct lock_step *step, struct candidate *candid
             return NULL;
         }
         *candidate = candidate_of(step->modify, slot);
-        if (candidate->row == NULL || !may_read_ahead(candidate->target) ||
+        if (candidate->row == NULL || !may_read_ahead(step->modify, candidate->target) ||
             !row_lock_try(candidate->row) || candidate->row->state != READ_UNVERIFIED) {
             return slot;
         }
@@ -209,6 +214,11 @@ static TupleTableSlot *next_locked_row(PlanState *subplan)
     TupleTableSlot *slot;
 
     while ((slot = next_row(step, &candidate)) != NULL && candidate.row != NULL) {
+        /* A join can return a row again. Its trigger must not fire for the second match. */
+        if (has_before_trigger(step->modify, candidate.target) &&
+            !modify_row_is_unchanged(candidate.target->ri_FdwState, candidate.row)) {
+            continue;
+        }
         if (!row_lock_acquire(candidate.row, LockWaitBlock)) {
             continue;
         }

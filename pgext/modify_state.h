@@ -48,6 +48,9 @@ extern void modify_check_constraints(EState *estate, ResultRelInfo *target, Tupl
                                      bool is_update);
 /* Raises unique_violation (23505). */
 extern void modify_raise_duplicate(struct modify_state *state, const char *key, int size);
+/* Returns false if this command has changed the row already. Raises an error if a function or
+ * trigger of the command has. */
+extern bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row);
 /* Buffers the writes that change `row` to the contents of `slot`. Call it in the per-row memory
  * context. */
 extern void modify_write_change(EState *estate, ResultRelInfo *target, const struct read_row *row,

@@ -50,7 +50,13 @@ SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1) UPDATE t SET n = 0 WHERE 
 SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1 RETURNING id) DELETE FROM t WHERE id = (TABLE d)');
 SELECT differs('UPDATE raw SET value = take() WHERE key = $$a$$',
                'CREATE FUNCTION take() RETURNS text LANGUAGE sql AS $$DELETE FROM raw RETURNING value$$');
+-- A BEFORE trigger fires once for a row that a join returns twice.
+\set trigger 'CREATE TRIGGER tally BEFORE UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION tally()'
+CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS
+    'BEGIN UPDATE raw SET value = value || OLD.id; RETURN coalesce(NEW, OLD); END';
+SELECT differs('UPDATE t SET n = 0 FROM other WHERE id = 1', :'trigger');
+SELECT differs('DELETE FROM t USING other WHERE id = 1', :'trigger');
 SET client_min_messages = warning;
 DROP SCHEMA ours, native CASCADE;
-DROP FUNCTION outcome, differs;
+DROP FUNCTION outcome, differs, tally;
 DROP TABLE other;
