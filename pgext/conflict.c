@@ -90,9 +90,10 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
     existing->is_lock_kept = palloc(sizeof *existing->is_lock_kept * count);
     for (int i = 0; i < count; i++) {
         struct key_lock lock = modify_lock_of(state, keys[i].data, keys[i].len, LCS_FORNOKEYUPDATE);
-        enum key_lock_result result =
-            key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
+        enum key_lock_result result;
 
+        lock.rows_written += i;
+        result = key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
         if (result == KEY_LOCK_BUSY) {
             break;
         }

@@ -399,7 +399,8 @@ struct key_lock modify_lock_of(const struct modify_state *state, const char *key
                               .table = state->table,
                               .key = key,
                               .key_size = size,
-                              .strength = strength };
+                              .strength = strength,
+                              .rows_written = state->rows_written };
 }
 
 static void lock_key(const struct modify_state *state, const char *key, int size,
@@ -604,6 +605,7 @@ static TupleTableSlot *exec_update(EState *estate, ResultRelInfo *target, TupleT
     MemoryContextReset(state->row_context);
     old = MemoryContextSwitchTo(state->row_context);
     modify_write_change(estate, target, row, target->ri_oldTupleSlot, slot);
+    state->rows_written++;
     MemoryContextSwitchTo(old);
     return slot;
 }
@@ -632,6 +634,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     row_key(state->table, slot, &key);
     if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
         slot = conflict_change(estate, target, slot, &existing);
+        state->rows_written++;
         MemoryContextSwitchTo(old);
         return slot;
     }
@@ -641,6 +644,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
         overlap_refresh(state->table, slot, value, size);
     }
     add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
+    state->rows_written++;
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);
     return slot;

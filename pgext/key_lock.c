@@ -10,6 +10,11 @@
  * conflict on. Those have a small allowance of their own, so that one busy row cannot make a large
  * UPDATE fail again and again.
  *
+ * A *ticket* lets a transaction keep max_locks_per_transaction more. It is itself an advisory lock,
+ * which bounds the tickets in the server without shared memory of our own. All tickets together
+ * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
+ * takes none, so that they remain for job queues and for transactions of many small statements.
+ *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.
  * I2: A lock belongs to the resource owner of its subtransaction, which releases it at a rollback
@@ -19,12 +24,15 @@
 
 #include "access/xact.h"
 #include "common/hashfn.h"
+#include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
 enum {
     TAG_CLASS = 25441, /* pg_locks.objsubid; the functions pg_advisory_* use 1 and 2 */
+    TICKET_CLASS = 25442,
+    BACKENDS_PER_TICKET = 4,
     CONTENDED_MAX = 32,
     HELD_FIRST = 16,
 };
@@ -41,6 +49,7 @@ static struct {
     struct held_lock *locks; /* in TopMemoryContext */
     int count, capacity;
     int key_count; /* entries that are no upgrades */
+    int ticket_count, ticket_next; /* a transaction tries each ticket once */
 } held;
 
 /* The hashes of the contended keys. The newest replaces the oldest. */
@@ -103,11 +112,36 @@ void key_lock_note_conflict(const char *key, int size)
     }
 }
 
-static bool has_room(const struct key_lock *lock, uint64 id)
+/* --- The limit */
+
+/* Returns false if no ticket is available. A ticket is kept until the transaction ends. */
+static bool take_ticket(void)
 {
-    return held.key_count < max_locks_per_xact ||
-           (held.key_count - CONTENDED_MAX < max_locks_per_xact &&
-            is_contended(id ^ lock->connection->endpoints_hash));
+    ResourceOwner owner = CurrentResourceOwner;
+    int total = MaxBackends / BACKENDS_PER_TICKET;
+    bool is_taken = false;
+
+    CurrentResourceOwner = TopTransactionResourceOwner; /* an abort resets it */
+    while (!is_taken && held.ticket_next < total && held.ticket_count < total / 2) {
+        LOCKTAG tag;
+
+        SET_LOCKTAG_ADVISORY(tag, InvalidOid, 0, held.ticket_next++, TICKET_CLASS);
+        is_taken = LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL;
+    }
+    CurrentResourceOwner = owner;
+    held.ticket_count += is_taken;
+    return is_taken;
+}
+
+/* Returns true if the transaction may keep this lock. It takes a ticket if it needs one. */
+static bool make_room(const struct key_lock *lock, uint64 id)
+{
+    int64 limit = (int64)max_locks_per_xact * (1 + held.ticket_count);
+
+    return held.key_count < limit ||
+           (held.key_count < limit + CONTENDED_MAX &&
+            is_contended(id ^ lock->connection->endpoints_hash)) ||
+           (lock->rows_written < (uint64)max_locks_per_xact && take_ticket());
 }
 
 /* --- The lock manager */
@@ -203,7 +237,7 @@ enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolic
         key_lock_note_conflict(lock->key, lock->key_size);
         wait_for(lock, id);
     }
-    if (!is_upgrade && !has_room(lock, id)) {
+    if (!is_upgrade && !make_room(lock, id)) {
         manager_release(id, lock->strength);
         return was_free ? KEY_LOCK_WAS_FREE : KEY_LOCK_BECAME_FREE;
     }
@@ -251,7 +285,7 @@ static void on_subtransaction(SubXactEvent event, SubTransactionId id, SubTransa
 static void on_transaction(XactEvent event, void *arg)
 {
     if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE) {
-        held.count = held.key_count = 0;
+        held.count = held.key_count = held.ticket_count = held.ticket_next = 0;
     }
 }
 

@@ -19,6 +19,7 @@ struct key_lock {
     const char *key;
     int key_size;
     LockClauseStrength strength;
+    uint64 rows_written; /* by the statement so far; many make it a bulk write */
 };
 
 enum key_lock_result {

@@ -21,6 +21,7 @@ struct modify_state {
     AttrNumber ctid_attnum, row_attnum; /* junk columns of the plan */
     ModifyTableState *upsert;           /* NULL without ON CONFLICT */
     enum effects effects;
+    uint64 rows_written;
     Bitmapset *updated;  /* the targets of SET, as ExecGetUpdatedCols returns them */
     bool *is_set;        /* UPDATE: the columns to write, indexed by attnum - 1 */
     bool checks_at_once; /* report duplicate keys in this statement, not at commit */

@@ -36,7 +36,8 @@ static struct key_lock lock_of(const struct scan_state *scan, const char *key, i
                               .table = scan->table,
                               .key = key,
                               .key_size = size,
-                              .strength = scan->lock_strength };
+                              .strength = scan->lock_strength,
+                              .rows_written = scan->is_modified ? scan->rows_locked : 0 };
 }
 
 /* --- Early locks */
@@ -73,6 +74,7 @@ static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy polic
 
     row->is_locked = result != KEY_LOCK_BUSY;
     row->is_lock_kept = result == KEY_LOCK_KEPT;
+    row->scan->rows_locked += row->is_locked;
     if (row->is_locked && row->state == READ_UNVERIFIED &&
         (row->version == 0 || (row->scan->early.row == row && result != KEY_LOCK_BECAME_FREE))) {
         row->state = READ_CURRENT;

@@ -55,6 +55,7 @@ struct scan_state {
     LockClauseStrength lock_strength; /* LCS_NONE if the statement locks none of the rows */
     bool is_modified;                 /* the table is a target of UPDATE or DELETE */
     struct early_lock early;
+    uint64 rows_locked;
     /* COMMIT verifies that the row is unchanged, and nothing else depends on the read. */
     bool is_checked;
     bool *wanted;

@@ -69,6 +69,22 @@ subtest 'more rows than locks' => sub {
        'a rollback to a savepoint makes room');
 };
 
+subtest 'further locks, for all but bulk writes' => sub {
+    my $take    = 'SELECT id FROM t ORDER BY id LIMIT 100 FOR UPDATE SKIP LOCKED';
+    my $tickets = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 25442";
+    is(join('', map { $_->ask("BEGIN; SELECT min(id), max(id) FROM ($take) AS taken") } $one, $two), "1|100\n101|200\n",
+       'two workers take batches that do not overlap');
+    $_->ask('ROLLBACK') for $one, $two;
+    is($one->ask("BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g $_; $tickets; ROLLBACK"), "0\n", "a bulk INSERT takes none $_")
+        for '', 'ON CONFLICT DO NOTHING';
+    $one->ask('BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g; UPDATE t SET v = v WHERE id = 7');
+    like($two->ask('SELECT id FROM t WHERE id = 7 FOR UPDATE NOWAIT'), qr/ERROR:  55P03/, 'a statement after it keeps its lock');
+    my ($all, $kept, $taken) = split /\n/, $one->ask("SELECT count(*) FROM (TABLE t FOR UPDATE) AS locked; $locks; $tickets");
+    is($all, 2000, 'a locking clause returns all rows');
+    ok($kept > 128 && $kept <= 64 * (1 + $taken) + 32 && $kept < $all, "and keeps a bounded number of locks: $kept");
+    is($one->ask("ROLLBACK; $tickets"), "0\n", 'the allowance ends with the transaction');
+};
+
 subtest 'rechecks in a join with batched lookups' => sub {
     my $join = 'UPDATE t SET v = t.v + o.id FROM t AS o WHERE o.id = t.id + 1000 AND t.id IN (1, 2, 3) RETURNING t.v';
     like($one->ask("EXPLAIN $join"), qr/Cairn Lookahead/, 'the plan');
