@@ -29,6 +29,8 @@
 
 /* Up to this size, the value of a single row is fetched together with its version. */
 enum { EAGER_VALUE_BYTES = 16 << 10 };
+/* After a changed row, so many of the next rows are read again even if their locks are not kept. */
+enum { REREADS_AFTER_CHANGE = 1024 };
 
 static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
 {
@@ -106,8 +108,10 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
         if (result == KEY_LOCK_BUSY) {
             return false;
         }
-        /* Without the lock, a second read would guarantee nothing, at a round trip per row. */
-        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED) {
+        /* Without the lock, a second read guarantees nothing, and costs a round trip per row. It
+         * pays only if a transaction that committed since the scan may have changed more rows. */
+        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED &&
+            row->scan->rows_locked > row->scan->rereads_until) {
             row->state = READ_CURRENT;
         }
     }
@@ -158,7 +162,10 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
 
     if (is_unchanged(row, lookups, index)) {
         row->state = READ_CURRENT;
-    } else if (IsolationUsesXactSnapshot()) {
+        return;
+    }
+    row->scan->rereads_until = row->scan->rows_locked + REREADS_AFTER_CHANGE;
+    if (IsolationUsesXactSnapshot()) {
         /* For a locking clause, PostgreSQL reports a deleted row as updated. */
         row_lock_refuse_change(!is_row && row->scan->is_modified);
     } else if (is_row) {

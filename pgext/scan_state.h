@@ -56,6 +56,8 @@ struct scan_state {
     bool is_modified;                 /* the table is a target of UPDATE or DELETE */
     struct early_lock early;
     uint64 rows_locked;
+    uint64
+        rereads_until; /* up to this rows_locked, even rows whose locks are not kept are reread */
     /* COMMIT verifies that the row is unchanged, and nothing else depends on the read. */
     bool is_checked;
     bool *wanted;

@@ -67,6 +67,15 @@ subtest 'more rows than locks' => sub {
     is($one->ask('SELECT v, count(*) FROM t GROUP BY v ORDER BY v'), "2|1998\n12|1\n22|1\n", 'no update is lost');
     is($one->ask("BEGIN; SAVEPOINT s; DELETE FROM t; ROLLBACK TO s; DELETE FROM t WHERE id = 5; $locks; ROLLBACK"), "1\n",
        'a rollback to a savepoint makes room');
+
+    # The function keeps the statement from reading its rows again in batches.
+    $one->ask("CREATE FUNCTION next(v int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN v + 1; END'");
+    my $rows = 'id BETWEEN 1001 AND 1200';
+    $two->ask("BEGIN; UPDATE t SET v = v + 1 WHERE $rows");
+    $one->send("BEGIN; UPDATE t SET v = next(v) WHERE $rows; COMMIT; SELECT DISTINCT v FROM t WHERE $rows");
+    $postgres->wait_locked($pid_one);
+    $two->ask('COMMIT');
+    is($one->receive, "4\n", 'a statement that has waited for another large one rechecks its unlocked rows too');
 };
 
 subtest 'further locks, for all but bulk writes' => sub {
