@@ -24,10 +24,12 @@
 #include "option.h"
 #include "overlap.h"
 #include "read_set.h"
+#include "reading.h"
 #include "repeat.h"
 #include "row.h"
 #include "row_lock.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/sysattr.h"
@@ -183,6 +185,7 @@ static struct modify_state *begin(EState *estate, ResultRelInfo *target, Command
     modify_check_allowed(state->table);
     state->connection = connection_get(state->table->server_id, user_id);
     write_buffer_get(state->connection); /* from here on the handle must stay */
+    state->estate = estate;
     state->cid = cid;
     state->is_set = palloc0(sizeof *state->is_set * (state->table->column_count + 1));
     state->checks_at_once = IsTransactionBlock() || GetCurrentTransactionNestLevel() > 1;
@@ -274,6 +277,25 @@ static bool is_certainly_stored(struct modify_state *state, struct cairn_request
     return status == 0;
 }
 
+/* Raises 40001 if a SERIALIZABLE transaction has read that the key is absent. A duplicate error
+ * would contradict that read, and applications do not retry it. */
+static void refuse_phantom(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    if (!serial_has_read(state->connection, request.key, (int)request.key_size)) {
+        return;
+    }
+    request.consistency = CAIRN_SNAPSHOT;
+    request.snapshot = reading_snapshot(reading_join(state->connection, state->estate, false));
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    if (status != 0) {
+        row_lock_refuse_change(false);
+    }
+}
+
 /* Looks the inserted keys up: 23505 for one that is there. */
 static void check_pending(struct modify_state *state)
 {
@@ -296,6 +318,7 @@ static void check_pending(struct modify_state *state)
     connection_call_many(state->connection, state->pending, asked, state->results, false);
     for (int i = 0; i < asked; i++) {
         if (state->results[i].status == 0 && is_certainly_stored(state, state->pending[i])) {
+            refuse_phantom(state, state->pending[i]);
             ereport(ERROR,
                     (errcode(ERRCODE_UNIQUE_VIOLATION),
                      errmsg("duplicate key value in foreign table \"%s\"", state->table->name),

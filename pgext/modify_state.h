@@ -17,6 +17,7 @@
 struct modify_state {
     struct table *table;
     struct connection *connection;
+    EState *estate;
     CommandId cid;
     AttrNumber ctid_attnum, row_attnum; /* junk columns of the plan */
     ModifyTableState *upsert;           /* NULL without ON CONFLICT */

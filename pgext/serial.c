@@ -169,6 +169,25 @@ void serial_range_finish(struct serial_range *range)
     }
 }
 
+bool serial_has_read(const struct connection *connection, const char *key, int size)
+{
+    struct key_item item = { .bytes = (char *)key, .size = size };
+    ListCell *cell;
+
+    if (connection->reads == NULL) {
+        return false;
+    }
+    foreach (cell, connection->reads->ranges) {
+        const struct serial_range *range = lfirst(cell);
+
+        if (compare_items(&range->from, &item, 0) <= 0 &&
+            (range->to.size == 0 || compare_items(&item, &range->to, 0) < 0)) {
+            return true;
+        }
+    }
+    return hash_search(connection->reads->keys, &item, HASH_FIND, NULL) != NULL;
+}
+
 /* --- Choosing the ranges to check */
 
 /* Narrows the range to what its scan has covered. Returns false if that is nothing. */

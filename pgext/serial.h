@@ -23,6 +23,8 @@ extern struct serial_range *serial_note_range(struct connection *connection,
                                               const struct key_range *range, bool is_reverse);
 extern void serial_range_reach(struct serial_range *range, const struct cairn_entry *entry);
 extern void serial_range_finish(struct serial_range *range);
+/* Returns true if the key was looked up, or is in a range that a scan has begun to read. */
+extern bool serial_has_read(const struct connection *connection, const char *key, int size);
 
 /* At the transaction's end: returns true if it has reads that must be checked. */
 extern bool serial_must_check(const struct connection *connection);

@@ -164,6 +164,12 @@ subtest 'SERIALIZABLE' => sub {
     both('a transaction may write into the range that it has scanned', '1|11 2|21 3|2',
         "$serializable; UPDATE t SET v = v + 1; INSERT INTO t SELECT 3, count(*) FROM t; COMMIT", $rows);
 
+    my $taken = "B: $serializable; INSERT INTO t VALUES (3, 0); COMMIT";
+    both("a key that was read as absent is a conflict, not a duplicate: $_", '0 40001',
+        "$serializable; SELECT count(*) FROM t WHERE $_", $taken, 'INSERT INTO t VALUES (3, 1)') for 'id = 3', 'id > 2';
+    both('a key that was not read is a duplicate', '10 23505', "$serializable; SELECT v FROM t WHERE id = 1", $taken, 'INSERT INTO t VALUES (3, 1)');
+    both('so is one that was read as present', '30 23505', "$serializable; SELECT sum(v) FROM t", 'INSERT INTO t VALUES (2, 1)');
+
     my $write = 'UPDATE t SET v = 0 WHERE id = 1';
     ours("a scan conflicts with $_", '30 40001', "$serializable; SELECT sum(v) FROM t; $write", "B: $_", 'COMMIT')
         for 'INSERT INTO t VALUES (3, 0)', 'UPDATE t SET v = 0 WHERE id = 2', 'DELETE FROM t WHERE id = 2';
