@@ -145,6 +145,10 @@ subtest 'snapshots' => sub {
     ours('it is released with its statement, also after an error', '30 f 22012 f',
         'BEGIN; SELECT stable(1) + stable(2); SELECT bool_or(is_used) FROM cairn_connections; SAVEPOINT s',
         'SELECT stable(1) / 0', 'ROLLBACK TO s; SELECT bool_or(is_used) FROM cairn_connections');
+    my $parallel = q{SELECT FROM pg_settings, set_config(name, 'on', true) WHERE name IN ('force_parallel_mode', 'debug_parallel_query')};
+    $sessions{A}->ask("CREATE FUNCTION public.total() RETURNS int STABLE PARALLEL SAFE LANGUAGE sql AS 'SELECT sum(v) FROM t'");
+    both('a parallel worker can read', '30', "BEGIN; $parallel; SELECT total()");
+    ours("but not where it would be wrong: $_", '0A000', "$_; $parallel; SELECT total()") for 'BEGIN; DELETE FROM t', $serializable;
     is($postgres->value('SET search_path = ours, public; SELECT stable(1) + transfer() + stable(2)'), 30, "also in a session's first statement");
 };
 
