@@ -32,6 +32,7 @@
 #include "miscadmin.h"
 #include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
+#include "tcop/utility.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/portal.h"
@@ -60,6 +61,10 @@ struct repeat {
 
 static ExecutorRun_hook_type next_run;
 static ExecutorFinish_hook_type next_finish;
+static ProcessUtility_hook_type next_utility;
+
+/* The client's portal, while the innermost utility command is its EXECUTE; otherwise NULL. */
+static Portal execute_portal;
 
 /* --- Tracking the transaction's statements */
 
@@ -303,13 +308,22 @@ static void run_and_commit(COMPAT_RUN_PARAMETERS)
  *
  * A simple query message with several statements has an implicit transaction block. Simple query
  * portals are invisible to pg_cursors. So are those of EXECUTE, but their source text differs. In
- * the extended protocol, a Sync must follow immediately, because a pipeline is one transaction. */
+ * the extended protocol, a Sync must follow immediately, because a pipeline is one transaction.
+ *
+ * The arguments of EXECUTE are evaluated before its statement. If they have written local tables,
+ * deferred constraints could still fail. */
 static bool is_whole_transaction(Portal portal)
 {
     if (IsTransactionBlock() || GetCurrentTransactionNestLevel() > 1 ||
         MyBackendType != B_BACKEND || whereToSendOutput != DestRemote ||
         list_length(portal->stmts) != 1 || (MyXactFlags & XACT_FLAGS_PIPELINING) != 0) {
         return false;
+    }
+    if (execute_portal != NULL && !portal->visible) {
+        if (TransactionIdIsValid(GetTopTransactionIdIfAny())) {
+            return false;
+        }
+        portal = execute_portal;
     }
     return portal->visible ? compat_next_message_type() == 'S'
                            : portal->sourceText == debug_query_string;
@@ -343,8 +357,31 @@ static void executor_finish(QueryDesc *query)
     }
 }
 
+static void process_utility(PlannedStmt *plan, const char *text, bool is_read_only_tree,
+                            ProcessUtilityContext context, ParamListInfo params,
+                            QueryEnvironment *environment, DestReceiver *destination,
+                            QueryCompletion *completion)
+{
+    Portal outer = execute_portal;
+    bool is_execute = context == PROCESS_UTILITY_TOPLEVEL && IsA(plan->utilityStmt, ExecuteStmt);
+
+    execute_portal = is_execute ? ActivePortal : NULL;
+    PG_TRY();
+    {
+        (next_utility != NULL ? next_utility : standard_ProcessUtility)(
+            plan, text, is_read_only_tree, context, params, environment, destination, completion);
+    }
+    PG_FINALLY();
+    {
+        execute_portal = outer;
+    }
+    PG_END_TRY();
+}
+
 void repeat_init(void)
 {
+    next_utility = ProcessUtility_hook;
+    ProcessUtility_hook = process_utility;
     next_run = ExecutorRun_hook;
     ExecutorRun_hook = executor_run;
     next_finish = ExecutorFinish_hook;

@@ -65,6 +65,9 @@ subtest 'an autocommit statement' => sub {
     is(meanwhile('DELETE FROM t WHERE id = 1 AND gate(v) = 10', 23) . row(), '23|outside', 'DELETE checks again, too');
     is(meanwhile('UPDATE t SET v = v + 1 RETURNING id, v', 50), "1|51\n2|1\n", 'several rows, without a function');
     is(meanwhile('INSERT INTO t VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = gate(t.v) + 5 RETURNING v', undef), "5\n", 'an upsert');
+    $one->ask('PREPARE gated (int) AS UPDATE t SET v = gate(v) + $1 WHERE id = 1 RETURNING v');
+    is(meanwhile('EXECUTE gated (2)', 20), "22\n", 'a prepared statement');
+    like(meanwhile(q{DO 'BEGIN EXECUTE ''EXECUTE gated (2)''; END'}, 20), qr/ERROR:  40001/, 'but not in a function');
     like(meanwhile('UPDATE t SET v = gate(v) + 1 WHERE id = 1', 999), qr/ERROR:  23514/, 'a later attempt can fail');
     is($one->ask('SELECT v FROM t WHERE id = 1'), "999\n", 'which leaves the session usable');
 };
