@@ -146,7 +146,7 @@ subtest 'snapshots' => sub {
         'BEGIN; SELECT stable(1) + stable(2); SELECT bool_or(is_used) FROM cairn_connections; SAVEPOINT s',
         'SELECT stable(1) / 0', 'ROLLBACK TO s; SELECT bool_or(is_used) FROM cairn_connections');
     my $parallel = q{SELECT FROM pg_settings, set_config(name, 'on', true) WHERE name IN ('force_parallel_mode', 'debug_parallel_query')};
-    $sessions{A}->ask("CREATE FUNCTION public.total() RETURNS int STABLE PARALLEL SAFE LANGUAGE sql AS 'SELECT sum(v) FROM t'");
+    $sessions{A}->ask("COMMIT; CREATE FUNCTION public.total() RETURNS int STABLE PARALLEL SAFE LANGUAGE sql AS 'SELECT sum(v) FROM t'");
     both('a parallel worker can read', '30', "BEGIN; $parallel; SELECT total()");
     ours("but not where it would be wrong: $_", '0A000', "$_; $parallel; SELECT total()") for 'BEGIN; DELETE FROM t', $serializable;
     is($postgres->value('SET search_path = ours, public; SELECT stable(1) + transfer() + stable(2)'), 30, "also in a session's first statement");
@@ -168,10 +168,11 @@ subtest 'SERIALIZABLE' => sub {
     both('a transaction may write into the range that it has scanned', '1|11 2|21 3|2',
         "$serializable; UPDATE t SET v = v + 1; INSERT INTO t SELECT 3, count(*) FROM t; COMMIT", $rows);
 
-    my $taken = "B: $serializable; INSERT INTO t VALUES (3, 0); COMMIT";
     both("a key that was read as absent is a conflict, not a duplicate: $_", '0 40001',
-        "$serializable; SELECT count(*) FROM t WHERE $_", $taken, 'INSERT INTO t VALUES (3, 1)') for 'id = 3', 'id > 2';
-    both('a key that was not read is a duplicate', '10 23505', "$serializable; SELECT v FROM t WHERE id = 1", $taken, 'INSERT INTO t VALUES (3, 1)');
+        "$serializable; SELECT count(*) FROM t WHERE $_",
+        "B: $serializable; INSERT INTO t SELECT 3, count(*) FROM t WHERE $_; COMMIT", 'INSERT INTO t VALUES (3, 1)') for 'id = 3', 'id > 2';
+    both('a key that was not read is a duplicate', '10 23505', "$serializable; SELECT v FROM t WHERE id = 1",
+        'B: INSERT INTO t VALUES (3, 0)', 'INSERT INTO t VALUES (3, 1)');
     both('so is one that was read as present', '30 23505', "$serializable; SELECT sum(v) FROM t", 'INSERT INTO t VALUES (2, 1)');
 
     my $write = 'UPDATE t SET v = 0 WHERE id = 1';
