@@ -43,6 +43,7 @@
 #include "base/reference.h"
 #include "request/tickets.h"
 #include "request/verb_txn_private.h"
+#include "store/store_txn_result.h"
 
 enum { SETTLE_TIMEOUT_MS = 3000 };
 
@@ -340,6 +341,8 @@ static void fill_response(struct request *request, Cairn__V1__TxnResponse *respo
         response->version = txn->step_count == 1 ? home->version : 0;
         response->time = home->time;
         response->ticket = tickets_issue_created(request, ticket);
+    } else if (txn->status == ERR_CONDITION_FAILED) {
+        response->version = txn->is_uncompared;
     }
 }
 
@@ -360,12 +363,14 @@ static void answer(struct request *request)
 }
 
 /* Notes the first failure. */
-static void note(struct txn *txn, uint32_t step, int status, uint64_t item)
+static void note(struct txn *txn, uint32_t step, int status, uint64_t reported)
 {
     if (txn->status == 0) {
+        uint32_t item = (uint32_t)reported; /* see store/store_txn_result.h */
         bool is_condition = is_final(status) && status != ERR_ABORTED;
         txn->status = status;
-        txn->failed = !is_condition ? 0 : txn->numbers ? txn->numbers[step][item] : (uint32_t)item;
+        txn->failed = !is_condition ? 0 : txn->numbers ? txn->numbers[step][item] : item;
+        txn->is_uncompared = is_condition && (reported & STORE_TXN_UNCOMPARED);
         txn->failed_group = txn->is_staged ? txn->steps[step].group : 0;
     }
 }
@@ -374,10 +379,8 @@ static void alone_done(struct request *request)
 {
     struct txn *txn = request->txn;
     const struct store_result *result = &txn->steps[0].result;
-    txn->status = result->status;
-    txn->failed = is_final(result->status) && result->status != ERR_ABORTED
-                      ? txn->numbers[0][result->version]
-                      : 0;
+    txn->status = 0;
+    note(txn, 0, result->status, result->version);
     answer(request);
 }
 

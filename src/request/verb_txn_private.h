@@ -66,6 +66,7 @@ struct txn {
     /* The first failure, which is reported to the client. */
     int status;
     uint32_t failed, failed_group;
+    bool is_uncompared; /* the failed item has STORE_TXN_UNCOMPARED */
     /* Called when all open steps are done. It begins more steps or ends the request. */
     void (*next)(struct request *request);
     /* Called when the deadline has passed. */

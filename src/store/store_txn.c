@@ -28,8 +28,11 @@
 #include "base/check.h"
 #include "base/hlc.h"
 #include "base/internal_key.h"
+#include "base/level.h"
 #include "base/name.h"
+#include "base/reference.h"
 #include "store/store_range.h"
+#include "store/store_txn_result.h"
 #include "store/txn_cost.h"
 
 enum {
@@ -140,10 +143,20 @@ static struct command command_of(const struct command *whole, const struct batch
     return command;
 }
 
+/* Returns whether the item's value condition has met a large value, of which the record holds only
+ * the reference. A write that expects that reference is a move, and is meant to match. */
+static bool meets_large_value(const struct store_planned *planned, const struct batch_item *item)
+{
+    return planned->status == 0 && item->condition == BATCH_IF_VALUE && planned->was_reference &&
+           planned->command.feature_level >= LEVEL_0_2 &&
+           !(batch_writes(item) && span_equal(planned->value, item->expected));
+}
+
 static int judge(const struct store_planned *planned, const struct batch_item *item)
 {
-    bool is_other = planned->status == 0 && item->condition == BATCH_IF_VALUE &&
-                    !span_equal(planned->value, item->expected);
+    bool is_other =
+        planned->status == 0 && item->condition == BATCH_IF_VALUE &&
+        (meets_large_value(planned, item) || !span_equal(planned->value, item->expected));
     if (planned->status == 0 && item->kind == BATCH_DELETE && item->attributes.mask != 0) {
         is_other = is_other || planned->xattr_list != internal_xattrs_of(&item->attributes).number;
     }
@@ -202,6 +215,7 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
             continue;
         }
         struct store_planned *planned = &plan->items[plan->count];
+        bool is_uncompared = false;
         result->status =
             !store_owns_key(replica, item.key) ? ERR_WRONG_PARTITION
             : !settles && store_is_locked(replica, item.key, batch_writes(&item), UINT64_MAX)
@@ -221,9 +235,11 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
             /* The keys were locked since the prepare, so the conditions still hold when
              * settling. */
             result->status = settles ? 0 : judge(planned, &item);
+            is_uncompared = result->status != 0 && meets_large_value(planned, &item) &&
+                            reference_size(planned->value) == item.expected.size;
         }
         if (result->status != 0) {
-            result->version = at;
+            result->version = at | (is_uncompared ? STORE_TXN_UNCOMPARED : 0);
             break;
         }
     }

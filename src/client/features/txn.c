@@ -12,6 +12,9 @@
  * lost, and applied at most once. The next attempt starts only when the previous one is known to
  * have had no effect.
  *
+ * An attempt that meets hard links (txn_names.c) or has a value condition on a large value
+ * (txn_values.h) is refused. The client then rewrites the batch, in that order, and tries again.
+ *
  * A large transaction stages its items first (stage.h), and each attempt only refers to them. So
  * does a *load*, a transaction that the caller writes item by item (core_load_open).
  *
@@ -36,6 +39,7 @@
 #include "client/features/range.h"
 #include "client/features/stage.h"
 #include "client/features/ticket_cache.h"
+#include "client/features/txn_values.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
@@ -58,9 +62,11 @@ struct core_txn {
     struct buf keys;
     struct cairn_outcome outcome;
     struct stage *stage;     /* NULL if the transaction fits in one frame */
+    bool is_stage_outdated;  /* it holds pinned conditions that `values` no longer knows */
     struct span rest;        /* the part of the batch that is not staged yet */
     struct buf named;        /* the output of stage_name */
     struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
+    struct txn_values *values; /* the last comparison of large values; NULL if there is none */
     /* Range conditions. In `batch` they follow the `key_items` other items. */
     struct range_cost *range_costs; /* by partition; NULL if there is no range */
     size_t range_parts, key_items;
@@ -72,10 +78,12 @@ struct core_txn {
 
 static void try(struct core_txn *txn);
 static void read_else(struct core_txn *txn);
+static void fill_stage(void *arg);
 
 static void txn_free(struct core_txn *txn)
 {
     stage_free(txn->stage);
+    txn_values_free(txn->values);
     txn_names_free(txn->names);
     buf_fini(&txn->named);
     cairn_outcome_free(&txn->outcome);
@@ -124,10 +132,23 @@ static void finish(struct core_txn *txn, int status)
     txn_free(txn);
 }
 
+/* Returns the batch with its hard links resolved. */
+static struct span resolved_batch(const struct core_txn *txn)
+{
+    return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
+}
+
 /* Returns the batch that is sent to the nodes. */
 static struct span sent_batch(const struct core_txn *txn)
 {
-    return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
+    return txn->values ? txn_values_batch(txn->values) : resolved_batch(txn);
+}
+
+static void drop_values(struct core_txn *txn)
+{
+    txn->is_stage_outdated |= txn->stage && txn->values;
+    txn_values_free(txn->values);
+    txn->values = NULL;
 }
 
 static uint32_t left_ms(const struct core_txn *txn)
@@ -155,7 +176,7 @@ static void note_id(struct core_txn *txn)
     if (!core->topology || mark.client_time == 0) {
         return; /* never sent */
     }
-    for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
+    for (struct span rest = resolved_batch(txn); !txn->stage && batch_next(&rest, &item);) {
         /* a range condition involves all partitions */
         size_t partition = item.kind == BATCH_RANGE ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
@@ -204,6 +225,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
         txn->core->now_us >= txn->deadline_us) {
         return false;
     }
+    drop_values(txn);
     txn_names_free(txn->names);
     txn->names = txn_names_find(txn->core, buf_span(&txn->batch), left_ms(txn), on_names, txn);
     return txn->names != NULL;
@@ -215,6 +237,75 @@ static size_t caller_index(const struct core_txn *txn, size_t item)
     return txn->range_parts == 0 || item < txn->key_items
                ? item
                : txn->key_items + (item - txn->key_items) / txn->range_parts;
+}
+
+/* Ends the attempts. If a condition has failed, performs the caller's reads first. */
+static void conclude(struct core_txn *txn, int status)
+{
+    if (is_refusal(status) && txn->read_count > 0) {
+        txn->outcome.status = status;
+        read_else(txn);
+    } else {
+        finish(txn, status);
+    }
+}
+
+/* Sends the batch again after its conditions have changed, which makes staged pieces useless. */
+static void resend(struct core_txn *txn)
+{
+    if (!txn->stage) {
+        try(txn);
+        return;
+    }
+    stage_free(txn->stage);
+    txn->stage = NULL;
+    txn->is_stage_outdated = false;
+    buf_clear(&txn->named);
+    txn->rest = sent_batch(txn);
+    txn->timeout_us = left_ms(txn) * 1000ull; /* fill_stage restarts the timeout */
+    int status = stage_new(txn->core, fill_stage, txn, &txn->stage);
+    if (status != 0) {
+        finish(txn, status);
+    }
+}
+
+static void on_compared(void *arg, int status, size_t failed)
+{
+    struct core_txn *txn = arg;
+    if (status == 0) {
+        resend(txn);
+        return;
+    }
+    drop_values(txn);
+    txn->outcome.failed = failed;
+    conclude(txn, status);
+}
+
+/* Returns whether the failed item's value condition may hold nevertheless, because the node could
+ * not compare it or because it was pinned. A load has no batch to send again, so it fails. */
+static bool needs_comparison(const struct core_txn *txn, const struct cairn_result *result)
+{
+    size_t failed = txn->outcome.failed;
+    if (result->status != ERR_CONDITION_FAILED) {
+        return false;
+    }
+    bool is_uncompared = result->meta.version != 0; /* see TxnResponse */
+    return (is_uncompared && txn_values_has_condition(resolved_batch(txn), failed)) ||
+           (txn->values && txn_values_is_pinned(txn->values, failed));
+}
+
+static void compare_values(struct core_txn *txn)
+{
+    int status = ERR_ABORTED;
+    drop_values(txn);
+    txn->outcome.failed = 0;
+    if (++txn->attempts < ATTEMPTS_MAX && txn->core->now_us < txn->deadline_us) {
+        status = txn_values_compare(txn->core, resolved_batch(txn), txn->deadline_us, on_compared,
+                                    txn, &txn->values);
+    }
+    if (status != 0) {
+        finish(txn, status);
+    }
 }
 
 static void on_tried(void *arg, struct cairn_result *result)
@@ -236,12 +327,11 @@ static void on_tried(void *arg, struct cairn_result *result)
     txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED ? 0
                           : txn->stage ? stage_item(txn->stage, result->meta.size)
                                        : caller_index(txn, result->meta.size & UINT32_MAX);
-    if (is_refusal(status) && txn->read_count > 0) {
-        txn->outcome.status = status;
-        read_else(txn);
-        return;
+    if (needs_comparison(txn, result)) {
+        compare_values(txn);
+    } else {
+        conclude(txn, status);
     }
-    finish(txn, status);
 }
 
 static void try(struct core_txn *txn)
@@ -395,7 +485,11 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
     }
     if (do_conditions_hold(txn, results)) { /* nothing was written, so it is safe to try again */
         txn->was_overtaken = true;
-        try(txn);
+        if (txn->is_stage_outdated) {
+            resend(txn);
+        } else {
+            try(txn);
+        }
         return;
     }
     bool is_judged = count > 1;
