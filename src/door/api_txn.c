@@ -14,11 +14,7 @@
  * I3  "Not committed" is reported only after a receipt says so. An earlier request with the same id
  *     may still be on its way, and I1 then keeps it from committing.
  *
- * Any other error, such as a timeout, describes only the present request and leaves the id open.
- *
- * The cluster compares a value condition with the stored record, which for a large value is only a
- * reference to its chunks. So the gateway reads such a value and compares it. If it is equal, the
- * transaction requires its version instead, and starts again if that version has been replaced. */
+ * Any other error, such as a timeout, describes only the present request and leaves the id open. */
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -52,10 +48,6 @@ struct deciding {
     char digest[DIGEST_BYTES];                 /* of this request */
     void (*report)(struct deciding *deciding); /* answers once `receipt` is final */
     struct cairn_transaction transaction;
-    struct cairn_check *checks; /* the transaction's */
-    size_t *compared;           /* indexes of the value conditions whose keys are being read */
-    size_t compared_count;
-    uint64_t deadline_us;
     Cairn__V1__Record **else_reads; /* NULL unless a condition has failed */
 };
 
@@ -245,33 +237,12 @@ static bool keep_else_reads(struct deciding *deciding, const struct cairn_result
     return true;
 }
 
-static void commit_start(struct deciding *deciding);
-
-/* Returns whether the transaction failed on a version that stands for a large value. The key may
- * still have that value. */
-static bool has_stale_comparison(const struct deciding *deciding,
-                                 const struct cairn_outcome *outcome)
-{
-    const Cairn__V1__Transaction *request = deciding->call->request;
-
-    return is_refusal(outcome->status) && outcome->failed < request->n_conditions &&
-           request->conditions[outcome->failed]->test_case == CAIRN__V1__COMPARISON__TEST_VALUE &&
-           deciding->checks[outcome->failed].condition == CAIRN_IF_VERSION;
-}
-
 static void commit_done(void *arg, struct cairn_outcome *outcome)
 {
     struct deciding *deciding = arg;
     struct api_call *call = deciding->call;
     bool has_id = deciding->id.len > 0;
 
-    if (has_stale_comparison(deciding, outcome)) {
-        bool is_late = env_now_us(call->exchange->door->env) >= deciding->deadline_us;
-        if (!api_stops(call, is_late ? ERR_ABORTED : 0)) {
-            commit_start(deciding);
-        }
-        return;
-    }
     if (api_stops(call, is_refusal(outcome->status) ? 0 : outcome->status) ||
         (outcome->reads && !keep_else_reads(deciding, outcome->reads))) {
         return;
@@ -293,94 +264,34 @@ static void commit_submit(struct deciding *deciding)
                                                 deciding));
 }
 
-/* Returns a request for each of else_count else_reads, and then for each compared key. */
-static struct cairn_request *reads_before_commit(struct deciding *deciding, enum cairn_verb verb,
-                                                 size_t else_count)
-{
-    struct api_call *call = deciding->call;
-    const Cairn__V1__Transaction *request = call->request;
-    size_t count = else_count + deciding->compared_count;
-    ProtobufCBinaryData *keys = api_alloc(call, count, sizeof *keys);
-
-    for (size_t i = 0; i < count; i++) {
-        keys[i] = i < else_count ? request->else_reads[i]
-                                 : request->conditions[deciding->compared[i - else_count]]->key;
-    }
-    struct cairn_request *reads = api_reads_of(call, keys, count);
-    for (size_t i = 0; i < count; i++) {
-        reads[i].verb = verb;
-    }
-    return reads;
-}
-
-static void large_values_read(void *arg, struct cairn_result *results, size_t count)
+/* The library would fetch values of any size for else_reads, so their sizes are checked first. */
+static void else_sizes_read(void *arg, struct cairn_result *results, size_t count)
 {
     struct deciding *deciding = arg;
 
-    if (api_stops(deciding->call, 0) || !api_check_reads(deciding->call, results, count, false)) {
-        return;
-    }
-    for (size_t i = 0; i < count; i++) {
-        struct cairn_check *check = &deciding->checks[deciding->compared[i]];
-        if (results[i].status == 0 && span_equal(span_of(results[i].value, results[i].value_size),
-                                                 span_of(check->value, check->value_size))) {
-            check->condition = CAIRN_IF_VERSION;
-            check->version = results[i].meta.version;
-        }
-    }
-    commit_submit(deciding);
-}
-
-/* The library would fetch values of any size, so the sizes are checked first. A large value is
- * fetched only if it has the size of its condition, which the request's size bounds. */
-static void sizes_read(void *arg, struct cairn_result *results, size_t count)
-{
-    struct deciding *deciding = arg;
-    struct api_call *call = deciding->call;
-    size_t else_count = count - deciding->compared_count, large_count = 0;
-
-    if (api_stops(call, 0) || !api_check_reads(call, results, else_count, true) ||
-        !api_check_reads(call, results + else_count, deciding->compared_count, false)) {
-        return;
-    }
-    for (size_t i = 0; i < deciding->compared_count; i++) {
-        const struct cairn_result *result = &results[else_count + i];
-        if (result->status == 0 && result->meta.attributes.form == CAIRN_LARGE &&
-            result->meta.size == deciding->checks[deciding->compared[i]].value_size) {
-            deciding->compared[large_count++] = deciding->compared[i];
-        }
-    }
-    deciding->compared_count = large_count;
-    if (large_count == 0) {
+    if (!api_stops(deciding->call, 0) && api_check_reads(deciding->call, results, count, true)) {
         commit_submit(deciding);
-        return;
     }
-    api_submitted(call, cairn_submit_many(call->cairn, reads_before_commit(deciding, CAIRN_GET, 0),
-                                          large_count, large_values_read, deciding, NULL));
 }
 
 static void commit_start(struct deciding *deciding)
 {
     struct api_call *call = deciding->call;
     const Cairn__V1__Transaction *request = call->request;
+    size_t count = request->n_else_reads;
 
-    deciding->compared_count = 0;
-    deciding->transaction.reads = reads_before_commit(deciding, CAIRN_GET, request->n_else_reads);
-    deciding->transaction.read_count = request->n_else_reads;
-    for (size_t i = 0; i < request->n_conditions; i++) {
-        if (request->conditions[i]->test_case == CAIRN__V1__COMPARISON__TEST_VALUE) {
-            deciding->checks[i].condition = CAIRN_IF_VALUE;
-            deciding->compared[deciding->compared_count++] = i;
-        }
-    }
-    size_t count = request->n_else_reads + deciding->compared_count;
     if (count == 0) {
         commit_submit(deciding);
         return;
     }
-    struct cairn_request *reads =
-        reads_before_commit(deciding, CAIRN_GET_META, request->n_else_reads);
-    api_submitted(call, cairn_submit_many(call->cairn, reads, count, sizes_read, deciding, NULL));
+    struct cairn_request *reads = api_reads_of(call, request->else_reads, count);
+    int status = cairn_submit_many(call->cairn, reads, count, else_sizes_read, deciding, NULL);
+    for (size_t i = 0; i < count; i++) {
+        reads[i].verb = CAIRN_GET;
+    }
+    deciding->transaction.reads = reads;
+    deciding->transaction.read_count = count;
+    api_submitted(call, status);
 }
 
 /* --- Commit: checking the request. These functions return false after ending the call. */
@@ -533,8 +444,6 @@ static bool take_transaction(struct deciding *deciding)
         memcpy(deciding->receipt.digest, deciding->digest, DIGEST_BYTES);
         writes[write_count++] = receipt_put(deciding, &deciding->receipt);
     }
-    deciding->checks = checks;
-    deciding->compared = api_alloc(call, request->n_conditions, sizeof *deciding->compared);
     deciding->transaction = (struct cairn_transaction){ .checks = checks,
                                                         .check_count = request->n_conditions,
                                                         .writes = writes,
@@ -549,7 +458,6 @@ static void commit_run(struct api_call *call)
 
     deciding->call = call;
     deciding->report = commit_report;
-    deciding->deadline_us = env_now_us(call->exchange->door->env) + call->timeout_ms * 1000ull;
     if (check_limits(call, call->request) && take_transaction(deciding)) {
         commit_start(deciding);
     }
