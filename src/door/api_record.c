@@ -1,5 +1,6 @@
 /* Converts attributes and records between the messages of service.proto and the client library.
  * See api.h. */
+#include "base/attributes.h"
 #include "door/api.h"
 #include "door/door_private.h"
 
@@ -39,6 +40,9 @@ bool api_check_keys(struct api_call *call, const char *name, const ProtobufCBina
 
 /* --- Writes */
 
+/* The library would silently shorten a longer TTL. */
+#define TTL_MAX_MS 1073741823000ull
+
 /* Returns NULL, or why the expiry is invalid. */
 static const char *take_expiry(const Cairn__V1__KeyAttributes *from, struct cairn_request *write)
 {
@@ -48,10 +52,12 @@ static const char *take_expiry(const Cairn__V1__KeyAttributes *from, struct cair
     case CAIRN__V1__KEY_ATTRIBUTES__EXPIRY_TTL_MS:
         to->mask |= CAIRN_ATTR_TTL;
         to->expires_at_us = from->ttl_ms * 1000;
-        return from->ttl_ms > 0 && from->ttl_ms < INT64_MAX / 1000
+        _Static_assert((ATTRIBUTES_TTL_SECONDS - 1) * 1000ull == TTL_MAX_MS,
+                       "the encoding's limit");
+        return from->ttl_ms > 0 && from->ttl_ms <= TTL_MAX_MS
                    ? NULL
-                   : "ttl_ms must be positive and below 2^63 microseconds; to remove an expiry, "
-                     "set expires_at_us to 0";
+                   : "ttl_ms must be positive and at most 1073741823000 (about 34 years); to "
+                     "remove an expiry, set expires_at_us to 0";
     case CAIRN__V1__KEY_ATTRIBUTES__EXPIRY_EXPIRES_AT_US:
         to->mask |= CAIRN_ATTR_EXPIRES;
         to->expires_at_us = from->expires_at_us;

@@ -191,6 +191,10 @@ def appends_and_attributes(p, a, b, c):
     refused("an old version", "ERR_CONDITION_FAILED", "version", a.call, "attributes", key=key, attributes={"uid": 1}, if_version=first["version"])
     refused("a TTL of 0", "ERR_USAGE", "must be positive", a.call, "attributes", key=key, attributes={"ttl_ms": "0"})
     refused("no value to append", "ERR_USAGE", "missing", a.call, "append", key=key)
+    longest = (2**30 - 1) * 1000
+    refused("too long a TTL", "ERR_USAGE", f"at most {longest}", a.call, "attributes", key=key, attributes={"ttl_ms": str(longest + 1)})
+    a.call("attributes", key=key, attributes={"ttl_ms": str(longest)})
+    check("the longest TTL is kept", abs(int(record(c, key)["ttl_ms"]) - longest) < 600000)
     a.call("attributes", key=key, attributes={"ttl_ms": "1"})
     wait_until("the key to expire", lambda: not record(c, key)["exists"])
     refused("an expired key is not renewed", "ERR_NOT_FOUND", "no such key", a.call, "attributes", key=key, attributes={"ttl_ms": "1000"})
