@@ -155,6 +155,11 @@ static void hear_outcome(struct session *session, const struct cairn_outcome *ou
 {
     struct ranges_part *part = session->part->own;
     const struct ranges_session *own = session->own;
+    LOG_DEBUG(session->part->workload->logger,
+              "client=%u range table=%u state=%lu writes=%d: %s after %lu ms", session->writer,
+              own->table, own->state, own->writes,
+              outcome->status ? err_info(outcome->status)->name : "ok",
+              (caller_now_us(session->caller) - session->asked_us) / 1000);
     if (outcome->status == 0 && own->must_fail) {
         part_fail(session->part, "table %u: a transaction from state %lu committed although %s",
                   own->table, own->state, own->must_fail);

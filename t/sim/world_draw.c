@@ -261,6 +261,7 @@ static void bend_run(struct world *world, struct random *draw)
         return;
     case BIAS_RANGES:
         world->mix = random_percent(draw, 70) ? 0 : 1u << random_below(draw, WORKLOAD_DRAWN);
+        world->mix &= ~(1u << WORKLOAD_LARGE); /* the log's segments may be too small for it */
         world->mix |= 1u << WORKLOAD_RANGES;
         return;
     default:
