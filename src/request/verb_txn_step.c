@@ -277,7 +277,7 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
     if (may_wait && store_txn_is_locked(store, &command)) {
         return ADMIT_LATER;
     }
-    enum store_range_delay delay = store_range_delay(store, &command, now_us);
+    enum store_range_delay delay = store_range_delay(store, &command, step->is_patient, now_us);
     if (delay == STORE_RANGE_READY) {
         return ADMIT_NOW;
     }

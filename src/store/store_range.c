@@ -90,10 +90,20 @@ static bool has_waiter(const struct store_replica *replica, const struct batch_r
     return false;
 }
 
+/* Marks the range locks that overlap `range` as awaited. */
+static void wait_for_overlaps(struct store_replica *replica, const struct batch_range *range)
+{
+    LIST_FOR(link, &replica->txns->ranges)
+    {
+        struct txn_range *lock = container_of(link, struct txn_range, link);
+        lock->has_waiter = lock->has_waiter || overlaps(lock, range);
+    }
+}
+
 struct delay_search {
-    const struct store_replica *replica;
+    struct store_replica *replica;
     uint64_t now_us;
-    bool takes_locks;
+    bool takes_locks, is_patient;
     struct batch_range range; /* the one being examined */
     enum store_range_delay delay;
 };
@@ -117,6 +127,9 @@ static bool is_delayed(void *ctx, const struct batch_item *item)
         return false;
     }
     search->range = batch_range_unpack(item);
+    if (search->takes_locks && search->is_patient) {
+        wait_for_overlaps(search->replica, &search->range);
+    }
     if (search->takes_locks && has_waiter(search->replica, &search->range)) {
         search->delay = STORE_RANGE_CONTENDED;
     } else {
@@ -126,12 +139,15 @@ static bool is_delayed(void *ctx, const struct batch_item *item)
 }
 
 enum store_range_delay store_range_delay(struct store_replica *replica,
-                                         const struct command *command, uint64_t now_us)
+                                         const struct command *command, bool is_patient,
+                                         uint64_t now_us)
 {
     struct delay_search search = { .replica = replica,
                                    .now_us = now_us,
+                                   .is_patient = is_patient,
                                    .takes_locks = command->value.data[0] == TXN_PREPARE };
-    if (expiry_table_next_us(replica->expiries) <= now_us || has_waiter(replica, NULL)) {
+    if (expiry_table_next_us(replica->expiries) <= now_us || has_waiter(replica, NULL) ||
+        (is_patient && replica->txns->range_count > 0)) {
         store_txn_find_item(replica, command, is_delayed, &search);
     }
     return search.delay;

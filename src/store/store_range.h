@@ -39,8 +39,13 @@ enum store_range_delay {
      * removal of an expired key out of a range. */
     STORE_RANGE_CONTENDED,
 };
-/* `command` is a COMMAND_TXN that is not prepared here yet. */
+/* `command` is a COMMAND_TXN that is not prepared here yet.
+ *
+ * A patient prepare shares no range with others, so patient transactions queue at their first
+ * partition, where they hold nothing. Otherwise they would wait for each other halfway, until their
+ * locks count as abandoned and all of them are aborted. */
 enum store_range_delay store_range_delay(struct store_replica *replica,
-                                         const struct command *command, uint64_t now_us);
+                                         const struct command *command, bool is_patient,
+                                         uint64_t now_us);
 
 #endif

@@ -124,7 +124,7 @@ static enum store_range_delay delay(struct fixture *fixture, enum txn_stage stag
 {
     struct buf value = { 0 };
     struct command command = make_part(&value, 99, stage, &range, 1, NULL);
-    enum store_range_delay found = store_range_delay(fixture->replica, &command, now_us);
+    enum store_range_delay found = store_range_delay(fixture->replica, &command, false, now_us);
     buf_fini(&value);
     return found;
 }
@@ -291,6 +291,20 @@ static void a_waiting_write_delays_new_locks(void **state)
     assert_int_equal(delay(fixture, TXN_PREPARE, range, 0), STORE_RANGE_READY);
 }
 
+static void a_patient_prepare_shares_no_range(void **state)
+{
+    struct fixture *fixture = *state;
+    struct batch_range range = read_range(fixture, "b", "f");
+    struct buf value = { 0 };
+    struct command command = make_part(&value, 2, TXN_PREPARE, &range, 1, NULL);
+    assert_int_equal(prepare(fixture, 1, range, NULL), 0);
+    assert_int_equal(store_range_delay(fixture->replica, &command, true, 0), STORE_RANGE_CONTENDED);
+    assert_int_equal(delay(fixture, TXN_PREPARE, range, 0), STORE_RANGE_CONTENDED);
+    settle(fixture, 1, TXN_COMMITTED);
+    assert_int_equal(store_range_delay(fixture->replica, &command, true, 0), STORE_RANGE_READY);
+    buf_fini(&value);
+}
+
 static void an_expired_key_is_removed_first(void **state)
 {
     const uint64_t later_us = UINT64_MAX / 2;
@@ -352,6 +366,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_cost_is_bounded, setup, teardown),
         cmocka_unit_test_setup_teardown(damage_stops_the_replica, setup, teardown),
         cmocka_unit_test_setup_teardown(a_waiting_write_delays_new_locks, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_patient_prepare_shares_no_range, setup, teardown),
         cmocka_unit_test_setup_teardown(an_expired_key_is_removed_first, setup, teardown),
         cmocka_unit_test(malformed_items_are_refused),
     };
