@@ -25,7 +25,7 @@ is $status, 0, 'the simulator passes its own tests' or diag grep { /^not/ } @lin
 # Seeds that found bugs, then fresh ones.
 my @kept;
 if (open my $file, '<', 't/sim/seeds.txt') {
-    @kept = map { /^(\d+(?: --[a-z]+ \d+)*)/ ? $1 : () } <$file>;
+    @kept = map { /^(\d+(?: --[a-z]+ \w+)*)/ ? $1 : () } <$file>;
 }
 for my $seed (@kept) {
     ($status, @lines) = sim('--seed', split ' ', $seed);
