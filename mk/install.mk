@@ -11,13 +11,10 @@ FROM        ?= $(RELEASE)
 # find it, and programs linked with `pkg-config --libs cairn` would fail to start.
 SHARED      ?=
 
-# The libraries that libcairn needs.
-CLIENT_LIBS := -lprotobuf-c -lssl -lcrypto
-
 # The shared client library.
 $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
 	@echo "  LINK    $@"
-	@$(CC) $(LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
+	@$(CC) $(ALL_LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
 	  $$(sed -n 's/^ *\(cairn_[a-z_]*\);$$/-Wl,-u,\1/p' src/client/cairn.map) $< $(CLIENT_LIBS) $(if $(SANFLAGS),,-Wl,-z,defs)
 all: $(BUILD)/lib/$(SONAME)
 
@@ -41,5 +38,10 @@ install-built:
 	mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR)
 	$(FROM)/bin/cairn completion bash > $(DESTDIR)$(COMPLETIONS)/cairn
 	install -d $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir) $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
-	install -m 755 $(FROM)/pgext/cairn_fdw.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
+	install -m 755 $(FROM)/pgext/cairn_fdw.so $(FROM)/pgext/cairn_preload.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
 	install -m 644 $(FROM)/pgext/cairn_fdw.control $(FROM)/pgext/cairn_fdw--*.sql $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
+
+.PHONY: install-check
+install-check: ## clone the current commit, run `make install` on an overlay of /usr, and use the result; needs root
+	@mk/deps.sh
+	@mk/install-check.sh

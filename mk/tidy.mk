@@ -10,8 +10,8 @@ NEW_FILES = $(call not_among,$(ADDED_FILES),$(OLD_NAMES))
 NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
 NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }' $(NEW_FILES) /dev/null)
 
-TIDY_FLAGS = $(CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(shell pkg-config --cflags fuse3) \
-             -std=gnu11 -msse4.2 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
+TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(FUSE_CPPFLAGS) \
+             -std=gnu11 $(INSTRUCTIONS) -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
 
 # The static analyzer explores this many states of each function. Its default takes 20 CPU minutes
 # for the whole tree, so .ci/run passes a smaller number.

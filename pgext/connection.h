@@ -1,5 +1,5 @@
-/* connection.h: one client library handle per server and user, and wrappers for the library's calls
- * that handle interrupts and errors.
+/* connection.h: one client library handle per server and credentials, and wrappers for the
+ * library's calls that handle interrupts and errors.
  *
  * While the library waits, it runs the *wait hook*, which checks for interrupts. The hook catches
  * any error that this raises, so that no longjmp crosses the library. The error is thrown again
@@ -17,17 +17,31 @@
 
 struct write_buffer;
 
-/* A connection to one cluster, for one foreign server and one local user. The struct lives as long
- * as the backend. */
+/* The options of a user mapping. Those that it lacks are NULL. */
+struct credentials {
+    const char *token, *token_file, *tls_cert, *tls_key;
+};
+
+/* The ranges that must be unchanged for a transaction to commit. */
+struct range_conditions {
+    struct cairn_range **items;
+    size_t count;
+};
+
+/* A connection to one cluster. All roles that reach a foreign server with the same credentials
+ * share it, and with it their uncommitted writes and snapshots. The struct lives as long as the
+ * backend. */
 struct connection {
-    struct connection_key {
-        Oid server_id, user_id;
-    } id; /* hash key, must be first */
+    struct connection *next; /* in the order of their creation */
+    Oid server_id;
+    struct credentials credentials;
+    Oid user_id; /* the role that used it last */
     struct cairn *handle;
     struct WaitEventSet *waits;
     struct server_options options; /* its strings are in TopMemoryContext */
     char *server_name;
     uint32 server_hash;
+    uint64 endpoints_hash; /* identifies the cluster in row locks */
     bool is_stale;      /* the options changed; reopen the handle when it is idle */
     int scans;          /* number of open scans and other users of the handle */
     int depth;          /* number of library calls on the stack */
@@ -36,14 +50,17 @@ struct connection {
     TimestampTz wait_until;      /* the wait hook's deadline; 0 for none */
     struct write_buffer *buffer; /* NULL if this transaction has written nothing */
     struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
+    struct serial_reads *reads;      /* what a SERIALIZABLE transaction has read, or NULL */
     TimestampTz old_until; /* until then, assume that the cluster has no snapshots (reading.c) */
     uint64 round_trips;          /* number of blocking calls, for EXPLAIN */
     uint64 writes; /* keys written by this session, which row estimates may not include */
 };
 
 extern void connection_init(void);
+/* Returns the role's connection to the server. The answer stays the same while that connection is
+ * in use, even if a user mapping changes. */
 extern struct connection *connection_get(Oid server_id, Oid user_id);
-/* Calls `visit` for every open connection. */
+/* Calls `visit` for every connection, open or closed. */
 extern void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg);
 extern void connection_transaction_end(void);
 /* Returns true if nothing is using the handle. */
@@ -67,6 +84,7 @@ extern int connection_put_large(struct connection *connection, const struct cair
  * transaction's outcome. */
 extern int connection_transact(struct connection *connection,
                                const struct cairn_transaction *transaction,
+                               const struct range_conditions *ranges,
                                struct cairn_outcome *outcome);
 extern int connection_txn_outcome(struct connection *connection, const char *id, TimestampTz until);
 /* The same for a bulk load, which is a transaction that is sent item by item. connection_load_add
@@ -74,8 +92,14 @@ extern int connection_txn_outcome(struct connection *connection, const char *id,
 extern int connection_load_open(struct connection *connection, struct cairn_load **out);
 extern int connection_load_add(struct connection *connection, struct cairn_load *load,
                                const struct cairn_request *write, const struct cairn_check *check);
+extern int connection_load_range(struct connection *connection, struct cairn_load *load,
+                                 const struct cairn_range *range);
 extern int connection_load_commit(struct connection *connection, struct cairn_load *load,
                                   int timeout_ms, struct cairn_outcome *outcome);
+/* Like cairn_range_read. Returns the status and never raises an error. */
+extern int connection_range_read(struct connection *connection,
+                                 const struct cairn_scan_options *options,
+                                 struct cairn_range **out);
 /* Opens a read snapshot of all keys. Returns the status and never raises an error. */
 extern int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out);
 /* These two do nothing if the process is exiting from inside a library call. */

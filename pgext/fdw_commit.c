@@ -3,8 +3,8 @@
  *
  *   deferred triggers -> XACT_EVENT_PRE_COMMIT: check, send -> local commit record
  *
- * "Committed in PostgreSQL" so implies "committed in Cairn". The reverse fails only in the window
- * after PRE_COMMIT: a later callback or the server's end may still abort the local transaction.
+ * "Committed in PostgreSQL" so implies "committed in Cairn". commit_order.c has what is done for the
+ * reverse.
  *
  * One key is one conditional write. Several are one transaction of the cluster (commit_txn.c): all or
  * none. Two things remain that can't be one, and are sent piece by piece (commit_send.c), with a NOTICE once per
@@ -12,33 +12,35 @@
  *
  * Errors tell clients what to do, so their class follows what was applied:
  *
- *   nothing             40001 (a statement alone is repeated first, see repeat.c), 23505, 08...
+ *   nothing             40001 (but see repeat.c and recompute.c), 23505, 08...
  *   all, maybe          08007
- *   a part, or maybe    40003 statement_completion_unknown, only piece by piece. Not 08007, which Npgsql and
+ *   a part, or maybe    40003 statement_completion_unknown, piece by piece or if the
+ *                       local commit fails after ours. Not 08007, which Npgsql and
  *                       what builds on it repeat by themselves: the part would be applied twice */
 #include "commit.h"
 #include "fdw_commit.h"
+#include "commit_order.h"
 #include "connection.h"
+#include "dump_loss.h"
+#include "key_lock.h"
 #include "option.h"
+#include "recompute.h"
 #include "repeat.h"
 #include "row.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "storage/proc.h"
 #include "utils/memutils.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 /* Why a commit is no transaction; each is told once per session. */
 enum piecemeal { PIECEMEAL_SERVERS, PIECEMEAL_OLD, PIECEMEAL_LARGE, PIECEMEAL_COUNT };
 static bool is_told[PIECEMEAL_COUNT];
-
-static void resume_cancel(void);
 
 static void subtransaction_abort(struct connection *connection, void *arg)
 {
@@ -80,13 +82,20 @@ static void refuse_prepare(struct connection *connection, void *arg)
                                             "server \"%s\"",
                                             connection->server_name)));
     }
+    if (serial_must_check(connection)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot PREPARE a SERIALIZABLE transaction that has read from server "
+                        "\"%s\" and has written",
+                        connection->server_name)));
+    }
 }
 
 static void on_transaction(XactEvent event, void *arg)
 {
     switch (event) {
     case XACT_EVENT_PRE_COMMIT:
-        (void)commit_writes();
+        commit_writes();
         break;
     case XACT_EVENT_PRE_PREPARE:
         connection_each(refuse_prepare, NULL);
@@ -96,7 +105,7 @@ static void on_transaction(XactEvent event, void *arg)
     case XACT_EVENT_PREPARE:
         connection_transaction_end();
         repeat_transaction_end();
-        resume_cancel();
+        commit_order_transaction_end();
         break;
     default: /* parallel workers never hold writes */
         break;
@@ -107,6 +116,7 @@ void commit_init(void)
 {
     RegisterXactCallback(on_transaction, NULL);
     RegisterSubXactCallback(on_subtransaction, NULL);
+    commit_order_init();
 }
 
 struct cairn_request commit_request(const struct connection *connection,
@@ -162,11 +172,8 @@ bool commit_checks(const struct write_buffer *buffer, const struct row_lock *loc
 {
     struct write_key *key = write_buffer_find((struct write_buffer *)buffer, lock->key, lock->size);
 
-    if (lock->is_read && write_buffer_count(buffer) == 0) {
-        return false;
-    }
     return key == NULL || !commit_sends(key) || write_oldest(key)->condition != CAIRN_IF_VERSION ||
-           write_oldest(key)->version != lock->version;
+           (write_oldest(key)->version != lock->version && lock->version != VERSION_ANY);
 }
 
 static size_t count_locks(const struct connection *connection)
@@ -188,50 +195,8 @@ static void count_writes(struct connection *connection, void *arg)
 
     commit->total += count;
     commit->servers += count > 0;
-    commit->has_locks = commit->has_locks || count_locks(connection) > 0;
-}
-
-/* PostgreSQL stops a statement's clock before its commit, which here is part of the work. COMMIT of
- * a transaction block has commit_timeout alone, as it has no limit for local tables. */
-static void clock_start(void)
-{
-    long spent_s;
-    int spent_us, left_ms;
-
-    if (StatementTimeout <= 0 || IsTransactionBlock()) {
-        return;
-    }
-    TimestampDifference(GetCurrentStatementStartTimestamp(), GetCurrentTimestamp(), &spent_s,
-                        &spent_us);
-    left_ms = (int)Max(StatementTimeout - (int64)spent_s * 1000 - spent_us / 1000, 1);
-    enable_timeout_after(STATEMENT_TIMEOUT, left_ms);
-}
-
-/* Is a cancel held off, because the cluster has committed? */
-static bool is_cancel_held;
-
-/* From here to the end of the transaction a cancel or a timeout would tell the client that nothing
- * was done. */
-static void hold_cancel(void)
-{
-    if (get_timeout_active(STATEMENT_TIMEOUT)) {
-        disable_timeout(STATEMENT_TIMEOUT, false);
-    }
-    if (!is_cancel_held) {
-        is_cancel_held = true;
-        HOLD_CANCEL_INTERRUPTS();
-    }
-}
-
-static void resume_cancel(void)
-{
-    if (is_cancel_held) {
-        is_cancel_held = false;
-        QueryCancelPending = false;
-        if (QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
-            RESUME_CANCEL_INTERRUPTS();
-        }
-    }
+    commit->has_locks =
+        commit->has_locks || count_locks(connection) > 0 || serial_ranges(connection).count > 0;
 }
 
 static void longest_timeout(struct connection *connection, void *arg)
@@ -260,16 +225,6 @@ static void tell_piecemeal(const struct connection *connection, enum piecemeal w
     }
 }
 
-static void check_server(struct connection *connection, void *arg)
-{
-    struct commit *commit = arg;
-
-    if (commit->conflict == NULL && count_keys(connection) > 0) {
-        tell_piecemeal(connection, PIECEMEAL_SERVERS);
-        check_conditions(connection, count_locks(connection), commit);
-    }
-}
-
 /* The cluster's transactions have none. Sent beside them, such a value could be all that is applied. */
 static void refuse_large(const struct connection *connection)
 {
@@ -290,72 +245,117 @@ static void refuse_large(const struct connection *connection)
     }
 }
 
-static void commit_server(struct connection *connection, void *arg)
+/* Checks what would otherwise be found only after another connection has committed. */
+static void check_server(struct connection *connection, void *arg)
 {
     struct commit *commit = arg;
     size_t count = count_keys(connection), locks = count_locks(connection);
-    int status;
+    struct range_conditions ranges = serial_ranges(connection);
 
-    if (count + locks == 0 || commit->conflict != NULL) {
+    if (commit->conflict != NULL || (count > 0 && commit->servers == 1)) {
         return;
     }
-    if (count > 1 || locks > 0) {
-        refuse_large(connection);
-        status = commit_transact(connection, count, locks, commit);
-        if (status == 0) {
-            return;
-        }
-        move_refuse_piecemeal(connection);
-        if (count > 0) {
-            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+    if (count > 0) {
+        tell_piecemeal(connection, PIECEMEAL_SERVERS);
+        if (count > 1 || locks + ranges.count > 0) {
+            refuse_large(connection);
         }
         check_conditions(connection, locks, commit);
+    } else if (locks > 0 && commit_transact(connection, 0, locks, &(struct range_conditions){ 0 },
+                                            commit) != 0) {
+        check_conditions(connection, locks, commit);
     }
-    if (count > 0 && commit->conflict == NULL) {
-        send_writes(connection, commit);
+    if (ranges.count > 0 && commit->conflict == NULL) {
+        commit_check_ranges(connection, &ranges, commit);
     }
 }
 
-uint64 commit_writes(void)
+static void commit_server(struct connection *connection, void *arg)
 {
-    TimestampTz start = 0;
-    uint64 missed = 0;
-    int timeout_ms = 0;
+    struct commit *commit = arg;
+    /* Once writes have been applied, failing on a row that was only read could not undo them. */
+    bool is_first = commit->applied == 0;
+    size_t count = count_keys(connection), locks = is_first ? count_locks(connection) : 0;
+    struct range_conditions ranges =
+        is_first ? serial_ranges(connection) : (struct range_conditions){ 0 };
+    bool is_sent = false;
 
-    for (;;) {
-        struct commit commit = { 0 };
+    if (count == 0 || commit->conflict != NULL) {
+        return;
+    }
+    if (count > 1 || locks + ranges.count > 0) {
+        int status;
 
-        connection_each(count_writes, &commit);
-        if (commit.total == 0 && !commit.has_locks) {
-            break;
-        }
-        if (start == 0) {
-            start = GetCurrentTimestamp();
-            clock_start();
-            connection_each(longest_timeout, &timeout_ms);
-        }
-        connection_each(move_prepare, &commit);
-        if (commit.servers > 1) {
-            connection_each(check_server, &commit);
-        }
-        connection_each(commit_server, &commit);
-        if (commit.conflict == NULL) {
-            missed = commit.missed;
-            break;
-        }
-        CHECK_FOR_INTERRUPTS();
-        if (TimestampDifferenceExceeds(start, GetCurrentTimestamp(), timeout_ms) ||
-            !repeat_statement()) {
-            ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-                            errmsg("could not serialize access due to concurrent update"),
-                            errdetail("%s", commit.conflict),
-                            errhint("The transaction might succeed if retried.")));
+        refuse_large(connection);
+        status = commit_transact(connection, count, locks, &ranges, commit);
+        is_sent = status == 0;
+        if (!is_sent) {
+            move_refuse_piecemeal(connection);
+            tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+            check_conditions(connection, locks, commit);
         }
     }
-    if (start != 0) {
-        hold_cancel();
+    if (!is_sent && commit->conflict == NULL) {
+        send_writes(connection, commit);
     }
-    return missed;
+    if (commit->applied > 0) {
+        commit_order_note_applied();
+    }
+}
+
+static void refuse_conflict(const struct commit_attempts *attempts)
+{
+    ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                    errmsg("could not serialize access due to concurrent update"),
+                    errdetail("%s", attempts->conflict),
+                    errhint("The transaction might succeed if retried.")));
+}
+
+bool commit_attempt(struct commit_attempts *attempts)
+{
+    struct commit commit = { 0 };
+
+    connection_each(check_vanished_inserts, &commit);
+    connection_each(count_writes, &commit);
+    if (commit.total == 0 && !commit.has_locks) {
+        commit_order_finish(); /* an autocommit statement may have committed already */
+        return true;
+    }
+    if (attempts->deadline == 0) {
+        int timeout_ms = 0;
+
+        commit_order_begin();
+        connection_each(longest_timeout, &timeout_ms);
+        attempts->deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
+    }
+    connection_each(move_prepare, &commit);
+    connection_each(check_server, &commit);
+    connection_each(commit_server, &commit);
+    if (commit.conflict == NULL) {
+        attempts->missed = commit.missed;
+        commit_order_finish();
+        return true;
+    }
+    attempts->conflict = commit.conflict;
+    CHECK_FOR_INTERRUPTS();
+    if (GetCurrentTimestamp() >= attempts->deadline) {
+        refuse_conflict(attempts);
+    }
+    return false;
+}
+
+void commit_writes(void)
+{
+    struct commit_attempts attempts = { 0 };
+
+    connection_each(serial_collect, NULL);
+    while (!commit_attempt(&attempts)) {
+        if (!recompute_write()) {
+            refuse_conflict(&attempts);
+        }
+    }
+    connection_each(write_buffer_forget, NULL);
+    connection_each(serial_forget, NULL);
 }
 
 /* --- What the client is told */
@@ -392,7 +392,7 @@ void refuse_duplicate(const struct write_key *key)
 
     ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
                     errmsg("duplicate key value in foreign table \"%s\"", table_name),
-                    errdetail("%s", detail)));
+                    errdetail("%s", detail), dump_duplicate_hint()));
 }
 
 char *describe_conflict(const char *key, int size, uint64 version, uint64 actual)
@@ -402,14 +402,21 @@ char *describe_conflict(const char *key, int size, uint64 version, uint64 actual
                                           : pstrdup("is gone");
     char *text = version == 0
                      ? psprintf("Key %s was absent when it was looked up.", key_quote(key, size))
+                 : version == VERSION_ANY
+                     ? psprintf("Key %s was deleted after it was locked.", key_quote(key, size))
                      : psprintf("Key %s had version " UINT64_FORMAT " when it was read and %s.",
                                 key_quote(key, size), version, now);
 
+    key_lock_note_conflict(key, size); /* every conflict is described here */
     return MemoryContextStrdup(TopTransactionContext, text);
 }
 
 char *describe_failure(const struct failure *failure)
 {
+    if (failure->lock == NULL && failure->key == NULL) {
+        return "Rows were inserted, changed or deleted in a range of keys that the transaction has "
+               "scanned.";
+    }
     if (failure->lock != NULL) {
         return describe_conflict(failure->lock->key, (int)failure->lock->key_size,
                                  failure->lock->version, failure->actual);

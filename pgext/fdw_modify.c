@@ -8,7 +8,8 @@
  *
  * UPDATE and DELETE know their row by a handle in its ctid, into the statement's read set: key,
  * version and, for UPDATE, what was stored. So the version that is checked at commit is that of the
- * very row that the plan worked on, whatever shape the plan has.
+ * very row that the plan worked on, whatever shape the plan has. lock_step.c has locked that row
+ * before it arrives here. Keys that get a new row are locked here.
  *
  * I1: constraints hold: core does not check CHECK and NOT NULL of foreign tables, so it is done
  *     here.
@@ -18,11 +19,14 @@
 #include "modify_state.h"
 #include "fdw_modify.h"
 #include "connection.h"
+#include "dump_loss.h"
 #include "key_set.h"
 #include "option.h"
+#include "overlap.h"
 #include "read_set.h"
 #include "repeat.h"
 #include "row.h"
+#include "row_lock.h"
 #include "segment.h"
 #include "write_buffer.h"
 
@@ -58,16 +62,6 @@ static void add_targets(PlannerInfo *root, Index rtindex, RangeTblEntry *rte, Re
     }
 }
 
-static void refuse_on_conflict(OnConflictAction action, const char *name, const char *reason)
-{
-    if (action != ONCONFLICT_NONE) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("INSERT with ON CONFLICT is not supported for foreign table \"%s\"", name),
-                 errdetail("%s", reason)));
-    }
-}
-
 /* Core would call the triggers of an INSERT for a row that is changed. */
 static void check_upsert(Relation relation)
 {
@@ -75,8 +69,10 @@ static void check_upsert(Relation relation)
 
     if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
                              triggers->trig_insert_after_row)) {
-        refuse_on_conflict(ONCONFLICT_UPDATE, RelationGetRelationName(relation),
-                           "The table has row-level UPDATE or AFTER INSERT triggers.");
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("INSERT with ON CONFLICT is not supported for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errdetail("The table has row-level UPDATE or AFTER INSERT triggers.")));
     }
 }
 
@@ -100,6 +96,22 @@ static bool is_attribute(const struct column *column)
            column->role == ROLE_SIZE || column->role == ROLE_TYPE;
 }
 
+/* Returns the columns that UPDATE or ON CONFLICT DO UPDATE sets, offset by
+ * FirstLowInvalidHeapAttributeNumber. */
+static Bitmapset *updated_columns(PlannerInfo *root, const ModifyTable *plan, Index result_relation)
+{
+    Bitmapset *updated = NULL;
+    ListCell *cell;
+
+    if (plan->operation == CMD_UPDATE) {
+        return get_rel_all_updated_cols(root, find_base_rel(root, (int)result_relation));
+    }
+    foreach (cell, plan->onConflictCols) {
+        updated = bms_add_member(updated, lfirst_int(cell) - FirstLowInvalidHeapAttributeNumber);
+    }
+    return updated;
+}
+
 static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_relation,
                          int subplan_index)
 {
@@ -111,10 +123,7 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
         check_upsert(relation);
     }
     if (plan->operation == CMD_UPDATE || plan->onConflictAction == ONCONFLICT_UPDATE) {
-        Bitmapset *updated =
-            plan->operation == CMD_UPDATE
-                ? get_rel_all_updated_cols(root, find_base_rel(root, result_relation))
-                : rte->updatedCols;
+        Bitmapset *updated = updated_columns(root, plan, result_relation);
 
         for (int i = 0; i < table->column_count; i++) {
             if (is_attribute(&table->columns[i]) &&
@@ -124,7 +133,10 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
         }
     }
     RelationClose(relation);
-    return NIL;
+    if (plan->operation == CMD_INSERT && plan->onConflictAction == ONCONFLICT_NONE) {
+        return NIL;
+    }
+    return list_make1_int(effects_of_statement(root));
 }
 
 static int is_updatable(Relation relation)
@@ -181,15 +193,13 @@ static struct modify_state *begin(EState *estate, ResultRelInfo *target, Command
 
 static Oid user_of(EState *estate, ResultRelInfo *target)
 {
-    Index index = target->ri_RangeTableIndex;
-    RangeTblEntry *rte;
+    /* A partition or inheritance child is written as the same role as its root. */
+    const ResultRelInfo *named =
+        target->ri_RootResultRelInfo != NULL ? target->ri_RootResultRelInfo : target;
+    Index index = named->ri_RangeTableIndex;
+    Oid user_id = index > 0 ? compat_range_table_user(estate, index) : InvalidOid;
 
-    if (index == 0 && target->ri_RootResultRelInfo !=
-                          NULL) { /* a routed partition: as whom the root is written */
-        index = target->ri_RootResultRelInfo->ri_RangeTableIndex;
-    }
-    rte = index > 0 ? exec_rt_fetch(index, estate) : NULL;
-    return rte != NULL && OidIsValid(rte->checkAsUser) ? rte->checkAsUser : GetUserId();
+    return OidIsValid(user_id) ? user_id : GetUserId();
 }
 
 static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List *private,
@@ -203,12 +213,17 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
         return;
     }
     state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
-    if (castNode(ModifyTable, mtstate->ps.plan)->onConflictAction != ONCONFLICT_NONE) {
-        state->upsert = mtstate;
-        repeat_note_modify(estate);
+    if (private == NIL) {
+        return; /* a plain INSERT */
     }
-    if (mtstate->operation != CMD_INSERT) {
-        repeat_note_modify(estate);
+    state->effects = linitial_int(private);
+    state->updated = ExecGetUpdatedCols(target, estate);
+    repeat_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
+                                   mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
+    if (mtstate->operation == CMD_INSERT) {
+        conflict_begin(state, mtstate);
+    } else {
+        lock_step_install(mtstate);
         state->ctid_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "ctid");
         state->row_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "wholerow");
         if (!AttributeNumberIsValid(state->ctid_attnum)) {
@@ -222,16 +237,34 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
 {
     EState *estate = mtstate->ps.state;
     ModifyTable *plan = castNode(ModifyTable, mtstate->ps.plan);
+    struct modify_state *state;
 
-    if (plan != NULL) {
-        refuse_on_conflict(plan->onConflictAction, RelationGetRelationName(target->ri_RelationDesc),
-                           "The table is a partition. ON CONFLICT works only when inserting into "
-                           "it directly.");
+    if (target->ri_FdwState != NULL) {
+        return;
     }
-    if (target->ri_FdwState == NULL) {
-        begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
-              user_of(estate, target));
+    state = begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
+                  user_of(estate, target));
+    if (plan != NULL && plan->onConflictAction != ONCONFLICT_NONE) {
+        /* DO UPDATE needs a unique index on the partitioned table, which a foreign partition rules
+         * out. No callback has seen the query, but its plan lists the user's functions. */
+        Assert(plan->onConflictAction == ONCONFLICT_NOTHING);
+        state->effects =
+            estate->es_plannedstmt->invalItems != NIL ? EFFECTS_QUERIES : EFFECTS_LOCAL;
+        conflict_begin(state, mtstate);
     }
+}
+
+/* A lease read suffices to find a key absent, because COMMIT checks that again. Nothing would check
+ * a duplicate, so this confirms it. */
+static bool is_certainly_stored(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    request.consistency = CAIRN_LINEARIZABLE;
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    return status == 0;
 }
 
 /* Looks the inserted keys up: 23505 for one that is there. */
@@ -255,13 +288,14 @@ static void check_pending(struct modify_state *state)
     state->has_results = true;
     connection_call_many(state->connection, state->pending, asked, state->results, false);
     for (int i = 0; i < asked; i++) {
-        if (state->results[i].status == 0) {
+        if (state->results[i].status == 0 && is_certainly_stored(state, state->pending[i])) {
             ereport(ERROR,
                     (errcode(ERRCODE_UNIQUE_VIOLATION),
                      errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
                      errdetail("Key %s already exists.",
                                row_key_detail(state->table, state->pending[i].key,
-                                              state->pending[i].key_size))));
+                                              state->pending[i].key_size)),
+                     dump_duplicate_hint()));
         }
     }
     free_results(state);
@@ -277,7 +311,6 @@ static void end_modify(EState *estate, ResultRelInfo *target)
     if (state != NULL && state->pending_count > 0) {
         check_pending(state);
     }
-    repeat_note_end(estate);
 }
 
 static void add_pending(struct modify_state *state, const char *key, int size)
@@ -297,8 +330,9 @@ static void add_pending(struct modify_state *state, const char *key, int size)
         state->pending = repalloc(state->pending, sizeof *state->pending * state->pending_capacity);
     }
     copy = memcpy(palloc(size), key, size);
-    state->pending[state->pending_count++] =
-        (struct cairn_request){ .verb = CAIRN_GET_META, .key = copy, .key_size = size };
+    state->pending[state->pending_count++] = (struct cairn_request){
+        .verb = CAIRN_GET_META, .key = copy, .key_size = size, .consistency = CAIRN_LEASE
+    };
     MemoryContextSwitchTo(old);
     if (state->pending_count == PENDING_MAX) {
         check_pending(state);
@@ -312,12 +346,16 @@ void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableS
 {
     Relation relation = target->ri_RelationDesc;
 
+    if (((struct modify_state *)target->ri_FdwState)->table->has_overlap) {
+        return; /* overlap.c checks the row when it is complete */
+    }
     if (relation->rd_att->constr != NULL) {
         ExecConstraints(target, slot, estate);
     }
-    /* Inserted rows of a partitioned table were routed here; updated ones would have to leave,
-     * which core does not do for us. */
-    if (relation->rd_rel->relispartition && (is_update || target->ri_RootResultRelInfo == NULL)) {
+    /* A row that was routed here fits, unless a trigger has changed it since. An updated row that
+     * no longer fits would have to move, which core does not do for a foreign table. */
+    if (relation->rd_rel->relispartition &&
+        (is_update || target->ri_RootResultRelInfo == NULL || target->ri_TrigDesc != NULL)) {
         ExecPartitionCheck(target, slot, estate, true);
     }
 }
@@ -326,7 +364,8 @@ void modify_raise_duplicate(struct modify_state *state, const char *key, int siz
 {
     ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
                     errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
-                    errdetail("Key %s already exists.", row_key_detail(state->table, key, size))));
+                    errdetail("Key %s already exists.", row_key_detail(state->table, key, size)),
+                    dump_duplicate_hint()));
 }
 
 /* The columns that the cluster sets are not known before the commit. */
@@ -346,12 +385,22 @@ static void forget_attributes(const struct table *table, TupleTableSlot *slot, i
     }
 }
 
-static void refresh_document(const struct table *table, TupleTableSlot *slot, const char *value,
-                             int size)
+struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
+                               LockClauseStrength strength)
 {
-    if (table->document_attnum != 0) {
-        row_refresh(table, slot, value, size);
-    }
+    return (struct key_lock){ .connection = state->connection,
+                              .table = state->table,
+                              .key = key,
+                              .key_size = size,
+                              .strength = strength };
+}
+
+static void lock_key(const struct modify_state *state, const char *key, int size,
+                     LockClauseStrength strength)
+{
+    struct key_lock lock = modify_lock_of(state, key, size, strength);
+
+    key_lock_acquire(&lock, LockWaitBlock);
 }
 
 /* A row under a key that must have none. left, keeps_value: as in struct write_request. */
@@ -360,6 +409,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
                        bool keeps_value)
 {
     struct write_key *own = write_buffer_find(write_buffer_get(state->connection), key, key_size);
+    bool is_upsert = state->upsert != NULL && left == NULL;
     struct write_request request = {
         .kind = WRITE_PUT,
         .key = key,
@@ -370,7 +420,8 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .is_insert = true,
         .left = left,
         .keeps_value = keeps_value,
-        .is_upsert = state->upsert != NULL,
+        .is_upsert = is_upsert,
+        .is_unchecked = !is_upsert && !state->checks_at_once,
         .condition = CAIRN_IF_ABSENT,
         .expires_at_us = expires_at_us,
         .relid = state->table->relid,
@@ -383,10 +434,13 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         write_buffer_add(state->connection, &request);
         return;
     }
-    write_buffer_add(state->connection, &request);
-    if (state->upsert == NULL) { /* else it was looked up */
-        add_pending(state, key, key_size);
+    if (request.is_upsert) { /* conflict_find has locked the key and looked it up */
+        write_buffer_add(state->connection, &request);
+        return;
     }
+    lock_key(state, key, key_size, LCS_FORNOKEYUPDATE);
+    write_buffer_add(state->connection, &request);
+    add_pending(state, key, key_size);
 }
 
 static struct read_row *row_of(EState *estate, struct modify_state *state,
@@ -447,7 +501,6 @@ static void find_changes(EState *estate, ResultRelInfo *target, TupleTableSlot *
                          TupleTableSlot *slot)
 {
     struct modify_state *state = target->ri_FdwState;
-    Bitmapset *updated = ExecGetUpdatedCols(target, estate);
     TupleDesc desc = slot->tts_tupleDescriptor;
 
     slot_getallattrs(slot);
@@ -456,7 +509,7 @@ static void find_changes(EState *estate, ResultRelInfo *target, TupleTableSlot *
         Form_pg_attribute attribute = TupleDescAttr(desc, i);
 
         state->is_set[i] =
-            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, updated) ||
+            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, state->updated) ||
             slot->tts_isnull[i] != old->tts_isnull[i] ||
             (!slot->tts_isnull[i] && !datum_image_eq(slot->tts_values[i], old->tts_values[i],
                                                      attribute->attbyval, attribute->attlen));
@@ -501,8 +554,6 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
     char *value;
     int size;
 
-    initStringInfo(&key);
-    row_key(state->table, slot, &key);
     find_changes(estate, target, old_slot, slot);
     refuse_unread(state, row);
     request.is_end = changes_end_only(state);
@@ -512,6 +563,9 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         value = row_value_changed(state->table, slot, state->is_set, row->value, row->value_size,
                                   &size);
     }
+    value = overlap_update(estate, target, state->table, slot, state->is_set, value, &size);
+    initStringInfo(&key);
+    row_key(state->table, slot, &key);
     request.keeps_value = size == row->value_size && (size == 0 || value == row->value ||
                                                       memcmp(value, row->value, size) == 0);
     if (key_compare(key.data, key.len, row->key, row->key_size) == 0) {
@@ -520,13 +574,13 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         request.expires_at_us = row_end(state->table, slot, kept_end(row));
         write_buffer_add(state->connection, &request);
     } else {
+        lock_key(state, row->key, row->key_size, LCS_FORUPDATE);
         request.kind = WRITE_DELETE;
         write_buffer_add(state->connection, &request);
         add_insert(state, key.data, key.len, value, size,
                    row_end(state->table, slot, row->expires_at_us),
                    write_buffer_top(state->connection->buffer), request.keeps_value);
     }
-    refresh_document(state->table, slot, value, size);
     forget_attributes(state->table, slot, size);
 }
 
@@ -553,8 +607,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
 {
     struct modify_state *state = target->ri_FdwState;
     MemoryContext old;
-    struct read_row existing;
-    struct cairn_meta meta;
+    struct stored_row existing;
     StringInfoData key;
     char *value;
     int size;
@@ -568,26 +621,27 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     }
     MemoryContextReset(state->row_context);
     old = MemoryContextSwitchTo(state->row_context);
+    value = overlap_insert(estate, target, state->table, slot, state->upsert != NULL, &size);
     initStringInfo(&key);
     row_key(state->table, slot, &key);
-    if (state->upsert != NULL && conflict_find(state, &key, &existing, &meta)) {
-        slot = conflict_change(estate, target, slot, &existing, &meta);
+    if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
+        slot = conflict_change(estate, target, slot, &existing);
         MemoryContextSwitchTo(old);
         return slot;
     }
-    value = row_value(state->table, slot, &size);
+    if (value == NULL) {
+        value = row_value(state->table, slot, &size);
+    } else if (state->upsert != NULL) {
+        overlap_refresh(state->table, slot, value, size);
+    }
     add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
-    refresh_document(state->table, slot, value, size);
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);
     return slot;
 }
 
-static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
-                                   TupleTableSlot *plan_slot)
+void modify_write_delete(struct modify_state *state, const struct read_row *row)
 {
-    struct modify_state *state = target->ri_FdwState;
-    struct read_row *row = row_of(estate, state, plan_slot);
     struct write_request request = {
         .kind = WRITE_DELETE,
         .key = row->key,
@@ -598,10 +652,19 @@ static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleT
         .relid = state->table->relid,
     };
 
+    write_buffer_add(state->connection, &request);
+}
+
+static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                   TupleTableSlot *plan_slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    struct read_row *row = row_of(estate, state, plan_slot);
+
     if (!row_is_unchanged(state, row)) {
         return NULL;
     }
-    write_buffer_add(state->connection, &request);
+    modify_write_delete(state, row);
     if (AttributeNumberIsValid(state->row_attnum)) { /* for RETURNING */
         bool isnull;
         Datum datum = ExecGetJunkAttribute(plan_slot, state->row_attnum, &isnull);

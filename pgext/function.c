@@ -28,7 +28,7 @@ static void put_connection(struct connection *connection, void *arg)
     Datum values[CONNECTION_COLUMNS];
     bool nulls[CONNECTION_COLUMNS] = { false };
     struct cairn_stats stats;
-    char *user = GetUserNameFromId(connection->id.user_id, true);
+    char *user = GetUserNameFromId(connection->user_id, true);
 
     if (connection->handle == NULL) {
         return;
@@ -85,7 +85,7 @@ Datum cairn_fdw_disconnect(PG_FUNCTION_ARGS)
 Datum cairn_fdw_status(PG_FUNCTION_ARGS)
 {
     ForeignServer *server = GetForeignServerByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false);
-    AclResult acl = pg_foreign_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE);
+    AclResult acl = compat_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE);
     char *json;
 
     if (acl != ACLCHECK_OK) {
