@@ -2,8 +2,11 @@
  * cairn_fdw.h for its parts. */
 #include "cairn_fdw.h"
 #include "connection.h"
+#include "dump_loss.h"
 #include "estimate.h"
 #include "fdw_commit.h"
+#include "key_lock.h"
+#include "reading.h"
 #include "repeat.h"
 
 PG_MODULE_MAGIC;
@@ -18,10 +21,14 @@ void _PG_init(void)
 {
     connection_init();
     commit_init();
+    reading_init();
+    key_lock_init();
     repeat_init();
     lookahead_init();
     unique_init();
     upsert_init();
+    copy_freeze_init();
+    dump_loss_init();
 }
 
 Datum cairn_fdw_handler(PG_FUNCTION_ARGS)

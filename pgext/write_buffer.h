@@ -22,6 +22,7 @@ struct write {
     bool is_insert; /* it created a row that did not exist */
     /* it would have updated an existing row, so finding one is no duplicate error */
     bool is_upsert;
+    bool is_unchecked; /* an insert whose statement did not look for a duplicate */
     CommandId cid;
     int level; /* subtransaction nesting level */
     char *value; /* NULL if the value is in the temporary file, at `place`; use write_value */
@@ -70,12 +71,13 @@ struct write_key {
     struct write_key *next[FLEXIBLE_ARRAY_MEMBER];
 };
 
-/* A row that SELECT … FOR UPDATE has read. It must still have this version at commit. */
+/* As the version of a row lock: the row only has to exist (FOR KEY SHARE). */
+#define VERSION_ANY UINT64_MAX
+
+/* A row that SELECT … FOR UPDATE or a SERIALIZABLE transaction has read. It must still have this
+ * version at commit. */
 struct row_lock {
     struct row_lock *below; /* the previous lock; locks form a stack, as writes do */
-    /* The row was only read, by a SERIALIZABLE transaction. The lock is ignored if that transaction
-     * writes nothing. */
-    bool is_read;
     int level, size;
     uint64_t version; /* 0 if the row did not exist */
     char key[FLEXIBLE_ARRAY_MEMBER];
@@ -83,7 +85,7 @@ struct row_lock {
 
 extern struct write_buffer *write_buffer_get(struct connection *connection);
 extern void write_buffer_lock(struct connection *connection, const char *key, int size,
-                              uint64_t version, bool is_read);
+                              uint64_t version);
 /* Returns the newest lock, or NULL if there is none. */
 extern struct row_lock *write_buffer_locks(const struct write_buffer *buffer);
 extern struct write_key *write_buffer_find(struct write_buffer *buffer, const char *key, int size);
@@ -96,9 +98,12 @@ extern size_t write_buffer_count(const struct write_buffer *buffer); /* counts k
 extern uint64 write_buffer_bytes(const struct write_buffer *buffer);
 /* Returns true if any row's key was changed, even if that was rolled back. */
 extern bool write_buffer_has_moves(const struct write_buffer *buffer);
+/* Returns true if a row may have been deleted whose insert was unchecked. */
+extern bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer);
 
 /* The argument of write_buffer_add, which appends one write and copies its key and value. It raises
- * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max. */
+ * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max, and
+ * feature_not_supported (0A000) if it has written the key with other credentials. */
 struct write_request {
     enum write_kind kind;
     const char *key;
@@ -106,7 +111,7 @@ struct write_request {
     const char *value;
     int value_size;
     CommandId cid;
-    bool is_insert, is_upsert;
+    bool is_insert, is_upsert, is_unchecked;
     enum cairn_condition condition;
     uint64_t version;
     uint64_t expires_at_us;

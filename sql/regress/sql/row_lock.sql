@@ -1,4 +1,4 @@
--- SELECT … FOR UPDATE: rows are read as usual and checked at COMMIT. t/621 tests concurrency.
+-- SELECT … FOR UPDATE: one session. sql/isolation tests concurrency.
 CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int, note text) SERVER cairn OPTIONS (prefix 'lock/', format 'json');
 CREATE TABLE local (id int PRIMARY KEY, name text);
 INSERT INTO t SELECT g, g * 10, 'n' || g FROM generate_series(1, 5) g;
@@ -26,8 +26,20 @@ BEGIN
 END $$;
 SELECT sum(v) FROM t;
 EXPLAIN (COSTS OFF) SELECT v FROM t WHERE id = 1 FOR UPDATE;
--- Errors.
 SELECT id FROM t WHERE id = 1 FOR UPDATE SKIP LOCKED;
+-- Rows are locked and looked up in batches, unless a function could notice.
+CREATE FUNCTION total() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(v) FROM t WHERE id > 6); END';
+INSERT INTO t SELECT g, coalesce(total(), 0) + 1 FROM generate_series(7, 9) g ON CONFLICT DO NOTHING;
+SELECT id, v FROM t WHERE id > 6 ORDER BY id;
+UPDATE t SET v = total() WHERE id > 6;
+SELECT id, v FROM t WHERE id > 6 ORDER BY id;
+DROP FUNCTION total;
+-- A write without a read checks its value only if the row exists.
+CREATE FOREIGN TABLE lock_raw (key text, value text) SERVER cairn OPTIONS (prefix 'lock/');
+UPDATE lock_raw SET value = NULL WHERE key = 'absent';
+UPDATE lock_raw SET value = NULL WHERE key = '1';
+DROP FOREIGN TABLE lock_raw;
+-- Errors.
 BEGIN;
 SELECT id FROM t WHERE id = 1 FOR UPDATE;
 PREPARE TRANSACTION 'x';
