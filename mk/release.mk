@@ -43,7 +43,7 @@ RELEASE_OUTPUTS := $(addprefix $(RELEASE)/,bin bench/hotpath bench/scan lib obj 
 $(RELEASE)/learnt: $(RELEASE_SOURCES)
 	@rm -rf $(RELEASE_OUTPUTS)
 	@echo "  LEARN   $@"
-	@$(PROFILED_MAKE) BUILD=$(LEARN) STAGE=learn $(LEARN)/bench/hotpath
+	+@$(PROFILED_MAKE) BUILD=$(LEARN) STAGE=learn $(LEARN)/bench/hotpath
 	@timeout 300 $(SAME_ADDRESSES) $(LEARN)/bench/hotpath --train
 	@cd $(LEARN) && find obj -name '*.gcda' -exec cp --parents -t .. {} +
 	@touch $@
@@ -59,10 +59,10 @@ release: ## build the optimized programs for install and bench into build/releas
 	@$(MAKE) --no-print-directory $(if $(filter yes,$(PROFILE)),release-profiled,release-plain)
 
 release-profiled: $(RELEASE)/learnt
-	@$(PROFILED_MAKE) BUILD=$(RELEASE) STAGE=use $(RELEASE_GOALS)
+	+@$(PROFILED_MAKE) BUILD=$(RELEASE) STAGE=use $(RELEASE_GOALS)
 
 release-plain: $(RELEASE)/unprofiled
-	@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
+	+@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
 
 # The installed client library: one object of machine code, in which only the public names are global.
 ifneq ($(filter use plain,$(STAGE)),)
