@@ -144,9 +144,9 @@ pg_ctlcluster "$pg_major" main stop
 apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn0 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
 check 'removing leaves the data and the configuration' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ -f /etc/cairn/cairnd.conf ] && echo yes)"
 check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd -name '*cairn*')"
-pg_ctlcluster 15 main start
+pg_ctlcluster "$pg_major" main start
 check 'a database that preloads the wrapper still accepts sessions' 1 "$(sql psql -qAtc 'SELECT 1')"
-pg_ctlcluster 15 main stop
+pg_ctlcluster "$pg_major" main stop
 apt-get purge -yq cairn-server >/tmp/purge.log 2>&1 || { cat /tmp/purge.log; fail 'purging'; }
 check 'purging without an answer leaves the data' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ ! -f /etc/cairn/cairnd.conf ] && echo yes)"
 
