@@ -17,8 +17,8 @@ my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my $output   = $ENV{CAIRN_ISOLATION_OUTPUT} // tempdir(CLEANUP => 1);
 my @specs    = map { m{([^/]+)\.spec$} } glob 'sql/isolation/specs/*.spec';
-my ($config) = grep { -x } $ENV{PG_CONFIG} // (), '/usr/lib/postgresql/15/bin/pg_config';
-my ($bin, $lib) = split /\n/, (run_command([$config // 'pg_config', '--bindir', '--pkglibdir']))[1];
+my $config   = $ENV{PG_CONFIG} // 'pg_config';
+my ($bin, $lib) = split /\n/, (run_command([$config, '--bindir', '--pkglibdir']))[1];
 
 # The two kinds name a violated unique constraint differently.
 sub comparable {

@@ -30,7 +30,7 @@ sub package_script {
     my ($script, $action) = @_;
     my ($version) = $lib =~ m{(\d+)/lib$};
     local @ENV{qw(DPKG_ROOT DPKG_MAINTSCRIPT_PACKAGE)} = ($postgres->{folder}, "postgresql-$version-cairn");
-    my ($exit, undef, $err) = run_command(['sh', "mk/debian/postgresql-15-cairn.$script", $action]);
+    my ($exit, undef, $err) = run_command(['sh', "debian/postgresql-cairn.$script", $action]);
     is($exit, 0, "$script $action succeeds") or diag $err;
 }
 
