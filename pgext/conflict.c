@@ -215,6 +215,9 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
         ExecComputeStoredGenerated(target, estate, action->oc_ProjSlot, CMD_UPDATE);
     }
     modify_check_constraints(estate, target, action->oc_ProjSlot, true);
+    if (!modify_row_is_unchanged(state, &row)) { /* WHERE or SET may have written it */
+        return NULL;
+    }
     modify_write_change(estate, target, &row, action->oc_Existing, action->oc_ProjSlot);
     return action->oc_ProjSlot;
 }

@@ -501,7 +501,8 @@ bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *
                                "by the current command"),
                         errdetail("Key %s.", key_quote(row->key, row->key_size))));
     }
-    if (newest->is_insert) {
+    /* An insert is no duplicate if this command had removed the row before it. */
+    if (newest->is_insert && (newest->older == NULL || newest->older->cid < state->cid)) {
         modify_raise_duplicate(state, row->key, row->key_size);
     }
     return false;

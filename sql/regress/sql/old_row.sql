@@ -50,6 +50,9 @@ SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1) UPDATE t SET n = 0 WHERE 
 SELECT differs('WITH d AS (DELETE FROM t WHERE id = 1 RETURNING id) DELETE FROM t WHERE id = (TABLE d)');
 SELECT differs('UPDATE raw SET value = take() WHERE key = $$a$$',
                'CREATE FUNCTION take() RETURNS text LANGUAGE sql AS $$DELETE FROM raw RETURNING value$$');
+SELECT differs('INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET n = t.n + bump()',
+               'CREATE FUNCTION bump() RETURNS int LANGUAGE sql AS $$UPDATE t SET n = n + 1 RETURNING 1$$');
+SELECT differs('WITH d AS (DELETE FROM t RETURNING id), i AS (INSERT INTO t TABLE d RETURNING id) UPDATE t SET n = 7 WHERE id IN (TABLE i)');
 -- A BEFORE trigger fires once for a row that a join returns twice.
 \set trigger 'CREATE TRIGGER tally BEFORE UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION tally()'
 CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS
