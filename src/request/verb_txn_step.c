@@ -11,6 +11,10 @@
  * its group that has waited for OVERDUE_US. This cannot deadlock: the holders that the overdue step
  * waits for are already prepared in this group, and wait only in lower ones.
  *
+ * A step can meet a lock when it is applied, because an entry before it in the log took that lock.
+ * A patient prepare with ranges then returns to its place in the queue. Range conditions conflict
+ * in every partition, so their queue can be seconds long, and a new attempt would start at its end.
+ *
  * Preparing or settling a large part takes milliseconds on every replica, and a node applies all
  * committed entries in one turn of its event loop. So a node proposes a large step only while those
  * that it is already proposing cost less than TXN_COST_TURN, over all its groups. The limit is here
@@ -91,12 +95,41 @@ struct blob *txn_make_settle(const struct request *request, const struct txn_id 
 
 /* --- Steps */
 
+static struct command command_of(const struct txn_step *step)
+{
+    struct command command;
+    struct err err;
+    int rc = command_unpack_blob(step->command, &command, &err);
+    CHECK(rc == 0);
+    return command;
+}
+
+static bool is_prepare(const struct txn_step *step)
+{
+    struct command command = command_of(step);
+    return command.type == COMMAND_TXN && command.value.data[0] == TXN_PREPARE;
+}
+
 static void start_waiting(struct txn_step *step)
 {
     if (!list_is_linked(&step->waiting_link)) {
         step->waiting_us = env_now_us(step->request->host->env);
         list_append(&request_owner(step->request)->waiting, &step->waiting_link);
     }
+}
+
+/* Returns a step that was proposed in vain to the place at which it waited. */
+static void resume_waiting(struct txn_step *step)
+{
+    struct list *waiting = &request_owner(step->request)->waiting, *later = waiting->next;
+    if (step->waiting_us == 0) {
+        return; /* it has not waited */
+    }
+    while (later != waiting &&
+           container_of(later, struct txn_step, waiting_link)->waiting_us < step->waiting_us) {
+        later = later->next;
+    }
+    list_append(later, &step->waiting_link); /* inserts it before `later` */
 }
 
 static void stop_waiting(struct txn_step *step)
@@ -166,6 +199,14 @@ static void on_write_done(struct replica_write *write, int status,
         step->retry_us = env_now_us(step->request->host->env) + REFUSED_PAUSE_US;
     }
     leave_replica(step);
+    if (status == 0 && result->status == ERR_LOCKED && is_prepare(step)) {
+        if (!step->is_patient) {
+            fail(step, ERR_LOCKED);
+            txn_go_on(step->request);
+            return;
+        }
+        resume_waiting(step);
+    }
     if (status == ERR_NOT_PRIMARY || status == ERR_UNKNOWN_OUTCOME ||
         (status == 0 && result->status == ERR_LOCKED)) {
         step->maybe_applied = step->maybe_applied || status == ERR_UNKNOWN_OUTCOME;
@@ -228,15 +269,6 @@ static bool is_behind_overdue(const struct txn_step *step)
         }
     }
     return false;
-}
-
-static struct command command_of(const struct txn_step *step)
-{
-    struct command command;
-    struct err err;
-    int rc = command_unpack_blob(step->command, &command, &err);
-    CHECK(rc == 0);
-    return command;
 }
 
 /* Returns what proposing the step adds to requests->proposed_cost. */

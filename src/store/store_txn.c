@@ -411,6 +411,17 @@ static int decide(struct store_replica *replica, const struct command *command,
     return 0;
 }
 
+static bool has_range(struct span items)
+{
+    struct batch_item item;
+    while (batch_next(&items, &item)) {
+        if (item.kind == BATCH_RANGE) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int apply_part(struct store_replica *replica, uint64_t index, const struct command *command,
                       struct blob *payload, struct store_result *result, struct err *err)
 {
@@ -459,7 +470,9 @@ static int apply_part(struct store_replica *replica, uint64_t index, const struc
         blob_unref(whole);
         return rc;
     }
-    if (result->status == ERR_LOCKED && part.stage != TXN_ALONE) {
+    /* A prepare with ranges may be proposed again, so that it need not queue a second time. */
+    if (result->status == ERR_LOCKED && part.stage != TXN_ALONE &&
+        !(part.stage == TXN_PREPARE && has_range(items))) {
         result->status = ERR_ABORTED; /* remembered, so that repetitions of this attempt fail too */
     }
     if (result->status == 0) {

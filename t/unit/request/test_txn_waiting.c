@@ -6,6 +6,7 @@
  * and does not spend short holds on a read snapshot meanwhile. */
 #include "primary_fixture.h"
 
+#include "base/batch_range.h"
 #include "proto/peer.pb-c.h"
 #include "request/snapshot_private.h"
 #include "store/txn_cost.h"
@@ -160,6 +161,56 @@ static void a_repeated_step_does_not_wait_for_its_own_locks(void **state)
     primary_fini(&primary);
 }
 
+/* Starts a prepare that requires the keys a to d to be absent, and puts `keys`. No time passes. */
+static void start_range(struct primary *primary, struct call *call, uint64_t number,
+                        bool is_patient, const char *keys)
+{
+    struct buf value = { 0 };
+    uint8_t room[BATCH_RANGE_ROOM];
+    struct batch_range range = { .group = GROUP,
+                                 .from = span_of_string("a"),
+                                 .to = span_of_string("e") };
+    struct batch_item item = batch_range_pack(&range, room);
+    begin_prepare(&value, 0);
+    add_puts(&value, keys);
+    batch_item_pack(buf_extend(&value, batch_item_size(&item)), &item);
+    start_step(primary, call, COMMAND_TXN, number, is_patient, &value);
+}
+
+static void a_range_that_loses_a_race_keeps_its_place(void **state)
+{
+    struct primary primary;
+    struct call holder, first, second, settled, racer, loser;
+    struct buf value = { 0 };
+    primary_init(&primary);
+    prepare(&primary, &holder, 1, "a");
+    start_range(&primary, &first, 2, true, "");
+    pass(&primary, TICK_US);
+    start_range(&primary, &second, 3, true, "");
+    pass(&primary, SECOND_US / 2);
+
+    /* The lock is released, and two first attempts enter the log before the waiters wake. */
+    txn_settled_pack(&(struct txn_id){ { SESSION, 0 }, 1 }, TXN_ABORTED,
+                     buf_extend(&value, TXN_SETTLED_BYTES));
+    start_step(&primary, &settled, COMMAND_SETTLE, 0, false, &value);
+    world_end_turn(&primary.world);
+    start_range(&primary, &racer, 4, false, "b");
+    start_range(&primary, &loser, 5, false, "c");
+    requests_sweep(&primary.requests, false);
+    pass(&primary, 2 * TICK_US);
+    assert_true(is_prepared(&primary, 4));
+    assert_int_equal(loser.status, ERR_LOCKED);
+    assert_int_equal(first.status, UNANSWERED);
+
+    pass(&primary, SECOND_US / 2);
+    release(&primary, 4);
+    assert_true(is_prepared(&primary, 2));
+    assert_int_equal(second.status, UNANSWERED);
+    release(&primary, 2);
+    assert_true(is_prepared(&primary, 3));
+    primary_fini(&primary);
+}
+
 enum { LARGE_PARTS = 5, LARGE_PIECES = 8, SMALL_NUMBER = LARGE_PARTS + 1 };
 
 /* Stages a large part for transaction `number`, under the same number. */
@@ -259,6 +310,7 @@ int main(void)
         cmocka_unit_test(an_overdue_step_is_not_overtaken),
         cmocka_unit_test(a_staged_part_waits_for_its_keys_only),
         cmocka_unit_test(a_repeated_step_does_not_wait_for_its_own_locks),
+        cmocka_unit_test(a_range_that_loses_a_race_keeps_its_place),
         cmocka_unit_test(large_parts_take_turns),
         cmocka_unit_test(a_load_gets_snapshots_the_longest_hold),
     };

@@ -205,7 +205,7 @@ static void the_lock_is_shared_and_survives_a_restart(void **state)
     struct batch_range range = read_range(fixture, "b", "f");
     assert_int_equal(prepare(fixture, 1, range, NULL), 0);
     assert_int_equal(prepare(fixture, 2, range, "x"), 0);
-    assert_int_equal(prepare(fixture, 3, range, "d"), ERR_ABORTED);
+    assert_int_equal(prepare(fixture, 3, range, "d"), ERR_LOCKED);
     settle(fixture, 2, TXN_COMMITTED);
     fixture_flush(fixture);
     fixture_reopen(fixture);
@@ -225,7 +225,7 @@ static void a_prepared_write_conflicts_with_other_ranges(void **state)
     struct batch_range range = read_range(fixture, "b", "f");
     assert_int_equal(prepare(fixture, 1, range, "d"), 0); /* into its own range */
     assert_int_equal(check(fixture, range), ERR_LOCKED);
-    assert_int_equal(prepare(fixture, 2, range, NULL), ERR_ABORTED);
+    assert_int_equal(prepare(fixture, 2, range, NULL), ERR_LOCKED);
     assert_int_equal(check(fixture, read_range(fixture, "d", "")), ERR_LOCKED);
     assert_int_equal(check(fixture, read_range(fixture, "", "d")), 0);
     assert_int_equal(check(fixture, read_range(fixture, "e", "")), 0);
@@ -251,9 +251,9 @@ static void the_cost_is_bounded(void **state)
         assert_int_equal(apply(fixture, number, TXN_PREPARE, &empty, BATCH_RANGES_MAX, NULL).status,
                          0);
     }
-    assert_int_equal(prepare(fixture, number, empty, NULL), ERR_ABORTED);
+    assert_int_equal(prepare(fixture, number, empty, NULL), ERR_LOCKED);
     settle(fixture, 1, TXN_COMMITTED);
-    assert_int_equal(prepare(fixture, number + 1, empty, NULL), 0);
+    assert_int_equal(prepare(fixture, number, empty, NULL), 0); /* the refusal was not remembered */
 }
 
 static void damage_stops_the_replica(void **state)
