@@ -184,6 +184,14 @@ static bool is_crowded_out(const struct core_txn *txn, int status)
     return (txn->attempts > 0 || txn->was_overtaken) && (is_late || status == ERR_LOCKED);
 }
 
+/* Returns whether there is time for another attempt. The answer to an attempt that is sent just
+ * before the deadline may come too late, and its outcome would be unknown. That matters with range
+ * conditions, whose attempts often wait until the nodes give up. */
+static bool has_time_to_retry(const struct core_txn *txn)
+{
+    return txn->range_costs ? !is_time_over(txn) : txn->core->now_us < txn->deadline_us;
+}
+
 static void on_names(void *arg, int status)
 {
     struct core_txn *txn = arg;
@@ -224,8 +232,7 @@ static void on_tried(void *arg, struct cairn_result *result)
                      ? ERR_UNSUPPORTED
                      : is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
     note_id(txn);
-    if (status == ERR_ABORTED && ++txn->attempts < ATTEMPTS_MAX &&
-        txn->core->now_us < txn->deadline_us) {
+    if (status == ERR_ABORTED && ++txn->attempts < ATTEMPTS_MAX && has_time_to_retry(txn)) {
         try(txn);
         return;
     }

@@ -3,6 +3,8 @@
  * story. */
 #include "fake_cluster.h"
 
+#include "client/features/range.h"
+
 /* --- Routing */
 
 static void keys_go_straight_to_their_primaries(void **state)
@@ -490,6 +492,31 @@ static void a_transaction_that_others_crowd_out_says_so(void **state)
         core_transact(fake->core, &transaction, transaction_done, &status, fake->now_us, &txn), 0);
     fake_run(fake, &never, 6000);
     assert_int_equal(status, CAIRN_ABORTED);
+    fake_free(fake);
+}
+
+static int answer_slowly(struct fake *fake, int node, const struct frame *frame)
+{
+    fake->answer_after_us = 30000;
+    return FAKE_SERVE;
+}
+
+static void a_range_conflict_at_the_deadline_has_a_known_outcome(void **state)
+{
+    struct fake *fake = fake_new();
+    const struct cairn_range *range =
+        range_new(NULL, fake->topology, span_of_string("a"), span_of_string("b"));
+    struct core_txn *txn;
+    int status = 1;
+    bool never = false;
+    fake->txn_status = ERR_ABORTED;
+    fake->rule = answer_slowly;
+    assert_int_equal(core_transact_ranges(fake->core, &(struct cairn_transaction){ 0 }, &range, 1,
+                                          transaction_done, &status, fake->now_us, &txn),
+                     0);
+    fake_run(fake, &never, 6000);
+    assert_int_equal(status, CAIRN_ABORTED);
+    cairn_range_free((struct cairn_range *)range);
     fake_free(fake);
 }
 
@@ -1480,6 +1507,7 @@ int main(void)
         cmocka_unit_test(busy_is_repeated_with_growing_pauses),
         cmocka_unit_test(a_large_transaction_ends_when_nodes_stay_busy),
         cmocka_unit_test(a_transaction_that_others_crowd_out_says_so),
+        cmocka_unit_test(a_range_conflict_at_the_deadline_has_a_known_outcome),
         cmocka_unit_test(a_rounded_timeout_does_not_hide_conflicts),
         cmocka_unit_test(a_condition_that_keeps_changing_is_a_conflict),
         cmocka_unit_test(reads_that_keep_changing_time_out),
