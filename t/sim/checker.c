@@ -743,6 +743,9 @@ void checker_applied(struct checker *checker, uint32_t node, uint32_t number, ui
     if (entry->hash == 0) {
         checker_state_command(checker, number, payload);
     }
+    if (partition) {
+        checker_state_applied(checker, node, partition, index);
+    }
     checker->applied += entry->hash == 0;
     entry->hash = hash;
     seen->applied = index;

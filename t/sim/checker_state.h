@@ -17,7 +17,8 @@
  *   C27 a client gets a read snapshot only after a majority has confirmed the primary of each pinned group (request/snapshot.h)
  *   C28 an uncommitted entry that was verified against an earlier leader does not count as verified in a new term (I3 of raft.c)
  *   C29 a read snapshot saves no record before KEEP (M4 of store_snapshot.c); checked while its node has no other snapshot
- *   C30 an abort without the client's time is sent only for a transaction that some group has prepared (txn_make_abort) */
+ *   C30 an abort without the client's time is sent only for a transaction that some group has prepared (txn_make_abort)
+ *   C31 no key changes while a prepared transaction has locked a range that contains it (T2 of store_txn.c) */
 #ifndef SIM_CHECKER_STATE_H
 #define SIM_CHECKER_STATE_H
 
@@ -41,5 +42,8 @@ void checker_state_pins(struct checker *checker, uint32_t node);
 void checker_state_snapshot(struct checker *checker, uint64_t id);
 /* A group's entry is being applied for the first time on any node (checker_txn.c). */
 void checker_state_command(struct checker *checker, uint32_t number, struct span payload);
+/* This replica has just applied the entry at `index` (checker_txn.c). */
+void checker_state_applied(struct checker *checker, uint32_t node, struct replica *replica,
+                           uint64_t index);
 
 #endif

@@ -1,11 +1,16 @@
 /* Checks on the commands of transactions, in the order in which they are first applied anywhere in
- * the cluster: C30 of checker_state.h. */
+ * the cluster, and on the effects of entries in each replica: C30 and C31 of checker_state.h. */
 #include "sim/checker_state.h"
 
+#include "base/batch_range.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "replica/replica.h"
+#include "store/changes.h"
 #include "store/command_txn.h"
 #include "store/session.h"
+#include "store/store.h"
+#include "store/txn_table.h"
 
 static uint64_t bit_of(const struct command *command)
 {
@@ -39,5 +44,42 @@ void checker_state_command(struct checker *checker, uint32_t number, struct span
                      "group %u applies an abort without a time, and no group has prepared that "
                      "transaction",
                      number);
+    }
+}
+
+/* Does not use the store's own test for locks, because that is what is being checked. */
+static bool is_in_locked_range(const struct txn_table *txns, struct span key)
+{
+    LIST_FOR(link, &txns->ranges)
+    {
+        const struct txn_range *lock = container_of(link, struct txn_range, link);
+        if (range_contains(lock->from, lock->to, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* C31. Clients see such a change only if the transaction commits, and if a read snapshot is taken
+ * between the change and that commit. */
+void checker_state_applied(struct checker *checker, uint32_t node, struct replica *replica,
+                           uint64_t index)
+{
+    struct store_replica *store = replica_store(replica);
+    const struct txn_table *txns = store_replica_txns(store);
+    const struct changes *changes = store_replica_changes(store);
+    uint32_t number = replica_group(replica);
+    struct change change;
+    uint64_t at;
+    if (txns->range_count == 0 || !changes_seek(changes, number, index, 0, &at)) {
+        return;
+    }
+    while (changes_next(changes, &at, &change)) {
+        if (change.group == number && is_in_locked_range(txns, change.key)) {
+            checker_fail(checker, "n%u changes %.*s in a locked range, at group %u index %lu",
+                         node + 1, (int)change.key.size, (const char *)change.key.data, number,
+                         index);
+            return;
+        }
     }
 }
