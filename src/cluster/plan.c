@@ -34,12 +34,16 @@ struct tally {
     uint64_t cost, primaries;
     uint32_t changes;
     uint64_t zone, host; /* bitmaps of the nodes in the same zone and host, including this one */
+    uint64_t blocked;    /* nodes that are known to have no place for any of this one's replicas */
 };
 
 struct plan {
     struct topology *topology;
     const uint64_t *bytes;
-    uint64_t *on; /* for each partition, a bitmap of the nodes that hold it */
+    uint64_t *on;   /* for each partition, a bitmap of the nodes that hold it */
+    uint64_t *held; /* the inverse: for each node, a bitmap of `words` words */
+    size_t words;
+    uint32_t *movable; /* room for two lists of partitions */
     struct tally nodes[LIMIT_NODES];
     /* For each pair of nodes that could not be balanced further: the sum of their `changes` at that
      * time, plus 1. The pair is skipped until one of them changes. */
@@ -77,6 +81,16 @@ static int place_of(const struct topology *topology, size_t partition, size_t no
 static bool holds(const struct plan *plan, size_t partition, size_t node)
 {
     return plan->on[partition] >> node & 1;
+}
+
+/* Records that the node gains or loses a replica of the partition. */
+static void toggle(struct plan *plan, size_t partition, size_t node)
+{
+    plan->on[partition] ^= 1ull << node;
+    plan->held[node * plan->words + partition / 64] ^= 1ull << partition % 64;
+    for (uint64_t left = plan->on[partition]; left != 0; left &= left - 1) {
+        plan->nodes[__builtin_ctzll(left)].blocked = 0;
+    }
 }
 
 static bool is_away(const struct plan *plan, size_t node)
@@ -120,13 +134,29 @@ static void begin(struct plan *plan)
         }
     }
     plan->on = mem_zalloc(topology->partition_count * sizeof *plan->on);
+    plan->words = topology->partition_count / 64 + 1;
+    plan->held = mem_zalloc(LIMIT_NODES * plan->words * sizeof *plan->held);
+    plan->movable = mem_zalloc(2 * topology->partition_count * sizeof *plan->movable);
     for (size_t i = 0; i < topology->partition_count; i++) {
         for (int j = 0; j < topology->partitions[i].replica_count; j++) {
             size_t node = position(topology, topology->partitions[i].replicas[j].node_id);
-            plan->on[i] |= 1ull << node;
+            toggle(plan, i, node);
             plan->nodes[node].cost += cost_of(plan, i);
         }
     }
+}
+
+static void end(struct plan *plan)
+{
+    mem_free(plan->on);
+    mem_free(plan->held);
+    mem_free(plan->movable);
+}
+
+static int crowd_among(const struct tally *node, uint64_t others)
+{
+    return SAME_ZONE * __builtin_popcountll(others & node->zone) +
+           __builtin_popcountll(others & node->host);
 }
 
 /* Returns the *crowding* of a replica on `node`: the penalty for sharing a zone or host with the
@@ -136,8 +166,7 @@ static int crowd(const struct plan *plan, size_t partition, size_t node, size_t 
     CHECK(node < LIMIT_NODES);
     uint64_t others = plan->on[partition] & ~(1ull << node);
     others &= but == SIZE_MAX ? UINT64_MAX : ~(1ull << but);
-    return SAME_ZONE * __builtin_popcountll(others & plan->nodes[node].zone) +
-           __builtin_popcountll(others & plan->nodes[node].host);
+    return crowd_among(&plan->nodes[node], others);
 }
 
 /* --- Changes */
@@ -154,7 +183,7 @@ static void drop(struct plan *plan, size_t partition, size_t node)
     CHECK(node < plan->topology->node_count);
     int at = place_of(plan->topology, partition, node);
     CHECK(at < of->replica_count);
-    plan->on[partition] &= ~(1ull << node);
+    toggle(plan, partition, node);
     plan->nodes[node].cost -= cost_of(plan, partition);
     plan->nodes[node].changes++;
     of->replica_count--;
@@ -173,7 +202,7 @@ static void add(struct plan *plan, size_t partition, int at, size_t node)
     of->replicas[at] = (struct topology_replica){ plan->topology->next_replica_id++,
                                                   plan->topology->nodes[node].id };
     of->replica_count++;
-    plan->on[partition] |= 1ull << node;
+    toggle(plan, partition, node);
     plan->nodes[node].cost += cost_of(plan, partition);
     plan->nodes[node].changes++;
     note_change(plan, of);
@@ -277,18 +306,33 @@ static uint64_t distance(uint64_t a, uint64_t b)
     return a > b ? a - b : b - a;
 }
 
-/* Finds a partition that can move from `from` to `to` without more crowding, and whose cost is
- * below `most` and nearest to `cost`. Returns 0 if there is none. */
-static size_t find_partition(const struct plan *plan, size_t from, size_t to, uint64_t cost,
-                             uint64_t most)
+/* Lists the partitions that can move from `from` to `to` without more crowding. */
+static size_t list_movable(const struct plan *plan, size_t from, size_t to, uint32_t *out)
+{
+    const struct tally *source = &plan->nodes[from], *target = &plan->nodes[to];
+    size_t count = 0;
+    for (size_t word = 0; word < plan->words; word++) {
+        uint64_t left =
+            plan->held[from * plan->words + word] & ~plan->held[to * plan->words + word];
+        for (; left != 0; left &= left - 1) {
+            size_t i = word * 64 + (size_t)__builtin_ctzll(left);
+            uint64_t others = plan->on[i] & ~(1ull << from);
+            out[count] = (uint32_t)i;
+            count += i != 0 && crowd_among(target, others) <= crowd_among(source, others);
+        }
+    }
+    return count;
+}
+
+/* Returns the listed partition whose cost is below `most` and nearest to `cost`, or 0. */
+static size_t find_partition(const struct plan *plan, const uint32_t *list, size_t count,
+                             uint64_t cost, uint64_t most)
 {
     size_t best = 0;
-    for (size_t i = 1; i < plan->topology->partition_count; i++) {
-        uint64_t of = cost_of(plan, i);
-        bool is_better = best == 0 || distance(of, cost) < distance(cost_of(plan, best), cost);
-        if (is_better && of < most && holds(plan, i, from) && !holds(plan, i, to) &&
-            crowd(plan, i, to, from) <= crowd(plan, i, from, SIZE_MAX)) {
-            best = i;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t of = cost_of(plan, list[i]);
+        if (of < most && (best == 0 || distance(of, cost) < distance(cost_of(plan, best), cost))) {
+            best = list[i];
         }
     }
     return best;
@@ -307,19 +351,26 @@ static uint64_t gap_between(const struct plan *plan, size_t from, size_t to)
 static bool even_two(struct plan *plan, size_t from, size_t to)
 {
     uint64_t gap = gap_between(plan, from, to);
-    if (gap <= PARTITION_BYTES) {
+    if (gap <= PARTITION_BYTES || (plan->nodes[from].blocked >> to & 1)) {
         return false;
     }
     uint64_t half =
         gap / (plan->nodes[from].weight + plan->nodes[to].weight) * plan->nodes[from].weight;
-    size_t large = find_partition(plan, from, to, half, gap);
+    uint32_t *forth = plan->movable, *returning = forth + plan->topology->partition_count;
+    size_t count = list_movable(plan, from, to, forth);
+    if (count == 0) {
+        plan->nodes[from].blocked |= 1ull << to;
+        return false;
+    }
+    size_t large = find_partition(plan, forth, count, half, gap);
     if (large != 0) {
         move(plan, large, from, to);
         return true;
     }
-    size_t small = find_partition(plan, to, from, 0, UINT64_MAX);
+    size_t small =
+        find_partition(plan, returning, list_movable(plan, to, from, returning), 0, UINT64_MAX);
     uint64_t back = small ? cost_of(plan, small) : 0;
-    large = small ? find_partition(plan, from, to, back + half, back + gap) : 0;
+    large = small ? find_partition(plan, forth, count, back + half, back + gap) : 0;
     if (large == 0 || cost_of(plan, large) <= back + gap / UNEVEN_PART) {
         return false;
     }
@@ -453,7 +504,7 @@ bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t aw
     }
     while (plan.usable > 0 && even_primaries(&plan)) {
     }
-    mem_free(plan.on);
+    end(&plan);
     return plan.is_changed;
 }
 
@@ -487,6 +538,6 @@ enum plan_move plan_move(struct topology *topology, size_t partition, size_t fro
     if (result == PLAN_MOVED) {
         move(&plan, partition, from, to);
     }
-    mem_free(plan.on);
+    end(&plan);
     return result;
 }

@@ -7,6 +7,7 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "../timing.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/placement.h"
@@ -265,7 +266,8 @@ static void any_cluster_gets_a_sound_plan(void **state)
         struct topology topology;
         size_t zones = 1 + draw(6), usable = 0;
         uint32_t partitions = 16u << draw(run % 10 == 0 ? 9 : 5);
-        make(&topology, 1 + draw(LIMIT_NODES / 2), partitions, 1 + (uint32_t)draw(LIMIT_REPLICAS));
+        size_t nodes = 1 + draw(LIMIT_NODES / 2);
+        make(&topology, nodes, partitions, 1 + (uint32_t)draw(LIMIT_REPLICAS));
         uint64_t *bytes = mem_zalloc((partitions + 1) * sizeof *bytes);
         for (size_t i = 0; i <= partitions; i++) {
             bytes[i] = draw(20) == 0 ? draw(1ull << 36) : draw(1ull << 24);
@@ -299,7 +301,8 @@ static void any_cluster_gets_a_sound_plan(void **state)
     }
     print_message("# the longest of 300 plans and the one after it: %.3f s\n",
                   (double)longest / CLOCKS_PER_SEC);
-    assert_true(longest < CLOCKS_PER_SEC || getenv("CAIRN_EMULATED"));
+    assert_timing(longest < CLOCKS_PER_SEC);
+    assert_true(longest < 3 * CLOCKS_PER_SEC || getenv("CAIRN_EMULATED"));
 }
 
 static void copies_lie_on_different_hosts(void **state)
