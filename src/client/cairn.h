@@ -533,6 +533,11 @@ int cairn_load_open(struct cairn *cairn, struct cairn_load **out);
 int cairn_load_write(struct cairn_load *load, const struct cairn_request *write);
 int cairn_load_check(struct cairn_load *load, const struct cairn_check *check);
 
+/* Blocking. Waits until the nodes have all items so far. The commit starts with the partitions of
+ * the items that are added afterwards. So if a key changes often, read and add it after this call.
+ * Errors are as for cairn_load_write. */
+int cairn_load_flush(struct cairn_load *load);
+
 /* Blocking. Commits like cairn_transact, and frees the load whatever the result. outcome->failed
  * counts checks and writes in the order in which they were added. timeout_ms 0 uses the handle's
  * timeout. The status is also CAIRN_ABORTED if the items of some partition were idle for 45

@@ -132,6 +132,20 @@ int cairn_load_range(struct cairn_load *load, const struct cairn_range *range)
     return load_add(load, NULL, NULL, range);
 }
 
+int cairn_load_flush(struct cairn_load *load)
+{
+    int status;
+    sockets_touch(load->cairn->sockets);
+    while ((status = core_load_flush(load->txn, sockets_now_us())) == CORE_LOAD_WAITS) {
+        load->has_moved = false;
+        status = client_turn(load->cairn, &load->has_moved);
+        if (status) {
+            break;
+        }
+    }
+    return status;
+}
+
 int cairn_load_commit(struct cairn_load *load, uint32_t timeout_ms, struct cairn_outcome *outcome)
 {
     struct cairn *cairn = load->cairn;

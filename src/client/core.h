@@ -111,6 +111,8 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);
 /* Like core_load_add. After CORE_LOAD_WAITS, the next item added must be the same range. */
 int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint64_t now_us);
+/* See cairn_load_flush. After CORE_LOAD_WAITS, call it again when `moved` has been called. */
+int core_load_flush(struct core_txn *txn, uint64_t now_us);
 int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_transaction done, void *arg, uint64_t now_us);
 int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *arg, uint64_t now_us, uint64_t *request_id);
 

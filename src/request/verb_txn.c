@@ -14,7 +14,8 @@
  *
  * If the parts are too large for an entry, the client first "stages" them: it sends them in pieces
  * (the verb stage), which wait in their partitions. Home then prepares too, after all others. The
- * decision contains no items, and home is settled like the others.
+ * decision contains no items, and home is settled like the others. The client may mark parts as
+ * "early", because their keys change often. They prepare before the others, even at home.
  *
  * A client that gets no answer repeats the request with the same session number, perhaps at another
  * node. Two coordinators then run the same attempt, and every partition gives both the same answer.
@@ -478,6 +479,23 @@ static bool prepare_more(struct request *request)
     return has_begun;
 }
 
+/* Begins the prepares of the early parts, and returns false if there is none. Only patient
+ * transactions depend on the order, and they have no early parts. */
+static bool begin_early(struct request *request)
+{
+    struct txn *txn = request->txn;
+    bool has_begun = false;
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        if (txn->steps[i].is_early) {
+            struct blob **command = i == 0 ? &txn->own : &txn->prepares[i];
+            txn_step_begin(request, &txn->steps[i], *command);
+            *command = NULL;
+            has_begun = true;
+        }
+    }
+    return has_begun;
+}
+
 static void prepared(struct request *request)
 {
     struct txn *txn = request->txn;
@@ -576,6 +594,7 @@ static int take_staged(struct request *request, const Cairn__V1__TxnRequest *mes
         if (!is_decision) {
             txn->steps[i].group = groups[from];
             txn->steps[i].is_patient = txn->is_patient;
+            txn->steps[i].is_early = message->parts[from]->is_early && !txn->is_patient;
         }
     }
     txn->is_staged = true;
@@ -668,7 +687,9 @@ static void txn_start(struct request *request, const struct frame *frame)
         return;
     }
     txn->next = prepared;
-    prepare_more(request);
+    if (!begin_early(request)) {
+        prepare_more(request);
+    }
     txn_go_on(request);
 }
 

@@ -27,6 +27,7 @@ struct txn_step {
     uint32_t group;
     enum step_state state;
     bool is_patient; /* waits if other transactions have locked its keys */
+    bool is_early;   /* is prepared before the others (begin_early in verb_txn.c) */
     bool is_blocked; /* is waiting for keys now */
     bool maybe_applied;
     struct list patient_link; /* in requests->patient */

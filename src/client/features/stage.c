@@ -30,6 +30,7 @@ struct part {
     uint64_t sent_us;  /* when the last piece was sent */
     uint32_t *numbers; /* for each item, its index in the whole transaction */
     size_t count, capacity;
+    bool is_early; /* it got an item after stage_flush */
 };
 
 /* A slot for a piece in flight. */
@@ -50,6 +51,7 @@ struct stage {
     uint32_t count;
     struct flying flying[PLACES];
     uint32_t flying_count;
+    bool is_flushed;
     int status;
 };
 
@@ -234,6 +236,7 @@ static int add(struct stage *stage, const struct batch_item *item)
     }
     batch_item_pack(buf_extend(&part->items, size), item);
     part->numbers[part->count++] = stage->count;
+    part->is_early = stage->is_flushed;
     /* The items of a range, one for each partition, share an index. */
     stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;
@@ -271,6 +274,12 @@ int stage_end(struct stage *stage)
     return status;
 }
 
+int stage_flush(struct stage *stage)
+{
+    stage->is_flushed = true;
+    return stage_end(stage);
+}
+
 /* --- Referring to the stage from the transaction */
 
 bool stage_name(const struct stage *stage, struct buf *out)
@@ -284,7 +293,7 @@ bool stage_name(const struct stage *stage, struct buf *out)
         if (part->pieces > 0) {
             uint8_t *named = buf_extend(out, 8);
             put_u32(named, part->group);
-            put_u32(named + 4, part->pieces);
+            put_u32(named + 4, part->pieces | (part->is_early ? STAGE_EARLY : 0));
         }
     }
     return true;

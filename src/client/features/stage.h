@@ -36,8 +36,13 @@ int stage_add(struct stage *stage, const struct batch_item *item);
  * must be called again after `moved`. Returns ERR_ABORTED if staging took so long that the nodes
  * may have discarded pieces, or another error. */
 int stage_end(struct stage *stage);
+/* Like stage_end, but more items may follow. The nodes will prepare their partitions first. */
+int stage_flush(struct stage *stage);
 
-/* Appends the value of a CORE_TXN request that commits this stage. False if out of memory. */
+/* Appends the value of a CORE_TXN request that commits this stage: its number, and each part's
+ * group and number of pieces. The latter has STAGE_EARLY set if the part got an item after
+ * stage_flush. Returns false if out of memory. */
+#define STAGE_EARLY (1u << 31)
 bool stage_name(const struct stage *stage, struct buf *out);
 /* Returns the group that decides the transaction. At least one item must have been added. */
 uint32_t stage_home(const struct stage *stage);

@@ -787,6 +787,17 @@ int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint6
     return status ? status : add_range(txn, range);
 }
 
+int core_load_flush(struct core_txn *txn, uint64_t now_us)
+{
+    struct core *core = txn->core;
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    int status = stage_flush(txn->stage);
+    if (status < 0) {
+        core_set_error(core, status, name_limit(status));
+    }
+    return status;
+}
+
 int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_transaction done,
                      void *arg, uint64_t now_us)
 {

@@ -13,6 +13,7 @@
 #include "base/hlc.h"
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/features/stage.h"
 #include "client/features/ticket_cache.h"
 #include "wire/attributes_message.h"
 #include "wire/gets_page.h"
@@ -178,7 +179,8 @@ static void send_staged(struct core *core, struct link *link, struct frame *fram
     for (size_t i = 0; i < count; i++) {
         cairn__v1__staged_part__init(&parts[i]);
         parts[i].group = get_u32(at + 8 + i * 8);
-        parts[i].pieces = get_u32(at + 12 + i * 8);
+        parts[i].pieces = get_u32(at + 12 + i * 8) & ~STAGE_EARLY;
+        parts[i].is_early = (get_u32(at + 12 + i * 8) & STAGE_EARLY) != 0;
         txn->parts[i] = &parts[i];
     }
     link_send_frame(core, link, frame, &txn->base, NULL, 0);
