@@ -301,25 +301,31 @@ static void begin(CustomScanState *node, EState *estate, int eflags)
         AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw rows ahead", ALLOCSET_DEFAULT_SIZES);
 }
 
-/* Adds to *all the keys that the inner scan will look up for this outer row. */
+/* Adds to *all the keys that the inner scan will look up for this outer row. Building a key takes
+ * over 2 KB, so that is done in per-tuple memory, and only its bytes are kept. */
 static void collect_keys(struct lookahead *state, const struct table *table, TupleTableSlot *slot,
                          struct key_set *all)
 {
     ExprContext *context = state->custom.ss.ps.ps_ExprContext;
     struct key_set set;
+    MemoryContext old;
     ListCell *cell;
     int i = 0;
 
     ResetExprContext(context);
     slot_getallattrs(slot); /* the expressions expect a virtual slot */
     context->ecxt_scantuple = slot;
+    old = MemoryContextSwitchTo(context->ecxt_per_tuple_memory);
     foreach (cell, state->expressions) {
         struct key_argument *argument = &state->arguments[i++];
 
-        argument->value =
-            ExecEvalExprSwitchContext((ExprState *)lfirst(cell), context, &argument->is_null);
+        argument->value = ExecEvalExpr((ExprState *)lfirst(cell), context, &argument->is_null);
     }
     key_set_make(table, state->arguments, state->argument_count, &set);
+    MemoryContextSwitchTo(old);
+    for (i = 0; i < set.key_count; i++) {
+        set.keys[i].bytes = memcpy(palloc(set.keys[i].size), set.keys[i].bytes, set.keys[i].size);
+    }
     key_set_add(all, &set);
 }
 

@@ -124,6 +124,13 @@ bool segment_types_match(Oid column_type, Oid type)
     return column_type == type;
 }
 
+static void append_integer(StringInfo out, int64 number)
+{
+    char text[MAXINT8LEN + 1];
+
+    appendBinaryStringInfo(out, text, pg_lltoa(number, text));
+}
+
 bool segment_append(StringInfo out, enum table_format format, Oid type, Datum value)
 {
     switch (type) {
@@ -154,13 +161,13 @@ bool segment_append(StringInfo out, enum table_format format, Oid type, Datum va
         break;
     }
     case INT2OID:
-        appendStringInfo(out, "%d", (int)DatumGetInt16(value));
+        append_integer(out, DatumGetInt16(value));
         break;
     case INT4OID:
-        appendStringInfo(out, "%d", (int)DatumGetInt32(value));
+        append_integer(out, DatumGetInt32(value));
         break;
     case INT8OID:
-        appendStringInfo(out, INT64_FORMAT, DatumGetInt64(value));
+        append_integer(out, DatumGetInt64(value));
         break;
     case BOOLOID:
         appendStringInfoChar(out, DatumGetBool(value) ? 't' : 'f');
