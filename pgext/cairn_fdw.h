@@ -20,7 +20,7 @@
  *   commit_order.c  puts that commit after everything that can fail locally
  *   move.c          what a row takes along when its key changes
  *   repeat.c        retries an autocommit statement after a conflict
- *   recompute.c     computes a transaction's only write again after a conflict
+ *   recompute.c     computes the writes of changed rows again after a conflict
  *   effects.c       what a statement's functions may do
  *   lookups.c       batches of single-key reads
  *   function.c      SQL functions for people

@@ -23,6 +23,7 @@ struct commit {
     size_t applied, unknown, total; /* numbers of writes */
     uint64 missed; /* writes made without a read (fdw_direct.c) that found no row */
     char *conflict; /* describes a concurrent change; set only if nothing was applied */
+    const struct write_key *changed; /* the written key that has the conflict, if it is known */
     int servers;                    /* number of servers written to */
     bool has_locks;
 };
@@ -91,8 +92,8 @@ extern void commit_check_ranges(struct connection *connection,
 
 /* --- load.c */
 
-/* Returns true if the buffered writes are large enough to be sent as a bulk load. */
-extern bool load_is_large(const struct write_buffer *buffer);
+/* Returns true if the buffered writes are committed as a bulk load. */
+extern bool load_is_used(struct write_buffer *buffer);
 /* Like cairn_transact, with all writes of the buffer. If outcome->failed is below load_size, it is
  * a write's number for load_find. The checks are numbered from load_size on, and then the ranges. */
 extern int load_commit(struct connection *connection, const struct cairn_check *checks,

@@ -106,6 +106,7 @@ static void check_chunk(struct connection *connection, struct chunk *chunk, stru
             actual != oldest->version) {
             commit->conflict = describe_conflict(chunk->keys[i]->bytes, chunk->keys[i]->size,
                                                  oldest->version, actual);
+            commit->changed = chunk->keys[i];
         }
     }
     chunk_next(chunk);
@@ -294,6 +295,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
         }
         if (failure.is_conflict) {
             commit->conflict = describe_failure(&failure);
+            commit->changed = failure.key;
             return false;
         }
     }

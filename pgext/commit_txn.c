@@ -49,7 +49,7 @@ static int query_outcome(struct connection *connection, const char *id, Timestam
 static int transact_once(struct connection *connection, struct cairn_transaction *transaction,
                          const struct range_conditions *ranges, struct cairn_outcome *outcome)
 {
-    return load_is_large(connection->buffer)
+    return load_is_used(connection->buffer)
                ? load_commit(connection, transaction->checks, transaction->check_count, ranges,
                              (int)transaction->timeout_ms, outcome)
                : connection_transact(connection, transaction, ranges, outcome);
@@ -109,6 +109,7 @@ static void report_failure(struct connection *connection, struct failure *failur
     }
     if (failure->is_conflict) {
         commit->conflict = describe_failure(failure);
+        commit->changed = failure->key;
     } else if (failure->status == CAIRN_ABORTED) {
         commit->conflict = MemoryContextStrdup(
             TopTransactionContext, "Every attempt conflicted with other transactions on the same "
@@ -196,10 +197,15 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
     if (locks > 0) {
         list_checks(connection, &transaction, locks, context);
     }
-    if (!load_is_large(connection->buffer)) {
+    if (!load_is_used(connection->buffer)) {
         list_writes(connection, &transaction, count, context);
     }
     failure.status = transact(connection, &transaction, ranges, &outcome);
+    if (failure.status == CAIRN_LINKED && transaction.writes == NULL &&
+        !load_is_used(connection->buffer)) { /* a single request can resolve hard links */
+        list_writes(connection, &transaction, count, context);
+        failure.status = transact(connection, &transaction, ranges, &outcome);
+    }
     if (failure.status == 0 && count == 0) {
         connection_rethrow(connection, NULL); /* it is not too late for a cancel */
     } else if (failure.status == 0) {

@@ -523,6 +523,16 @@ int connection_load_range(struct connection *connection, struct cairn_load *load
     return status;
 }
 
+int connection_load_flush(struct connection *connection, struct cairn_load *load)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_load_flush(load);
+    library_leave(connection);
+    return status;
+}
+
 int connection_load_commit(struct connection *connection, struct cairn_load *load, int timeout_ms,
                            struct cairn_outcome *outcome)
 {

@@ -94,6 +94,7 @@ extern int connection_load_add(struct connection *connection, struct cairn_load 
                                const struct cairn_request *write, const struct cairn_check *check);
 extern int connection_load_range(struct connection *connection, struct cairn_load *load,
                                  const struct cairn_range *range);
+extern int connection_load_flush(struct connection *connection, struct cairn_load *load);
 extern int connection_load_commit(struct connection *connection, struct cairn_load *load,
                                   int timeout_ms, struct cairn_outcome *outcome);
 /* Like cairn_range_read. Returns the status and never raises an error. */

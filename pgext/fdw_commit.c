@@ -337,6 +337,7 @@ bool commit_attempt(struct commit_attempts *attempts)
         return true;
     }
     attempts->conflict = commit.conflict;
+    attempts->changed = commit.changed;
     CHECK_FOR_INTERRUPTS();
     if (GetCurrentTimestamp() >= attempts->deadline) {
         refuse_conflict(attempts);
@@ -350,7 +351,7 @@ void commit_writes(void)
 
     connection_each(serial_collect, NULL);
     while (!commit_attempt(&attempts)) {
-        if (!recompute_write()) {
+        if (!recompute_writes(attempts.changed)) {
             refuse_conflict(&attempts);
         }
     }

@@ -9,6 +9,7 @@
 #define PGEXT_FDW_COMMIT_H
 
 #include "cairn_fdw.h"
+#include "write_buffer.h"
 
 extern void commit_init(void);
 
@@ -16,6 +17,7 @@ extern void commit_init(void);
 struct commit_attempts {
     TimestampTz deadline;
     const char *conflict; /* describes the last one */
+    const struct write_key *changed; /* the written key that had it, or NULL */
     uint64 missed;        /* writes made without a read (fdw_direct.c) that found no row */
 };
 

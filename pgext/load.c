@@ -25,12 +25,21 @@ struct load {
     struct cairn_load *handle; /* NULL if the load was abandoned */
     uint32 count;
     bool is_spoiled; /* one of its writes was rolled back */
+    bool is_forced;  /* by load_send_ahead: it is used even if the buffer is not large */
+    bool has_links;  /* it has met a hard link, which only a single request can write */
     int status;      /* why the nodes refused it; 0 if abandoned for another reason */
 };
 
-bool load_is_large(const struct write_buffer *buffer)
+static bool is_large(const struct write_buffer *buffer)
 {
     return write_buffer_bytes(buffer) >= LOAD_BYTES;
+}
+
+bool load_is_used(struct write_buffer *buffer)
+{
+    const struct load *load = *write_buffer_load(buffer);
+
+    return is_large(buffer) || (load != NULL && load->is_forced && !load->has_links);
 }
 
 void load_abandon(struct connection *connection, struct load **load)
@@ -104,7 +113,7 @@ void load_follow(struct connection *connection, struct write *write, const char 
     struct cairn_request request;
 
     if (load == NULL) {
-        if (load_is_large(connection->buffer) && !write_is_large(write)) {
+        if (is_large(connection->buffer) && !write_is_large(write)) {
             catch_up(connection, begin(connection));
         }
         return;
@@ -151,6 +160,25 @@ static bool rebuild(struct connection *connection, struct load *load)
     return load->handle != NULL;
 }
 
+void load_send_ahead(struct connection *connection)
+{
+    struct load **place = write_buffer_load(connection->buffer), *load = *place;
+
+    if (load != NULL && load->has_links) {
+        return;
+    }
+    load_abandon(connection, place);
+    load = begin(connection);
+    load->is_forced = true;
+    if (rebuild(connection, load)) {
+        int status = connection_load_flush(connection, load->handle);
+
+        if (status != 0) {
+            abandon_stream(connection, load, status);
+        }
+    }
+}
+
 static int commit(struct connection *connection, struct load *load,
                   const struct cairn_check *checks, size_t check_count,
                   const struct range_conditions *ranges, int timeout_ms,
@@ -177,6 +205,7 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
                 struct cairn_outcome *outcome)
 {
     struct load **place = write_buffer_load(connection->buffer), *load = *place;
+    bool is_forced = load != NULL && load->is_forced;
     int status = CAIRN_ABORTED;
 
     *outcome = (struct cairn_outcome){ 0 };
@@ -191,9 +220,13 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
     if (status == CAIRN_ABORTED && outcome->id[0] == '\0') {
         load_abandon(connection, place);
         load = begin(connection);
+        load->is_forced = is_forced;
         status = rebuild(connection, load)
                      ? commit(connection, load, checks, check_count, ranges, timeout_ms, outcome)
                      : load->status;
+    }
+    if (status == CAIRN_LINKED) {
+        load->has_links = true;
     }
     return status;
 }

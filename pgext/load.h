@@ -16,6 +16,9 @@ extern struct load **write_buffer_load(struct write_buffer *buffer);
 /* Call after adding a write, with its value, to the buffer. Once the buffer is large, this sends
  * the write to the cluster. */
 extern void load_follow(struct connection *connection, struct write *write, const char *value);
+/* Sends all buffered writes now, even if they are few, and waits until the nodes have them. The
+ * commit will check the writes that are added afterwards first. */
+extern void load_send_ahead(struct connection *connection);
 /* Call when a write is rolled back, which makes the load unusable. `load` may be NULL. */
 extern void load_spoil(struct load *load);
 extern void load_abandon(struct connection *connection, struct load **load);

@@ -159,7 +159,7 @@ static void take_large(struct connection *connection, struct write_key *key)
         refuse(origin, "The key has a large value, and the transaction writes another row to the "
                        "same key.");
     }
-    if (load_is_large(connection->buffer)) {
+    if (load_is_used(connection->buffer)) {
         refuse(origin, "The key has a large value, and the transaction is large enough to be sent "
                        "as a bulk load.");
     }

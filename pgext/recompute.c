@@ -1,22 +1,27 @@
-/* recompute.c: computes a transaction's only write again, if its row has changed before COMMIT.
+/* recompute.c: computes a statement's writes again for the rows that have changed before COMMIT.
  *
- *   BEGIN; UPDATE t SET n = n + 1 WHERE id = 7; COMMIT;
+ *   BEGIN; UPDATE t SET n = n + 1 WHERE id >= 7; COMMIT;
  *
- * Drivers that disable autocommit send every statement in this form. If a mount changes the row
- * before the COMMIT, the WHERE and SET expressions are evaluated on the new version. The outcome is
- * the same as if the mount had written first. No plan is executed, so the transaction's later
+ * Drivers that disable autocommit send every statement in this form. If a mount changes a row
+ * before the COMMIT, the WHERE and SET expressions are evaluated on the new version. PostgreSQL does
+ * the same for a local row that it had to wait for. No plan is executed, so the transaction's later
  * changes to local tables cannot affect the result. All of these must hold:
  *
- * I1: The statement is the transaction's only use of Cairn. It reported one row and returned none,
- *     so nothing else can depend on the row's values.
+ * I1: The statement is the transaction's only use of Cairn. It returned no rows and changed no key,
+ *     so nothing else can depend on the rows' values.
  * I2: The row still exists and satisfies the conditions, so the reported count stays right.
  * I3: The expressions and the table's constraints use only the row, constants, parameters and
  *     built-in functions whose results cannot have changed. An upsert's proposed row is a constant.
- * I4: The table has no triggers, generated columns or domains, and has not been altered since. */
+ * I4: The table has no triggers, generated columns or domains, and has not been altered since.
+ *
+ * A row that has changed once is *busy*: it may change again while a large commit is being sent. So
+ * all other writes are sent first. Only then are the busy rows read, and the nodes prepare their
+ * partitions before the others. */
 #include "modify_state.h"
 #include "recompute.h"
 #include "effects.h"
 #include "key_set.h"
+#include "load.h"
 #include "lookups.h"
 #include "scan_state.h"
 
@@ -29,6 +34,12 @@
 #include "utils/memutils.h"
 #include "utils/partcache.h"
 
+enum {
+    BATCH_KEYS = 1024,
+    BUSY_MAX = 32,          /* beyond this, only a key that fails a commit becomes busy */
+    AHEAD_WRITES_MIN = 256, /* fewer writes are committed faster as a single request */
+};
+
 /* A saved statement. It is allocated in TopTransactionContext. */
 struct recipe {
     struct connection *connection;
@@ -40,6 +51,8 @@ struct recipe {
     HeapTuple proposed; /* the row `excluded` of an upsert, or NULL */
     bool *wanted;       /* the columns that the statement read; NULL for all */
     bool needs_value;
+    uint64 row_count;
+    List *busy; /* struct write_key * */
 };
 
 static struct recipe *saved;
@@ -91,7 +104,7 @@ void recompute_save(const QueryDesc *query)
     const PlanState *subplan = outerPlanState(query->planstate);
     MemoryContext old;
 
-    if (!IsA(plan, ModifyTable) || query->estate->es_processed != 1 ||
+    if (!IsA(plan, ModifyTable) || query->estate->es_processed == 0 ||
         plan->returningLists != NIL || plan->withCheckOptionLists != NIL) {
         return;
     }
@@ -107,6 +120,7 @@ void recompute_save(const QueryDesc *query)
         saved = recipe_of_scan(plan, (const ForeignScanState *)subplan);
     }
     if (saved != NULL) {
+        saved->row_count = query->estate->es_processed;
         saved->params = copyParamList(query->params);
     }
     MemoryContextSwitchTo(old);
@@ -147,53 +161,68 @@ static TupleTableSlot *slot_new(EState *estate, Relation relation)
     return ExecInitExtraTupleSlot(estate, RelationGetDescr(relation), &TTSOpsHeapTuple);
 }
 
-/* Reads the key's current row into *row and the slot. Returns false if there is none. */
-static bool read_current(const struct table *table, const struct write_key *key,
-                         struct read_row *row, TupleTableSlot *slot)
-{
-    struct lookups *lookups = lookups_new(1);
-    struct oddities oddities = { .context = CurrentMemoryContext };
-    struct key_filter filter = { 0 };
-    size_t size = sizeof(bool) * (table->column_count + 1);
-    const bool *wanted = saved->wanted != NULL ? saved->wanted : memset(palloc(size), true, size);
-    struct stored_row stored;
+/* The state of one call of recompute_writes. */
+struct run {
+    EState *estate;
+    ResultRelInfo *target;
+    struct modify_state modify;
+    ExprContext *context; /* its scan tuple is the row's current version */
+    ExprState *conditions;
+    List *values; /* ExprState * */
+    TupleTableSlot *new_slot;
+    const bool *wanted;
+    MemoryContext batch_context; /* for the results of one batch of lookups */
+};
 
-    lookups->requests[lookups->count++] =
-        (struct cairn_request){ .verb = saved->needs_value ? CAIRN_GET : CAIRN_GET_META,
-                                .key = memcpy(palloc(key->size), key->bytes, key->size),
-                                .key_size = key->size };
-    lookups_run(lookups, saved->connection);
-    if (!lookups_found_row(lookups, 0)) {
-        return false;
+static void run_begin(struct run *run, EState *estate, Relation relation, CommandId cid)
+{
+    struct table *table = table_describe(relation);
+    size_t size = sizeof(bool) * (table->column_count + 1);
+    ListCell *cell;
+
+    estate->es_param_list_info = saved->params;
+    *run = (struct run){
+        .estate = estate,
+        .target = makeNode(ResultRelInfo),
+        .modify = { .table = table,
+                    .connection = saved->connection,
+                    .cid = cid,
+                    .is_set = palloc0(size) },
+        .context = CreateExprContext(estate),
+        .conditions = ExecInitQual(saved->conditions, NULL),
+        .values = ExecInitExprList(saved->values, NULL),
+        .new_slot = slot_new(estate, relation),
+        .wanted = saved->wanted != NULL ? saved->wanted : memset(palloc(size), true, size),
+    };
+    run->batch_context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw recompute", ALLOCSET_DEFAULT_SIZES);
+    InitResultRelInfo(run->target, relation, 0, NULL, 0);
+    run->target->ri_FdwState = &run->modify;
+    run->context->ecxt_scantuple = slot_new(estate, relation);
+    if (saved->proposed != NULL) {
+        run->context->ecxt_innertuple =
+            ExecStoreHeapTuple(saved->proposed, slot_new(estate, relation), false);
     }
-    stored = lookups_row(lookups, 0);
-    if (!row_store(table, &stored, wanted, &filter, slot, &oddities)) {
-        return false;
+    foreach (cell, saved->attnums) {
+        run->modify.updated = bms_add_member(run->modify.updated,
+                                             lfirst_int(cell) - FirstLowInvalidHeapAttributeNumber);
     }
-    slot->tts_tableOid = table->relid;
-    *row = read_row_of(&stored);
-    row->refused = oddities.refused;
-    return true;
 }
 
-/* Returns the old row with the SET expressions applied, and lists their columns in the state. */
-static TupleTableSlot *set_columns(struct modify_state *state, ExprContext *context,
-                                   TupleTableSlot *slot)
+/* Returns the old row with the SET expressions applied. */
+static TupleTableSlot *set_columns(struct run *run)
 {
-    TupleTableSlot *old = context->ecxt_scantuple;
+    TupleTableSlot *old = run->context->ecxt_scantuple, *slot = ExecClearTuple(run->new_slot);
     int count = old->tts_tupleDescriptor->natts;
     ListCell *attnum, *value;
 
     memcpy(slot->tts_values, old->tts_values, sizeof *slot->tts_values * count);
     memcpy(slot->tts_isnull, old->tts_isnull, sizeof *slot->tts_isnull * count);
-    forboth(attnum, saved->attnums, value, saved->values)
+    forboth(attnum, saved->attnums, value, run->values)
     {
         int at = lfirst_int(attnum) - 1;
 
-        slot->tts_values[at] =
-            ExecEvalExpr(ExecInitExpr(lfirst(value), NULL), context, &slot->tts_isnull[at]);
-        state->updated =
-            bms_add_member(state->updated, at + 1 - FirstLowInvalidHeapAttributeNumber);
+        slot->tts_values[at] = ExecEvalExpr(lfirst(value), run->context, &slot->tts_isnull[at]);
     }
     return ExecStoreVirtualTuple(slot);
 }
@@ -207,71 +236,197 @@ static bool keeps_key(const struct table *table, TupleTableSlot *slot, const str
     return key_compare(key.data, key.len, row->key, row->key_size) == 0;
 }
 
-static bool replace_write(EState *estate, Relation relation, const struct write *write)
+/* Buffers the write for a row's current version. Returns false if I1 or I2 forbids it. */
+static bool write_row(struct run *run, struct stored_row stored)
 {
-    ExprContext *context = CreateExprContext(estate);
-    ResultRelInfo *target = makeNode(ResultRelInfo);
-    struct modify_state state = { .table = table_describe(relation),
-                                  .connection = saved->connection,
-                                  .cid = write->cid };
-    TupleTableSlot *old = slot_new(estate, relation), *slot;
-    struct read_row row;
+    const struct table *table = run->modify.table;
+    TupleTableSlot *old = ExecClearTuple(run->context->ecxt_scantuple), *slot;
+    struct oddities oddities = { .context = CurrentMemoryContext };
+    struct key_filter filter = { 0 };
+    struct read_row row = read_row_of(&stored);
 
-    if (!read_current(state.table, write->key, &row, old)) {
+    if (!row_store(table, &stored, run->wanted, &filter, old, &oddities)) {
         return false;
     }
-    context->ecxt_scantuple = old;
-    if (saved->proposed != NULL) {
-        context->ecxt_innertuple =
-            ExecStoreHeapTuple(saved->proposed, slot_new(estate, relation), false);
-    }
-    if (!ExecQual(ExecInitQual(saved->conditions, NULL), context)) {
+    old->tts_tableOid = table->relid;
+    row.refused = oddities.refused;
+    if (!ExecQual(run->conditions, run->context)) {
         return false;
     }
-    write_buffer_forget(state.connection, NULL);
     if (saved->is_delete) {
-        modify_write_delete(&state, &row);
+        modify_write_delete(&run->modify, &row);
         return true;
     }
-    slot = set_columns(&state, context, slot_new(estate, relation));
-    if (!keeps_key(state.table, slot, &row)) {
+    slot = set_columns(run);
+    if (!keeps_key(table, slot, &row)) {
         return false;
     }
-    state.is_set = palloc0(sizeof *state.is_set * (state.table->column_count + 1));
-    InitResultRelInfo(target, relation, 0, NULL, 0);
-    target->ri_FdwState = &state;
-    modify_check_constraints(estate, target, slot, true);
-    modify_write_change(estate, target, &row, old, slot);
+    modify_check_constraints(run->estate, run->target, slot, true);
+    modify_write_change(run->estate, run->target, &row, old, slot);
     return true;
 }
 
-bool recompute_write(void)
+/* Reads the keys. The results replace those of the previous call. */
+static struct lookups *look_up(struct run *run, const List *keys, struct cairn_request request)
 {
-    const struct write *write = saved != NULL && saved->connection->buffer != NULL
-                                    ? write_buffer_top(saved->connection->buffer)
-                                    : NULL;
+    struct lookups *lookups;
+    MemoryContext old;
+    ListCell *cell;
+
+    MemoryContextReset(run->batch_context);
+    old = MemoryContextSwitchTo(run->batch_context);
+    lookups = lookups_new(list_length(keys));
+    foreach (cell, keys) {
+        const struct write_key *key = lfirst(cell);
+
+        request.key = key->bytes;
+        request.key_size = key->size;
+        lookups->requests[lookups->count++] = request;
+    }
+    lookups_run(lookups, saved->connection);
+    MemoryContextSwitchTo(old);
+    return lookups;
+}
+
+/* Takes the keys' writes out of the buffer. It also waits for their row locks, which a large
+ * statement has not kept: another session may be the one that changes them. */
+static void withdraw_writes(struct run *run, const List *keys)
+{
+    ListCell *cell;
+
+    foreach (cell, keys) {
+        const struct write_key *key = lfirst(cell);
+        struct key_lock lock =
+            modify_lock_of(&run->modify, key->bytes, key->size,
+                           saved->is_delete ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE);
+
+        key_lock_acquire(&lock, LockWaitBlock);
+    }
+    write_buffer_withdraw(saved->connection->buffer, keys);
+}
+
+/* Reads the rows of withdrawn keys, and buffers their writes. Returns false as write_row does. */
+static bool write_rows(struct run *run, const List *keys)
+{
+    struct lookups *lookups =
+        look_up(run, keys,
+                (struct cairn_request){ .verb = saved->needs_value ? CAIRN_GET : CAIRN_GET_META });
+    MemoryContext old = MemoryContextSwitchTo(run->context->ecxt_per_tuple_memory);
+    bool is_written = true;
+
+    for (int i = 0; i < lookups->count && is_written; i++) {
+        ResetExprContext(run->context);
+        is_written = lookups_found_row(lookups, i) && write_row(run, lookups_row(lookups, i));
+    }
+    MemoryContextSwitchTo(old);
+    return is_written;
+}
+
+static void note_busy(const struct write_key *key)
+{
+    MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+    saved->busy = lappend(saved->busy, (void *)key);
+    MemoryContextSwitchTo(old);
+    key_lock_note_conflict(key->bytes, key->size);
+}
+
+/* Finds the changed rows among `keys`. They become busy, or are recomputed at once if too many are
+ * busy already. A lease read suffices, because the commit checks all versions again. */
+static bool sweep_batch(struct run *run, const List *keys)
+{
+    struct lookups *lookups = look_up(
+        run, keys, (struct cairn_request){ .verb = CAIRN_GET_META, .consistency = CAIRN_LEASE });
+    List *changed = NIL;
+
+    for (int i = 0; i < lookups->count; i++) {
+        struct write_key *key = list_nth(keys, i);
+
+        if (lookups->results[i].status == 0 &&
+            lookups->results[i].meta.version == key->newest->version) {
+            continue;
+        }
+        if (list_length(saved->busy) < BUSY_MAX) {
+            note_busy(key);
+        } else {
+            changed = lappend(changed, key);
+        }
+    }
+    if (changed == NIL) {
+        return true;
+    }
+    withdraw_writes(run, changed);
+    return write_rows(run, changed);
+}
+
+/* A failed commit names only one key, so this checks all that are not busy. */
+static bool sweep(struct run *run)
+{
+    struct write_key *key = write_buffer_first(saved->connection->buffer);
+    List *keys = NIL;
+
+    while (key != NULL) {
+        for (; key != NULL && list_length(keys) < BATCH_KEYS; key = key->next[0]) {
+            if (key->newest != NULL && !list_member_ptr(saved->busy, key)) {
+                keys = lappend(keys, key);
+            }
+        }
+        if (keys != NIL && !sweep_batch(run, keys)) {
+            return false;
+        }
+        list_free(keys);
+        keys = NIL;
+    }
+    return true;
+}
+
+static bool replace_writes(struct run *run, const struct write_key *changed)
+{
+    if (!list_member_ptr(saved->busy, changed)) {
+        note_busy(changed);
+        if (!sweep(run)) {
+            return false;
+        }
+    }
+    withdraw_writes(run, saved->busy);
+    if (write_buffer_count(saved->connection->buffer) >= AHEAD_WRITES_MIN) {
+        load_send_ahead(saved->connection);
+    }
+    return write_rows(run, saved->busy);
+}
+
+/* Returns true if the buffer holds one write for each row of the statement, and nothing else. */
+static bool buffer_qualifies(const struct write_buffer *buffer)
+{
+    return buffer != NULL && write_buffer_count(buffer) == saved->row_count &&
+           !write_buffer_has_moves(buffer) && write_buffer_locks(buffer) == NULL;
+}
+
+bool recompute_writes(const struct write_key *changed)
+{
     Relation relation;
     bool is_replaced = false;
 
-    if (write == NULL || write->below != NULL ||
-        write_buffer_locks(saved->connection->buffer) != NULL ||
+    if (saved == NULL || changed == NULL || !buffer_qualifies(saved->connection->buffer) ||
         !effects_is_fixed((Node *)saved->conditions) || !effects_is_fixed((Node *)saved->values)) {
         return false;
     }
-    relation = try_relation_open(write->relid, AccessShareLock);
+    relation = try_relation_open(changed->newest->relid, AccessShareLock);
     if (relation == NULL) {
         return false;
     }
     if (table_qualifies(relation)) {
         EState *estate = CreateExecutorState();
         MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
+        struct run run;
 
-        estate->es_param_list_info = saved->params;
-        is_replaced = replace_write(estate, relation, write);
+        run_begin(&run, estate, relation, changed->newest->cid);
+        is_replaced = replace_writes(&run, changed);
         MemoryContextSwitchTo(old);
         ExecResetTupleTable(estate->es_tupleTable, false);
         FreeExecutorState(estate);
     }
     relation_close(relation, AccessShareLock);
+    Assert(!is_replaced || buffer_qualifies(saved->connection->buffer));
     return is_replaced;
 }

@@ -14,6 +14,9 @@
  * Most statements change nothing except their rows. Their first attempt needs no subtransaction,
  * and uses the executor that PostgreSQL has started.
  *
+ * A statement that writes many rows could meet a new conflict in every attempt. So recompute.c first
+ * tries to replace only the writes of the rows that have changed.
+ *
  * I1: The isolation level is READ COMMITTED. The higher levels must report a serialization failure.
  * I2: The executor never runs during COMMIT, when other wrappers may have ended their remote
  *     transactions already. */
@@ -184,13 +187,25 @@ static void check_encoding(struct repeat *repeat)
 
 /* --- Attempts */
 
+/* Call after an attempt has run. For a single row, another attempt is as fast as recomputing. */
+static void note_run(struct repeat *repeat, const QueryDesc *query)
+{
+    repeat->processed = query->estate->es_processed;
+    if (repeat->processed > 1 && !statement.has_effects) {
+        recompute_save(query);
+    }
+}
+
 /* Returns false after a conflict. Either way, the transaction has no buffered writes afterwards. */
 static bool commit(struct repeat *repeat)
 {
     bool is_committed;
 
     check_encoding(repeat);
-    is_committed = commit_attempt(&repeat->commits);
+    do {
+        is_committed = commit_attempt(&repeat->commits);
+    } while (!is_committed && recompute_writes(repeat->commits.changed));
+    recompute_forget();
     connection_each(write_buffer_forget, NULL);
     return is_committed;
 }
@@ -206,7 +221,7 @@ static void execute(struct repeat *repeat, Snapshot snapshot)
                         InvalidSnapshot, repeat->receiver, original->params, original->queryEnv, 0);
     ExecutorStart(query, 0);
     compat_run_to_end(query);
-    repeat->processed = query->estate->es_processed;
+    note_run(repeat, query);
     ExecutorFinish(query);
     ExecutorEnd(query);
     FreeQueryDesc(query);
@@ -283,7 +298,7 @@ static void run_and_commit(COMPAT_RUN_PARAMETERS)
         run_next(COMPAT_RUN_ARGUMENTS);
         ExecutorFinish(query);
         query->dest = receiver;
-        repeat.processed = query->estate->es_processed;
+        note_run(&repeat, query);
         is_committed = commit(&repeat);
     }
     while (!is_committed) {

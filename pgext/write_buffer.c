@@ -406,6 +406,39 @@ struct write *write_oldest(const struct write_key *key)
     return write;
 }
 
+/* Removes the write that `link` points to in the stack. It must be its key's newest. */
+static void remove_write(struct write_buffer *buffer, struct write **link)
+{
+    struct write *write = *link;
+
+    buffer->bytes -= write_cost(write);
+    buffer->values_bytes -= write->value != NULL ? write->value_size : 0;
+    *link = write->below;
+    write->key->newest = write->older;
+    buffer->count -= write->older == NULL;
+    load_spoil(buffer->load);
+    pfree(write);
+}
+
+void write_buffer_withdraw(struct write_buffer *buffer, const List *keys)
+{
+    struct write **link = &buffer->top;
+    ListCell *cell;
+
+    foreach (cell, keys) { /* marks them, so that one walk of the stack finds all */
+        struct write_key *key = lfirst(cell);
+
+        Assert(key->newest != NULL && key->newest->older == NULL);
+        key->newest = NULL;
+    }
+    for (int left = list_length(keys); left > 0; left--) {
+        while ((*link)->key->newest != NULL) {
+            link = &(*link)->below;
+        }
+        remove_write(buffer, link);
+    }
+}
+
 void write_buffer_subtransaction_abort(struct write_buffer *buffer, int level)
 {
     while (buffer->locks != NULL && buffer->locks->level >= level) {
@@ -415,16 +448,8 @@ void write_buffer_subtransaction_abort(struct write_buffer *buffer, int level)
         pfree(lock);
     }
     while (buffer->top != NULL && buffer->top->level >= level) {
-        struct write *write = buffer->top;
-
-        Assert(write->key->newest == write);
-        buffer->bytes -= write_cost(write);
-        buffer->values_bytes -= write->value != NULL ? write->value_size : 0;
-        buffer->top = write->below;
-        write->key->newest = write->older;
-        buffer->count -= write->older == NULL;
-        load_spoil(buffer->load);
-        pfree(write);
+        Assert(buffer->top->key->newest == buffer->top);
+        remove_write(buffer, &buffer->top);
     }
 }
 

@@ -123,6 +123,8 @@ struct write_request {
     Oid relid;
 };
 extern void write_buffer_add(struct connection *connection, const struct write_request *request);
+/* Removes the writes to these keys. Each key must have exactly one. */
+extern void write_buffer_withdraw(struct write_buffer *buffer, const List *keys);
 /* Returns the newest write to the key that is visible to a snapshot with this command id, or
  * NULL. */
 extern struct write *write_visible(const struct write_key *key, CommandId curcid);

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows what happens when a client that takes no row locks changes a row before the commit. An
-# autocommit statement is rolled back and run again, and a block's only write is computed again if
-# that is certain to be right. Everything else fails with 40001, and nothing is applied.
+# autocommit statement is rolled back and run again, and a block's only statement is computed again
+# if that is certain to be right. Everything else fails with 40001, and nothing is applied.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -150,11 +150,63 @@ subtest 'the only write of a block is computed again' => sub {
     like(block('UPDATE t SET v = v + 1 WHERE id = 1', undef), qr/ERROR:  40001(?s:.*)is gone/, 'a deleted row is a conflict');
 };
 
+subtest 'of many rows, only the changed ones are computed again' => sub {
+    is($postgres->value(sprintf <<'SQL', $cluster->endpoints, $cluster->endpoints), '', 'a table, and a way to write it without locks');
+CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%s');
+CREATE FOREIGN TABLE many (id int OPTIONS (key '1') NOT NULL, v int CHECK (v < 1000)) SERVER cairn OPTIONS (prefix 'many/', format 'json');
+CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'many/', format 'json');
+SQL
+    my $values = "SELECT string_agg(v || '*' || n, ' ' ORDER BY v) FROM (SELECT v, count(*) AS n FROM many GROUP BY v) g";
+    my $fill = 'DELETE FROM many; INSERT INTO many SELECT g, 0 FROM generate_series(1, 1500) g';
+    my $add = 'UPDATE many SET v = v + 1 WHERE v < 100';
+    for ([$add, 'UPDATE beside SET v = 10 WHERE id = 700', '', '1*1499 11*1'],
+         [$add, 'UPDATE beside SET v = 10 WHERE id % 3 = 0', '', '1*1000 11*500'],
+         [$add, 'UPDATE beside SET v = 10', '', '11*1500'],
+         ["$add AND id <= 20", 'UPDATE beside SET v = 10 WHERE id % 2 = 0', '', '0*740 1*10 10*740 11*10'],
+         ['DELETE FROM many WHERE id > 2 AND v < 100', 'UPDATE beside SET v = 10 WHERE id % 2 = 0', '', '0*1 10*1'],
+         [$add, 'UPDATE beside SET v = CASE id WHEN 999 THEN 100 ELSE 10 END', '40001', '10*1499 100*1'],
+         [$add, 'DELETE FROM beside WHERE id = 700', '40001', '0*1499'],
+         ['UPDATE many SET v = v + 1', 'UPDATE beside SET v = 999 WHERE id = 700', '23514', '0*1499 999*1']) {
+        my ($statement, $change, $error, $expected) = @$_;
+        $one->ask("$fill; BEGIN; $statement");
+        $two->ask($change);
+        is($one->ask('COMMIT') =~ s/^ERROR:  (\w+).*/$1/sr, $error, "$statement, beside $change");
+        is($two->ask($values), "$expected\n", 'leaves the right values');
+    }
+
+    $one->ask("$fill; BEGIN; $add");
+    $two->ask('UPDATE beside SET v = 10 WHERE id = 998');
+    $two->ask('BEGIN; UPDATE many SET v = v + 10 WHERE id = 998');
+    $one->send('COMMIT');
+    $postgres->wait_locked($pid);
+    is($two->ask('COMMIT') . $one->receive . $two->ask($values), "1*1499 21*1\n", 'COMMIT waits for the lock of a changed row');
+
+    # The statement has read all rows when it waits for the last one.
+    for ([10, '1500', '1*1499 11*1'], [100, '1499', '1*1499 100*1']) {
+        my ($v, $count, $expected) = @$_;
+        $one->ask($fill);
+        $two->ask('BEGIN; SELECT 1 FROM many WHERE id = 999 FOR UPDATE');
+        $one->send($add);
+        $postgres->wait_locked($pid);
+        $cluster->cairn('put', 'many/1', qq({"v":$v}));
+        $two->ask('COMMIT');
+        is($one->receive . $one->ask('SELECT :ROW_COUNT') . $two->ask($values), "$count\n$expected\n", "in autocommit mode, beside v = $v");
+    }
+
+    $one->ask($fill);
+    $cluster->cairn('import', '-', { input => join '', map { qq({"key":"$_","value":"{\\"v\\":5}","link":"00000000000000aa"}\n) } 'many/0', 'other' });
+    $one->ask("BEGIN; $add");
+    $two->ask('UPDATE beside SET v = 10 WHERE id = 700');
+    is($one->ask('COMMIT') . $two->ask($values), "1*1499 6*1 11*1\n", 'one of the rows is a hard link');
+    like(($cluster->cairn('get', 'other'))[1], qr/"v": ?6/, 'whose other name shows the change');
+};
+
 subtest 'other blocks fail' => sub {
     for my $statements ('SELECT v FROM t WHERE id = 1; UPDATE t SET v = v + 1 WHERE id = 1',
                         'UPDATE t SET v = v + 1 WHERE id = 1; SELECT v FROM t WHERE id = 1',
                         'UPDATE t SET v = v + 1 WHERE v = 10',
-                        'UPDATE t SET v = v + 1',
+                        'UPDATE t SET v = v + 1 WHERE v <= 10',
+                        'UPDATE t SET id = id * id',
                         'UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v',
                         'UPDATE t SET note = concat(v, note) WHERE id = 1',
                         'UPDATE t SET id = 5 WHERE id = 1',

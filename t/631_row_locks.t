@@ -52,6 +52,7 @@ subtest 'round trips' => sub {
 
 subtest 'more rows than locks' => sub {
     is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "64\n", 'a transaction keeps max_locks_per_transaction locks');
+    $one->ask('SELECT v FROM t WHERE id = 999');    # so that COMMIT cannot recompute the UPDATE
     is($two->ask('UPDATE t SET v = v + 10 WHERE id = 999'), '', 'so its other rows can be changed');
     like($one->ask('COMMIT'), qr/ERROR:  40001/, 'which COMMIT notices');
     is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "65\n", 'the retry keeps the lock on that row too');
@@ -94,6 +95,29 @@ SQL
     is($postgres->value('WITH changed AS (UPDATE t SET v = v + 1 RETURNING 1) SELECT count(*) FROM changed'), 2000, 'is not starved');
     $postgres->value('INSERT INTO stop DEFAULT VALUES');
     like($two->receive, qr/^$|ERROR:  40001/, 'the busy session fails at worst with a conflict');
+};
+
+# Locks do not apply between servers with different `endpoints`, so session two writes as a mount
+# would. Set BUSY_ROWS for a longer run.
+subtest 'a large UPDATE beside a busy row of a client without locks' => sub {
+    my $rows = $ENV{BUSY_ROWS} // 20_000;
+    my $endpoints = join ',', reverse split /,/, $cluster->endpoints;
+    is($postgres->value(<<"SQL"), '', "$rows rows");
+CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$endpoints', timeout '60s', commit_timeout '60s');
+CREATE FOREIGN TABLE big (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'big/', format 'json');
+CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'big/', format 'json');
+INSERT INTO big SELECT g, 0 FROM generate_series(1, $rows) g;
+SQL
+    my ($updates, $changes) = (0, 0);
+    for my $statement ('UPDATE big SET v = v + 1', 'BEGIN; UPDATE big SET v = v + 1; COMMIT') {
+        $one->send("$statement; SET application_name = 'done " . ++$updates . "'");
+        do {
+            $changes += $two->ask('UPDATE beside SET v = v + 1 WHERE id = 997 RETURNING 1');
+            select undef, undef, undef, 0.1;
+        } until $two->ask("SELECT application_name FROM pg_stat_activity WHERE pid = $pid_one") eq "done $updates\n";
+        is($one->receive, '', "is not starved: $statement");
+        is($postgres->value("SELECT id, v FROM big WHERE v <> $updates"), '997|' . ($updates + $changes), 'and no change is lost');
+    }
 };
 
 subtest 'TPC-B' => sub {
