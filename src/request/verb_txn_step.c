@@ -282,7 +282,7 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
         return ADMIT_NOW;
     }
     /* A decision may wait too. With ranges, home is the lowest of all partitions, so whatever holds
-     * locks there is completely prepared and waits for nothing. */
+     * locks there waits for no other lock: it is completely prepared, or it is not patient. */
     return delay == STORE_RANGE_EXPIRING || may_wait || stage == TXN_DECIDE ? ADMIT_LATER
                                                                             : ADMIT_NEVER;
 }
