@@ -90,9 +90,10 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
     existing->is_lock_kept = palloc(sizeof *existing->is_lock_kept * count);
     for (int i = 0; i < count; i++) {
         struct key_lock lock = modify_lock_of(state, keys[i].data, keys[i].len, LCS_FORNOKEYUPDATE);
-        enum key_lock_result result =
-            key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
+        enum key_lock_result result;
 
+        lock.rows_written += i;
+        result = key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
         if (result == KEY_LOCK_BUSY) {
             break;
         }
@@ -214,6 +215,9 @@ TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTabl
         ExecComputeStoredGenerated(target, estate, action->oc_ProjSlot, CMD_UPDATE);
     }
     modify_check_constraints(estate, target, action->oc_ProjSlot, true);
+    if (!modify_row_is_unchanged(state, &row)) { /* WHERE or SET may have written it */
+        return NULL;
+    }
     modify_write_change(estate, target, &row, action->oc_Existing, action->oc_ProjSlot);
     return action->oc_ProjSlot;
 }

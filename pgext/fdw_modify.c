@@ -24,10 +24,12 @@
 #include "option.h"
 #include "overlap.h"
 #include "read_set.h"
+#include "reading.h"
 #include "repeat.h"
 #include "row.h"
 #include "row_lock.h"
 #include "segment.h"
+#include "serial.h"
 #include "write_buffer.h"
 
 #include "access/sysattr.h"
@@ -62,11 +64,18 @@ static void add_targets(PlannerInfo *root, Index rtindex, RangeTblEntry *rte, Re
     }
 }
 
-/* Core would call the triggers of an INSERT for a row that is changed. */
-static void check_upsert(Relation relation)
+/* PostgreSQL takes a row that DO UPDATE has changed for an inserted one. It would call the wrong
+ * triggers, and return NULL for OLD. */
+static void check_upsert(const Query *query, Relation relation)
 {
     const TriggerDesc *triggers = relation->trigdesc;
 
+    if (compat_returns_old(query)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("ON CONFLICT DO UPDATE cannot return OLD for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errhint("Read the old row with SELECT ... FOR UPDATE first.")));
+    }
     if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
                              triggers->trig_insert_after_row)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -120,7 +129,7 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
     struct table *table = table_describe(relation);
 
     if (plan->onConflictAction == ONCONFLICT_UPDATE) {
-        check_upsert(relation);
+        check_upsert(root->parse, relation);
     }
     if (plan->operation == CMD_UPDATE || plan->onConflictAction == ONCONFLICT_UPDATE) {
         Bitmapset *updated = updated_columns(root, plan, result_relation);
@@ -176,6 +185,7 @@ static struct modify_state *begin(EState *estate, ResultRelInfo *target, Command
     modify_check_allowed(state->table);
     state->connection = connection_get(state->table->server_id, user_id);
     write_buffer_get(state->connection); /* from here on the handle must stay */
+    state->estate = estate;
     state->cid = cid;
     state->is_set = palloc0(sizeof *state->is_set * (state->table->column_count + 1));
     state->checks_at_once = IsTransactionBlock() || GetCurrentTransactionNestLevel() > 1;
@@ -267,6 +277,25 @@ static bool is_certainly_stored(struct modify_state *state, struct cairn_request
     return status == 0;
 }
 
+/* Raises 40001 if a SERIALIZABLE transaction has read that the key is absent. A duplicate error
+ * would contradict that read, and applications do not retry it. */
+static void refuse_phantom(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    if (!serial_has_read(state->connection, request.key, (int)request.key_size)) {
+        return;
+    }
+    request.consistency = CAIRN_SNAPSHOT;
+    request.snapshot = reading_snapshot(reading_join(state->connection, state->estate, false));
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    if (status != 0) {
+        row_lock_refuse_change(false);
+    }
+}
+
 /* Looks the inserted keys up: 23505 for one that is there. */
 static void check_pending(struct modify_state *state)
 {
@@ -289,6 +318,7 @@ static void check_pending(struct modify_state *state)
     connection_call_many(state->connection, state->pending, asked, state->results, false);
     for (int i = 0; i < asked; i++) {
         if (state->results[i].status == 0 && is_certainly_stored(state, state->pending[i])) {
+            refuse_phantom(state, state->pending[i]);
             ereport(ERROR,
                     (errcode(ERRCODE_UNIQUE_VIOLATION),
                      errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
@@ -392,7 +422,8 @@ struct key_lock modify_lock_of(const struct modify_state *state, const char *key
                               .table = state->table,
                               .key = key,
                               .key_size = size,
-                              .strength = strength };
+                              .strength = strength,
+                              .rows_written = state->rows_written };
 }
 
 static void lock_key(const struct modify_state *state, const char *key, int size,
@@ -455,8 +486,7 @@ static struct read_row *row_of(EState *estate, struct modify_state *state,
     return read_set_get(estate, (ItemPointer)DatumGetPointer(handle));
 }
 
-/* May this command still change the row? False: it has already done so (I2). */
-static bool row_is_unchanged(struct modify_state *state, const struct read_row *row)
+bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row)
 {
     struct write_key *own =
         write_buffer_find(write_buffer_get(state->connection), row->key, row->key_size);
@@ -471,7 +501,8 @@ static bool row_is_unchanged(struct modify_state *state, const struct read_row *
                                "by the current command"),
                         errdetail("Key %s.", key_quote(row->key, row->key_size))));
     }
-    if (newest->is_insert) {
+    /* An insert is no duplicate if this command had removed the row before it. */
+    if (newest->is_insert && (newest->older == NULL || newest->older->cid < state->cid)) {
         modify_raise_duplicate(state, row->key, row->key_size);
     }
     return false;
@@ -592,12 +623,13 @@ static TupleTableSlot *exec_update(EState *estate, ResultRelInfo *target, TupleT
     MemoryContext old;
 
     modify_check_constraints(estate, target, slot, true);
-    if (!row_is_unchanged(state, row)) {
+    if (!modify_row_is_unchanged(state, row)) {
         return NULL;
     }
     MemoryContextReset(state->row_context);
     old = MemoryContextSwitchTo(state->row_context);
     modify_write_change(estate, target, row, target->ri_oldTupleSlot, slot);
+    state->rows_written++;
     MemoryContextSwitchTo(old);
     return slot;
 }
@@ -626,6 +658,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     row_key(state->table, slot, &key);
     if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
         slot = conflict_change(estate, target, slot, &existing);
+        state->rows_written++;
         MemoryContextSwitchTo(old);
         return slot;
     }
@@ -635,6 +668,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
         overlap_refresh(state->table, slot, value, size);
     }
     add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
+    state->rows_written++;
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);
     return slot;
@@ -661,7 +695,7 @@ static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleT
     struct modify_state *state = target->ri_FdwState;
     struct read_row *row = row_of(estate, state, plan_slot);
 
-    if (!row_is_unchanged(state, row)) {
+    if (!modify_row_is_unchanged(state, row)) {
         return NULL;
     }
     modify_write_delete(state, row);

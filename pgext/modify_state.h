@@ -17,10 +17,12 @@
 struct modify_state {
     struct table *table;
     struct connection *connection;
+    EState *estate;
     CommandId cid;
     AttrNumber ctid_attnum, row_attnum; /* junk columns of the plan */
     ModifyTableState *upsert;           /* NULL without ON CONFLICT */
     enum effects effects;
+    uint64 rows_written;
     Bitmapset *updated;  /* the targets of SET, as ExecGetUpdatedCols returns them */
     bool *is_set;        /* UPDATE: the columns to write, indexed by attnum - 1 */
     bool checks_at_once; /* report duplicate keys in this statement, not at commit */
@@ -48,6 +50,9 @@ extern void modify_check_constraints(EState *estate, ResultRelInfo *target, Tupl
                                      bool is_update);
 /* Raises unique_violation (23505). */
 extern void modify_raise_duplicate(struct modify_state *state, const char *key, int size);
+/* Returns false if this command has changed the row already. Raises an error if a function or
+ * trigger of the command has. */
+extern bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row);
 /* Buffers the writes that change `row` to the contents of `slot`. Call it in the per-row memory
  * context. */
 extern void modify_write_change(EState *estate, ResultRelInfo *target, const struct read_row *row,

@@ -29,6 +29,8 @@
 
 /* Up to this size, the value of a single row is fetched together with its version. */
 enum { EAGER_VALUE_BYTES = 16 << 10 };
+/* After a changed row, so many of the next rows are read again even if their locks are not kept. */
+enum { REREADS_AFTER_CHANGE = 1024 };
 
 static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
 {
@@ -36,7 +38,8 @@ static struct key_lock lock_of(const struct scan_state *scan, const char *key, i
                               .table = scan->table,
                               .key = key,
                               .key_size = size,
-                              .strength = scan->lock_strength };
+                              .strength = scan->lock_strength,
+                              .rows_written = scan->is_modified ? scan->rows_locked : 0 };
 }
 
 /* --- Early locks */
@@ -73,6 +76,7 @@ static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy polic
 
     row->is_locked = result != KEY_LOCK_BUSY;
     row->is_lock_kept = result == KEY_LOCK_KEPT;
+    row->scan->rows_locked += row->is_locked;
     if (row->is_locked && row->state == READ_UNVERIFIED &&
         (row->version == 0 || (row->scan->early.row == row && result != KEY_LOCK_BECAME_FREE))) {
         row->state = READ_CURRENT;
@@ -104,8 +108,10 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
         if (result == KEY_LOCK_BUSY) {
             return false;
         }
-        /* Without the lock, a second read would guarantee nothing, at a round trip per row. */
-        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED) {
+        /* Without the lock, a second read guarantees nothing, and costs a round trip per row. It
+         * pays only if a transaction that committed since the scan may have changed more rows. */
+        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED &&
+            row->scan->rows_locked > row->scan->rereads_until) {
             row->state = READ_CURRENT;
         }
     }
@@ -156,7 +162,10 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
 
     if (is_unchanged(row, lookups, index)) {
         row->state = READ_CURRENT;
-    } else if (IsolationUsesXactSnapshot()) {
+        return;
+    }
+    row->scan->rereads_until = row->scan->rows_locked + REREADS_AFTER_CHANGE;
+    if (IsolationUsesXactSnapshot()) {
         /* For a locking clause, PostgreSQL reports a deleted row as updated. */
         row_lock_refuse_change(!is_row && row->scan->is_modified);
     } else if (is_row) {

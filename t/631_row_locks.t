@@ -68,6 +68,31 @@ subtest 'more rows than locks' => sub {
     is($one->ask('SELECT v, count(*) FROM t GROUP BY v ORDER BY v'), "2|1998\n12|1\n22|1\n", 'no update is lost');
     is($one->ask("BEGIN; SAVEPOINT s; DELETE FROM t; ROLLBACK TO s; DELETE FROM t WHERE id = 5; $locks; ROLLBACK"), "1\n",
        'a rollback to a savepoint makes room');
+
+    # The function keeps the statement from reading its rows again in batches.
+    $one->ask("CREATE FUNCTION next(v int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN v + 1; END'");
+    my $rows = 'id BETWEEN 1001 AND 1200';
+    $two->ask("BEGIN; UPDATE t SET v = v + 1 WHERE $rows");
+    $one->send("BEGIN; UPDATE t SET v = next(v) WHERE $rows; COMMIT; SELECT DISTINCT v FROM t WHERE $rows");
+    $postgres->wait_locked($pid_one);
+    $two->ask('COMMIT');
+    is($one->receive, "4\n", 'a statement that has waited for another large one rechecks its unlocked rows too');
+};
+
+subtest 'further locks, for all but bulk writes' => sub {
+    my $take    = 'SELECT id FROM t ORDER BY id LIMIT 100 FOR UPDATE SKIP LOCKED';
+    my $tickets = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 25442";
+    is(join('', map { $_->ask("BEGIN; SELECT min(id), max(id) FROM ($take) AS taken") } $one, $two), "1|100\n101|200\n",
+       'two workers take batches that do not overlap');
+    $_->ask('ROLLBACK') for $one, $two;
+    is($one->ask("BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g $_; $tickets; ROLLBACK"), "0\n", "a bulk INSERT takes none $_")
+        for '', 'ON CONFLICT DO NOTHING';
+    $one->ask('BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g; UPDATE t SET v = v WHERE id = 7');
+    like($two->ask('SELECT id FROM t WHERE id = 7 FOR UPDATE NOWAIT'), qr/ERROR:  55P03/, 'a statement after it keeps its lock');
+    my ($all, $kept, $taken) = split /\n/, $one->ask("SELECT count(*) FROM (TABLE t FOR UPDATE) AS locked; $locks; $tickets");
+    is($all, 2000, 'a locking clause returns all rows');
+    ok($kept > 128 && $kept <= 64 * (1 + $taken) + 32 && $kept < $all, "and keeps a bounded number of locks: $kept");
+    is($one->ask("ROLLBACK; $tickets"), "0\n", 'the allowance ends with the transaction');
 };
 
 subtest 'rechecks in a join with batched lookups' => sub {
