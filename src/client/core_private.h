@@ -243,6 +243,8 @@ void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign
 /* Verbs beside those of cairn.h, for txn.c. Their values: a batch, or (is_staged) what names it: number 8, then for each part group 4, pieces 4; the
  * packed message of a question for an outcome, or of one about a snapshot; of a piece the message's size 4, the message, the items. */
 enum { CORE_TXN = CAIRN_SETATTR + 1, CORE_OUTCOME, CORE_STAGE, CORE_SNAPSHOT };
+/* Set in a staged part's number of pieces if the nodes should prepare that part first. */
+#define STAGE_EARLY (1u << 31)
 
 enum operation_state {
     OPERATION_READY,

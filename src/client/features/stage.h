@@ -42,7 +42,6 @@ int stage_flush(struct stage *stage);
 /* Appends the value of a CORE_TXN request that commits this stage: its number, and each part's
  * group and number of pieces. The latter has STAGE_EARLY set if the part got an item after
  * stage_flush. Returns false if out of memory. */
-#define STAGE_EARLY (1u << 31)
 bool stage_name(const struct stage *stage, struct buf *out);
 /* Returns the group that decides the transaction. At least one item must have been added. */
 uint32_t stage_home(const struct stage *stage);
