@@ -1,5 +1,6 @@
 /* Tests of the simulator itself: what finds bugs in others must not have these. TAP on stdout. Here: the schedule;
- * self_test_disk.c, self_test_network.c (and the env over both) and self_test_linear.c have the rest, memory_test.c a whole cluster. */
+ * self_test_disk.c, self_test_network.c (and the env over both), self_test_linear.c and self_test_world.c have the rest,
+ * memory_test.c a whole cluster. */
 #include "sim/self_test.h"
 
 #include <stdio.h>
@@ -78,6 +79,7 @@ int self_test(void)
     self_test_disk(&tally);
     self_test_network(&tally);
     self_test_linear(&tally);
+    self_test_world(&tally);
     memory_test(tell, &tally);
     printf("1..%d\n", tally.count);
     return tally.failed > 0;

@@ -15,5 +15,6 @@ void self_test_ok(struct tally *tally, bool passed, const char *name);
 void self_test_disk(struct tally *tally);
 void self_test_network(struct tally *tally);
 void self_test_linear(struct tally *tally);
+void self_test_world(struct tally *tally);
 
 #endif

@@ -204,6 +204,14 @@ static bool may_die(const struct world *world)
     return world->node_count >= 3 && !may_disks_forget(world);
 }
 
+/* The guarantee for an old disk requires that all other nodes keep running until it is repaired,
+ * because the guest may be the only one that remembers what that node acknowledged. The exception
+ * is a strike in which all nodes crash. The disk then lacks a start that the others have stored. */
+static bool may_crash(const struct world *world)
+{
+    return !world->old.is_healing || world->old.is_with_all;
+}
+
 /* Returns whether a node is absent while one of the guest's groups is in the middle of a move. */
 static bool is_guest_mid_move(struct world *world, const struct topology *topology)
 {
@@ -263,7 +271,8 @@ static void look(struct world *world, const struct node *newest)
                    is_guest_mid_move(world, newest->groups.topology) &&
                    random_percent(&world->nemesis, MID_MOVE_PERCENT)) {
             lose_guest(world);
-        } else if (!guest->is_over && random_percent(&world->nemesis, CRASH_PERCENT)) {
+        } else if (!guest->is_over && random_percent(&world->nemesis, CRASH_PERCENT) &&
+                   may_crash(world)) {
             world_strike_end(node, random_percent(&world->nemesis, 50) ? ENV_SIM_CRASH
                                                                        : ENV_SIM_POWER_LOSS);
         }
