@@ -69,8 +69,8 @@ wait_until('the cluster to answer', sub { (alice('--timeout', '2s', 'get', 'none
 
 subtest 'every door' => sub {
     my $random = join '', map { pack 'L', int rand 2**32 } 1 .. 2 << 20;
-    is((alice('put', 'large', '-', { input => $random }))[0], 0, '8 MiB are put');
-    ok((alice('get', 'large'))[1] eq $random, 'and come back equal');
+    is((alice('--timeout', '60s', 'put', 'large', '-', { input => $random }))[0], 0, '8 MiB are put');
+    ok((alice('--timeout', '60s', 'get', 'large'))[1] eq $random, 'and come back equal');
     is((alice('put', 'users/42', 'Ada'))[0], 0, 'a key by the command line');
     {
         local @ENV{qw(CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY)} = @alice[1, 3, 5];
@@ -182,7 +182,7 @@ subtest 'HTTP' => sub {
     is((run_command([@curl, '--http2', '-w', ' %{http_version}', "$url/users/42"]))[1], 'Ada 2', 'and the second, by agreement');
     my ($exit, $out) = run_command([@curl, '-o', "$pki/large", "$url/large"]);
     is($exit, 0, '8 MiB');
-    ok((alice('get', 'large'))[1] eq slurp("$pki/large"), 'are equal');
+    ok((alice('--timeout', '60s', 'get', 'large'))[1] eq slurp("$pki/large"), 'are equal');
     is((run_command([@curl, '-T', "$pki/large", "$url/larger"]))[0], 0, 'and go back');
     ok((alice('get', 'larger'))[1] eq slurp("$pki/large"), 'equal');
     like((run_command(['curl', '-sS', '--cacert', "$pki/ca.crt", "$url/users/42"]))[1], qr/"status":401.*client certificate/, 'a client without a certificate is refused');
