@@ -13,6 +13,7 @@
  * I3: The expressions and the table's constraints use only the row, constants, parameters and
  *     built-in functions whose results cannot have changed. An upsert's proposed row is a constant.
  * I4: The table has no triggers, generated columns or domains, and has not been altered since.
+ * I5: The settings that affect conversions between values and text are as at the statement.
  *
  * A row that has changed once is *busy*: it may change again while a large commit is being sent. So
  * all other writes are sent first. Only then are the busy rows read, and the nodes prepare their
@@ -29,7 +30,9 @@
 #include "access/sysattr.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
+#include "lib/stringinfo.h"
 #include "storage/lmgr.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/partcache.h"
@@ -52,12 +55,31 @@ struct recipe {
     bool *wanted;       /* the columns that the statement read; NULL for all */
     bool needs_value;
     uint64 row_count;
+    char *settings;
     List *busy; /* struct write_key * */
 };
 
 static struct recipe *saved;
 
 /* --- Saving */
+
+/* Returns the current values of the settings of I5, as one string. */
+static char *conversion_settings(void)
+{
+    static const char *const names[] = { "array_nulls",           "bytea_output",  "DateStyle",
+                                         "extra_float_digits",    "IntervalStyle", "lc_monetary",
+                                         "search_path",           "TimeZone",      "xmloption",
+                                         "timezone_abbreviations" };
+    StringInfoData text;
+
+    initStringInfo(&text);
+    for (size_t i = 0; i < lengthof(names); i++) {
+        const char *value = GetConfigOption(names[i], false, false);
+
+        appendStringInfo(&text, "%s\n", value != NULL ? value : "");
+    }
+    return text.data;
+}
 
 static List *copy_values(const List *targets, int count)
 {
@@ -121,6 +143,7 @@ void recompute_save(const QueryDesc *query)
     }
     if (saved != NULL) {
         saved->row_count = query->estate->es_processed;
+        saved->settings = conversion_settings();
         saved->params = copyParamList(query->params);
     }
     MemoryContextSwitchTo(old);
@@ -417,7 +440,7 @@ bool recompute_writes(const struct write_key *changed)
     if (relation == NULL) {
         return false;
     }
-    if (table_qualifies(relation)) {
+    if (table_qualifies(relation) && strcmp(saved->settings, conversion_settings()) == 0) {
         EState *estate = CreateExecutorState();
         MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
         struct run run;

@@ -72,6 +72,17 @@ subtest 'an autocommit statement' => sub {
     is($one->ask('SELECT v FROM t WHERE id = 1'), "999\n", 'which leaves the session usable');
 };
 
+subtest 'settings that change before COMMIT' => sub {
+    for my $case (['work_mem = 8192', qr/\A\z/, '21|outside'], ['extra_float_digits = -10', qr/40001/, '20|outside']) {
+        my ($setting, $answer, $row) = @$case;
+        outside(10);
+        $one->ask("BEGIN; UPDATE t SET v = v + 1 WHERE id = 1; SET LOCAL $setting");
+        outside(20);
+        like($one->ask('COMMIT'), $answer, "COMMIT after $setting");
+        is(row(), $row, 'the row is recomputed only if conversions are unaffected');
+    }
+};
+
 subtest 'what triggers did is rolled back' => sub {
     is($postgres->value(<<'SQL'), '', 'triggers');
 CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.note := 'was ' || OLD.v; RETURN NEW; END $$;
