@@ -18,7 +18,7 @@ missing_for_build() {
         has_program $program || echo "the program $program"
     done
     for library in libuv libprotobuf-c libxxhash 'openssl >= 3' 'fuse3 >= 3.14' libnghttp2 jansson; do
-        has_library "$library" || echo "development files of $library"
+        ! has_program "$pkg_config" || has_library "$library" || echo "development files of $library"
     done
     has_library lmdb || has_header lmdb.h || echo 'development files of lmdb'
     has_library libllhttp || has_header http_parser.h || echo 'development files of llhttp, or of http_parser'
