@@ -60,24 +60,24 @@ $(BUILD)/bin/cairnd: $(BUILD)/obj/src/daemon/daemon.o $(call links,daemon $(call
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
 
-$(BUILD)/bin/cairn: $(BUILD)/obj/fuse/mapping.o $(BUILD)/obj/fuse/xattr_list.o $(call links,tools $(call needs,tools))
+$(BUILD)/bin/cairn: $(call links,tools $(call needs,tools))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--whole-archive $(call ARCHIVE,tools) -Wl,--no-whole-archive \
 	  -Wl,--start-group $(filter-out $(call ARCHIVE,tools),$(filter %.a,$^)) -Wl,--end-group $(LIBS) $(JSON_LIBS) -lm
 
-FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard fuse/*.c))
+FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard fuse/*.c fuse/*/*.c))
 $(BUILD)/obj/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 # libfuse removed a parameter of this function in a minor release, so the compiler is asked.
 FUSE_EXPIRE_PROBE := int main(void) { return fuse_lowlevel_notify_expire_entry(0, 0, "", 0); }
-$(BUILD)/obj/fuse/errands.o: ALL_CPPFLAGS += $(shell echo '$(FUSE_EXPIRE_PROBE)' | $(CC) $(CFLAGS) $(CPPFLAGS) $(FUSE_CPPFLAGS) -w \
+$(BUILD)/obj/fuse/inode/errands.o: ALL_CPPFLAGS += $(shell echo '$(FUSE_EXPIRE_PROBE)' | $(CC) $(CFLAGS) $(CPPFLAGS) $(FUSE_CPPFLAGS) -w \
   -DFUSE_USE_VERSION=314 -include fuse_lowlevel.h -fsyntax-only -x c - 2>/dev/null && echo -DCAIRN_FUSE_EXPIRE_WITHOUT_FLAGS)
 $(BUILD)/bin/cairn-fuse: $(FUSE_OBJECTS) $(call links,$(call needs,fuse))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(FUSE_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(FUSE_LIBS)
 
-$(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += -I. -I$(shell $(PG_CONFIG) --includedir 2>/dev/null)
+$(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += -I$(shell $(PG_CONFIG) --includedir 2>/dev/null)
 
 # The client library as one archive, for the extension and for others.
 CLIENT_LAYERS := client $(call needs,client)

@@ -22,13 +22,13 @@
 #include <unistd.h>
 
 #include "base/version.h"
-#include "errands.h"
+#include "fuse/inode/errands.h"
 #include "handshake.h"
-#include "holders.h"
-#include "kept.h"
+#include "fuse/sys/holders.h"
+#include "fuse/names/kept.h"
 #include "mount_options.h"
 #include "mountpoint.h"
-#include "ops.h"
+#include "fuse/ops/ops.h"
 
 enum {
     EXIT_FAILED = 1,

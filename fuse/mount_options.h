@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "mapping.h"
+#include "fsformat/mapping.h"
 
 enum { MOUNT_OPTIONS_TEXT_MAX = 4096, MOUNT_OPTIONS_ERROR_MAX = 256 };
 

@@ -7,7 +7,7 @@ $(FAKE_FUSE_TESTS): $(BUILD)/obj/t/lib/fake_cairn.o
 $(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += -It/lib
 
 # A mount of nothing but memory, to try the front end by hand.
-$(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o $(call links,base)
+$(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o $(call links,fsformat base)
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(FUSE_LIBS)

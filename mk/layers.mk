@@ -2,9 +2,8 @@
 # `make lint` checks every #include against it, and docs/internals/architecture.md draws it. tbl/
 # (tables) and proto/ (messages) contain only data.
 #
-# - The tools use two modules of fuse/, which are linked in as objects: the mapping between keys and
-#   paths (mapping.h) and the format of extended attributes (xattr_list.h).
-# - The HTTP gateway (door), fuse/ and pgext/ may include only cairn.h of the client library.
+# - fsformat/ has the formats that the mount shares with the command line.
+# - The HTTP gateway (door), fsformat/, fuse/ and pgext/ may include only cairn.h of the client library.
 # - The Raft core includes only base/, so that it stays a pure function.
 # - The log is above the Raft core because it uses the core's types (runs and starts).
 SEES_base    := tbl
@@ -24,8 +23,9 @@ SEES_health  := base
 SEES_door    := health client env base tbl proto
 SEES_daemon  := door client server node wire env base tbl
 SEES_client  := wire cluster base tbl proto
-SEES_tools   := health client log cluster wire env base tbl proto fuse
-SEES_fuse    := client base
+SEES_fsformat := client base
+SEES_tools   := health fsformat client log cluster wire env base tbl proto
+SEES_fuse    := fsformat client base
 SEES_pgext   := client
 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
@@ -42,7 +42,7 @@ SIBLINGS_tools/backup     := cli transfer
 SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/dev        := cli
 
-LAYERS := base proto env wire cluster raft log store replica peer request node server client health door daemon tools
+LAYERS := base proto env wire cluster raft log store replica peer request node server client fsformat health door daemon tools
 
 # The layers that a program must link if it uses layer $(1), direct and indirect.
-needs = $(sort $(filter-out tbl fuse,$(foreach layer,$(SEES_$(1)),$(layer) $(call needs,$(layer)))))
+needs = $(sort $(filter-out tbl,$(foreach layer,$(SEES_$(1)),$(layer) $(call needs,$(layer)))))

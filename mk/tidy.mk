@@ -10,7 +10,7 @@ NEW_FILES = $(call not_among,$(ADDED_FILES),$(OLD_NAMES))
 NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
 NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }' $(NEW_FILES) /dev/null)
 
-TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -Ifuse -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(FUSE_CPPFLAGS) \
+TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(FUSE_CPPFLAGS) \
              -std=gnu11 $(INSTRUCTIONS) -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
 
 # The static analyzer explores this many states of each function. Its default takes 20 CPU minutes

@@ -57,7 +57,7 @@ $(error HTTP_PARSER is "$(HTTP_PARSER)": it must be llhttp or http_parser)
 endif
 
 LIBS_CPPFLAGS := $(call pkg_cflags,libuv lmdb libprotobuf-c libxxhash openssl libnghttp2 jansson cmocka) $(PARSER_CPPFLAGS)
-FUSE_CPPFLAGS := $(call pkg_cflags,fuse3)
+FUSE_CPPFLAGS := -I. $(call pkg_cflags,fuse3)
 
 CLIENT_LIBS  := $(call pkg_libs,libprotobuf-c,-lprotobuf-c) $(call pkg_libs,openssl,-lssl -lcrypto)
 LMDB_LIBS    := $(call pkg_libs,lmdb,-llmdb)

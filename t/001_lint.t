@@ -34,7 +34,7 @@ for my $folder (sort keys %may) {
         while (<$in>) {
             if (/^#include "([a-z]+)\/([^"]+)"/ && $ours{$1}) {
                 push @wrong, "$file:$. includes $1/$2" unless $ok{$1};
-                push @wrong, "$file:$. sees more than cairn.h" if $folder =~ m{^(fuse|pgext|src/door)$} && $1 eq 'client' && $2 ne 'cairn.h';
+                push @wrong, "$file:$. sees more than cairn.h" if $folder =~ m{^(fuse|pgext|src/door|src/fsformat)$} && $1 eq 'client' && $2 ne 'cairn.h';
             } elsif (/^#include <([^>]+)>/ && $owner{$1} && $file !~ $owner{$1}) {
                 push @wrong, "$file:$. includes <$1>, which only files like $owner{$1} may";
             }

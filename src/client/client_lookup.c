@@ -1,6 +1,6 @@
 /* cairn_look of cairn.h (path lookups): wrappers of features/path_lookup.c.
  *
- * The mount calls it to resolve a name in one round trip (fuse/resolve.c), and falls back to a get
+ * The mount calls it to resolve a name in one round trip (fuse/names/resolve.c), and falls back to a get
  * and a scan if it fails. A struct cairn_looking is the core's struct core_lookup under its public
  * name. The core frees it after the callback, or after cairn_look_cancel. */
 #include "client/client_private.h"

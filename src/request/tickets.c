@@ -39,7 +39,7 @@ enum {
     TICKET_ALL = TICKET_READ | TICKET_WRITE,
     PROOF_MOVED = 4, /* never in a ticket: the request may refer to the record, and no more */
     /* A mount that cannot renew its session gives up its locks after 8 s. Other mounts wait 12 s
-     * before they remove the session (fuse/locks.c). */
+     * before they remove the session (fuse/lock/locks.c). */
     SESSION_STALE_US = 10 * 1000 * 1000,
     SESSION_VALUE_BYTES_MAX = 512,
     LOCK_BATCH_ITEMS_MAX = 128,

@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "client/features/names.h"
-#include "fuse/xattr_list.h"
+#include "fsformat/xattr_list.h"
 
 static void add(struct backup_contents *contents, uint64_t number, uint64_t at, size_t layer)
 {

@@ -53,7 +53,7 @@ void ctl_format_time(int64_t time_us, char out[40])
     snprintf(out, 40, "%s.%06uZ", day, (unsigned)part_us);
 }
 
-/* A file's time is signed. A mount flips bit 62 of it while it moves the file (fuse/known.c): it means the same. */
+/* A file's time is signed. A mount flips bit 62 of it while it moves the file (fuse/inode/known.c): it means the same. */
 static int64_t file_time(uint64_t mtime_us)
 {
     uint64_t moving = (uint64_t)1 << 62;

@@ -22,7 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fuse/mapping.h"
+#include "fsformat/mapping.h"
 #include "tools/cli/ctl.h"
 
 #define JOURNAL ".cairn-sync%+"

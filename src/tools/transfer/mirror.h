@@ -1,5 +1,5 @@
 /* A mirror is a local directory that holds keys as files, with the names that a mount shows
- * (fuse/mapping.h). Files are replaced by rename, so readers and inotify see either the old or the
+ * (src/fsformat/mapping.h). Files are replaced by rename, so readers and inotify see either the old or the
  * new content. Files from other programs are left alone: a journal in the directory lists the files
  * that the mirror owns.
  *

@@ -1,5 +1,5 @@
 /* Extended attributes, for the commands that copy or delete keys. A mount stores a file's
- * attributes in a separate record (fuse/xattr_list.h). An exported row has them as "xattrs":
+ * attributes in a separate record (src/fsformat/xattr_list.h). An exported row has them as "xattrs":
  * {"user.color": "red"}, with {"value_b64": "…"} for a value that is not UTF-8.
  *
  * The file refers to its record by an id in its flags. Export calls xattrs_read, and owns the JSON
@@ -10,7 +10,7 @@
 #define TOOLS_XATTRS_H
 
 #include "base/bytes.h"
-#include "fuse/xattr_list.h"
+#include "fsformat/xattr_list.h"
 #include "tools/cli/ctl.h"
 
 /* Returns whether this is the key of such a record. */

@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "../../../fuse/caller.h"
+#include "fuse/sys/caller.h"
 
 static unsigned long long bit(int signal)
 {

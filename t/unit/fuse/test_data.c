@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/data.h"
+#include "fuse/file/data.h"
 
 enum { UNANSWERED = -1 };
 

@@ -11,8 +11,8 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/dir.h"
-#include "../../../fuse/inode.h"
+#include "fuse/names/dir.h"
+#include "fuse/inode/inode.h"
 
 enum { UNANSWERED = -1, NAMES_MAX = 32768 };
 

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/op.h"
+#include "fuse/op/op.h"
 
 static const struct mapping everything;
 static struct mount mount;

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "../../../fuse/lock_table.h"
+#include "fuse/lock/lock_table.h"
 
 enum { OWNERS = 3, BYTES = 24, STEPS = 20000 };
 

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/locks.h"
+#include "fuse/lock/locks.h"
 
 enum { UNANSWERED = -1 };
 

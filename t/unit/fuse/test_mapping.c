@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <cmocka.h>
 
-#include "../../../fuse/mapping.h"
+#include "fsformat/mapping.h"
 
 static const struct mapping everything;
 static const struct mapping users = { .prefix = "users/", .prefix_size = 6 };

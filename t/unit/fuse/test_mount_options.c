@@ -6,8 +6,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "../../../fuse/mount_options.h"
-#include "../../../fuse/mountpoint.h"
+#include "fuse/mount_options.h"
+#include "fuse/mountpoint.h"
 
 static struct mount_options options;
 static char error[MOUNT_OPTIONS_ERROR_MAX];

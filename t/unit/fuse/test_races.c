@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/op.h"
+#include "fuse/op/op.h"
 
 enum {
     HOSTS_MAX = 3,
@@ -644,7 +644,7 @@ static void test_some_order_explains_all(void **state)
 /* --- A folder that is renamed while names are made in it
  *
  * All hosts know the folder: one that first comes by when it has just gone, and a late name in it hasn't yet, takes it for one
- * without a record (fuse/landed.c). */
+ * without a record (fuse/ops/landed.c). */
 
 static void get_to_know(struct host *host)
 {

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "../../../fuse/values.h"
+#include "fuse/names/values.h"
 
 static bool give(struct values *values, const char *key, uint64_t version, const char *text)
 {

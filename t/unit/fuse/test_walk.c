@@ -11,8 +11,8 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "../../../fuse/dir.h"
-#include "../../../fuse/walk.h"
+#include "fuse/names/dir.h"
+#include "fuse/names/walk.h"
 
 enum { ROUNDS = 300, KEYS = 40, TEXT_BYTES = 16384 };
 

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "../../../fuse/xattr_list.h"
+#include "fsformat/xattr_list.h"
 
 struct list {
     uint8_t *bytes;

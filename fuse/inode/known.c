@@ -1,0 +1,379 @@
+/* What the mount knows of nodes by itself, and how a record is shown as attributes. */
+#include "errands.h"
+#include "fuse/ops/ops_file.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <time.h>
+
+enum { DIRTY_BYTES_MAX = 256 << 20 };
+
+/* --- Small things */
+
+struct mount *mount_of(fuse_req_t request)
+{
+    return fuse_req_userdata(request);
+}
+
+static uint64_t clock_us(clockid_t clock)
+{
+    struct timespec now;
+    clock_gettime(clock, &now);
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+uint64_t clock_now_us(void)
+{
+    return clock_us(CLOCK_MONOTONIC);
+}
+
+/* How far the nodes' clocks are ahead of this host's. What a node says when it has written something is as old as the way of its answer, so the greatest
+ * difference is the right one, and one that is much smaller means that a clock was set. Clocks that are kept differ by less than an answer may take: they
+ * count as equal. */
+static struct {
+    bool is_known;
+    int64_t ahead_us;
+} nodes_clock;
+
+enum {
+    CLOCKS_AGREE_US = 1500 * 1000, /* the log's time may be a second ahead of the nodes' clocks */
+    CLOCK_WAS_SET_US = 5 * 1000 * 1000,
+    SHIFT_LEAST_US =
+        1000 * 1000, /* folders that were dated before needn't be dated anew for less */
+};
+
+uint64_t clock_wall_us(void)
+{
+    return clock_us(CLOCK_REALTIME) + (uint64_t)nodes_clock.ahead_us;
+}
+
+bool clock_is_nodes(void)
+{
+    return nodes_clock.is_known;
+}
+
+void mount_note_time(struct mount *mount, uint64_t time_us)
+{
+    int64_t ahead_us = (int64_t)(time_us - clock_us(CLOCK_REALTIME));
+    int64_t more_us = ahead_us - nodes_clock.ahead_us;
+    if (time_us == 0 || (nodes_clock.is_known && more_us < 0 && more_us > -CLOCK_WAS_SET_US)) {
+        return;
+    }
+    ahead_us = llabs(ahead_us) < CLOCKS_AGREE_US ? 0 : ahead_us;
+    more_us = ahead_us - nodes_clock.ahead_us;
+    nodes_clock.ahead_us = ahead_us;
+    nodes_clock.is_known = true;
+    if (llabs(more_us) >= SHIFT_LEAST_US) {
+        folder_time_shift(mount, more_us);
+    }
+}
+
+bool key_is_marker(const struct cairn_meta *meta)
+{
+    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) &&
+           (meta->attributes.flags & CAIRN_FLAG_DIRECTORY);
+}
+
+static const uint64_t claim_bit = (uint64_t)1 << 62;
+enum { CLAIMANT_SHIFT = 58 };
+
+static bool is_claim(uint64_t mtime_us)
+{
+    return ((mtime_us >> 63) & 1) != ((mtime_us >> 62) & 1);
+}
+
+uint64_t meta_claim(uint64_t mtime_us, unsigned claimant)
+{
+    return mtime_us ^ claim_bit ^ (uint64_t)claimant << CLAIMANT_SHIFT;
+}
+
+/* In a time the bits from CLAIMANT_SHIFT on are copies of its sign. */
+static uint64_t without_claim(uint64_t mtime_us)
+{
+    uint64_t high = ~(uint64_t)0 << CLAIMANT_SHIFT;
+    return mtime_us >> 63 ? mtime_us | high : mtime_us & ~high;
+}
+
+bool meta_is_claimed_by(const struct cairn_meta *meta, unsigned claimant)
+{
+    uint64_t mtime_us = meta->attributes.mtime_us;
+    return meta_is_claimed(meta) && mtime_us == meta_claim(without_claim(mtime_us), claimant);
+}
+
+bool meta_is_claimed(const struct cairn_meta *meta)
+{
+    return (meta->attributes.mask & CAIRN_ATTR_MTIME) && is_claim(meta->attributes.mtime_us);
+}
+
+uint64_t meta_mtime_us(const struct cairn_meta *meta)
+{
+    uint64_t set = meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : 0;
+    set = is_claim(set) ? without_claim(set) : set;
+    return set != 0 ? set : meta->time_us;
+}
+
+static struct mount *mount_of_pool(struct data_pool *pool)
+{
+    return (struct mount *)((char *)pool - offsetof(struct mount, pool));
+}
+
+static void wake_at(struct data_pool *pool, uint64_t us)
+{
+    mount_tick_at(mount_of_pool(pool), us);
+}
+
+static void note_time(struct data_pool *pool, uint64_t time_us)
+{
+    mount_note_time(mount_of_pool(pool), time_us);
+}
+
+/* Where readers and writers share a file, its pages don't show what came from elsewhere. Readers alone go on with what they have; if that has grown, the kernel hears
+ * it by the size. */
+static void drop_shared_pages(struct mount *mount, const struct inode *inode)
+{
+    if (description_has_pages(mount, inode)) {
+        errands_drop_pages(mount->errands, inode->number);
+    }
+}
+
+/* What was appended may stand behind another client's lines now. */
+static void note_committed(struct data_pool *pool, const struct inode *inode)
+{
+    walk_note_change(mount_of_pool(pool), inode->path, inode->path_size);
+    drop_shared_pages(mount_of_pool(pool), inode);
+}
+
+static void note_changed(struct data_pool *pool, struct data *data, bool is_replaced)
+{
+    data->inode->pages_version = 0;
+    if (is_replaced) {
+        drop_shared_pages(mount_of_pool(pool), data->inode);
+    }
+}
+
+static bool keep_value(struct data_pool *pool, const struct data *data)
+{
+    struct mount *mount = mount_of_pool(pool);
+    return mount->kept != NULL && values_give(&mount->values, data->key, data->key_size,
+                                              data->base_version, data->bytes, data->size);
+}
+
+static void drop_xattrs(struct data_pool *pool, const struct data *data)
+{
+    xattr_drop(mount_of_pool(pool), &data->meta);
+}
+
+static bool may_adopt(struct data_pool *pool, const struct data *data,
+                      const struct cairn_meta *theirs)
+{
+    struct stat file;
+    mount_stat(mount_of_pool(pool), data->inode, theirs, &file);
+    return creator_may_adopt(&data->creator, &file);
+}
+
+void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
+{
+    *mount = (struct mount){
+        .cairn = cairn,
+        .mapping = *mapping,
+        .file_mode = 0644,
+        .directory_mode = 0755,
+        .started_us = clock_wall_us(),
+        .tick_us = UINT64_MAX,
+        .timeout_ms = 5000,
+    };
+    inode_table_init(&mount->inodes);
+    values_init(&mount->values);
+    mount->pool.cairn = cairn;
+    mount->pool.inodes = &mount->inodes;
+    mount->pool.due_us = UINT64_MAX;
+    mount->pool.prefix_size = mapping->prefix_size;
+    mount->pool.wake_at = wake_at;
+    mount->pool.note_time = note_time;
+    mount->pool.committed = note_committed;
+    mount->pool.changed = note_changed;
+    mount->pool.closed = keep_value;
+    mount->pool.may_adopt = may_adopt;
+    mount->pool.drop_xattrs = drop_xattrs;
+    mount->pool.bytes_max = DIRTY_BYTES_MAX;
+}
+
+struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
+{
+    struct inode *inode = inode_find(&mount_of(request)->inodes, number);
+    if (inode == NULL) {
+        fuse_reply_err(request, ESTALE);
+    }
+    return inode;
+}
+
+void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64_t for_us)
+{
+    inode->fresh_until_us = clock_now_us() + for_us;
+    inode->is_listed = inode->is_fresh_by_read = false;
+    inode->fresh_for = -1;
+    inode->has_fresh_meta = meta != NULL;
+    if (meta != NULL) {
+        inode->fresh_meta = *meta;
+    }
+}
+
+void mount_note_asked(const struct op *op, struct inode *inode, const struct cairn_meta *meta)
+{
+    mount_note_fresh(inode, meta, FRESH_SHORT_US);
+    /* Where names are kept only a lookup's own getattr is answered by it: an open or a read may be followed by one much later. */
+    bool may_answer = op->mount->kept == NULL || op->is_question;
+    inode->fresh_for = may_answer ? fuse_req_ctx(op->request)->pid : -1;
+}
+
+bool mount_is_fresh(const struct inode *inode)
+{
+    return inode->fresh_until_us > 0 && clock_now_us() < inode->fresh_until_us &&
+           (inode->has_fresh_meta || inode->is_directory);
+}
+
+const struct cairn_meta *mount_fresh_meta(const struct inode *inode)
+{
+    return inode->has_fresh_meta ? &inode->fresh_meta : NULL;
+}
+
+void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual)
+{
+    if (inode->is_virtual == is_virtual) {
+        return;
+    }
+    inode->is_virtual = is_virtual;
+    if (is_virtual) {
+        inode_ref(inode);
+        mount->virtual_count++;
+    } else {
+        mount->virtual_count--;
+        inode_unref(&mount->inodes, inode);
+    }
+}
+
+/* The folder in which the request makes a name. */
+static const struct inode *folder_of(fuse_req_t request)
+{
+    const struct op *op = mount_of(request)->ops;
+    while (op != NULL && op->request != request) {
+        op = op->next;
+    }
+    return op != NULL ? op->folder : NULL;
+}
+
+struct cairn_attributes mount_owner(fuse_req_t request, mode_t mode)
+{
+    const struct fuse_ctx *context = fuse_req_ctx(request);
+    const struct inode *folder = folder_of(request);
+    struct cairn_attributes attributes = {
+        .mask = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID,
+        .mode = mode & 07777,
+        .uid = context->uid,
+        .gid = context->gid,
+    };
+    /* The kernel has just asked for the folder's attributes, to see whether the caller may write
+     * there. */
+    if (folder != NULL) {
+        struct stat shown;
+        mount_stat(mount_of(request), folder, mount_fresh_meta(folder), &shown);
+        if (shown.st_mode & S_ISGID) {
+            attributes.gid = shown.st_gid;
+            attributes.mode |= S_ISDIR(mode) ? S_ISGID : 0;
+        }
+    }
+    return attributes;
+}
+
+/* --- Attributes */
+
+/* Times before 1970 are negative, their nanoseconds are not. */
+static struct timespec timespec_of(uint64_t us)
+{
+    int64_t whole = (int64_t)us / 1000000, rest = (int64_t)us % 1000000;
+    whole -= rest < 0 ? 1 : 0;
+    rest += rest < 0 ? 1000000 : 0;
+    return (struct timespec){ .tv_sec = (time_t)whole, .tv_nsec = (long)rest * 1000 };
+}
+
+void mount_stat(const struct mount *mount, const struct inode *inode, const struct cairn_meta *meta,
+                struct stat *out)
+{
+    static const struct cairn_meta nothing;
+    if (meta == NULL && inode->path_size == 0 && mount->top.attributes.mask != 0) {
+        meta = &mount->top;
+    }
+    const struct cairn_meta *known = meta != NULL ? meta : &nothing;
+    const struct cairn_attributes *a = &known->attributes;
+    bool is_directory = inode->is_directory;
+    bool has_size = !is_directory && (inode->type == 0 || inode->type == S_IFLNK);
+    mode_t permissions = is_directory ? mount->directory_mode : mount->file_mode;
+    uint64_t changed_us = meta != NULL ? folder_changed_us(inode, meta) : mount->started_us;
+    *out = (struct stat){
+        .st_ino = inode->shown_number,
+        .st_mode = (is_directory       ? S_IFDIR
+                    : inode->type != 0 ? inode->type
+                                       : S_IFREG) |
+                   (a->mask & CAIRN_ATTR_MODE ? a->mode & 07777 : permissions),
+        .st_nlink = inode->is_detached && !inode->is_apart ? 0
+                    : inode->names != 0                    ? inode->names
+                                                           : 1,
+        .st_uid = a->mask & CAIRN_ATTR_UID ? a->uid : mount->uid,
+        .st_gid = a->mask & CAIRN_ATTR_GID ? a->gid : mount->gid,
+        .st_rdev = inode->device,
+        .st_size = has_size ? (off_t)known->size : 0,
+        .st_blksize = 65536, /* programs read in pieces of this size, each a question to us */
+        .st_blocks = has_size ? (blkcnt_t)((known->size + 511) / 512) : 0,
+        .st_ctim = timespec_of(changed_us),
+        .st_mtim = timespec_of(meta != NULL ? meta_mtime_us(meta) : changed_us),
+    };
+    if (is_directory && !inode->is_detached) {
+        uint64_t record_us = meta != NULL ? meta_mtime_us(meta) : changed_us;
+        uint64_t moved_us =
+            folder_time_shown(mount, inode->path, inode->path_size, meta, record_us);
+        out->st_mtim = timespec_of(moved_us);
+        if (moved_us != record_us && moved_us > changed_us) {
+            out->st_ctim = out->st_mtim;
+        }
+    }
+    out->st_atim = inode->read_us != 0 ? timespec_of(inode->read_us) : out->st_mtim;
+}
+
+bool data_is_changed(const struct data *data)
+{
+    return data != NULL &&
+           (data_is_dirty(data) || data->is_local || data->state == DATA_COMMITTING);
+}
+
+struct data *mount_changed_data(const struct inode *inode)
+{
+    return data_is_changed(inode->data) ? inode->data : NULL;
+}
+
+struct data *mount_open_data(const struct inode *inode)
+{
+    return data_is_held(inode->data) ? inode->data : mount_changed_data(inode);
+}
+
+struct cairn_meta mount_data_meta(const struct data *data)
+{
+    struct cairn_meta meta = data->meta;
+    data_merge_attributes(&meta.attributes, &data->sent_attributes);
+    if (data->changed_us != 0) {
+        meta.time_us = data->changed_us;
+        meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
+    }
+    data_merge_attributes(&meta.attributes, &data->attributes);
+    if (data->is_loaded) {
+        meta.size = data->size;
+    }
+    return meta;
+}
+
+struct inode *mount_created(struct mount *mount, const struct mapping_path *path)
+{
+    struct inode *inode = inode_find_path(&mount->inodes, path->text, path->size, false);
+    bool is_created =
+        inode != NULL && inode->data != NULL && inode->data->is_created && !inode->data->is_local;
+    return is_created ? inode : NULL;
+}

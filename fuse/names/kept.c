@@ -1,0 +1,370 @@
+/* Names that were looked up, for as long as the cluster promises to say when they change (cairn_keep_… in client/cairn.h; docs/concepts/caching.md).
+ *
+ * A name is known by its key. What is kept of it is what a resolve finds out, so that looking up and asking for attributes go on as if the cluster had
+ * answered. Some of it the kernel is told for a while (entry and attributes), and asks nobody then.
+ *
+ * When a name changes, its attributes in the kernel are made invalid (errands.c), and only then the cluster hears that the name is dropped. For the entry nobody can
+ * wait; that is done a moment later. Whoever comes by the entry until then looks at the node's attributes next, and hears ESTALE if the name means something else by
+ * now; then the kernel looks the name up again. Only what kind of node it is the kernel doesn't ask: readlink and unlink may take a name for what it was a moment ago.
+ *
+ * The kernel counts the time from when a program takes the answer, which may be late on a busy machine. So a name counts as told for a while longer. */
+#include "kept.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "base/hashtab.h"
+#include "base/list.h"
+#include "fuse/file/drafts.h"
+#include "fuse/inode/errands.h"
+#include "fuse/op/op.h"
+
+enum {
+    NAMES_MAX = 50000,
+    /* So much less than the promise lasts: this process may lose the processor on the way. */
+    MARGIN_US = 100 * 1000,
+    TOLD_LEAST_US = 20 * 1000,
+    LATE_US = 2000 * 1000, /* a program may take an answer so late */
+    TOP_S = 1,
+    FILLED_US = 200 * 1000, /* between the names of a folder that is being filled */
+};
+
+struct name {
+    struct cairn_kept kept;
+    struct list link; /* by when they were used last */
+    uint64_t hash;
+    bool is_known; /* what follows */
+    enum resolve_kind kind;
+    bool has_value, has_below, has_marker;
+    struct cairn_meta value_meta, marker_meta;
+    /* What the kernel was told last. */
+    uint64_t told_number, told_until_us;
+    size_t key_size;
+    uint8_t key[];
+};
+
+struct kept_names {
+    struct mount *mount;
+    struct errands *errands;
+    struct cairn_keep *keep;
+    struct hashtab by_key;
+    struct list used; /* the last one first */
+    size_t count;
+};
+
+/* --- What the cluster says */
+
+/* The kernel is to look the name of this node up again. */
+static void expire_name(struct kept_names *names, const struct inode *inode)
+{
+    size_t folder_size = mapping_parent_size(inode->path, inode->path_size);
+    size_t start = folder_size > 0 ? folder_size + 1 : 0, size = inode->path_size - start;
+    const struct inode *folder =
+        inode_find_path(&names->mount->inodes, inode->path, folder_size, true);
+    if (folder != NULL && size > 0) {
+        errands_expire_name(names->errands, folder->number, inode->path + start, size);
+    }
+}
+
+static void on_drop(void *arg, struct cairn_kept *kept)
+{
+    struct kept_names *names = arg;
+    struct name *name = (struct name *)kept;
+    name->is_known = false;
+    values_drop(&names->mount->values, name->key, name->key_size);
+    if (name->told_until_us != 0 && clock_now_us() < name->told_until_us + LATE_US) {
+        const struct inode *inode = inode_find(&names->mount->inodes, name->told_number);
+        errands_drop_attributes(names->errands, name->told_number, name->told_until_us);
+        name->told_until_us = 0;
+        if (inode != NULL) {
+            expire_name(names, inode);
+        }
+    }
+}
+
+static void tell_dropped(void *arg, uint64_t ticket)
+{
+    const struct kept_names *names = arg;
+    cairn_keep_dropped(names->keep, ticket);
+}
+
+static bool on_dropped(void *arg, uint64_t ticket)
+{
+    struct kept_names *names = arg;
+    if (errands_are_done(names->errands, ERRANDS_ATTRIBUTES)) {
+        return true;
+    }
+    errands_then(names->errands, ERRANDS_ATTRIBUTES, tell_dropped, names, ticket);
+    return false;
+}
+
+/* --- Names */
+
+static void free_name(struct kept_names *names, struct name *name)
+{
+    cairn_keep_forget(names->keep, &name->kept);
+    hashtab_take(&names->by_key, name->hash);
+    list_remove(&name->link);
+    names->count--;
+    free(name);
+}
+
+/* Of the key, what is the name; the mountpoint's is its prefix without the slash. 0: there is none whose key says all, as of pieces of long names, or the value of
+ * a folder. */
+static size_t name_size(const struct mapping_target *target)
+{
+    return target->kind == MAPPING_PLAIN                          ? target->key_size
+           : target->kind == MAPPING_ROOT && target->key_size > 0 ? target->key_size - 1
+                                                                  : 0;
+}
+
+static struct name *find_name(struct kept_names *names, const void *key, size_t key_size)
+{
+    struct name *name = hashtab_find(&names->by_key, hash_bytes(key, key_size));
+    bool is_it =
+        name != NULL && name->key_size == key_size && memcmp(name->key, key, key_size) == 0;
+    if (is_it) {
+        list_remove(&name->link);
+        list_prepend(&names->used, &name->link);
+    }
+    return is_it ? name : NULL;
+}
+
+/* The one that was not used for longest goes, if the kernel doesn't go by it. */
+static bool make_room(struct kept_names *names)
+{
+    struct name *last =
+        names->count < NAMES_MAX ? NULL : container_of(names->used.prev, struct name, link);
+    if (last != NULL && clock_now_us() < last->told_until_us) {
+        return false;
+    }
+    if (last != NULL) {
+        free_name(names, last);
+    }
+    return true;
+}
+
+static struct name *get_name(struct kept_names *names, const void *key, size_t key_size)
+{
+    struct name *name = find_name(names, key, key_size);
+    uint64_t hash = hash_bytes(key, key_size);
+    if (name != NULL || hashtab_find(&names->by_key, hash) != NULL || !make_room(names) ||
+        !hashtab_try_reserve(&names->by_key, NULL)) {
+        return name;
+    }
+    name = calloc(1, sizeof *name + key_size);
+    if (name != NULL) {
+        name->hash = hash;
+        name->key_size = key_size;
+        memcpy(name->key, key, key_size);
+        hashtab_put(&names->by_key, hash, name);
+        list_prepend(&names->used, &name->link);
+        names->count++;
+    }
+    return name;
+}
+
+bool kept_find(struct kept_names *names, struct resolve *resolve)
+{
+    size_t size = name_size(&resolve->target);
+    struct name *name =
+        names != NULL && size > 0 ? find_name(names, resolve->target.key, size) : NULL;
+    if (name == NULL || !name->is_known || cairn_keep_left_us(names->keep, &name->kept) == 0) {
+        return false;
+    }
+    resolve->kind = name->kind;
+    resolve->has_value = name->has_value;
+    resolve->value_meta = name->value_meta;
+    resolve->has_below = resolve->has_more = name->has_below;
+    resolve->has_marker = name->has_marker;
+    resolve->marker_meta = name->marker_meta;
+    return true;
+}
+
+const struct cairn_meta *kept_record(struct kept_names *names, const void *key, size_t key_size)
+{
+    const struct name *name = names != NULL ? find_name(names, key, key_size) : NULL;
+    bool is_file = name != NULL && name->is_known && name->kind == RESOLVE_FILE &&
+                   name->has_value && meta_type(&name->value_meta) == 0 &&
+                   name->value_meta.attributes.form != CAIRN_NAME;
+    return is_file && cairn_keep_left_us(names->keep, &name->kept) > 0 ? &name->value_meta : NULL;
+}
+
+uint64_t kept_begin(struct kept_names *names, const struct resolve *resolve)
+{
+    const struct mapping_target *target = &resolve->target;
+    size_t size = name_size(target), folder_size = size;
+    struct name *name = names != NULL && size > 0 ? get_name(names, target->key, size) : NULL;
+    if (name == NULL) {
+        return 0;
+    }
+    while (folder_size > 0 && target->key[folder_size - 1] != '/') {
+        folder_size--;
+    }
+    name->is_known = false;
+    return cairn_keep_begin(names->keep, &name->kept, target->key, folder_size, target->key, size);
+}
+
+void kept_came(struct kept_names *names, const struct resolve *resolve, uint64_t turn)
+{
+    struct name *name =
+        turn != 0 ? find_name(names, resolve->target.key, name_size(&resolve->target)) : NULL;
+    bool is_device = resolve->has_value && (S_ISCHR(meta_type(&resolve->value_meta)) ||
+                                            S_ISBLK(meta_type(&resolve->value_meta)));
+    bool depends_below = resolve->target.kind != MAPPING_ROOT &&
+                         (resolve->kind != RESOLVE_DIRECTORY || !resolve->has_marker);
+    if (name == NULL || is_device || resolve->is_denied ||
+        !cairn_keep_came(names->keep, &name->kept, turn, depends_below)) {
+        return;
+    }
+    name->is_known = true;
+    name->kind = resolve->kind;
+    name->has_value = resolve->has_value;
+    name->value_meta = resolve->value_meta;
+    name->has_below = resolve->has_below;
+    name->has_marker = resolve->has_marker;
+    name->marker_meta = resolve->marker_meta;
+}
+
+void kept_note_filled(struct inode *folder, bool is_new)
+{
+    if (is_new || kept_is_filled(folder)) {
+        folder->filled_until_us = clock_now_us() + FILLED_US;
+    }
+}
+
+bool kept_is_filled(const struct inode *folder)
+{
+    return folder != NULL && folder->filled_until_us != 0 &&
+           clock_now_us() < folder->filled_until_us;
+}
+
+struct cairn_listing *kept_list(struct kept_names *names, const struct mapping_path *folder)
+{
+    struct mapping_target target;
+    if (names == NULL ||
+        mapping_path_to_key(&names->mount->mapping, folder->text, folder->size, &target) != 0 ||
+        (target.kind != MAPPING_PLAIN && target.kind != MAPPING_ROOT)) {
+        return NULL;
+    }
+    size_t size = mapping_directory_prefix(&target);
+    return size <= CAIRN_KEY_BYTES_MAX ? cairn_keep_list(names->keep, target.key, size) : NULL;
+}
+
+void kept_listed(struct kept_names *names, struct cairn_listing *listing,
+                 const struct mapping_path *path, const struct dir_entry *entry)
+{
+    struct mapping_target target;
+    bool has_marker = entry->is_directory && entry->has_meta;
+    if (listing == NULL || (!entry->is_directory && !entry->has_meta) ||
+        mapping_path_to_key(&names->mount->mapping, path->text, path->size, &target) != 0 ||
+        target.kind != MAPPING_PLAIN) {
+        return;
+    }
+    struct name *name = get_name(names, target.key, target.key_size);
+    bool is_there = name == NULL || (name->is_known &&
+                                     cairn_keep_left_us(names->keep, &name->kept) > 0);
+    if (is_there ||
+        !cairn_keep_listed(listing, &name->kept, target.key, target.key_size, !has_marker)) {
+        return;
+    }
+    name->is_known = true;
+    name->kind = entry->is_directory ? RESOLVE_DIRECTORY : RESOLVE_FILE;
+    name->has_value = !entry->is_directory;
+    name->has_below = entry->is_directory;
+    name->has_marker = has_marker;
+    name->value_meta = name->marker_meta = entry->meta;
+}
+
+/* --- The kernel */
+
+/* What is told is what is kept. */
+static bool is_same(const struct name *name, const struct inode *inode,
+                    const struct cairn_meta *meta)
+{
+    bool is_folder = name->kind == RESOLVE_DIRECTORY;
+    const struct cairn_meta *kept = !is_folder         ? &name->value_meta
+                                    : name->has_marker ? &name->marker_meta
+                                                       : NULL;
+    bool is_equal = kept != NULL ? meta != NULL && meta->version == kept->version : meta == NULL;
+    return name->is_known && name->kind != RESOLVE_NONE && is_folder == inode->is_directory &&
+           is_equal;
+}
+
+double kept_tell(struct kept_names *names, struct inode *inode, const struct cairn_meta *meta)
+{
+    struct mapping_target target;
+    uint64_t now_us = clock_now_us();
+    bool is_top = inode->number == INODE_ROOT;
+    if (names == NULL || inode->is_detached || inode->is_apart || inode->is_virtual ||
+        inode->data != NULL ||
+        inode->type != 0 || /* a link is followed without a look at its attributes */
+        drafts_are_of(names->mount, inode) || /* who writes it anew sees something else */
+        mapping_path_to_key(&names->mount->mapping, inode->path, inode->path_size, &target) != 0) {
+        return 0;
+    }
+    size_t size = name_size(&target);
+    if (is_top && size == 0) {
+        return TOP_S; /* of the whole keyspace: it has no record, and its attributes are this mount's */
+    }
+    struct name *name = size > 0 ? find_name(names, target.key, size) : NULL;
+    bool is_other =
+        name != NULL && name->told_number != inode->number && now_us < name->told_until_us;
+    if (name == NULL || is_other || !is_same(name, inode, meta)) {
+        return 0;
+    }
+    uint64_t left_us = cairn_keep_left_us(names->keep, &name->kept);
+    if (left_us < MARGIN_US + TOLD_LEAST_US) {
+        return 0;
+    }
+    name->told_number = inode->number;
+    name->told_until_us = inode->told_until_us = now_us + left_us;
+    return (double)(left_us - MARGIN_US) / 1e6;
+}
+
+void kept_forgot(struct kept_names *names, uint64_t number)
+{
+    if (names != NULL) {
+        errands_forgot(names->errands, number);
+    }
+}
+
+bool kept_is_told(const struct inode *inode)
+{
+    return inode->told_until_us != 0 && clock_now_us() < inode->told_until_us;
+}
+
+bool kept_leaves_fresh(const struct kept_names *names, const struct inode *inode)
+{
+    return names == NULL ||
+           (!kept_is_told(inode) && !(inode->is_directory && inode->has_fresh_meta));
+}
+
+/* --- Beginning and end */
+
+struct kept_names *kept_open(struct cairn *cairn, struct mount *mount, struct errands *errands)
+{
+    static const struct cairn_keep_events events = { on_drop, on_dropped };
+    struct kept_names *names = errands != NULL ? calloc(1, sizeof *names) : NULL;
+    if (names == NULL) {
+        return NULL;
+    }
+    names->mount = mount;
+    names->errands = errands;
+    list_init(&names->used);
+    if (cairn_keep_open(cairn, &events, names, &names->keep) != 0) {
+        free(names);
+        return NULL;
+    }
+    return names;
+}
+
+void kept_end(struct kept_names *names)
+{
+    if (names != NULL) {
+        cairn_keep_end(names->keep);
+        cairn_step(names->mount->cairn);
+    }
+}

@@ -1,0 +1,320 @@
+/* The kernel's operations: the table, looking up, and what fits nowhere else.
+ *
+ * Every attribute and every name is asked for afresh, unless it is kept (kept.c): the kernel is given zero timeouts. Three
+ * moments are bridged, because otherwise one stat(2) would cost two round trips, and `ls -l` one
+ * for each name: what a lookup has read of a file answers the getattr that follows it within 10 ms;
+ * what a listing has read of it answers one lookup within 100 ms; what is known of a directory is
+ * good for 100 ms, and only of that the kernel is told a timeout (op_told_s): else each step of a path costs two questions to this process. open() always asks, and
+ * what it hears counts from then on, for fstat until the file is read.
+ *
+ * Thread: one. Locks: none.
+ */
+#include "fuse/op/op.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/utsname.h>
+
+#include "fuse/file/drafts.h"
+#include "hard_links.h"
+#include "lock_place.h"
+
+/* --- Looking up */
+
+/* Answers from what is known here: a file being created, or what has just been listed. */
+static bool lookup_known(struct op *op)
+{
+    const struct mapping_path *path = &op->source.path;
+    pid_t caller = fuse_req_ctx(op->request)->pid;
+    struct inode *inode = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    struct data *draft = inode != NULL ? drafts_find(op->mount, inode, caller) : NULL;
+    if (draft == NULL && (draft = drafts_find_apart(op->mount, path, caller)) != NULL) {
+        inode = draft->inode;
+    }
+    if (draft == NULL) {
+        inode = mount_created(op->mount, path);
+        bool is_seen = inode != NULL && !drafts_is_hidden(inode->data, caller);
+        draft = is_seen ? inode->data : NULL;
+    }
+    if (draft != NULL) {
+        struct cairn_meta meta = mount_data_meta(draft);
+        op_reply_entry(op, inode, &meta);
+        return true;
+    }
+    if (repeat_is_due(op->mount, caller)) {
+        return false;
+    }
+    for (int is_directory = 0; is_directory < 2; is_directory++) {
+        inode = inode_find_path(&op->mount->inodes, path->text, path->size, is_directory);
+        /* Where the cluster says what changes nothing that was listed a moment ago is taken for what is there now. */
+        if (inode == NULL || !mount_is_fresh(inode) || mount_open_data(inode) != NULL ||
+            lock_place_is_held(op->mount, inode) ||
+            (is_directory ? !kept_leaves_fresh(op->mount->kept, inode) : op->mount->kept != NULL)) {
+            continue;
+        }
+        if (is_directory || inode->is_listed) {
+            /* Once: who looks again wants to know what is there now. */
+            op->mount->ahead.served += inode->is_listed;
+            inode->is_listed = inode->is_awaited = false;
+            inode->fresh_for = caller;
+            op_reply_entry(op, inode, mount_fresh_meta(inode));
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Its value says which one it is. */
+static uint64_t read_device(const struct resolve *found)
+{
+    char text[32] = "";
+    unsigned major = 0, minor = 0;
+    if (found->value != NULL && found->value_meta.size < sizeof text) {
+        memcpy(text, found->value, found->value_meta.size);
+        sscanf(text, "%u:%u", &major, &minor);
+    }
+    return makedev(major, minor);
+}
+
+static void lookup_file(struct op *op)
+{
+    struct resolve *found = &op->source;
+    const struct mapping_path *path = &found->path;
+    bool is_apart = repeat_is_due(op->mount, fuse_req_ctx(op->request)->pid);
+    struct inode_table *inodes = &op->mount->inodes;
+    struct inode *inode = inode_find_path(inodes, path->text, path->size, false);
+    bool is_open = inode != NULL && mount_open_data(inode) != NULL;
+    uint32_t type = is_open ? 0 : meta_type(&found->value_meta);
+    inode = is_apart && type == 0 ? inode_make_apart(inodes, path->text, path->size)
+                                  : inode_of_type(inodes, path->text, path->size, type);
+    inode->names = op->names;
+    inode->device = S_ISCHR(type) || S_ISBLK(type) ? read_device(found) : 0;
+    op->inode = inode_ref(inode);
+    struct data *data = mount_open_data(inode);
+    struct cairn_meta meta = data != NULL ? mount_data_meta(data) : found->value_meta;
+    mount_note_asked(op, inode, &meta);
+    if (inode->data != NULL) {
+        data_note_version(inode->data, found->value_meta.version);
+    }
+    op_reply_entry(op, inode, &meta);
+}
+
+static void lookup_followed(struct op *op, int error)
+{
+    if (error != 0 && error != ESTALE) {
+        op_fail(op, error);
+    } else {
+        lookup_file(op);
+    }
+}
+
+static void lookup_resolved(struct op *op, int error);
+
+/* It has become that of the file that the name stands for. */
+static void lookup_named(struct op *op, int error)
+{
+    if (error != 0 || !lookup_known(op)) {
+        lookup_resolved(op, error);
+    }
+}
+
+static void lookup_resolved(struct op *op, int error)
+{
+    struct resolve *found = &op->source;
+    if (error == 0) {
+        kept_came(op->mount->kept, found, op->kept_turn);
+        op->kept_turn = 0; /* what follows may be of another file */
+    }
+    const struct mapping_path *path = &found->path;
+    bool is_directory = found->kind == RESOLVE_DIRECTORY;
+    struct inode *virtual = inode_find_path(&op->mount->inodes, path->text, path->size, true);
+    if (error == 0 && found->kind == RESOLVE_NONE && virtual != NULL && virtual->is_virtual) {
+        op_reply_entry(op, virtual, NULL);
+        return;
+    }
+    if (error != 0 || found->kind == RESOLVE_NONE) {
+        op_fail(op, error != 0 ? error : ENOENT);
+        return;
+    }
+    if (is_directory) {
+        struct inode *inode = inode_at_path(&op->mount->inodes, path->text, path->size, true);
+        op->inode = inode_ref(inode);
+        const struct cairn_meta *marker = found->has_marker ? &found->marker_meta : NULL;
+        mount_set_virtual(op->mount, inode, false);
+        mount_note_fresh(inode, marker, FRESH_LONG_US);
+        inode->fresh_for = fuse_req_ctx(op->request)->pid;
+        op_reply_entry(op, inode, marker);
+        return;
+    }
+    if (meta_is_name(&found->value_meta)) {
+        op_follow_name(op, lookup_named);
+        return;
+    }
+    struct inode *known = inode_find_path(&op->mount->inodes, path->text, path->size, false);
+    if (known != NULL && lock_place_part(op->mount, known, &found->value_meta)) {
+        known = NULL;
+    }
+    if (known != NULL) {
+        drafts_set_apart(known, fuse_req_ctx(op->request)->pid);
+    }
+    if (known != NULL && data_must_follow(known->data, found->value_meta.version)) {
+        /* Readers keep what they opened: is this their file, grown, or another one in its place? */
+        op->data = data_ref(known->data);
+        op_refresh(op, op->data, lookup_followed);
+        return;
+    }
+    lookup_file(op);
+}
+
+static void look_up(struct op *op, int error)
+{
+    const struct mapping_path *path = &op->source.path;
+    struct inode_table *inodes = &op->mount->inodes;
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    if (lookup_known(op)) {
+        return;
+    }
+    if (kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source)) {
+        lookup_resolved(op, 0);
+        return;
+    }
+    struct inode *file = inode_find_path(inodes, path->text, path->size, false);
+    if (ahead_wait(op, (struct inode *)op->folder, file, look_up)) {
+        return;
+    }
+    if (file != NULL) {
+        file->is_awaited = false;
+    }
+    op->source.expects_directory = inode_find_path(inodes, path->text, path->size, true) != NULL;
+    /* Folders are worth it in any case: each path below them is looked up through them. */
+    bool is_worth = op->source.expects_directory || !kept_is_filled(op->folder);
+    op->kept_turn = is_worth ? kept_begin(op->mount->kept, &op->source) : 0;
+    op_resolve(op, &op->source, lookup_resolved);
+}
+
+static void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+    struct op *op = op_new(request);
+    op->is_question = true;
+    if (op_path(op, &op->source, parent, name, false)) {
+        look_up(op, 0);
+    }
+}
+
+static void forget(struct mount *mount, uint64_t number, uint64_t lookups)
+{
+    struct inode *inode = inode_find(&mount->inodes, number);
+    if (inode != NULL) {
+        bool is_last = inode->lookups <= lookups;
+        inode_forget(&mount->inodes, inode, lookups);
+        if (is_last) {
+            kept_forgot(mount->kept, number);
+        }
+    }
+}
+
+static void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups)
+{
+    forget(mount_of(request), number, lookups);
+    fuse_reply_none(request);
+}
+
+static void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets)
+{
+    for (size_t i = 0; i < count; i++) {
+        forget(mount_of(request), forgets[i].ino, forgets[i].nlookup);
+    }
+    fuse_reply_none(request);
+}
+
+/* --- The rest */
+
+/* The cluster doesn't say how much room it has; programs that ask before they write are told of
+ * plenty. */
+static void ops_statfs(fuse_req_t request, fuse_ino_t number)
+{
+    struct statvfs statvfs = {
+        .f_bsize = 4096,
+        .f_frsize = 4096,
+        .f_blocks = (fsblkcnt_t)1 << 28,
+        .f_bfree = (fsblkcnt_t)1 << 28,
+        .f_bavail = (fsblkcnt_t)1 << 28,
+        .f_namemax = MAPPING_NAME_MAX,
+    };
+    fuse_reply_statfs(request, &statvfs);
+}
+
+/* Before 6.6 a write past the page cache (to a file opened for appending) left the pages that others
+ * had read as they were: `tail -f` showed zeros behind its place. */
+static bool leaves_stale_pages(void)
+{
+    struct utsname kernel;
+    unsigned major, minor;
+    return uname(&kernel) == 0 && sscanf(kernel.release, "%u.%u", &major, &minor) == 2 &&
+           (major < 6 || (major == 6 && minor < 6));
+}
+
+static void ops_init(void *arg, struct fuse_conn_info *connection)
+{
+    /* Kernel write-back shows values that others changed cut at their old size. Pages are dropped
+     * at open, so the kernel needn't ask for attributes at every read either, unless it is an old
+     * one. Its guess when a listing had better bring attributes along overlooks names that it knows
+     * already. Set-user-id bits are for the kernel to clear. Truncation within open
+     * would show readers an empty file: it comes behind. */
+    connection->want &=
+        ~(unsigned)(FUSE_CAP_WRITEBACK_CACHE | FUSE_CAP_AUTO_INVAL_DATA |
+                    FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_SPLICE_READ |
+                    FUSE_CAP_SPLICE_WRITE | FUSE_CAP_SPLICE_MOVE | FUSE_CAP_HANDLE_KILLPRIV);
+    if (leaves_stale_pages()) {
+        connection->want |= connection->capable & FUSE_CAP_AUTO_INVAL_DATA;
+    }
+    connection->want |= connection->capable &
+                        (FUSE_CAP_READDIRPLUS | FUSE_CAP_ASYNC_READ | FUSE_CAP_PARALLEL_DIROPS |
+                         FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
+    connection->max_write = 1 << 20;
+    connection->time_gran = 1000;
+}
+
+const struct fuse_lowlevel_ops mount_operations = {
+    .init = ops_init,
+    .lookup = ops_lookup,
+    .forget = ops_forget,
+    .forget_multi = ops_forget_multi,
+    .getattr = ops_getattr,
+    .setattr = ops_setattr,
+    .getxattr = ops_getxattr,
+    .listxattr = ops_listxattr,
+    .setxattr = ops_setxattr,
+    .removexattr = ops_removexattr,
+    .opendir = ops_opendir,
+    .readdir = ops_readdir,
+    .readdirplus = ops_readdirplus,
+    .releasedir = ops_releasedir,
+    .fsyncdir = ops_fsyncdir,
+    .statfs = ops_statfs,
+    .symlink = ops_symlink,
+    .readlink = ops_readlink,
+    .link = ops_link,
+    .open = ops_open,
+    .create = ops_create,
+    .mknod = ops_mknod,
+    .read = ops_read,
+    .write = ops_write,
+    .flush = ops_flush,
+    .fsync = ops_fsync,
+    .fallocate = ops_fallocate,
+    .release = ops_release,
+    .setlk = ops_setlk,
+    .getlk = ops_getlk,
+    .flock = ops_flock,
+    .unlink = ops_unlink,
+    .mkdir = ops_mkdir,
+    .rmdir = ops_rmdir,
+    .rename = ops_rename,
+};

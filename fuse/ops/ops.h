@@ -1,0 +1,112 @@
+/* The mount: what it is made of, and the kernel's operations on it. */
+#ifndef FUSE_OPS_H
+#define FUSE_OPS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "client/cairn.h"
+#include "fuse/file/data.h"
+#include "fuse/names/folder_time.h"
+#include "fuse/inode/inode.h"
+#include "fsformat/mapping.h"
+#include "fuse/names/values.h"
+#include "fuse/names/walk.h"
+
+struct fuse_lowlevel_ops;
+struct description;
+struct dir;
+struct op;
+
+enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, LOST_MAX = 64 };
+
+/* See ahead.c. */
+struct ahead {
+    struct mount *mount;
+    struct dir *dir; /* a folder is being read; NULL: none is */
+    struct inode *folder;
+    uint64_t offset, count, served; /* names read, and lookups that they answered */
+    uint64_t folder_number, missed_us, pause_until_us;
+    unsigned misses;
+};
+
+/* One mount. Everything happens on one thread. */
+struct mount {
+    uint64_t access_kept_us; /* when mount_keep_access last did its work; monotonic */
+    struct cairn *cairn;
+    struct kept_names *kept; /* NULL: everything is asked for afresh */
+    struct errands *errands; /* NULL as well then */
+    struct values values;    /* of closed files whose names are kept */
+    struct locks *locks;     /* NULL: nobody has locked anything yet */
+    uint32_t lock_generation;
+    struct mapping mapping;
+    struct inode_table inodes;
+    struct data_pool pool;
+    /* Shown for records that don't say. */
+    uid_t uid;
+    gid_t gid;
+    mode_t file_mode, directory_mode;
+    dev_t device;         /* st_dev; 0: unknown */
+    bool maps_direct;     /* files that bypass the kernel's pages can be mapped (handshake.c) */
+    bool offers_parallel; /* the kernel: to look up names of one folder at the same time */
+    uint64_t init_unique; /* the handshake's message, until it is answered */
+    uint64_t started_us;
+    /* Of the top of the whole keyspace, which has no key to hold them; mask 0: not set. As long as
+     * the mount stands. */
+    struct cairn_meta top;
+    /* Operations not answered yet. */
+    struct op *ops;
+    uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
+    uint32_t timeout_ms;
+    bool is_read_only;
+    bool reads_ahead;  /* walk.h */
+    bool counts_links; /* folder_links.c */
+    /* Callers that waited for nothing lately. */
+    struct in_vain {
+        pid_t thread;
+        uint64_t ended_us;
+    } in_vain[IN_VAIN_MAX];
+    unsigned in_vain_next;
+    uint64_t silent_us, failed_us; /* when the cluster fell silent (0: it answers), and the last
+                                      operation that it failed */
+    uint64_t without_transactions_until_us; /* some node doesn't know them yet */
+    struct folder_times folder_times;
+    struct ahead ahead;
+    struct walker walkers[WALKERS_MAX];
+    struct description *opened; /* the last one first */
+    /* Threads whose open was refused, so that the kernel repeats it (drafts.c). */
+    struct repeat {
+        pid_t thread;
+        uint64_t refused_us;
+    } repeats[REPEATS_MAX];
+    unsigned repeat_next;
+    /* Folders that were renamed or removed lately (landed.c). */
+    struct lost_folder {
+        uint64_t path_hash, until_us;
+    } lost[LOST_MAX];
+    unsigned lost_next;
+    unsigned virtual_count;
+    /* Commits of files whose last handle is closed. */
+    unsigned background_count;
+};
+
+/* Begins with a handle (borrowed) and a mapping; the other settings are the caller's to fill after
+ * it. */
+void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping);
+
+/* Handlers for fuse_session_new, with a struct mount as user data. */
+extern const struct fuse_lowlevel_ops mount_operations;
+
+/* Does what is due by time, and ends operations whose callers are being killed. Call it after every
+ * message of the kernel, and when mount_timeout_ms has passed (-1: not before the next message). */
+void mount_tick(struct mount *mount);
+/* Keeps the tickets of open files (client/file_access.h). Call it whenever the mount wakes up. */
+void mount_keep_access(struct mount *mount);
+int mount_timeout_ms(const struct mount *mount);
+/* Stores what was appended some seconds ago to files that are still open (ops_close.c). */
+void mount_commit_due(struct mount *mount, uint64_t now_us);
+/* Starts to commit everything that isn't; true when something is still under way. */
+bool mount_commit_all(struct mount *mount);
+
+#endif
