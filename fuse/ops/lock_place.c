@@ -13,6 +13,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/internal_key.h"
@@ -116,7 +117,7 @@ static void give_number(struct op *op, const struct cairn_meta *meta)
 {
     const struct data *data = op->data;
     char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
-    uint32_t number = xattr_draw_id();
+    uint32_t number = xattr_id_from_random(arc4random());
     xattr_key(number, list);
     locks_key(place_of_key(op->mount, data->key, data->key_size), table);
     struct cairn_check check = { .key = table,

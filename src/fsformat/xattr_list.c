@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 enum {
     HEAD_BYTES = 6,
@@ -19,15 +18,10 @@ uint32_t xattr_id(const struct cairn_meta *meta)
     return flags & ID_MARK ? 0 : flags & ~not_id;
 }
 
-uint32_t xattr_draw_id(void)
+uint32_t xattr_id_from_random(uint32_t random)
 {
-    uint32_t id = 0;
-    while ((id & ~not_id) == 0) {
-        if (getrandom(&id, sizeof id, 0) < 0) {
-            abort();
-        }
-    }
-    return id & ~not_id;
+    uint32_t id = random & ~not_id;
+    return id != 0 ? id : ~not_id;
 }
 
 void xattr_key(uint32_t id, char key[XATTR_KEY_BYTES])

@@ -13,8 +13,8 @@
 enum { XATTR_KEY_BYTES = 64 };
 /* By what a record with extended attributes names them, in its flags; 0: it has none. */
 uint32_t xattr_id(const struct cairn_meta *meta);
-/* One for a new record, which may be taken. */
-uint32_t xattr_draw_id(void);
+/* Makes an id for a new record from a random number. Another file may have it already. */
+uint32_t xattr_id_from_random(uint32_t random);
 void xattr_key(uint32_t id, char key[XATTR_KEY_BYTES]);
 
 /* Whether these bytes are a list; all functions below want one. */

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 
 #include "tools/cli/ctl_batch.h"
 
@@ -127,7 +128,13 @@ static int store_list(struct ctl *ctl, const struct cairn_request *put, struct c
     bool is_new = *id == 0;
     char key[XATTR_KEY_BYTES];
     for (int i = 0; i < ATTEMPTS_MAX; i++) {
-        *id = is_new ? xattr_draw_id() : *id;
+        if (is_new) {
+            uint32_t random;
+            if (getrandom(&random, sizeof random, 0) != sizeof random) {
+                return CAIRN_FAILED;
+            }
+            *id = xattr_id_from_random(random);
+        }
         xattr_key(*id, key);
         list.key = key;
         list.key_size = strlen(key);
