@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #include "base/version.h"
-#include "fuse/inode/errands.h"
+#include "fuse/sys/errands.h"
 #include "handshake.h"
 #include "fuse/sys/holders.h"
 #include "fuse/names/kept.h"

@@ -82,9 +82,20 @@ for my $folder (grep { !/^(env|daemon|tools)$/ } map { m{^src/(.*)} } keys %may)
 }
 is("@reach", '', 'no clock, random, thread, socket or file outside env/') or diag join "\n", @reach;
 
+# The mount reaches its host only through fuse/sys/, which the simulator replaces. The files directly in fuse/ are the process.
+my @mount_objects = grep { -e } map { s{(.*)\.c$}{$build/obj/$1.o}r } grep { !m{^fuse/sys/} } glob 'fuse/*/*.c';
+my $host = qr/^(?:pthread_\w+|arc4random\w*|v?syslog|v?f?printf|f?puts|perror|getpid|gete?[ug]id|gethostname|uname|sysconf|sysinfo|kill|eventfd|
+    close|opendir|readlink|[fl]?stat|statx|mkstemp|ftruncate|unlink|mmap|syscall|fuse_session_\w+|fuse_lowlevel_notify_\w+)$/x;
+my @bypass;
+for my $object (@mount_objects) {
+    my @symbols = map { s/^\s*U\s+(?:__)?(\w+?)(?:64)?(?:_chk)?(?:\@.*)?$/$1/r } split /\n/, `nm -u $object`;
+    push @bypass, map { "$object uses $_" } grep { $_ =~ $outside || $_ =~ $host } @symbols;
+}
+is("@bypass", '', 'the mount uses its host only through fuse/sys/') or diag join "\n", @bypass;
+
 # Mutable globals: symbols in writable sections. Constants that hold addresses lie in .data.rel.ro, which is not writable once loaded.
 my @globals;
-for my $object (grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o $build/obj/src/*/*/*.o") {
+for my $object (@mount_objects, grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o $build/obj/src/*/*/*.o") {
     (my $name = $object) =~ s{^\Q$build/obj/\E}{};
     for (split /\n/, `objdump -t $object`) {
         my ($section, $symbol) = /^\S+ .{7} (\.data\S*|\.bss\S*|\*COM\*)\t\S+\s+(\S+)$/ or next;

@@ -30,11 +30,11 @@
 #include "data_core.h"
 
 #include <errno.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <syslog.h>
+
+#include "fuse/sys/host.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -66,11 +66,8 @@ static void *must(void *memory)
 /* Applications see only EPROTO, so the log says why. Every request fails alike: once is enough. */
 static void log_cluster_mismatch(void)
 {
-    static atomic_flag is_logged = ATOMIC_FLAG_INIT;
-    if (!atomic_flag_test_and_set(&is_logged)) {
-        syslog(LOG_ERR, "another cluster answers at the addresses of the mounted one "
-                        "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
-    }
+    host_log_once(LOG_ERR, "another cluster answers at the addresses of the mounted one "
+                           "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
 }
 
 int data_errno(int code)

@@ -471,9 +471,10 @@ static void keep_end(struct data *data)
 /* It was written some time ago, and is to say so. */
 static void date_write(struct data *data)
 {
+    const struct mount *mount = mount_of_pool(data->pool);
     bool is_dated = data->attributes.mask & CAIRN_ATTR_MTIME;
-    if (data->change != DATA_CLEAN && !is_dated && data->changed_us != 0 && clock_is_nodes() &&
-        data->changed_us + WRITTEN_LATELY_US < clock_wall_us()) {
+    if (data->change != DATA_CLEAN && !is_dated && data->changed_us != 0 && clock_is_nodes(mount) &&
+        data->changed_us + WRITTEN_LATELY_US < clock_wall_us(mount)) {
         data->attributes.mask |= CAIRN_ATTR_MTIME;
         data->attributes.mtime_us = data->changed_us;
     }

@@ -1,10 +1,9 @@
 /* What the mount knows of nodes by itself, and how a record is shown as attributes. */
-#include "errands.h"
+#include "fuse/sys/errands.h"
 #include "fuse/ops/ops_file.h"
 
 #include <errno.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { DIRTY_BYTES_MAX = 256 << 20 };
 
@@ -15,26 +14,14 @@ struct mount *mount_of(fuse_req_t request)
     return fuse_req_userdata(request);
 }
 
-static uint64_t clock_us(clockid_t clock)
+struct mount *mount_of_pool(struct data_pool *pool)
 {
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
-
-uint64_t clock_now_us(void)
-{
-    return clock_us(CLOCK_MONOTONIC);
+    return (struct mount *)((char *)pool - offsetof(struct mount, pool));
 }
 
 /* How far the nodes' clocks are ahead of this host's. What a node says when it has written something is as old as the way of its answer, so the greatest
  * difference is the right one, and one that is much smaller means that a clock was set. Clocks that are kept differ by less than an answer may take: they
  * count as equal. */
-static struct {
-    bool is_known;
-    int64_t ahead_us;
-} nodes_clock;
-
 enum {
     CLOCKS_AGREE_US = 1500 * 1000, /* the log's time may be a second ahead of the nodes' clocks */
     CLOCK_WAS_SET_US = 5 * 1000 * 1000,
@@ -42,27 +29,27 @@ enum {
         1000 * 1000, /* folders that were dated before needn't be dated anew for less */
 };
 
-uint64_t clock_wall_us(void)
+uint64_t clock_wall_us(const struct mount *mount)
 {
-    return clock_us(CLOCK_REALTIME) + (uint64_t)nodes_clock.ahead_us;
+    return clock_host_us() + (uint64_t)mount->nodes_ahead_us;
 }
 
-bool clock_is_nodes(void)
+bool clock_is_nodes(const struct mount *mount)
 {
-    return nodes_clock.is_known;
+    return mount->knows_nodes_clock;
 }
 
 void mount_note_time(struct mount *mount, uint64_t time_us)
 {
-    int64_t ahead_us = (int64_t)(time_us - clock_us(CLOCK_REALTIME));
-    int64_t more_us = ahead_us - nodes_clock.ahead_us;
-    if (time_us == 0 || (nodes_clock.is_known && more_us < 0 && more_us > -CLOCK_WAS_SET_US)) {
+    int64_t ahead_us = (int64_t)(time_us - clock_host_us());
+    int64_t more_us = ahead_us - mount->nodes_ahead_us;
+    if (time_us == 0 || (mount->knows_nodes_clock && more_us < 0 && more_us > -CLOCK_WAS_SET_US)) {
         return;
     }
     ahead_us = llabs(ahead_us) < CLOCKS_AGREE_US ? 0 : ahead_us;
-    more_us = ahead_us - nodes_clock.ahead_us;
-    nodes_clock.ahead_us = ahead_us;
-    nodes_clock.is_known = true;
+    more_us = ahead_us - mount->nodes_ahead_us;
+    mount->nodes_ahead_us = ahead_us;
+    mount->knows_nodes_clock = true;
     if (llabs(more_us) >= SHIFT_LEAST_US) {
         folder_time_shift(mount, more_us);
     }
@@ -110,11 +97,6 @@ uint64_t meta_mtime_us(const struct cairn_meta *meta)
     uint64_t set = meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : 0;
     set = is_claim(set) ? without_claim(set) : set;
     return set != 0 ? set : meta->time_us;
-}
-
-static struct mount *mount_of_pool(struct data_pool *pool)
-{
-    return (struct mount *)((char *)pool - offsetof(struct mount, pool));
 }
 
 static void wake_at(struct data_pool *pool, uint64_t us)
@@ -178,7 +160,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
         .mapping = *mapping,
         .file_mode = 0644,
         .directory_mode = 0755,
-        .started_us = clock_wall_us(),
+        .started_us = clock_host_us(),
         .tick_us = UINT64_MAX,
         .timeout_ms = 5000,
     };

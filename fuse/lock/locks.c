@@ -29,16 +29,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
-#include <syslog.h>
-#include <time.h>
-#include <unistd.h>
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
 #include "client/file_access.h"
 #include "fuse/file/data.h"
+#include "fuse/sys/host.h"
 
 enum {
     KEY_MAX = LOCKS_KEY_BYTES,
@@ -112,13 +109,6 @@ struct locks {
 };
 
 /* --- Small things */
-
-static uint64_t clock_us(clockid_t clock)
-{
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
 
 struct lock_id lock_id_of(const void *key, size_t key_size)
 {
@@ -279,7 +269,7 @@ static void sleep_for(struct lock_task *task, uint64_t pause_us)
     }
     task->state = TASK_SLEEPS;
     task->has_read = false;
-    task->wake_us = clock_us(CLOCK_MONOTONIC) + pause_us;
+    task->wake_us = clock_now_us() + pause_us;
     task->locks->wake_at(task->locks->wake_arg, task->wake_us);
 }
 
@@ -349,7 +339,7 @@ static void table_read(void *arg, struct cairn_result *result)
     }
     task->has_read = true;
     if (is_there && !lock_table_parse(&file->table, result->value, result->value_size)) {
-        syslog(LOG_ERR,
+        host_log(LOG_ERR,
                "not a table of locks key=%s advice=\"the key does not hold a valid lock table; "
                "delete it\"",
                file->key);
@@ -511,7 +501,7 @@ static void peer_seen(void *arg, struct cairn_result *result)
 {
     struct lock_task *task = arg;
     struct locks *locks = task->locks;
-    uint64_t now_us = clock_us(CLOCK_MONOTONIC);
+    uint64_t now_us = clock_now_us();
     answered(task);
     struct peer *peer = get_peer(locks, task->wish.lock.session);
     peer->looked_us = now_us;
@@ -522,7 +512,7 @@ static void peer_seen(void *arg, struct cairn_result *result)
     } else if (result->status == 0 && now_us >= peer->since_us + locks->times.dead_us) {
         char key[KEY_MAX];
         name_session(peer->session, key);
-        syslog(LOG_NOTICE, "released the locks of a mount that stopped responding session=%016llx",
+        host_log(LOG_NOTICE, "released the locks of a mount that stopped responding session=%016llx",
                (unsigned long long)peer->session);
         ask(task, key,
             (struct cairn_request){
@@ -536,7 +526,7 @@ static void peer_seen(void *arg, struct cairn_result *result)
 static bool is_peer_gone(struct lock_task *task, uint64_t session)
 {
     struct peer *peer = get_peer(task->locks, session);
-    if (!peer->is_gone && clock_us(CLOCK_MONOTONIC) >= peer->looked_us + PEER_LOOK_US) {
+    if (!peer->is_gone && clock_now_us() >= peer->looked_us + PEER_LOOK_US) {
         char key[KEY_MAX];
         name_session(session, key);
         task->wish.lock.session = session; /* whom the answer is about */
@@ -665,7 +655,7 @@ void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done
         last = &(*last)->next;
     }
     *last = task;
-    locks->used_us = clock_us(CLOCK_MONOTONIC);
+    locks->used_us = clock_now_us();
     run(locks);
 }
 
@@ -716,7 +706,7 @@ static void lose(struct locks *locks)
 {
     size_t count = count_all(locks);
     if (count > 0) {
-        syslog(LOG_ERR,
+        host_log(LOG_ERR,
                "locks lost count=%zu advice=\"the cluster didn't answer for %llu s; programs get "
                "EIO until they close the files\"",
                count, (unsigned long long)locks->times.lost_us / 1000000);
@@ -730,7 +720,7 @@ static void lose(struct locks *locks)
 
 uint32_t locks_generation(struct locks *locks)
 {
-    if (locks->is_begun && clock_us(CLOCK_BOOTTIME) >= locks->alive_us + locks->times.lost_us) {
+    if (locks->is_begun && clock_boot_us() >= locks->alive_us + locks->times.lost_us) {
         lose(locks);
     }
     return locks->generation;
@@ -746,7 +736,7 @@ static void beaten(void *arg, struct cairn_result *result)
     } else if (locks->is_begun && result->status == CAIRN_NOT_FOUND) {
         lose(locks);
     } else {
-        locks->beat_us = clock_us(CLOCK_MONOTONIC) + locks->times.beat_us / 4;
+        locks->beat_us = clock_now_us() + locks->times.beat_us / 4;
     }
     locks->wake_at(locks->wake_arg, locks->beat_us);
     run(locks);
@@ -755,16 +745,15 @@ static void beaten(void *arg, struct cairn_result *result)
 /* Who holds the locks, for people. */
 static void write_session(struct locks *locks, enum cairn_condition condition, cairn_done done)
 {
-    char host[HOST_NAME_MAX + 1] = "", text[HOST_NAME_MAX + 32];
-    gethostname(host, sizeof host - 1);
-    int size = snprintf(text, sizeof text, "%s %ld\n", host, (long)getpid());
-    locks->sent_us = clock_us(CLOCK_BOOTTIME);
-    locks->beat_us = clock_us(CLOCK_MONOTONIC) + locks->times.beat_us;
+    char text[HOST_NAME_MAX + 32];
+    size_t size = host_describe(text, sizeof text);
+    locks->sent_us = clock_boot_us();
+    locks->beat_us = clock_now_us() + locks->times.beat_us;
     locks->is_beating = true;
     submit(
         locks, locks->session_key,
         (struct cairn_request){
-            .verb = CAIRN_PUT, .condition = condition, .value = text, .value_size = (size_t)size },
+            .verb = CAIRN_PUT, .condition = condition, .value = text, .value_size = size },
         done, locks);
 }
 
@@ -779,7 +768,7 @@ static void begun(void *arg, struct cairn_result *result)
     if (!locks->is_begun) {
         locks->session = 0;
         if (result->status == CAIRN_DENIED) {
-            syslog(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
+            host_log(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
                                 "grant on " LOCKS_FOLDER "/\"");
         }
     }
@@ -793,9 +782,7 @@ static void begun(void *arg, struct cairn_result *result)
 static void begin(struct locks *locks)
 {
     while (locks->session == 0) {
-        if (getrandom(&locks->session, sizeof locks->session, 0) < 0) {
-            abort();
-        }
+        locks->session = host_random();
     }
     name_session(locks->session, locks->session_key);
     write_session(locks, CAIRN_IF_ABSENT, begun);

@@ -118,7 +118,7 @@ void folder_time_move(struct mount *mount, const char *path, size_t path_size)
     if (folder == NULL) {
         folder = make(mount, path, path_size);
     }
-    folder->moved_us = clock_wall_us();
+    folder->moved_us = clock_wall_us(mount);
     note_known(folder);
     if (folder->key_size > 0 && !folder->is_pending) {
         folder->is_pending = true;

@@ -18,7 +18,7 @@
 #include "base/hashtab.h"
 #include "base/list.h"
 #include "fuse/file/drafts.h"
-#include "fuse/inode/errands.h"
+#include "fuse/sys/errands.h"
 #include "fuse/op/op.h"
 
 enum {

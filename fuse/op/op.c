@@ -19,12 +19,11 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <syslog.h>
 
 #include "fuse/sys/caller.h"
 #include "client/file_access.h"
 #include "client/trouble.h"
-#include "fuse/inode/errands.h"
+#include "fuse/sys/errands.h"
 
 enum {
     LOOK_AGAIN_US = 100 * 1000, /* whether an interrupted caller is being killed */
@@ -78,7 +77,7 @@ static void note_in_vain(const struct op *op)
     mount->failed_us = last->ended_us;
     if (mount->silent_us == 0) {
         mount->silent_us = last->ended_us;
-        syslog(LOG_ERR,
+        host_log(LOG_ERR,
                "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
                "cairn status\" last_error=\"%s\"",
                (unsigned long long)(last->ended_us - op->started_us) / 1000,
@@ -90,7 +89,7 @@ static void note_answer(struct mount *mount)
 {
     uint64_t now_us = mount->silent_us != 0 ? clock_now_us() : 0;
     if (now_us > mount->failed_us + QUIET_US) {
-        syslog(LOG_NOTICE, "the cluster answers again after_s=%llu",
+        host_log(LOG_NOTICE, "the cluster answers again after_s=%llu",
                (unsigned long long)(now_us - mount->silent_us) / 1000000);
         mount->silent_us = 0;
     }
@@ -322,7 +321,7 @@ static void commit_all_done(void *arg, int error)
     struct data *data = arg;
     struct mount *mount = (struct mount *)((char *)data->pool - offsetof(struct mount, pool));
     if (error != 0) {
-        syslog(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
+        host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
     }
     mount->background_count--;
     data_close(data);

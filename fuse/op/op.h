@@ -12,6 +12,7 @@
 #include "fuse/ops/ops.h"
 #include "fuse/names/resolve.h"
 #include "fuse/ops/tree.h"
+#include "fuse/sys/host.h"
 #include "fsformat/xattr_list.h"
 
 enum {
@@ -188,14 +189,14 @@ bool op_inode_target(struct op *op);
 /* mount_tick has something to do then (monotonic). */
 void mount_tick_at(struct mount *mount, uint64_t us);
 struct mount *mount_of(fuse_req_t request);
+struct mount *mount_of_pool(struct data_pool *pool);
 /* The inode, or NULL after the request was answered with ESTALE. */
 struct inode *mount_inode(fuse_req_t request, fuse_ino_t number);
 /* The time of the nodes, as soon as one has told it (clock_is_nodes); what this host's clock shows is of no account to others. */
-uint64_t clock_wall_us(void);
-bool clock_is_nodes(void);
+uint64_t clock_wall_us(const struct mount *mount);
+bool clock_is_nodes(const struct mount *mount);
 /* A node has just written something, and says when. */
 void mount_note_time(struct mount *mount, uint64_t time_us);
-uint64_t clock_now_us(void); /* monotonic */
 /* meta NULL: a record that says nothing. */
 void mount_stat(const struct mount *mount, const struct inode *inode, const struct cairn_meta *meta,
                 struct stat *out);

@@ -117,7 +117,7 @@ static void give_number(struct op *op, const struct cairn_meta *meta)
 {
     const struct data *data = op->data;
     char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
-    uint32_t number = xattr_id_from_random(arc4random());
+    uint32_t number = xattr_id_from_random((uint32_t)host_random());
     xattr_key(number, list);
     locks_key(place_of_key(op->mount, data->key, data->key_size), table);
     struct cairn_check check = { .key = table,

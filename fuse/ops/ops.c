@@ -16,7 +16,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
-#include <sys/utsname.h>
 
 #include "fuse/file/drafts.h"
 #include "hard_links.h"
@@ -254,10 +253,7 @@ static void ops_statfs(fuse_req_t request, fuse_ino_t number)
  * had read as they were: `tail -f` showed zeros behind its place. */
 static bool leaves_stale_pages(void)
 {
-    struct utsname kernel;
-    unsigned major, minor;
-    return uname(&kernel) == 0 && sscanf(kernel.release, "%u.%u", &major, &minor) == 2 &&
-           (major < 6 || (major == 6 && minor < 6));
+    return host_kernel_is_before(6, 6);
 }
 
 static void ops_init(void *arg, struct fuse_conn_info *connection)

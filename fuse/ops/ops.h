@@ -52,6 +52,8 @@ struct mount {
     bool offers_parallel; /* the kernel: to look up names of one folder at the same time */
     uint64_t init_unique; /* the handshake's message, until it is answered */
     uint64_t started_us;
+    int64_t nodes_ahead_us; /* how far the nodes' wall clocks are ahead of this host's */
+    bool knows_nodes_clock;
     /* Of the top of the whole keyspace, which has no key to hold them; mask 0: not set. As long as
      * the mount stands. */
     struct cairn_meta top;

@@ -19,7 +19,7 @@ static void allocate_on(struct op *op, int error)
     while (error == 0 && (uint64_t)op->offset < op->zeros_end) {
         uint64_t from = (uint64_t)op->offset, left = op->zeros_end - from;
         size_t size = left < sizeof zeros ? (size_t)left : sizeof zeros;
-        error = op->done == 0 ? data_write(data, from, zeros, size, clock_wall_us()) : 0;
+        error = op->done == 0 ? data_write(data, from, zeros, size, clock_wall_us(op->mount)) : 0;
         if (error == 0 && data->content != NULL) {
             error = data_write_large(data, from, zeros, size, &op->done);
         }
@@ -29,7 +29,7 @@ static void allocate_on(struct op *op, int error)
         }
     }
     if (error == 0 && op->grows_to > data->size) {
-        error = data_truncate(data, op->grows_to, clock_wall_us());
+        error = data_truncate(data, op->grows_to, clock_wall_us(op->mount));
     }
     if (error == EAGAIN) {
         op_sleep(op, LARGE_LOOK_US, allocate_on);

@@ -172,7 +172,7 @@ static void reply_begun(struct op *op, const struct data *draft)
 static bool is_begun(const struct data *data)
 {
     return data->is_draft && data->size == 0 && data->readers == 0 &&
-           data->changed_us + FRESH_SHORT_US > clock_wall_us();
+           data->changed_us + FRESH_SHORT_US > clock_wall_us(mount_of_pool(data->pool));
 }
 
 /* Answers from open data where it knows better than the cluster. is_seek: who asks goes to the end of the file
@@ -409,7 +409,7 @@ static void setattr_top(struct op *op)
                                                      .mtime_us = op->mount->started_us };
     }
     data_merge_attributes(&top->attributes, &op->attributes);
-    top->time_us = clock_wall_us();
+    top->time_us = clock_wall_us(op->mount);
     if (op->attributes.mask & CAIRN_ATTR_MTIME && op->attributes.mtime_us == 0) {
         top->attributes.mtime_us = top->time_us;
     }
@@ -598,7 +598,7 @@ enum { LARGE_LOOK_US = 500 };
 static void setattr_loaded(struct op *op, int error)
 {
     if (error == 0) {
-        error = data_truncate(op->data, op->size, clock_wall_us());
+        error = data_truncate(op->data, op->size, clock_wall_us(op->mount));
     }
     if (error == EAGAIN) {
         op_sleep(op, LARGE_LOOK_US, setattr_loaded);
@@ -636,17 +636,17 @@ static void setattr_size(struct op *op)
         return;
     }
     if (description == NULL) {
-        data_replace(op->data, clock_wall_us());
+        data_replace(op->data, clock_wall_us(op->mount));
     }
     setattr_resized(op);
 }
 
 /* Times of access aren't stored: what somebody has set is shown as long as the kernel remembers the file. */
-static void set_read_time(struct inode *inode, const struct stat *stat, int to_set)
+static void set_read_time(const struct op *op, struct inode *inode, const struct stat *stat, int to_set)
 {
     int64_t us = (int64_t)stat->st_atim.tv_sec * 1000000 + stat->st_atim.tv_nsec / 1000;
     if (to_set & FUSE_SET_ATTR_ATIME_NOW) {
-        inode->read_us = clock_wall_us();
+        inode->read_us = clock_wall_us(op->mount);
     } else if (to_set & FUSE_SET_ATTR_ATIME) {
         inode->read_us = us == 0 ? 1 : (uint64_t)us;
     }
@@ -686,7 +686,7 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     }
     struct op *op = op_new(request);
     op->inode = inode_ref(inode);
-    set_read_time(inode, stat, to_set);
+    set_read_time(op, inode, stat, to_set);
     op->attributes = attributes_of(stat, to_set);
     op->attributes.mode |= to_set & FUSE_SET_ATTR_MODE ? inode->type : 0;
     op->flags = (unsigned)to_set;

@@ -17,7 +17,6 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <syslog.h>
 
 enum { STORE_AFTER_US = 5 * 1000 * 1000 };
 
@@ -114,7 +113,7 @@ void description_replace(struct description *description, bool is_opening)
         leave_data(description);
         description->data = draft;
     }
-    data_replace(description->data, clock_wall_us());
+    data_replace(description->data, clock_wall_us(mount_of_pool(description->data->pool)));
 }
 
 /* --- Fsync and close */
@@ -220,7 +219,7 @@ static void stored_by_time(void *arg, int error)
     struct data *data = arg;
     struct mount *mount = (struct mount *)((char *)data->pool - offsetof(struct mount, pool));
     if (error != 0) {
-        syslog(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path, strerror(error));
+        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path, strerror(error));
         mount_note_written(mount, data);
     }
     data_close(data);

@@ -370,7 +370,7 @@ static void create_entered(struct op *op, int error)
     create_inode(op);
     if (created == NULL) {
         op->data->creator = creator;
-        data_create(op->data, &op->attributes, op->file.flags & O_TRUNC, clock_wall_us());
+        data_create(op->data, &op->attributes, op->file.flags & O_TRUNC, clock_wall_us(op->mount));
         op->data->author = caller->pid;
         op_note_folder(op, op->data);
     }
@@ -528,7 +528,7 @@ static int write_bytes(struct description *description, fuse_req_t request, cons
                        size_t size, off_t offset)
 {
     struct data *data = description->data;
-    uint64_t now_us = clock_wall_us();
+    uint64_t now_us = clock_wall_us(mount_of(request));
     data->inode->fresh_until_us = 0;
     if (offset < 0 || lock_is_lost(mount_of(request), description)) {
         return offset < 0 ? EINVAL : EIO;

@@ -28,7 +28,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <syslog.h>
 #include <unistd.h>
 
 enum {
@@ -68,7 +67,7 @@ static void taken_back(struct op *op, struct cairn_result *result)
 {
     bool is_settled = result->status == 0 || result->status == CAIRN_CONDITION_FAILED;
     if (!is_settled) {
-        syslog(LOG_WARNING, "rename failed and left a copy path=%.*s error=%s",
+        host_log(LOG_WARNING, "rename failed and left a copy path=%.*s error=%s",
                (int)op->target.path.size, op->target.path.text, cairn_error(result->status)->name);
     }
     rename_fail(op, op->error);
@@ -276,8 +275,7 @@ static void claimed(struct op *op, struct cairn_result *result)
 
 static unsigned draw_claimant(void)
 {
-    uint64_t seed = clock_now_us() ^ (uint64_t)getpid() << 40;
-    return 1 + (unsigned)((seed * 0x9e3779b97f4a7c15) >> 32) % CLAIMANTS;
+    return 1 + (unsigned)(host_random() % CLAIMANTS);
 }
 
 static void claim(struct op *op)

@@ -17,7 +17,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <syslog.h>
 
 enum {
     SWEEPS_MAX = 8, /* then what still comes stays */
@@ -270,7 +269,7 @@ static bool wait_for_claims(struct op *op)
 static void finish(struct op *op)
 {
     if (op->tree.count > 0 && !has_own_marker(op)) {
-        syslog(LOG_WARNING, "files are still being created in a renamed directory path=%.*s",
+        host_log(LOG_WARNING, "files are still being created in a renamed directory path=%.*s",
                (int)op->source.path.size, op->source.path.text);
     }
     rename_finish(op, true);

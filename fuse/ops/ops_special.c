@@ -43,7 +43,7 @@ static void made(struct op *op, const struct cairn_outcome *outcome)
         return;
     }
     op->stored = (struct cairn_meta){ .version = outcome->version,
-                                      .time_us = clock_wall_us(),
+                                      .time_us = clock_wall_us(op->mount),
                                       .size = strlen(op->special_value),
                                       .attributes = op->attributes };
     op_landed(op, op->source.target.key_size, outcome->version, made_landed);

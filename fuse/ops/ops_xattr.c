@@ -286,7 +286,7 @@ static void record_known(struct op *op, const struct cairn_meta *meta)
     call->id = xattr_id(meta);
     call->is_new = call->id == 0 && call->verb == XATTR_SET;
     if (call->is_new) {
-        call->id = xattr_id_from_random(arc4random());
+        call->id = xattr_id_from_random((uint32_t)host_random());
     }
     xattr_key(call->id, call->key);
     if (call->is_new) {

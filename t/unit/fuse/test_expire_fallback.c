@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "fuse/inode/errands.h"
+#include "fuse/sys/errands.h"
 
 int fuse_lowlevel_notify_expire_entry(struct fuse_session *session, uint64_t parent,
                                       const char *name, size_t size);

@@ -61,7 +61,7 @@ static void work(void)
 static void test_many_names_cost_one_write(void **state)
 {
     struct fake_cairn_counts before, after;
-    uint64_t start_us = clock_wall_us();
+    uint64_t start_us = clock_wall_us(&mount);
     call(CAIRN_PUT, "d/", 1000000);
     fake_cairn_counts(mount.cairn, &before);
     for (int i = 0; i < 1000; i++) {
@@ -72,7 +72,7 @@ static void test_many_names_cost_one_write(void **state)
     work();
     fake_cairn_counts(mount.cairn, &after);
     assert_int_equal(after.setattrs - before.setattrs, 1);
-    assert_in_range(recorded_us("d/"), start_us, clock_wall_us());
+    assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
     assert_true(folder_time_shown(&mount, "d", 1, NULL, recorded_us("d/")) > recorded_us("d/"));
     while (folder_time_finish(&mount)) {
         cairn_step(mount.cairn);
@@ -142,7 +142,7 @@ static void test_a_time_set_before_the_first_write_stays(void **state)
 
 static void test_other_changes_of_the_record_keep_nothing(void **state)
 {
-    uint64_t start_us = clock_wall_us();
+    uint64_t start_us = clock_wall_us(&mount);
     struct cairn_request chmod = { .verb = CAIRN_SETATTR,
                                    .key = "d/",
                                    .key_size = 2,
@@ -153,13 +153,13 @@ static void test_other_changes_of_the_record_keep_nothing(void **state)
     folder_time_move(&mount, "d", 1);
     cairn_call(mount.cairn, &chmod, &result);
     finish_all();
-    assert_in_range(recorded_us("d/"), start_us, clock_wall_us());
+    assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
     /* Another mount's write for an earlier name. */
-    start_us = clock_wall_us();
+    start_us = clock_wall_us(&mount);
     folder_time_move(&mount, "d", 1);
     call(CAIRN_SETATTR, "d/", start_us - 1000000);
     finish_all();
-    assert_in_range(recorded_us("d/"), start_us, clock_wall_us());
+    assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
 }
 
 static void delete_first(void *ctx, const struct cairn_request *request)

@@ -14,7 +14,10 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "fuse/op/op.h"
+#define FUSE_USE_VERSION 314
+#include <fuse_lowlevel.h>
+
+#include "host.h"
 
 enum errand_kind { DROP_ATTRIBUTES, DROP_PAGES, EXPIRE_NAME, CALL_BACK };
 
