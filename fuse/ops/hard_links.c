@@ -65,7 +65,7 @@ static void content_answered(void *arg, struct cairn_result *results, size_t cou
 {
     struct op *op = arg;
     uint32_t names = read_count(&results[1]);
-    op->wait = OP_WAITS_NOT;
+    op_end_wait(op);
     op->names = names;
     op->names_version = results[1].status == 0 ? results[1].meta.version : 0;
     if (op->inode != NULL && inode_is_content(op->inode)) {
@@ -103,12 +103,11 @@ void op_ask_content(struct op *op, const char *path, bool wants_value, op_answer
           .key_size = strlen(names),
           .timeout_ms = op->mount->timeout_ms },
     };
-    op->wait = OP_WAITS_REQUEST;
     op->answer = answer;
     int status =
         cairn_submit_many(op->mount->cairn, asks, 2, content_answered, op, &op->request_id);
     if (status != 0) {
-        op->wait = OP_WAITS_NOT;
+        op_end_wait(op);
         op->answer(op, &(struct cairn_result){ .status = status });
     }
 }
@@ -359,7 +358,7 @@ static void linked(void *arg, struct cairn_result *result)
     struct op *op = arg;
     struct inode_table *inodes = &op->mount->inodes;
     struct mapping_path path;
-    op->wait = OP_WAITS_NOT;
+    op_end_wait(op);
     if (result->status != 0) {
         int error = result->status == CAIRN_UNSUPPORTED || result->status == CAIRN_LINKED ? EPERM
                     : result->status == CAIRN_LIMIT                                       ? EMLINK
@@ -406,7 +405,6 @@ static void link_now(struct op *op, int error)
         .check_count = rename_check_folder(op, &check, &folder),
         .timeout_ms = op->mount->timeout_ms,
     };
-    op->wait = OP_WAITS_TRANSACTION;
     int status = cairn_submit_link(op->mount->cairn, &linking, linked, op);
     if (status != 0) {
         linked(op, &(struct cairn_result){ .status = status });

@@ -18,6 +18,11 @@
 
 #include "lock_place.h"
 
+static void cancel_lock(struct op *op)
+{
+    locks_interrupt(op->mount->locks, op);
+}
+
 static void wake_at(void *arg, uint64_t us)
 {
     mount_tick_at(arg, us);
@@ -110,7 +115,7 @@ static void confirmed(struct op *op, int error)
 static void taken(void *arg, int error, const struct lock *lock)
 {
     struct op *op = arg;
-    op->wait = OP_WAITS_NOT;
+    op_end_wait(op);
     if (error != 0) {
         op_fail(op, error);
         return;
@@ -125,7 +130,7 @@ static void take(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    op->wait = OP_WAITS_LOCK;
+    op_wait(op, NULL, OP_UNTIL_SIGNAL, cancel_lock, NULL);
     locks_ask(op->mount->locks, &op->lock, taken, op);
 }
 
@@ -135,7 +140,7 @@ static void released(void *arg, int error, const struct lock *lock)
 {
     struct op *op = arg;
     struct description *description = description_of(&op->file);
-    op->wait = OP_WAITS_NOT;
+    op_end_wait(op);
     if (locks_count(op->mount->locks, op->lock.file, 0) == 0) {
         description->lock_generation = 0;
     }
@@ -145,7 +150,7 @@ static void released(void *arg, int error, const struct lock *lock)
 static void release(struct op *op, int error)
 {
     op->error = error;
-    op->wait = OP_WAITS_LOCK;
+    op_wait(op, NULL, OP_UNTIL_SIGNAL, cancel_lock, NULL);
     locks_ask(op->mount->locks, &op->lock, released, op);
 }
 
@@ -215,7 +220,7 @@ void ops_flock(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 static void tested(void *arg, int error, const struct lock *lock)
 {
     struct op *op = arg;
-    op->wait = OP_WAITS_NOT;
+    op_end_wait(op);
     if (error != 0 && error != EAGAIN) {
         op_fail(op, error);
         return;
@@ -240,7 +245,7 @@ static void test(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    op->wait = OP_WAITS_LOCK;
+    op_wait(op, NULL, OP_UNTIL_SIGNAL, cancel_lock, NULL);
     locks_ask(op->mount->locks, &op->lock, tested, op);
 }
 
