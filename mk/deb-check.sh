@@ -74,7 +74,7 @@ hardening_of() {
     done
     echo hardened
 }
-for file in /usr/bin/cairnd /usr/bin/cairn /usr/bin/cairn-fuse /usr/lib/*/libcairn.so.0 "$pg_library"; do
+for file in /usr/bin/cairnd /usr/bin/cairn /usr/bin/cairn-fuse /usr/lib/*/libcairn.so.1 "$pg_library"; do
     check "$file has PIE, full RELRO, no executable stack, a stack protector and fortified calls" hardened "$(hardening_of "$file")"
 done
 
@@ -141,7 +141,7 @@ end_nodes
 end_nodes
 pg_ctlcluster "$pg_major" main stop
 
-apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn0 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
+apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn1 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
 check 'removing leaves the data and the configuration' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ -f /etc/cairn/cairnd.conf ] && echo yes)"
 check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd -name '*cairn*')"
 pg_ctlcluster "$pg_major" main start

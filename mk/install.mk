@@ -1,6 +1,6 @@
 # Installation. Both `make install` and the Debian packages (mk/deb.mk) use these rules.
 VERSION := $(shell sed -n 's/.*CAIRN_VERSION "\(.*\)"/\1/p' src/base/version.h)
-SONAME  := libcairn.so.0
+SONAME  := libcairn.so.1
 
 LIBDIR      ?= $(PREFIX)/lib
 MANDIR      ?= $(PREFIX)/share/man

@@ -56,7 +56,7 @@ my %holds = (
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
     "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/lib/postgresql/$major/lib/cairn/cairn_preload.so",
         "/usr/share/postgresql/$major/extension/cairn_fdw.control"],
-    'libcairn0'    => [],
+    'libcairn1'    => [],
     'libcairn-dev' => [qw(/usr/include/cairn.h)],
 );
 my $root = "$dir/root";
@@ -94,7 +94,7 @@ for my $page (glob "$root/usr/share/man/man*/*.gz") {
     unlike($text, qr/^@/m, 'with all its tables');
 }
 
-my ($library) = glob "$root/usr/lib/*/libcairn.so.0";
+my ($library) = glob "$root/usr/lib/*/libcairn.so.1";
 my ($folder)  = $library =~ m{(.*)/};
 open my $program, '>', "$dir/use.c" or die;
 print $program qq{#include <cairn.h>\n#include <stdio.h>\nint main(void) { struct cairn *c; return cairn_open(NULL, &c, NULL) || !(puts(cairn_error(CAIRN_NOT_FOUND)->name), cairn_close(c), 1); }\n};
