@@ -89,6 +89,7 @@ struct cairn_scan;
 struct cairn_snapshot;
 struct cairn_watch;
 struct cairn_lock;
+struct cairn_range;
 
 /* The error codes that programs usually distinguish. Others can occur; cairn_error describes every
  * code, and docs/reference/errors.md lists them. */
@@ -117,6 +118,7 @@ enum {
     CAIRN_FENCED = -53,
     CAIRN_LOCK_LOST = -54,
     CAIRN_LINKED = -55,
+    CAIRN_MOVED = -56,
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
     CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */
@@ -272,6 +274,9 @@ struct cairn_meta {
     uint64_t time_us;       /* time of that change, by the primary's wall clock */
     uint64_t size;          /* size of the value in bytes */
     struct cairn_attributes attributes;
+    /* See "File identity". Both are 0 if the record stores none, and in the changes of a watch. */
+    uint64_t id;            /* the stored file id; cairn_file_id also covers records without one */
+    uint64_t ctime_us;      /* the change time that the last write gave; if 0, use time_us */
 };
 
 /* As expires_at_us of a PUT, with CAIRN_ATTR_EXPIRES: leave the key's expiry unchanged. */
@@ -283,12 +288,29 @@ const char *cairn_type(const struct cairn_meta *meta);
 
 /* --- Single-key requests */
 
-/* GET_META reads a key's metadata without its value. SETATTR changes only its attributes. */
-enum cairn_verb { CAIRN_GET, CAIRN_GET_META, CAIRN_PUT, CAIRN_DELETE, CAIRN_SETATTR };
+/* GET_META reads a key's metadata without its value. SETATTR changes only its attributes. FOLLOW
+ * finds the key to which a file was renamed; see "File identity". */
+enum cairn_verb {
+    CAIRN_GET,
+    CAIRN_GET_META,
+    CAIRN_PUT,
+    CAIRN_DELETE,
+    CAIRN_SETATTR,
+    CAIRN_FOLLOW,
+};
 
 /* The condition of a write. If it does not hold, nothing is written and the status is CAIRN_EXISTS,
- * CAIRN_NOT_FOUND or CAIRN_CONDITION_FAILED. CAIRN_IF_VALUE is allowed only in transactions. */
-enum cairn_condition { CAIRN_ALWAYS, CAIRN_IF_ABSENT, CAIRN_IF_VERSION, CAIRN_IF_PRESENT, CAIRN_IF_VALUE };
+ * CAIRN_NOT_FOUND or CAIRN_CONDITION_FAILED. CAIRN_IF_VALUE is allowed only in transactions.
+ * CAIRN_IF_ID holds if the key exists and cairn_file_id of its record is `id`; otherwise the status
+ * is CAIRN_CONDITION_FAILED. */
+enum cairn_condition {
+    CAIRN_ALWAYS,
+    CAIRN_IF_ABSENT,
+    CAIRN_IF_VERSION,
+    CAIRN_IF_PRESENT,
+    CAIRN_IF_VALUE,
+    CAIRN_IF_ID,
+};
 
 /* The consistency of a read (docs/concepts/consistency.md):
  *
@@ -339,6 +361,14 @@ struct cairn_request {
     /* PUT, DELETE, SETATTR. With CAIRN_ACK_ALL, CAIRN_UNKNOWN_OUTCOME can also mean that a majority
      * applied the write but some reachable replica did not confirm it in time. */
     enum cairn_ack ack;
+    /* The remaining fields are described under "File identity". */
+    uint64_t id;       /* PUT, SETATTR: the file id to store, or 0. Also for CAIRN_IF_ID, FOLLOW */
+    uint64_t ctime_us; /* PUT, SETATTR: the change time to store; 0: the time of the write */
+    /* PUT, FOLLOW: the ids of the directories above the key. ancestors[i] belongs to the prefix
+     * that ends with the key's slash number i, counted from 0. An id of 0 is not checked, and the
+     * array may end early. */
+    const uint64_t *ancestors;
+    size_t ancestor_count;
 };
 
 /* The result of one operation. */
@@ -439,6 +469,15 @@ struct cairn_check {
     uint64_t version;               /* with CAIRN_IF_VERSION */
     const void *value; /* with CAIRN_IF_VALUE: the key must exist and hold these bytes */
     size_t value_size;
+    uint64_t id;       /* with CAIRN_IF_ID */
+};
+
+/* A rename that a transaction performs, for which it leaves a forwarding note ("File identity").
+ * The keys of a directory both end in '/'. */
+struct cairn_move {
+    uint64_t id; /* of the file or directory; not 0 */
+    const void *from, *to;
+    size_t from_size, to_size;
 };
 
 /* If all conditions hold, the writes are applied. Otherwise the reads are performed. */
@@ -459,6 +498,12 @@ struct cairn_transaction {
     const struct cairn_request *reads;
     size_t read_count;
     uint32_t timeout_ms; /* 0: the handle's timeout */
+    /* Further conditions; see "Range conditions". */
+    const struct cairn_range *const *ranges;
+    size_t range_count;
+    /* The renames among the writes. They only leave notes: `writes` must move the records. */
+    const struct cairn_move *moves;
+    size_t move_count;
 };
 
 struct cairn_outcome {
@@ -466,6 +511,7 @@ struct cairn_outcome {
      * - 0: the transaction committed.
      * - CAIRN_EXISTS, CAIRN_NOT_FOUND, CAIRN_CONDITION_FAILED: a condition failed.
      * - CAIRN_FENCED: the fencing token of a write was outdated.
+     * - CAIRN_MOVED: one of the `ancestors` of a write was renamed.
      * - CAIRN_ABORTED: it kept conflicting with other transactions. A retry is safe.
      * - CAIRN_UNKNOWN_OUTCOME, or the code with which the wait hook gave up: it may have committed.
      *   Call cairn_txn_outcome before you retry.
@@ -670,6 +716,77 @@ enum { CAIRN_CONTENT_KEY_BYTES = 40 };
 void cairn_content_key(const struct cairn_meta *name, char *key);
 void cairn_names_key(const struct cairn_meta *name, char *key);
 
+/* Returns the link count in the result of a GET of cairn_names_key, or 0 if there is none. */
+uint64_t cairn_link_count(const struct cairn_result *result);
+
+/* The writes that change a link count. They point into the struct, so do not move it. */
+struct cairn_link_writes {
+    struct cairn_request writes[2];
+    size_t write_count;
+    char keys[2][CAIRN_CONTENT_KEY_BYTES], text[24]; /* private */
+};
+
+/* For a transaction that creates, replaces or deletes the records of hard links itself: fills in
+ * the writes that set the link count of the inode to `count`. With a count of 0 they delete the
+ * inode. `name` is the own record of any of its links. The writes require that the count still has
+ * the version `count_version`, or is absent if that is 0. */
+void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t count_version,
+                       struct cairn_link_writes *out);
+
+/* --- File identity
+ *
+ * A file system must tell a file from another one that takes its name later, and must find a file
+ * after another client has renamed it. Everything in this section needs nodes of 0.2.0 or later,
+ * and fails with CAIRN_UNSUPPORTED before; cairn_check_ids tests that.
+ *
+ * FILE IDS. A record may store a 64-bit id, which its creator draws at random and gives as
+ * cairn_request.id. A record that stores none has an id that is derived from its key and version.
+ * cairn_file_id returns whichever applies. A PUT or SETATTR sets the id by the first rule that
+ * matches:
+ *
+ * 1. The request has an id: it is stored. So a write with CAIRN_IF_ID stores a derived id, and a
+ *    rename passes the id of the old key to the new one.
+ * 2. A PUT sets CAIRN_ATTR_FLAGS: the id is removed. Mounts of 0.1.0 rename over a file that way.
+ * 3. The id is kept, and a derived id is stored. The exception is a PUT over a record that has no
+ *    id, mode, owner or flags: it stores none, so a plain key has a new id after each overwrite.
+ *
+ * The result of a write has no id. Ids are not attributes, so a program that copies attributes
+ * copies no ids. The id of a file with hard links is in the linked inode, and the first link keeps
+ * it. CAIRN_IF_ID on a link applies to the inode. A link's own record has a copy of the id in
+ * meta.id, or 0 if an older client wrote it.
+ *
+ * CHANGE TIMES. A PUT or SETATTR stores cairn_request.ctime_us, and removes the stored change time
+ * if that is 0. A file can thus keep the change time that it had before it was stored or moved.
+ *
+ * FORWARDING NOTES. Each cairn_move of a transaction leaves a note that says where the file went,
+ * and removes the note that the same file left at `to`. The first hard link of a file leaves a note
+ * that leads to its linked inode. A note lasts ten minutes. A partition keeps up to 16,384 notes of
+ * files and as many of directories, and drops older ones early when it nears that limit.
+ *
+ * The move of a directory needs a range condition that covers the prefix `from`, and `writes` must
+ * move all keys below it. Those keys need no moves of their own. A PUT whose `ancestors` name a
+ * directory that was moved away fails with CAIRN_MOVED, so it cannot create a key under the old
+ * prefix. A PUT that races with the rename either makes its range condition fail or gets
+ * CAIRN_MOVED.
+ *
+ * CAIRN_FOLLOW reads the notes, linearizably. The request gives the last known key, the file's `id`
+ * (0 for a file that is yet to be created) and its `ancestors`. For a directory, give its prefix as
+ * the key. The result's value is the key after one rename: that of the file itself, or else that of
+ * the innermost ancestor that has moved. result.meta.id is the id of what was renamed, and
+ * result.meta.size is the length of its old key or prefix. The file may have moved again or be
+ * gone, so look it up and repeat, a limited number of times. The status is CAIRN_NOT_FOUND if there
+ * is no note or the user may not read the new key, and CAIRN_KEY_TOO_LONG if the new key would be
+ * too long. */
+
+/* Returns the id of the record that was read from this key; never 0. For the own record of a hard
+ * link it returns meta->id, which may be 0. A derived id has bit 63 clear and bit 62 set. */
+uint64_t cairn_file_id(const void *key, size_t key_size, const struct cairn_meta *meta);
+
+/* Event-driven. Tests whether the cluster supports file identity. `done` gets 0, CAIRN_UNSUPPORTED
+ * (cairn_last_error says to upgrade the nodes), or the error that prevented the test. If the call
+ * itself fails, there is no callback. */
+int cairn_check_ids(struct cairn *cairn, void (*done)(void *arg, int status), void *arg);
+
 /* --- Event-driven requests
  *
  * If one of these functions returns 0, its callback is called exactly once, with `arg`, from a
@@ -857,7 +974,6 @@ void cairn_scan_close(struct cairn_scan *scan);
  * A transaction with a range involves every partition, and writes into the range wait until it has
  * ended. It may have 256 ranges, which together may contain 16,384 keys and 16 MiB of values per
  * partition. Large values do not count toward the 16 MiB. */
-struct cairn_range;
 
 /* Blocking. Records the state of a range in a snapshot, and stores it in *out. The range is given
  * by options->from, to and prefix. options->consistency must be CAIRN_SNAPSHOT. Only `snapshot` and
@@ -872,10 +988,22 @@ struct cairn_range;
 int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *options,
                      struct cairn_range **out);
 
+/* For event-driven programs: builds a range from the program's own scan, which needs no snapshot.
+ * The condition then holds if the keys with this prefix are exactly those that were added, with the
+ * same versions. Neither function blocks.
+ *
+ * cairn_range_open creates a range without keys. It returns CAIRN_UNAVAILABLE if no request of the
+ * handle has been answered yet. cairn_range_add adds an entry of a scan with `references` and
+ * without keys_only; add each key once. It returns CAIRN_LIMIT if the range becomes too large. */
+int cairn_range_open(struct cairn *cairn, const void *prefix, size_t prefix_size,
+                     struct cairn_range **out);
+int cairn_range_add(struct cairn *cairn, struct cairn_range *range,
+                    const struct cairn_entry *entry);
+
 /* Frees the range. Accepts NULL. */
 void cairn_range_free(struct cairn_range *range);
 
-/* Blocking. Like cairn_transact, but also requires that the ranges are unchanged. The transaction
+/* Blocking. Like cairn_transact with these ranges as transaction->ranges. A transaction with ranges
  * needs no checks or writes, may write into its own ranges, and must have no `reads`.
  *
  * A changed range gives CAIRN_CONDITION_FAILED, and outcome->failed counts checks, then writes,

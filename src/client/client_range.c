@@ -1,5 +1,6 @@
-/* cairn_range_read of cairn.h. It scans the keys and versions of a range in a read snapshot, and
- * summarizes them (features/range.h). client_txn.c has the functions that use the result. */
+/* The functions of cairn.h that build a range condition (features/range.h). cairn_range_read scans
+ * the keys and versions in a read snapshot; cairn_range_add takes them from the caller.
+ * client_txn.c has the functions that use the result. */
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "client/features/range.h"
@@ -105,6 +106,40 @@ int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *optio
     if (status == 0) {
         status = summarize(cairn, scan, from, to, out);
         cairn_scan_close(scan);
+    }
+    return status;
+}
+
+int cairn_range_open(struct cairn *cairn, const void *prefix, size_t prefix_size,
+                     struct cairn_range **out)
+{
+    struct core *core = cairn->core;
+    int status = prefix_size > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG
+                 : !core->topology             ? ERR_UNAVAILABLE
+                                               : 0;
+    if (status == 0) {
+        uint8_t room[LIMIT_KEY_BYTES];
+        struct span from = span_of(prefix, prefix_size);
+        *out = range_new(core->gate, core->topology, from, end_of_prefix(from, room));
+        status = *out ? 0 : ERR_NO_MEMORY;
+    }
+    if (status != 0) {
+        core_set_error(core, status, NULL);
+    }
+    return status;
+}
+
+int cairn_range_add(struct cairn *cairn, struct cairn_range *range, const struct cairn_entry *entry)
+{
+    struct core *core = cairn->core;
+    if (!core->topology || entry->meta.version == 0 ||
+        !range_contains(range->from, range->to, span_of(entry->key, entry->key_size))) {
+        core_set_error(core, ERR_USAGE, "the entry has no version, or lies outside the range");
+        return ERR_USAGE;
+    }
+    int status = range_add(range, core->topology, entry);
+    if (status != 0) {
+        core_set_error(core, status, batch_range_limit_text);
     }
     return status;
 }

@@ -48,20 +48,23 @@ static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
 int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transaction,
                    struct cairn_outcome *outcome)
 {
-    return cairn_transact_ranges(cairn, transaction, NULL, 0, outcome);
+    struct waiting_txn waiting = { .outcome = outcome };
+    struct core_txn *txn;
+    memset(outcome, 0, sizeof *outcome);
+    sockets_touch(cairn->sockets);
+    outcome->status =
+        core_transact(cairn->core, transaction, transaction_done, &waiting, sockets_now_us(), &txn);
+    return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
 }
 
 int cairn_transact_ranges(struct cairn *cairn, const struct cairn_transaction *transaction,
                           const struct cairn_range *const *ranges, size_t range_count,
                           struct cairn_outcome *outcome)
 {
-    struct waiting_txn waiting = { .outcome = outcome };
-    struct core_txn *txn;
-    memset(outcome, 0, sizeof *outcome);
-    sockets_touch(cairn->sockets);
-    outcome->status = core_transact_ranges(cairn->core, transaction, ranges, range_count,
-                                           transaction_done, &waiting, sockets_now_us(), &txn);
-    return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
+    struct cairn_transaction whole = *transaction;
+    whole.ranges = ranges;
+    whole.range_count = range_count;
+    return cairn_transact(cairn, &whole, outcome);
 }
 
 /* --- Loads */

@@ -96,11 +96,6 @@ int core_link(struct core *core, const struct cairn_linking *linking, cairn_done
 /* As cairn_submit_transaction and cairn_txn_outcome (`done` gets a result with that status). */
 int core_transact(struct core *core, const struct cairn_transaction *transaction, cairn_done_transaction done, void *arg, uint64_t now_us,
                   struct core_txn **out);
-/* Like core_transact, with range conditions (features/range.h). The ranges are copied. */
-int core_transact_ranges(struct core *core, const struct cairn_transaction *transaction,
-                         const struct cairn_range *const *ranges, size_t range_count,
-                         cairn_done_transaction done, void *arg, uint64_t now_us,
-                         struct core_txn **out);
 /* Forgets it without a callback; what was sent may take effect: `id` (CAIRN_TXN_ID_BYTES) names it. Only before the callback. */
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
 /* A transaction that is sent while it is written, as cairn_load_open says. core_load_add takes one of write and check; CORE_LOAD_WAITS: it has not, `moved`

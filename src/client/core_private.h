@@ -25,6 +25,7 @@
 
 #include "base/attributes.h"
 #include "base/check.h"
+#include "base/file_id.h"
 #include "base/hashtab.h"
 #include "base/list.h"
 #include "base/mem.h"
@@ -97,6 +98,14 @@ static inline struct cairn_attributes attributes_for_caller(const struct attribu
 static inline void meta_note_name(struct cairn_meta *meta)
 {
     meta->version |= meta->attributes.form == CAIRN_NAME ? NAME_VERSION : 0;
+}
+
+/* See cairn_file_id. */
+static inline uint64_t meta_file_id(struct span key, const struct cairn_meta *meta)
+{
+    return meta->id != 0 || meta->attributes.form == CAIRN_NAME
+               ? meta->id
+               : file_id_derive(key, meta->version);
 }
 
 /* The form is what the caller's value is, which he doesn't say here: others copy attributes from one key to another. */
@@ -242,7 +251,7 @@ void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign
 
 /* Verbs beside those of cairn.h, for txn.c. Their values: a batch, or (is_staged) what names it: number 8, then for each part group 4, pieces 4; the
  * packed message of a question for an outcome, or of one about a snapshot; of a piece the message's size 4, the message, the items. */
-enum { CORE_TXN = CAIRN_SETATTR + 1, CORE_OUTCOME, CORE_STAGE, CORE_SNAPSHOT };
+enum { CORE_TXN = CAIRN_FOLLOW + 1, CORE_OUTCOME, CORE_STAGE, CORE_SNAPSHOT };
 /* Set in a staged part's number of pieces if the nodes should prepare that part first. */
 #define STAGE_EARLY (1u << 31)
 

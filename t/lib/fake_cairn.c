@@ -294,6 +294,7 @@ static int check_condition(const struct cairn_request *request, const struct ite
     case CAIRN_IF_PRESENT:
         return item != NULL ? 0 : CAIRN_NOT_FOUND;
     case CAIRN_IF_VALUE: /* in transactions only */
+    case CAIRN_IF_ID:
         break;
     }
     return CAIRN_USAGE;
@@ -368,6 +369,8 @@ static void apply_verb(struct cairn *cairn, const struct cairn_request *request,
         set_attributes(&item->meta.attributes, &request->attributes);
         touch(store, item, result);
         return;
+    case CAIRN_FOLLOW:
+        break;
     }
     result->status = CAIRN_USAGE;
 }

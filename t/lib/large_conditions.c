@@ -49,7 +49,7 @@ static struct cairn_request put_of(const char *key, const char *value)
 
 static struct cairn_check equals(const char *key, const void *value, size_t size)
 {
-    return (struct cairn_check){ key, strlen(key), CAIRN_IF_VALUE, 0, value, size };
+    return (struct cairn_check){ key, strlen(key), CAIRN_IF_VALUE, 0, value, size, 0 };
 }
 
 /* With CAIRN_LARGE as `form`, returns the reference of a large value. */
@@ -95,7 +95,9 @@ static void store_large(const char *key, size_t size)
 static long put_if(const char *key, const struct cairn_check *checks, size_t count)
 {
     struct cairn_request put = put_of(key, "new");
-    struct cairn_transaction transaction = { checks, count, &put, 1, NULL, 0, 0 };
+    struct cairn_transaction transaction = {
+        .checks = checks, .check_count = count, .writes = &put, .write_count = 1
+    };
     struct cairn_outcome outcome;
     int status = cairn_transact(cairn, &transaction, &outcome);
     must(status == CAIRN_CONDITION_FAILED ? 0 : status);

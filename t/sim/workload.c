@@ -473,8 +473,10 @@ void session_transact_ranges(struct session *session, const struct cairn_transac
     session->heard_outcome = heard;
     session->reads_instead = asked->read_count > 0;
     workload->stats.calls++;
-    int status = core_transact_ranges(session->caller->core, &transaction, ranges, range_count,
-                                      on_outcome, session, caller_now_us(session->caller), &txn);
+    transaction.ranges = ranges;
+    transaction.range_count = range_count;
+    int status = core_transact(session->caller->core, &transaction, on_outcome, session,
+                               caller_now_us(session->caller), &txn);
     CHECK(status == 0);
     submitted(session);
 }

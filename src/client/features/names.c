@@ -19,7 +19,7 @@
  *
  * Invariants
  * N1  The link count of an inode equals the number of links that refer to it. Every transaction
- *     that creates or removes a link updates the count.
+ *     that creates or removes a link updates the count, with the writes of cairn_link_writes.
  * N2  No inode exists without a link.
  *
  * call.c and transport/exchange.c start following with names_follow. The operation owns that state,
@@ -64,7 +64,7 @@ void cairn_names_key(const struct cairn_meta *name, char *key)
     memcpy(key, name_key_of(name_number(name), NAME_COUNT).text, CAIRN_CONTENT_KEY_BYTES);
 }
 
-uint64_t name_read_count(const struct cairn_result *result)
+uint64_t cairn_link_count(const struct cairn_result *result)
 {
     char text[NAME_COUNT_BYTES] = "";
     if (result->status != 0 || result->value_size >= sizeof text) {
@@ -74,18 +74,24 @@ uint64_t name_read_count(const struct cairn_result *result)
     return strtoull(text, NULL, 10);
 }
 
-/* Returns the put of a new link count. The request borrows `key`, and `room` for its value. */
-static struct cairn_request put_count(const struct name_key *key, uint64_t count, uint64_t version,
-                                      char room[NAME_COUNT_BYTES])
+void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t count_version,
+                       struct cairn_link_writes *out)
 {
-    int size = snprintf(room, NAME_COUNT_BYTES, "%llu", (unsigned long long)count);
-    return (struct cairn_request){ .verb = CAIRN_PUT,
-                                   .key = key->text,
-                                   .key_size = strlen(key->text),
-                                   .value = room,
-                                   .value_size = (size_t)size,
-                                   .condition = version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
-                                   .version = version };
+    cairn_names_key(name, out->keys[0]);
+    cairn_content_key(name, out->keys[1]);
+    int size = snprintf(out->text, sizeof out->text, "%llu", (unsigned long long)count);
+    out->writes[0] =
+        (struct cairn_request){ .verb = count > 0 ? CAIRN_PUT : CAIRN_DELETE,
+                                .key = out->keys[0],
+                                .key_size = strlen(out->keys[0]),
+                                .value = out->text,
+                                .value_size = count > 0 ? (size_t)size : 0,
+                                .condition = count_version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                                .version = count_version };
+    out->writes[1] = (struct cairn_request){ .verb = CAIRN_DELETE,
+                                             .key = out->keys[1],
+                                             .key_size = strlen(out->keys[1]) };
+    out->write_count = count > 0 ? 1 : 2;
 }
 
 /* --- Following */
@@ -315,15 +321,13 @@ static void on_counted(void *arg, struct cairn_result *result)
     struct following *following = arg;
     const struct operation *operation = following->operation;
     struct core *core = following->core;
-    uint64_t number = name_number(&following->name);
-    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
-    char room[NAME_COUNT_BYTES];
+    struct name_key content = name_key_of(name_number(&following->name), "");
     following->request = 0;
     if (result->status != 0 && result->status != ERR_NOT_FOUND) {
         finish(following, result->status);
         return;
     }
-    uint64_t names = name_read_count(result);
+    uint64_t names = cairn_link_count(result);
     bool has_condition = operation->condition == CAIRN_IF_VERSION;
     struct cairn_check check = { .key = content.text,
                                  .key_size = strlen(content.text),
@@ -334,26 +338,15 @@ static void on_counted(void *arg, struct cairn_result *result)
                                          .key_size = operation->key.size,
                                          .condition = CAIRN_IF_VERSION,
                                          .version = following->name.version } };
-    size_t write_count = 1;
+    struct cairn_link_writes count;
     following->left = names > 0 ? names - 1 : 0;
-    if (following->left > 0) {
-        writes[write_count++] = put_count(&count, following->left, result->meta.version, room);
-    } else {
-        writes[write_count++] = (struct cairn_request){ .verb = CAIRN_DELETE,
-                                                        .key = content.text,
-                                                        .key_size = strlen(content.text) };
-        writes[write_count++] = (struct cairn_request){
-            .verb = CAIRN_DELETE,
-            .key = count.text,
-            .key_size = strlen(count.text),
-            .condition = result->status == 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
-            .version = result->meta.version,
-        };
-    }
+    cairn_link_writes(&following->name, following->left,
+                      result->status == 0 ? result->meta.version : 0, &count);
+    memcpy(&writes[1], count.writes, sizeof count.writes);
     struct cairn_transaction transaction = { .checks = &check,
                                              .check_count = has_condition,
                                              .writes = writes,
-                                             .write_count = write_count,
+                                             .write_count = 1 + count.write_count,
                                              .timeout_ms = left_ms(following) };
     int status =
         core_transact(core, &transaction, on_deleted, following, core->now_us, &following->txn);
@@ -542,9 +535,7 @@ static void on_link_counted(void *arg, struct cairn_result *result)
 {
     struct linking *linking = arg;
     uint64_t number = name_number(&linking->made);
-    struct name_key key = name_key_of(number, NAME_COUNT);
-    char room[NAME_COUNT_BYTES];
-    uint64_t count = name_read_count(result);
+    uint64_t count = cairn_link_count(result);
     if (result->status == 0 && count >= NAMES_MAX) {
         core_set_error(linking->core, ERR_LIMIT, "a file has at most 65000 hard links");
         link_finish(linking, ERR_LIMIT);
@@ -554,10 +545,12 @@ static void on_link_counted(void *arg, struct cairn_result *result)
         link_finish(linking, result->status ? result->status : ERR_CORRUPT);
         return;
     }
+    struct cairn_link_writes raise;
     linking->count = count + 1;
+    cairn_link_writes(&linking->made, linking->count, result->meta.version, &raise);
     struct cairn_request writes[] = {
         put_name(linking->name, number, linking->made.attributes.mode & ~(uint32_t)NAME_MODE_MASK),
-        put_count(&key, count + 1, result->meta.version, room),
+        raise.writes[0],
     };
     link_transact(linking, writes, 2);
 }
@@ -597,13 +590,16 @@ static uint64_t choose_number(struct core *core, struct span key)
 static void link_file(struct linking *linking, const struct cairn_result *file)
 {
     uint64_t number = choose_number(linking->core, linking->key);
-    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
+    struct name_key content = name_key_of(number, "");
     const struct cairn_attributes *attributes = &file->meta.attributes;
     uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
     bool is_large = attributes->form == CAIRN_LARGE;
-    char room[NAME_COUNT_BYTES];
+    struct cairn_request name =
+        put_name(linking->name, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT);
+    struct cairn_link_writes count;
+    cairn_link_writes(&(struct cairn_meta){ .attributes = name.attributes }, 2, 0, &count);
     struct cairn_request writes[] = {
-        put_name(linking->name, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT),
+        name,
         { .verb = CAIRN_PUT,
           .key = content.text,
           .key_size = strlen(content.text),
@@ -612,7 +608,7 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
           .condition = CAIRN_IF_ABSENT,
           .attributes = *attributes },
         put_name(linking->key, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT),
-        put_count(&count, 2, 0, room),
+        count.writes[0],
     };
     if (!(attributes->mask & CAIRN_ATTR_MTIME) || attributes->mtime_us == 0) {
         writes[1].attributes.mask |= CAIRN_ATTR_MTIME;

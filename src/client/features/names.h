@@ -21,8 +21,6 @@ struct name_key name_key_of(uint64_t number, const char *suffix);
 uint64_t name_number(const struct cairn_meta *name);
 /* Returns the number in a linked inode's key, or 0 if `key` is not such a key. */
 uint64_t name_read_number(struct span key);
-/* Parses the link count that a get returned. Returns 0 if it is missing or malformed. */
-uint64_t name_read_count(const struct cairn_result *result);
 
 /* --- txn_names.c */
 

@@ -721,10 +721,9 @@ static int add_reads(struct core_txn *txn, const struct cairn_transaction *trans
 }
 
 /* Packs the caller's items. Sets the handle's error on failure. */
-static int fill(struct core_txn *txn, const struct cairn_transaction *transaction,
-                const struct cairn_range *const *ranges, size_t range_count)
+static int fill(struct core_txn *txn, const struct cairn_transaction *transaction)
 {
-    if (range_count > 0 && transaction->read_count > 0) {
+    if (transaction->range_count > 0 && transaction->read_count > 0) {
         core_set_error(txn->core, ERR_USAGE, "a transaction with ranges cannot have reads");
         return ERR_USAGE;
     }
@@ -736,8 +735,8 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
         status = add_write(txn, &transaction->writes[i]);
     }
     txn->key_items = transaction->check_count + transaction->write_count;
-    for (size_t i = 0; i < range_count && status == 0; i++) {
-        int added = add_range(txn, ranges[i]);
+    for (size_t i = 0; i < transaction->range_count && status == 0; i++) {
+        int added = add_range(txn, transaction->ranges[i]);
         if (added != 0) {
             return added;
         }
@@ -758,14 +757,6 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
 int core_transact(struct core *core, const struct cairn_transaction *transaction,
                   cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
 {
-    return core_transact_ranges(core, transaction, NULL, 0, done, arg, now_us, out);
-}
-
-int core_transact_ranges(struct core *core, const struct cairn_transaction *transaction,
-                         const struct cairn_range *const *ranges, size_t range_count,
-                         cairn_done_transaction done, void *arg, uint64_t now_us,
-                         struct core_txn **out)
-{
     struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
     if (!txn) {
         core_set_error(core, ERR_NO_MEMORY, NULL);
@@ -778,7 +769,7 @@ int core_transact_ranges(struct core *core, const struct cairn_transaction *tran
     txn->arg = arg;
     txn->timeout_us = (uint64_t)timeout_ms * 1000;
     txn->deadline_us = core->now_us + txn->timeout_us;
-    int status = fill(txn, transaction, ranges, range_count);
+    int status = fill(txn, transaction);
     if (status) {
         txn_free(txn);
         return status;

@@ -15,9 +15,6 @@
  * rewrite only reads, so a failure leaves nothing to undo. It fails with ERR_LINKED if the
  * transaction would write one inode twice, give it an expiry, turn it into a link, or both write
  * and delete it. A delete of a link with a fence fails in the same way. */
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "base/batch.h"
 #include "client/core_private.h"
 #include "client/features/names.h"
@@ -150,28 +147,26 @@ static int release(struct txn_names *names, size_t index)
         return 0;
     }
     uint64_t number = name_number(&named->name);
-    struct name_key content = name_key_of(number, ""), count = name_key_of(number, NAME_COUNT);
-    char text[NAME_COUNT_BYTES];
-    bool is_last = named->count <= named->deleted;
-    struct batch_item item = { .kind = is_last ? BATCH_DELETE : BATCH_PUT,
-                               .condition =
-                                   named->count_version ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
-                               .version = named->count_version,
-                               .key = span_of_string(count.text) };
-    if (!is_last) {
-        snprintf(text, sizeof text, "%llu", (unsigned long long)(named->count - named->deleted));
-        item.value = span_of_string(text);
-    }
-    if (!add(names, &item)) {
-        return ERR_NO_MEMORY;
-    }
-    for (size_t i = 0; is_last && i < names->count; i++) {
+    uint64_t left = named->count > named->deleted ? named->count - named->deleted : 0;
+    for (size_t i = 0; left == 0 && i < names->count; i++) {
         if (names->items[i].is_written && name_number(&names->items[i].name) == number) {
             return ERR_LINKED;
         }
     }
-    struct batch_item go = { .kind = BATCH_DELETE, .key = span_of_string(content.text) };
-    return !is_last || add(names, &go) ? 0 : ERR_NO_MEMORY;
+    struct cairn_link_writes count;
+    cairn_link_writes(&named->name, left, named->count_version, &count);
+    for (size_t i = 0; i < count.write_count; i++) {
+        const struct cairn_request *write = &count.writes[i];
+        struct batch_item item = { .kind = write->verb == CAIRN_PUT ? BATCH_PUT : BATCH_DELETE,
+                                   .condition = (uint8_t)write->condition,
+                                   .version = write->version,
+                                   .key = span_of(write->key, write->key_size),
+                                   .value = span_of(write->value, write->value_size) };
+        if (!add(names, &item)) {
+            return ERR_NO_MEMORY;
+        }
+    }
+    return 0;
 }
 
 static void make(struct txn_names *names)
@@ -229,7 +224,7 @@ static void on_counts(void *arg, struct cairn_result *results, size_t count)
     for (struct span rest = names->batch; batch_next(&rest, &item); index++) {
         struct named_item *named = &names->items[index];
         if (is_deletion(named, &item)) {
-            named->count = name_read_count(&results[at]);
+            named->count = cairn_link_count(&results[at]);
             named->count_version = results[at].status == 0 ? results[at].meta.version : 0;
             at++;
         }

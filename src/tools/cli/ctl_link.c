@@ -62,7 +62,7 @@ int ctl_link_get_meta(struct ctl *ctl, const struct cairn_request *request,
     count.key = key;
     count.key_size = strlen(key);
     if (cairn_call(ctl_open(ctl), &count, &counted) == 0) {
-        *names = name_read_count(&counted);
+        *names = cairn_link_count(&counted);
     }
     cairn_result_free(&counted);
     return cairn_call(ctl_open(ctl), request, result);

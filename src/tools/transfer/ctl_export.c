@@ -191,7 +191,7 @@ static int read_whole(struct export *export, struct cairn_entry *entry, struct c
     asks[1].key_size = strlen(names);
     int status = cairn_call_many(ctl_open(export->ctl), asks, is_name ? 2 : 1, found);
     status = status ? status : found[0].status;
-    *link = is_name && name_read_count(&found[1]) > 1 ? name_number(&entry->meta) : 0;
+    *link = is_name && cairn_link_count(&found[1]) > 1 ? name_number(&entry->meta) : 0;
     entry->meta = found[0].meta;
     entry->value = found[0].value;
     entry->value_size = found[0].value_size;

@@ -93,7 +93,7 @@ static int ask_counts(struct ctl *ctl, struct named *named)
     }
     for (size_t i = 0; i < count && found; i++) {
         const struct cairn_result *names = &found[2 * i], *content = &found[2 * i + 1];
-        named->shared[i].count = name_read_count(names);
+        named->shared[i].count = cairn_link_count(names);
         named->shared[i].version = names->status == 0 ? names->meta.version : 0;
         named->shared[i].xattrs = content->status == 0 ? xattr_id(&content->meta) : 0;
         cairn_result_free(&found[2 * i]);

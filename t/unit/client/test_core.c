@@ -511,9 +511,9 @@ static void a_range_conflict_at_the_deadline_has_a_known_outcome(void **state)
     bool never = false;
     fake->txn_status = ERR_ABORTED;
     fake->rule = answer_slowly;
-    assert_int_equal(core_transact_ranges(fake->core, &(struct cairn_transaction){ 0 }, &range, 1,
-                                          transaction_done, &status, fake->now_us, &txn),
-                     0);
+    struct cairn_transaction transaction = { .ranges = &range, .range_count = 1 };
+    assert_int_equal(
+        core_transact(fake->core, &transaction, transaction_done, &status, fake->now_us, &txn), 0);
     fake_run(fake, &never, 6000);
     assert_int_equal(status, CAIRN_ABORTED);
     cairn_range_free((struct cairn_range *)range);

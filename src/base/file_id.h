@@ -1,0 +1,32 @@
+/* File ids, and the tokens by which forwarding notes are found. docs/internals/file-identity.md has
+ * the rules. Nodes and clients must compute the same numbers, and both are stored, so the functions
+ * must never change. */
+#ifndef BASE_FILE_ID_H
+#define BASE_FILE_ID_H
+
+#include "base/bytes.h"
+#include "base/hash.h"
+
+/* What the user is told about a cluster below LEVEL_0_2. */
+#define FILE_ID_LEVEL_TEXT "file ids need Cairn 0.2.0 on all nodes; upgrade the nodes first"
+
+/* Returns the id of a record that stores none. It depends on the version because a rename takes the
+ * id along, and the next file under the old name must get another one. */
+static inline uint64_t file_id_derive(struct span key, uint64_t version)
+{
+    return hash_key(hash_u64(version), key) >> 2 | 1ull << 62;
+}
+
+/* Returns the token of the note that the file or directory `id` leaves at `key`. */
+static inline uint64_t file_id_token(struct span key, uint64_t id)
+{
+    return hash_key(hash_u64(id), key);
+}
+
+/* Returns whether the key is the prefix of a directory, which is also the key of its marker. */
+static inline bool key_is_directory(struct span key)
+{
+    return key.size > 0 && key.data[key.size - 1] == '/';
+}
+
+#endif
