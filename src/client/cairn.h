@@ -1188,18 +1188,26 @@ int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *opt
  * A directory (`folder`) is "" or a prefix that ends in '/'. A `name` is the full path of a
  * directory entry without a trailing slash: the key "a/b" has the name "a/b" in the directory "a/".
  *
- * To cache one read:
- * 1. Call cairn_keep_begin.
- * 2. Read the key with CAIRN_LINEARIZABLE.
- * 3. Call cairn_keep_came when the result has arrived.
- * 4. Before each use of the cached data, check cairn_keep_left_us.
- * 5. Discard the data when the `drop` callback is called, or evict it with cairn_keep_forget.
+ * The caller embeds a struct cairn_kept (an *entry*) in whatever it caches about a name. An entry
+ * covers the name's key and its marker key ("a/b" and "a/b/"), and optionally whether keys exist
+ * below it. To cache what a lookup, get or scan returns:
  *
- * To cache the entries of a directory listing, call cairn_keep_list, run the scan, call
- * cairn_keep_listed for each name, and finish with cairn_keep_list_end.
+ * 1. Call cairn_keep_acquire for the directory, and wait for its callback if there is one.
+ * 2. Take a *turn* with cairn_keep_turn.
+ * 3. Read with CAIRN_LINEARIZABLE.
+ * 4. Call cairn_keep_fill for each name. After a whole directory, call cairn_keep_complete.
+ * 5. Before each use of the cached data, check cairn_keep_left_us.
+ * 6. Discard the data when the `drop` callback is called, or evict it with cairn_keep_forget.
+ *
+ * The steps are the same with or without a lease; without one, cairn_keep_fill returns false.
+ *
+ * The linked inode of a hard link and a file's extended attributes are keys in other directories.
+ * An entry for the link's name covers only the link's own record. Cache the others under their own
+ * names, with a lease on their own directory, or not at all.
  *
  * None of these functions blocks. The handle renews the leases in its steps, so step it at least
- * every 100 ms. Otherwise all entries expire within a second. */
+ * every 100 ms. Otherwise all entries expire within a second. The nodes grant no leases to this
+ * library until all of them run 0.2.0 or later. */
 struct cairn_keep;
 
 /* The library's state for one cache entry. Embed it in your own entry and zero it before its first
@@ -1213,7 +1221,8 @@ struct cairn_kept {
     bool has_come, depends_below;
 };
 
-/* The callbacks for recalls. They run in the handle's steps; `arg` is that of cairn_keep_open. */
+/* The callbacks for recalls. They run in the handle's steps; `arg` is that of cairn_keep_open. They
+ * may free the entry and call cairn_keep_forget, but no other cairn_keep_ function. */
 struct cairn_keep_events {
     /* The entry was recalled: discard its data. If a read for it is in flight, its result may be
      * used once but not cached. */
@@ -1229,6 +1238,25 @@ struct cairn_keep_events {
  * or CAIRN_USAGE if the handle already has a cache. */
 int cairn_keep_open(struct cairn *cairn, const struct cairn_keep_events *events, void *arg, struct cairn_keep **out);
 
+struct cairn_keep_options {
+    struct cairn_keep_events events;
+    void *arg;
+    /* If set, the nodes do not recall this handle's own puts, deletes, attribute changes and
+     * transactions. Instead, before it sends a write, the library calls drop_own for each entry
+     * that the write can change, and then events.dropped. If that returns false, the write waits
+     * for cairn_keep_dropped. The names cannot be filled while the write is in flight; afterwards
+     * see CAIRN_KEEP_WRITTEN. After an unknown outcome all entries expire. Loads and transactions
+     * above 4 MiB are recalled like the writes of others. */
+    void (*drop_own)(void *arg, struct cairn_kept *kept);
+    /* Take no lease from a node whose shortest round trip is longer than this, because its writers
+     * would wait that long for each recall. 0: 5000; UINT32_MAX: no limit. */
+    uint32_t round_trip_max_us;
+};
+
+/* Like cairn_keep_open, which sets no drop_own and no limit on the round trip. */
+int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *options,
+                         struct cairn_keep **out);
+
 /* Gives up all leases with the next cairn_step, so that writers need not wait up to a second for
  * them to expire. Discard all cached data, and everything derived from it, first. Only
  * cairn_keep_close may follow. */
@@ -1236,6 +1264,95 @@ void cairn_keep_end(struct cairn_keep *keep);
 
 /* Frees the cache, without further callbacks. Call it before cairn_close. Accepts NULL. */
 void cairn_keep_close(struct cairn_keep *keep);
+
+/* What a lease covers: the names in one directory, or all names at any depth below it. */
+enum cairn_keep_scope { CAIRN_KEEP_DIRECTORY, CAIRN_KEEP_TREE };
+enum { CAIRN_KEEP_HELD = 0, CAIRN_KEEP_WAIT = 1 };
+
+/* Acquires a lease, unless one that is held (such as a tree lease on an ancestor) covers the scope.
+ * The directory need not exist. Use CAIRN_KEEP_TREE before creating a directory and for a tree
+ * walk. If the tree is contended or partly unreadable, later calls lease only the directory.
+ *
+ * Returns CAIRN_KEEP_HELD, or CAIRN_KEEP_WAIT if the nodes are being asked. Only in that case is
+ * `done` called, unless it is NULL: once, from a later step, when the lease is granted or refused
+ * or half a second has passed. Returns CAIRN_UNAVAILABLE if no lease can be had now, CAIRN_USAGE
+ * for a malformed directory, or CAIRN_NO_MEMORY. Go on with the read whatever the result.
+ *
+ * The library returns a lease that is unused for a minute. It also returns one with more than 16
+ * recalls in a second, drops its entries, and does not ask again for 1 to 60 seconds. */
+int cairn_keep_acquire(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                       enum cairn_keep_scope scope, void (*done)(void *arg), void *arg);
+
+/* Returns a number that stands for the present moment; never 0. Take it before you submit the read
+ * or write whose result you want to cache. It needs no release and may serve many names. */
+uint64_t cairn_keep_turn(struct cairn_keep *keep);
+
+/* Flags of cairn_keep_fill. A directory that has a marker key usually needs none. */
+enum {
+    CAIRN_KEEP_NONE_BELOW = 1, /* the entry says that no key but the marker lies below the name */
+    CAIRN_KEEP_SOME_BELOW = 2, /* it says that some key does: a directory without a marker */
+    CAIRN_KEEP_ABSENT = 4,     /* it says that the name does not exist; implies NONE_BELOW */
+    /* The entry is the result of one successful write or transaction of this handle that was
+     * submitted after the turn. It may combine the reply with what was validly cached when the turn
+     * was taken, or was read since. Requires drop_own. */
+    CAIRN_KEEP_WRITTEN = 8,
+};
+
+/* Tracks `kept` as the entry for `name`, with data obtained after `turn`. Returns true if the data
+ * may be cached. Returns false, and leaves `kept` as it was, if no lease has covered the name since
+ * the turn or the name may have changed. The data may then be used once. */
+bool cairn_keep_fill(struct cairn_keep *keep, struct cairn_kept *kept, const void *name,
+                     size_t name_size, uint64_t turn, unsigned flags);
+
+/* Declares a directory *complete*: since `turn`, cairn_keep_fill was called for every name in it,
+ * whatever it returned. Call it after a scan of the whole directory, or after creating a directory
+ * whose name was known to be absent at the turn. Returns false if that cannot be cached.
+ *
+ * A later change makes only the changed name unknown, and so does cairn_keep_forget. The library
+ * remembers 8192 unknown names; beyond that, directories stop being complete. */
+bool cairn_keep_complete(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                         uint64_t turn);
+
+/* Returns true if the name's directory is complete and the name certainly does not exist now. To
+ * pass that on to another cache, take a turn and fill an entry with CAIRN_KEEP_ABSENT. */
+bool cairn_keep_is_absent(struct cairn_keep *keep, const void *name, size_t name_size);
+
+/* Returns the name's tracked entry (the last filled, if there are several), or NULL. Check it with
+ * cairn_keep_left_us. */
+struct cairn_kept *cairn_keep_find(struct cairn_keep *keep, const void *name, size_t name_size);
+
+/* Lists a complete directory from the cache, in no order; returns false if it is not complete.
+ * Calls `visit` for each name that may exist, with the name's last component and its valid entry.
+ * `kept` is NULL if the name is unknown: look it up, or scan the directory again. `visit` may call
+ * only cairn_keep_left_us. */
+typedef void (*cairn_keep_visit)(void *arg, const void *component, size_t component_size,
+                                 struct cairn_kept *kept);
+bool cairn_keep_names(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                      cairn_keep_visit visit, void *arg);
+
+/* Returns for how many microseconds the entry is certain to stay valid unless it is recalled, or 0
+ * if it must not be used. Renewals of the lease extend this time. */
+uint64_t cairn_keep_left_us(const struct cairn_keep *keep, const struct cairn_kept *kept);
+
+/* Stops tracking an entry. No recall will come for it, so nothing derived from it may remain
+ * visible to others. */
+void cairn_keep_forget(struct cairn_keep *keep, struct cairn_kept *kept);
+
+/* Acknowledges a recall for which the `dropped` callback returned false. */
+void cairn_keep_dropped(struct cairn_keep *keep, uint64_t ticket);
+
+/* A cache's counters since it was opened. Messages are counted once for each node. */
+struct cairn_keep_stats {
+    uint64_t renewals;     /* requests that renew the leases or acknowledge recalls */
+    uint64_t acquisitions; /* requests that acquire or return leases */
+    uint64_t recalls;      /* keys and prefixes that the nodes recalled */
+    uint64_t contended;    /* leases returned because of too many recalls */
+    uint64_t leases;       /* leases that are valid now */
+};
+void cairn_keep_stats(const struct cairn_keep *keep, struct cairn_keep_stats *out);
+
+/* The next five functions are the interface of 0.1.0. They acquire a directory lease without
+ * waiting for it, take a turn, and fill entries. */
 
 /* Call this just before you read `name`. The read replaces whatever `kept` tracked before. Returns
  * a number (`turn`) for cairn_keep_came, or 0 if the result must not be cached, for example because
@@ -1257,17 +1374,6 @@ bool cairn_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, c
 
 /* Frees the listing; its entries stay cached. Call it before cairn_keep_close. Accepts NULL. */
 void cairn_keep_list_end(struct cairn_listing *listing);
-
-/* Returns for how many microseconds the entry is certain to stay valid unless it is recalled, or 0
- * if it must not be used. Renewals of the lease extend this time. */
-uint64_t cairn_keep_left_us(const struct cairn_keep *keep, const struct cairn_kept *kept);
-
-/* Stops tracking an entry. No recall will come for it, so nothing derived from it may remain
- * visible to others. */
-void cairn_keep_forget(struct cairn_keep *keep, struct cairn_kept *kept);
-
-/* Acknowledges a recall for which the `dropped` callback returned false. */
-void cairn_keep_dropped(struct cairn_keep *keep, uint64_t ticket);
 
 /* --- Cluster status and administration */
 
