@@ -70,7 +70,7 @@ FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard fuse/*.c fuse/*/*.c))
 $(BUILD)/obj/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 # libfuse removed a parameter of this function in a minor release, so the compiler is asked.
 FUSE_EXPIRE_PROBE := int main(void) { return fuse_lowlevel_notify_expire_entry(0, 0, "", 0); }
-$(BUILD)/obj/fuse/sys/errands.o: ALL_CPPFLAGS += $(shell echo '$(FUSE_EXPIRE_PROBE)' | $(CC) $(CFLAGS) $(CPPFLAGS) $(FUSE_CPPFLAGS) -w \
+$(BUILD)/obj/fuse/sys/notifier.o: ALL_CPPFLAGS += $(shell echo '$(FUSE_EXPIRE_PROBE)' | $(CC) $(CFLAGS) $(CPPFLAGS) $(FUSE_CPPFLAGS) -w \
   -DFUSE_USE_VERSION=314 -include fuse_lowlevel.h -fsyntax-only -x c - 2>/dev/null && echo -DCAIRN_FUSE_EXPIRE_WITHOUT_FLAGS)
 $(BUILD)/bin/cairn-fuse: $(FUSE_OBJECTS) $(call links,$(call needs,fuse))
 	@mkdir -p $(@D)

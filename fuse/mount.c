@@ -22,10 +22,10 @@
 #include <unistd.h>
 
 #include "base/version.h"
-#include "fuse/sys/errands.h"
+#include "fuse/sys/notifier.h"
 #include "handshake.h"
 #include "fuse/sys/holders.h"
-#include "fuse/names/kept.h"
+#include "fuse/names/cache.h"
 #include "mount_options.h"
 #include "mountpoint.h"
 #include "fuse/ops/ops.h"
@@ -223,7 +223,6 @@ static int start(struct daemon *daemon)
     mount_init(&daemon->mount, cairn, &daemon->options.mapping);
     daemon->mount.timeout_ms = daemon->mount.pool.timeout_ms = daemon->options.timeout_ms;
     daemon->mount.is_read_only = daemon->options.is_read_only;
-    daemon->mount.reads_ahead = daemon->options.reads_ahead;
     daemon->mount.counts_links = daemon->options.counts_links;
     set_defaults(&daemon->mount, &daemon->options);
     daemon->signal_fd = open_signals();
@@ -240,9 +239,14 @@ static int start(struct daemon *daemon)
     int fd = fuse_session_fd(daemon->session);
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
     mountpoint_device(daemon->mountpoint, daemon->device);
+    daemon->mount.notifier = notifier_new(daemon->session);
+    if (daemon->mount.notifier == NULL) {
+        fprintf(stderr, "cairn-fuse: cannot start a thread\n");
+        fuse_session_unmount(daemon->session);
+        return EXIT_FAILED;
+    }
     if (daemon->options.keeps_names) {
-        daemon->mount.errands = errands_new(daemon->session);
-        daemon->mount.kept = kept_open(cairn, &daemon->mount, daemon->mount.errands);
+        cache_enable(daemon->mount.cache);
     }
     return 0;
 }
@@ -293,7 +297,7 @@ static int sooner_ms(int a, int b)
 }
 
 /* What the loop waits for. The kernel remembers it: told anew each time, as for poll(2), it took a quarter of this process's time. */
-enum source { SOURCE_KERNEL = 1, SOURCE_CLUSTER = 2, SOURCE_SIGNAL = 4, SOURCE_ERRANDS = 8 };
+enum source { SOURCE_KERNEL = 1, SOURCE_CLUSTER = 2, SOURCE_SIGNAL = 4, SOURCE_NOTIFIER = 8 };
 
 static bool add_source(int events_fd, int fd, enum source source)
 {
@@ -308,7 +312,7 @@ static int open_events(const struct daemon *daemon)
     bool is_open = fd >= 0 && add_source(fd, fuse_session_fd(daemon->session), SOURCE_KERNEL) &&
                    add_source(fd, cairn_fd(daemon->mount.cairn), SOURCE_CLUSTER) &&
                    add_source(fd, daemon->signal_fd, SOURCE_SIGNAL) &&
-                   add_source(fd, errands_fd(daemon->mount.errands), SOURCE_ERRANDS);
+                   add_source(fd, notifier_fd(daemon->mount.notifier), SOURCE_NOTIFIER);
     return is_open ? fd : -1;
 }
 
@@ -326,7 +330,6 @@ static int wait_for_events(int events_fd, int timeout_ms)
 static void loop(struct daemon *daemon)
 {
     struct cairn *cairn = daemon->mount.cairn;
-    struct errands *errands = daemon->mount.errands;
     bool is_mounted = true;
     int events_fd = open_events(daemon);
     while (is_mounted && !may_end(daemon)) {
@@ -343,8 +346,8 @@ static void loop(struct daemon *daemon)
         if (sources & SOURCE_KERNEL) {
             is_mounted = serve_kernel(daemon);
         }
-        if (sources & SOURCE_ERRANDS) {
-            errands_step(errands);
+        if (sources & SOURCE_NOTIFIER) {
+            notifier_step(daemon->mount.notifier);
         }
         cairn_step(cairn);
         mount_tick(&daemon->mount);
@@ -421,7 +424,7 @@ static int serve(struct daemon *daemon)
     }
     loop(daemon);
     unmount(daemon);
-    kept_end(daemon->mount.kept);
+    cache_end(daemon->mount.cache);
     return 0;
 }
 

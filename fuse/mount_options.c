@@ -35,8 +35,6 @@ const char mount_options_usage[] =
     "                   its owner (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
     "  -o ac, -o noac   ac caches names, attributes and small files under cache leases, which\n"
     "                   the cluster recalls before a change; noac asks each time (default)\n"
-    "  -o ahead         prefetch directories during a tree walk (ls -R, find); this is faster,\n"
-    "                   but a listing can be up to 0.1 s old\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
@@ -322,8 +320,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         return true;
     }
     if (strcmp(option, "ahead") == 0) {
-        out->reads_ahead = true;
-        return true;
+        return true; /* tree walks are always prefetched */
     }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;

@@ -30,21 +30,8 @@ for my $d (1 .. $folders) {
     }
 }
 
-sub pages {
-    my $sum = 0;
-    for my $node ($cluster->nodes) {
-        my $said = decode_json(($cluster->cairn('-o', 'json', 'status', "n$node"))[1]);
-        $sum += ($said->{metrics} // $said->{counters} // $said)->{scans} // die 'no counters';
-    }
-    return $sum;
-}
-
-# --- The walk reads few pages
-my $before = pages();
 my ($exit, $out) = run_command(['ls', '-lR', $mount->path('t')]);
-my $taken = pages() - $before;
 is(scalar(() = $out =~ /^-/mg), $folders * $files, 'ls -lR shows every file');
-cmp_ok($taken, '<', 2 * $folders, "in fewer pages than one from each node for each folder: $taken");
 
 # --- The walking process's own changes
 sub change {

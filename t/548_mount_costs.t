@@ -119,20 +119,8 @@ is($_->unmount, 0, 'unmounted') for $mount, $there;
 $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d'], options => 'ac');
 $folder = $mount->path('tree');
 mkdir $folder or die "mkdir: $!";
-at_most(cost(20, sub { my $d = shift; mkdir "$folder/$d" or die "mkdir: $!"; make("$d/$_") for 1 .. 10 }),
-    'filling a folder with ten files, twenty writes for three nodes', holders_asked => 30);
+for my $d (1 .. 20) { mkdir "$folder/$d" or die "mkdir: $!"; make("$d/$_") for 1 .. 10 }
 my @tree = map { my $d = $_; map { "$folder/$d/$_" } 1 .. 10 } 1 .. 20;
 wait_until('the tree to be kept', sub { my $cost = cost(scalar @tree, sub { stat $tree[ $_[0] - 1 ] }); $cost->{gets} + $cost->{looks} < 0.1 });
-
-# The first listing cannot be cached, because the mount has no cache lease on the directory yet. A
-# second listing is cheaper than a lookup of each name.
-my $round = 0;
-wait_until('a folder to be read again for ls -l', sub {
-    my $cold = 'cold' . $round++;
-    run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'], input => join '', map { "put\t$cold/$_\tx\n" } 1 .. 50);
-    sleep 0.3;    # nodes grant a lease on a directory once they know that all writes are committed
-    my $cost = cost(1, sub { stat $mount->path($cold, $_) for split ' ', names($mount->path($cold)) });
-    return $cost->{looks} <= 30 && $cost->{scans} <= 12;
-});
 is($mount->unmount, 0, 'unmounted');
 done_testing;

@@ -40,9 +40,7 @@ struct inode {
     bool is_fresh_by_read; /* it was read since: then that answers only what the kernel asks for itself */
     int32_t refused_for; /* nameless: a thread that was told to look the name up again */
     struct cairn_meta fresh_meta;
-    uint64_t told_until_us; /* the kernel may go by what it was told until then (kept.c) */
-    uint64_t
-        filled_until_us;    /* of a folder that this mount has made, and makes names in (kept.c) */
+    uint64_t told_until_us; /* the kernel may go by what it was told until then (cache.c) */
     uint64_t pages_version; /* of the file that the kernel's pages are of; 0: unknown (ops_file.c) */
     size_t path_size;
     char *path; /* ends in NUL; "" is the root */

@@ -1,5 +1,5 @@
 /* What the mount knows of nodes by itself, and how a record is shown as attributes. */
-#include "fuse/sys/errands.h"
+#include "fuse/sys/notifier.h"
 #include "fuse/ops/ops_file.h"
 
 #include <errno.h>
@@ -114,14 +114,13 @@ static void note_time(struct data_pool *pool, uint64_t time_us)
 static void drop_shared_pages(struct mount *mount, const struct inode *inode)
 {
     if (description_has_pages(mount, inode)) {
-        errands_drop_pages(mount->errands, inode->number);
+        notifier_drop_pages(mount->notifier, inode->number, NULL, NULL);
     }
 }
 
 /* What was appended may stand behind another client's lines now. */
 static void note_committed(struct data_pool *pool, const struct inode *inode)
 {
-    walk_note_change(mount_of_pool(pool), inode->path, inode->path_size);
     drop_shared_pages(mount_of_pool(pool), inode);
 }
 
@@ -135,9 +134,9 @@ static void note_changed(struct data_pool *pool, struct data *data, bool is_repl
 
 static bool keep_value(struct data_pool *pool, const struct data *data)
 {
-    struct mount *mount = mount_of_pool(pool);
-    return mount->kept != NULL && values_give(&mount->values, data->key, data->key_size,
-                                              data->base_version, data->bytes, data->size);
+    cache_store_value(mount_of_pool(pool)->cache, data->key, data->key_size, data->base_version,
+                      data->bytes, data->size);
+    return false;
 }
 
 static void drop_xattrs(struct data_pool *pool, const struct data *data)
@@ -165,7 +164,8 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
         .timeout_ms = 5000,
     };
     inode_table_init(&mount->inodes);
-    values_init(&mount->values);
+    mount->cache = cache_new(mount);
+    revoke_init(&mount->revocations, mount);
     mount->pool.cairn = cairn;
     mount->pool.inodes = &mount->inodes;
     mount->pool.due_us = UINT64_MAX;
@@ -204,7 +204,7 @@ void mount_note_asked(const struct op *op, struct inode *inode, const struct cai
 {
     mount_note_fresh(inode, meta, FRESH_SHORT_US);
     /* Where names are kept only a lookup's own getattr is answered by it: an open or a read may be followed by one much later. */
-    bool may_answer = op->mount->kept == NULL || op->is_question;
+    bool may_answer = !cache_is_enabled(op->mount->cache) || op->is_question;
     inode->fresh_for = may_answer ? fuse_req_ctx(op->request)->pid : -1;
 }
 

@@ -29,7 +29,6 @@
 #include <string.h>
 
 #include "fuse/file/data.h"
-#include "walk.h"
 
 enum {
     WINDOW_KEPT = 1024, /* entries kept before the one that is asked for */
@@ -61,9 +60,6 @@ struct dir {
     char *path;
 
     struct cairn_listing *listing;
-    struct walk_part *part; /* read ahead: instead of the scan, once */
-    size_t part_at;
-    bool is_part_new;
     struct cairn_scan *scan;
     uint64_t request_id; /* for the value of the directory's own key */
     bool is_value_asked, is_end;
@@ -154,8 +150,6 @@ void dir_close(struct dir *dir)
     }
     close_scan(dir);
     dir_set_listing(dir, NULL);
-    walk_part_unref(dir->part);
-    dir->part = NULL;
     dir->done = NULL;
     drop_entries(dir);
     if (dir->request_id != 0) {
@@ -180,18 +174,6 @@ void dir_add_local(struct dir *dir, const char *name)
     if (dir->local_count < LOCALS_MAX) {
         dir->locals[dir->local_count++] = must(strdup(name));
     }
-}
-
-void dir_take_part(struct dir *dir, struct walk_part *part)
-{
-    walk_part_unref(dir->part);
-    dir->part = part;
-    dir->is_part_new = part != NULL;
-}
-
-uint64_t dir_age_us(const struct dir *dir, uint64_t now_us)
-{
-    return dir->part != NULL ? now_us - dir->part->began_us : 0;
 }
 
 int dir_peek(const struct dir *dir, uint64_t *offset, const struct dir_entry **entry)
@@ -477,26 +459,8 @@ static int open_scan(struct dir *dir)
     return cairn_scan_open(dir->cairn, &options, &dir->scan);
 }
 
-/* What was read ahead ends with the directory, or behind it. */
-static int try_part(struct dir *dir, struct cairn_entry *scanned)
-{
-    const struct tree *tree = &dir->part->tree;
-    const struct tree_item *item = dir->part_at < tree->count ? tree->items[dir->part_at] : NULL;
-    if (item == NULL || item->key_size < dir->prefix_size ||
-        memcmp(item->bytes, dir->target.key, dir->prefix_size) != 0) {
-        return 0;
-    }
-    *scanned =
-        (struct cairn_entry){ .key = item->bytes, .key_size = item->key_size, .meta = item->meta };
-    dir->part_at++;
-    return 1;
-}
-
 static int try_next(struct dir *dir, struct cairn_entry *scanned)
 {
-    if (dir->part != NULL) {
-        return try_part(dir, scanned);
-    }
     int status = dir->scan == NULL ? open_scan(dir) : 0;
     return status == 0 ? cairn_scan_try(dir->scan, scanned) : status;
 }
@@ -590,20 +554,6 @@ static void value_answered(void *arg, struct cairn_result *result)
     read_on(dir);
 }
 
-static void begin_part(struct dir *dir)
-{
-    const struct tree *tree = &dir->part->tree;
-    const struct mapping_target *target = &dir->target;
-    size_t at = walk_part_find(dir->part, target->key, target->key_size);
-    bool is_there = at < tree->count && tree->items[at]->key_size == target->key_size &&
-                    memcmp(tree->items[at]->bytes, target->key, target->key_size) == 0;
-    take_value(dir, is_there ? &tree->items[at]->meta : NULL);
-    dir->part_at = walk_part_find(dir->part, target->key, dir->prefix_size);
-    dir->is_part_new = false;
-    give_first_entries(dir);
-    read_on(dir);
-}
-
 /* From the beginning: first whether the directory's own key has a value. */
 static void begin(struct dir *dir)
 {
@@ -614,10 +564,6 @@ static void begin(struct dir *dir)
         .key_size = dir->target.key_size,
     };
     dir->has_value = false;
-    if (dir->part != NULL) {
-        begin_part(dir);
-        return;
-    }
     if (may_have_value) {
         int status = cairn_submit(dir->cairn, &request, value_answered, dir, &dir->request_id);
         if (status != 0) {
@@ -632,9 +578,6 @@ static void begin(struct dir *dir)
 static void restart(struct dir *dir)
 {
     close_scan(dir);
-    if (!dir->is_part_new) {
-        dir_take_part(dir, NULL);
-    }
     drop_entries(dir);
     dir->is_end = false;
     dir->collapsed_size = dir->passed_size = 0;

@@ -11,7 +11,6 @@
 #include "fsformat/mapping.h"
 
 struct dir;
-struct walk_part;
 
 struct dir_entry {
     char *name;
@@ -30,13 +29,9 @@ void dir_close(struct dir *dir);
  * dir_seek. */
 void dir_add_local(struct dir *dir, const char *name);
 
-/* The next dir_seek to 0 is answered from what was read ahead, which has all of the directory: takes over the reference. NULL allowed. */
-void dir_take_part(struct dir *dir, struct walk_part *part);
 /* What may be kept of the listing (kept.h), from the last dir_seek to 0 on; ended with it. NULL: nothing. */
 void dir_set_listing(struct dir *dir, struct cairn_listing *listing);
 struct cairn_listing *dir_listing(const struct dir *dir);
-/* How long ago the cluster said what is listed, if that was before it was asked for; else 0. */
-uint64_t dir_age_us(const struct dir *dir, uint64_t now_us);
 
 /* Entries have offsets from 0, which they keep until the next dir_seek to 0. Makes the entry at `offset` available: calls back (perhaps before it
  * returns) when dir_peek can answer, or with an errno. Offset 0 always begins anew, so that

@@ -16,6 +16,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cache.h"
 #include "fuse/file/data.h"
 
 /* --- Probe */
@@ -110,6 +111,9 @@ void probe_cancel(struct probe *probe)
 static void finish(struct resolve *resolve, int error)
 {
     resolve->is_running = false;
+    if (error == 0) {
+        cache_came(resolve->cache, resolve, resolve->turn);
+    }
     resolve->done(resolve, error);
 }
 
@@ -351,10 +355,13 @@ static void ask_marker(struct resolve *resolve)
     }
 }
 
-void resolve_start(struct resolve *resolve, struct cairn *cairn, const struct mapping *mapping,
+void resolve_start(struct resolve *resolve, struct cache *cache,
                    void (*done)(struct resolve *resolve, int error), void *arg)
 {
-    resolve->cairn = cairn;
+    const struct mapping *mapping = cache_mapping(cache);
+    resolve->cache = cache;
+    resolve->turn = 0;
+    resolve->cairn = cache_cairn(cache);
     resolve->mapping = mapping;
     resolve->kind = RESOLVE_NONE;
     resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
@@ -374,6 +381,11 @@ void resolve_start(struct resolve *resolve, struct cairn *cairn, const struct ma
         finish(resolve, -status);
         return;
     }
+    if (!resolve->wants_value && cache_find(cache, resolve)) {
+        finish(resolve, 0);
+        return;
+    }
+    resolve->turn = cache_begin(cache, resolve);
     if (resolve->expects_directory) {
         ask_marker(resolve);
     } else {

@@ -9,6 +9,8 @@
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
 
+struct cache;
+
 enum { PROBE_ENTRIES = 2 };
 
 /* A look at the first keys that begin with a prefix. */
@@ -58,6 +60,8 @@ struct resolve {
     bool has_marker;
     struct cairn_meta marker_meta;
     /* Private. */
+    struct cache *cache;
+    uint64_t turn;
     struct probe probe;
     uint64_t request_id;
     struct cairn_looking *looking;
@@ -70,7 +74,7 @@ struct resolve {
 
 /* Reads resolve->path, fills the rest. error: 0 (also for RESOLVE_NONE), ENOENT for a path that is
  * no key's, ENAMETOOLONG, EIO, EINTR. done may be called before it returns. */
-void resolve_start(struct resolve *resolve, struct cairn *cairn, const struct mapping *mapping,
+void resolve_start(struct resolve *resolve, struct cache *cache,
                    void (*done)(struct resolve *resolve, int error), void *arg);
 void resolve_cancel(struct resolve *resolve);
 

@@ -1,4 +1,5 @@
-/* Bytes of closed files: see values.h. What was used last stays, within a bound. */
+/* A hash table of small values with least-recently-used eviction. Keys whose hashes collide replace
+ * each other. */
 #include "values.h"
 
 #include <stdlib.h>
@@ -6,14 +7,11 @@
 
 #include "base/hash.h"
 
-enum { VALUE_BYTES_MAX = 1 << 20, BYTES_MAX = 32 << 20 };
-
 struct value {
     struct list link;
     uint64_t hash, version;
-    uint8_t *bytes;
-    size_t size, key_size;
-    uint8_t key[];
+    size_t key_size, size;
+    uint8_t bytes[]; /* the key, then the contents */
 };
 
 void values_init(struct values *values)
@@ -22,73 +20,68 @@ void values_init(struct values *values)
     list_init(&values->used);
 }
 
-static size_t weight(const struct value *value)
+static void evict(struct values *values, struct value *value)
 {
-    return sizeof *value + value->key_size + value->size;
-}
-
-/* Gives back its bytes. */
-static uint8_t *forget(struct values *values, struct value *value)
-{
-    uint8_t *bytes = value->bytes;
-    values->bytes -= weight(value);
+    values->bytes -= sizeof *value + value->key_size + value->size;
     hashtab_take(&values->by_key, value->hash);
     list_remove(&value->link);
     free(value);
-    return bytes;
 }
 
-static struct value *find(const struct values *values, const void *key, size_t key_size)
+static void evict_to(struct values *values, size_t bytes)
 {
-    struct value *value = hashtab_find(&values->by_key, hash_bytes(key, key_size));
-    bool is_it =
-        value != NULL && value->key_size == key_size && memcmp(value->key, key, key_size) == 0;
-    return is_it ? value : NULL;
-}
-
-bool values_give(struct values *values, const void *key, size_t key_size, uint64_t version,
-                 uint8_t *bytes, size_t size)
-{
-    uint64_t hash = hash_bytes(key, key_size);
-    struct value *older = hashtab_find(&values->by_key, hash);
-    if (older != NULL) {
-        free(forget(values, older));
+    while (values->bytes > bytes) {
+        evict(values, container_of(values->used.prev, struct value, link));
     }
-    struct value *value = size <= VALUE_BYTES_MAX && hashtab_try_reserve(&values->by_key, NULL)
-                              ? malloc(sizeof *value + key_size)
-                              : NULL;
+}
+
+void values_fini(struct values *values)
+{
+    evict_to(values, 0);
+    hashtab_fini(&values->by_key);
+}
+
+void values_put(struct values *values, struct span key, uint64_t version, struct span bytes)
+{
+    size_t weight = sizeof(struct value) + key.size + bytes.size;
+    bool fits = bytes.size <= VALUES_ONE_BYTES_MAX && hashtab_try_reserve(&values->by_key, NULL);
+    struct value *value = fits ? malloc(weight) : NULL;
     if (value == NULL) {
-        return false;
+        return;
     }
     *value = (struct value){
-        .hash = hash, .version = version, .bytes = bytes, .size = size, .key_size = key_size
+        .hash = hash_bytes(key.data, key.size),
+        .version = version,
+        .key_size = key.size,
+        .size = bytes.size,
     };
-    memcpy(value->key, key, key_size);
-    hashtab_put(&values->by_key, hash, value);
+    memcpy(value->bytes, key.data, key.size);
+    if (bytes.size > 0) {
+        memcpy(value->bytes + key.size, bytes.data, bytes.size);
+    }
+    values_drop(values, key);
+    hashtab_put(&values->by_key, value->hash, value);
     list_prepend(&values->used, &value->link);
-    values->bytes += weight(value);
-    while (values->bytes > BYTES_MAX) {
-        free(forget(values, container_of(values->used.prev, struct value, link)));
-    }
-    return true;
+    values->bytes += weight;
+    evict_to(values, VALUES_BYTES_MAX);
 }
 
-bool values_take(struct values *values, const void *key, size_t key_size, uint64_t version,
-                 uint8_t **bytes, size_t *size)
+struct span values_find(struct values *values, struct span key, uint64_t version)
 {
-    struct value *value = find(values, key, key_size);
-    if (value == NULL || value->version != version) {
-        return false;
+    struct value *value = hashtab_find(&values->by_key, hash_bytes(key.data, key.size));
+    if (value == NULL || value->version != version ||
+        !span_equal(key, span_of(value->bytes, value->key_size))) {
+        return (struct span){ 0 };
     }
-    *size = value->size;
-    *bytes = forget(values, value);
-    return true;
+    list_remove(&value->link);
+    list_prepend(&values->used, &value->link);
+    return span_of(value->bytes + value->key_size, value->size);
 }
 
-void values_drop(struct values *values, const void *key, size_t key_size)
+void values_drop(struct values *values, struct span key)
 {
-    struct value *value = find(values, key, key_size);
+    struct value *value = hashtab_find(&values->by_key, hash_bytes(key.data, key.size));
     if (value != NULL) {
-        free(forget(values, value));
+        evict(values, value);
     }
 }

@@ -1,25 +1,28 @@
-/* The bytes of files that nobody has open any more, for those who open them again. Which version a file has says somebody else (kept.h). */
+/* The contents of small files, by key and version. A version's contents never change, so this cache
+ * needs no lease: the caller must know which version is current. */
 #ifndef FUSE_VALUES_H
 #define FUSE_VALUES_H
 
+#include "base/bytes.h"
 #include "base/hashtab.h"
 #include "base/list.h"
-#include "client/cairn.h"
+
+enum { VALUES_ONE_BYTES_MAX = 1 << 20, VALUES_BYTES_MAX = 64 << 20 };
 
 struct values {
     struct hashtab by_key;
-    struct list used; /* the last one first */
-    size_t bytes;
+    struct list used; /* most recently used first */
+    size_t bytes;     /* including keys and headers */
 };
 
 void values_init(struct values *values);
-/* Takes over the bytes, which are those of this version. False: it doesn't want them. */
-bool values_give(struct values *values, const void *key, size_t key_size, uint64_t version,
-                 uint8_t *bytes, size_t size);
-/* Gives them back, to be freed by who takes them. False: there are none of that version. */
-bool values_take(struct values *values, const void *key, size_t key_size, uint64_t version,
-                 uint8_t **bytes, size_t *size);
-/* The key has another value, or none. */
-void values_drop(struct values *values, const void *key, size_t key_size);
+void values_fini(struct values *values);
+/* Stores a copy in place of the key's previous value, and evicts the least recently used ones. Does
+ * nothing if the value is too large or memory is short. */
+void values_put(struct values *values, struct span key, uint64_t version, struct span bytes);
+/* Returns the contents of that version, borrowed until the next put or drop; data is NULL if they
+ * are not cached. */
+struct span values_find(struct values *values, struct span key, uint64_t version);
+void values_drop(struct values *values, struct span key);
 
 #endif

@@ -229,9 +229,6 @@ static void op_answered(void *arg, struct cairn_result *result)
 {
     struct op *op = arg;
     op_end_wait(op);
-    if (op->is_write) {
-        op_note_written(op);
-    }
     if (result->status == 0) {
         op_note_answer(op->mount);
         mount_note_time(op->mount, op->is_dated ? result->meta.time_us : 0);
@@ -255,10 +252,9 @@ void op_request(struct op *op, const struct cairn_request *request, op_answer an
     struct cairn_request copy = *request;
     copy.timeout_ms = op_left_ms(op);
     op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, NULL);
-    op->is_write = request->verb != CAIRN_GET && request->verb != CAIRN_GET_META;
     op->answer = answer;
     op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
-    int status = cairn_submit(op->mount->cairn, &copy, op_answered, op, &op->request_id);
+    int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);
     if (status != 0) {
         op_end_wait(op);
         op->answer(op, &(struct cairn_result){ .status = status });
@@ -269,7 +265,6 @@ static void op_transacted(void *arg, struct cairn_outcome *outcome)
 {
     struct op *op = arg;
     op_end_wait(op);
-    walk_note_change(op->mount, NULL, 0);
     if (outcome->status == 0) {
         op_note_answer(op->mount);
     }
@@ -282,7 +277,7 @@ void op_transact(struct op *op, const struct cairn_transaction *transaction, op_
     copy.timeout_ms = op_left_ms(op);
     op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
     op->outcome = outcome;
-    int status = cairn_submit_transaction(op->mount->cairn, &copy, op_transacted, op);
+    int status = cache_submit_transaction(op->mount->cache, &copy, op_transacted, op);
     if (status != 0) {
         op_end_wait(op);
         op->outcome(op, &(struct cairn_outcome){ .status = status });

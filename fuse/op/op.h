@@ -25,7 +25,7 @@
 #include "fsformat/xattr_list.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/dir.h"
-#include "fuse/names/kept.h"
+#include "fuse/names/cache.h"
 #include "fuse/names/resolve.h"
 #include "fuse/ops/ops.h"
 #include "fuse/ops/tree.h"
@@ -89,13 +89,11 @@ struct op {
     const struct inode *folder;          /* of the last op_path; the kernel holds it */
     struct resolve *resolving, *resolving_also; /* the second one may be NULL */
     int resolve_error;
-    uint64_t kept_turn; /* of the resolve that is under way, see kept_begin */
     struct probe probe;
     struct dir *dir;
 
     struct inode *inode;          /* a reference */
     struct data *data, *replaced; /* references */
-    bool is_write;                /* the request under way */
     bool made_local;
     struct resolve source, target;
     /* enter.c */
@@ -150,7 +148,7 @@ struct op {
     uint8_t *bytes;
     size_t done; /* of them, of a large file */
     uint64_t zeros_end, grows_to; /* ops_allocate.c */
-    bool is_plus, has_waited_ahead;
+    bool is_plus;
     bool has_pages; /* ops_file.c: of `version` */
     struct counting *counting; /* folder_links.c */
     /* They are counted. The cluster promises nothing of their number, so the kernel is to ask each time. */

@@ -52,7 +52,6 @@ static void enter(struct op *op, int error)
         op_fail(op, error != 0 ? error : ESTALE);
     } else if (op_path(op, op->entering, op->folder->number, name, true)) {
         op->enters = op->folder;
-        kept_note_filled((struct inode *)op->folder, false);
         op->after_enter(op, 0);
     }
     free(name);

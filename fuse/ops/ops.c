@@ -43,26 +43,6 @@ static bool lookup_known(struct op *op)
         op_reply_entry(op, inode, &meta);
         return true;
     }
-    if (repeat_is_due(op->mount, caller)) {
-        return false;
-    }
-    for (int is_directory = 0; is_directory < 2; is_directory++) {
-        inode = inode_find_path(&op->mount->inodes, path->text, path->size, is_directory);
-        /* Where the cluster says what changes nothing that was listed a moment ago is taken for what is there now. */
-        if (inode == NULL || !mount_is_fresh(inode) || mount_open_data(inode) != NULL ||
-            lock_place_is_held(op->mount, inode) ||
-            (is_directory ? !kept_leaves_fresh(op->mount->kept, inode) : op->mount->kept != NULL)) {
-            continue;
-        }
-        if (is_directory || inode->is_listed) {
-            /* Once: who looks again wants to know what is there now. */
-            op->mount->ahead.served += inode->is_listed;
-            inode->is_listed = inode->is_awaited = false;
-            inode->fresh_for = caller;
-            op_reply_entry(op, inode, mount_fresh_meta(inode));
-            return true;
-        }
-    }
     return false;
 }
 
@@ -123,10 +103,6 @@ static void lookup_named(struct op *op, int error)
 static void lookup_resolved(struct op *op, int error)
 {
     struct resolve *found = &op->source;
-    if (error == 0) {
-        kept_came(op->mount->kept, found, op->kept_turn);
-        op->kept_turn = 0; /* what follows may be of another file */
-    }
     const struct mapping_path *path = &found->path;
     bool is_directory = found->kind == RESOLVE_DIRECTORY;
     struct inode *virtual = inode_find_path(&op->mount->inodes, path->text, path->size, true);
@@ -179,21 +155,7 @@ static void look_up(struct op *op, int error)
     if (lookup_known(op)) {
         return;
     }
-    if (kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source)) {
-        lookup_resolved(op, 0);
-        return;
-    }
-    struct inode *file = inode_find_path(inodes, path->text, path->size, false);
-    if (ahead_wait(op, (struct inode *)op->folder, file, look_up)) {
-        return;
-    }
-    if (file != NULL) {
-        file->is_awaited = false;
-    }
     op->source.expects_directory = inode_find_path(inodes, path->text, path->size, true) != NULL;
-    /* Folders are worth it in any case: each path below them is looked up through them. */
-    bool is_worth = op->source.expects_directory || !kept_is_filled(op->folder);
-    op->kept_turn = is_worth ? kept_begin(op->mount->kept, &op->source) : 0;
     op_resolve(op, &op->source, lookup_resolved);
 }
 
@@ -210,11 +172,7 @@ static void forget(struct mount *mount, uint64_t number, uint64_t lookups)
 {
     struct inode *inode = inode_find(&mount->inodes, number);
     if (inode != NULL) {
-        bool is_last = inode->lookups <= lookups;
         inode_forget(&mount->inodes, inode, lookups);
-        if (is_last) {
-            kept_forgot(mount->kept, number);
-        }
     }
 }
 

@@ -11,8 +11,7 @@
 #include "fuse/names/folder_time.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
-#include "fuse/names/values.h"
-#include "fuse/names/walk.h"
+#include "fuse/inode/revoke.h"
 
 struct fuse_lowlevel_ops;
 struct description;
@@ -21,23 +20,13 @@ struct op;
 
 enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, LOST_MAX = 64 };
 
-/* See ahead.c. */
-struct ahead {
-    struct mount *mount;
-    struct dir *dir; /* a folder is being read; NULL: none is */
-    struct inode *folder;
-    uint64_t offset, count, served; /* names read, and lookups that they answered */
-    uint64_t folder_number, missed_us, pause_until_us;
-    unsigned misses;
-};
-
 /* One mount. Everything happens on one thread. */
 struct mount {
     uint64_t access_kept_us; /* when mount_keep_access last did its work; monotonic */
     struct cairn *cairn;
-    struct kept_names *kept; /* NULL: everything is asked for afresh */
-    struct errands *errands; /* NULL as well then */
-    struct values values;    /* of closed files whose names are kept */
+    struct cache *cache;
+    struct notifier *notifier;
+    struct revocations revocations;
     struct locks *locks;     /* NULL: nobody has locked anything yet */
     uint32_t lock_generation;
     struct mapping mapping;
@@ -62,7 +51,6 @@ struct mount {
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
     bool is_read_only;
-    bool reads_ahead;  /* walk.h */
     bool counts_links; /* folder_links.c */
     /* Callers that waited for nothing lately. */
     struct in_vain {
@@ -74,8 +62,6 @@ struct mount {
                                       operation that it failed */
     uint64_t without_transactions_until_us; /* some node doesn't know them yet */
     struct folder_times folder_times;
-    struct ahead ahead;
-    struct walker walkers[WALKERS_MAX];
     struct description *opened; /* the last one first */
     /* Threads whose open was refused, so that the kernel repeats it (drafts.c). */
     struct repeat {

@@ -24,7 +24,7 @@ enum {
 /* The kernel looks the name up again, once. Who is opening the file gets a node that nobody else has, so it can't fail a second time. */
 static void refuse_name(struct op *op)
 {
-    bool is_opening = op->mount->kept != NULL && op->is_question &&
+    bool is_opening = cache_is_enabled(op->mount->cache) && op->is_question &&
                       caller_gave(fuse_req_ctx(op->request)->pid) == CALLER_OPENS_NAME;
     if (is_opening) {
         repeat_open(op->request);
@@ -38,14 +38,11 @@ static void getattr_directory(struct op *op, int error)
 {
     struct resolve *found = &op->source;
     bool is_there = found->kind == RESOLVE_DIRECTORY || op->inode->is_virtual;
-    if (error == 0) {
-        kept_came(op->mount->kept, found, op->kept_turn);
-    }
     if (error != 0) {
         op_fail(op, error);
         return;
     }
-    if (!is_there && kept_is_told(op->inode)) {
+    if (!is_there && cache_is_granted(op->inode)) {
         refuse_name(op); /* the kernel came by what it was told of the name */
         return;
     }
@@ -64,7 +61,7 @@ static void unless_by_name(struct op *op, op_step step)
 {
     enum { BUSY_LOOK_US = 300 };
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    bool may_be = op->mount->kept != NULL && op->file.fh == 0 && !op->inode->is_apart &&
+    bool may_be = cache_is_enabled(op->mount->cache) && op->file.fh == 0 && !op->inode->is_apart &&
                   op->inode->refused_for != caller;
     enum caller_gave gave = may_be ? caller_gave(caller) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
@@ -123,7 +120,7 @@ static void getattr_file(struct op *op, struct cairn_result *result)
         getattr_nameless(op, 0);
         return;
     }
-    if (is_gone && data == NULL && kept_is_told(inode)) {
+    if (is_gone && data == NULL && cache_is_granted(inode)) {
         refuse_name(op);
         return;
     }
@@ -181,7 +178,7 @@ static bool getattr_local(struct op *op, bool is_seek)
 {
     struct data *data = drafts_or_data(op);
     bool is_nameless = data != NULL && op->inode->is_detached && data->is_loaded;
-    if (is_nameless && op->is_question && op->mount->kept != NULL) {
+    if (is_nameless && op->is_question && cache_is_enabled(op->mount->cache)) {
         op->data = op->data != NULL ? op->data : data_ref(data);
         getattr_nameless(op, 0);
         return true;
@@ -198,7 +195,7 @@ static bool getattr_local(struct op *op, bool is_seek)
     }
     if (data == NULL && op->inode->is_detached && !op->inode->is_apart) {
         /* Its name went between a lookup and this question. */
-        if (op->inode->has_fresh_meta && !kept_is_told(op->inode)) {
+        if (op->inode->has_fresh_meta && !cache_is_granted(op->inode)) {
             op_reply_attr(op, op->inode, &op->inode->fresh_meta);
             return true;
         }
@@ -227,7 +224,6 @@ static void getattr_resolved(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    kept_came(op->mount->kept, found, op->kept_turn);
     if (found->kind == RESOLVE_FILE && meta_is_name(&found->value_meta)) {
         getattr_by_key(op); /* another host has just given it a second name */
         return;
@@ -239,25 +235,14 @@ static void getattr_resolved(struct op *op, int error)
 
 static void getattr_ask(struct op *op)
 {
-    bool is_kept =
-        kept_find(op->mount->kept, &op->source) && !folder_is_in_doubt(op->mount, &op->source);
-    if (is_kept && op->inode->is_directory && op->source.kind == RESOLVE_DIRECTORY) {
-        getattr_directory(op, 0);
-        return;
-    }
-    if (is_kept && !op->inode->is_directory && op->source.kind == RESOLVE_FILE &&
-        !meta_is_name(&op->source.value_meta)) {
-        getattr_file(op, &(struct cairn_result){ .meta = op->source.value_meta });
-        return;
-    }
-    if (!op->inode->is_directory && kept_is_told(op->inode)) {
-        op->kept_turn = kept_begin(op->mount->kept, &op->source);
+    const struct mapping_target *target = &op->source.target;
+    if (!op->inode->is_directory &&
+        (cache_is_granted(op->inode) || cache_record(op->mount->cache, target->key, target->key_size))) {
         op_resolve(op, &op->source, getattr_resolved);
         return;
     }
     if (op->inode->is_directory) {
         op->source.expects_directory = true;
-        op->kept_turn = kept_begin(op->mount->kept, &op->source);
         op_resolve(op, &op->source, getattr_directory);
         return;
     }
@@ -266,13 +251,6 @@ static void getattr_ask(struct op *op)
         return;
     }
     getattr_by_key(op);
-}
-
-/* Of a folder that isn't kept the kernel asks for attributes right behind the lookup, within the same call: as for files, that answers it once. */
-static bool follows_lookup(const struct inode *folder, pid_t caller)
-{
-    return folder->is_directory && folder->fresh_for == caller && !kept_is_told(folder) &&
-           clock_now_us() + (FRESH_LONG_US - FRESH_SHORT_US) < folder->fresh_until_us;
 }
 
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
@@ -301,10 +279,10 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     /* Who has read a file and asks for its size wants to know whether it has grown since. */
     bool is_for_him = inode->is_directory ||
                       (inode->fresh_for == caller && (is_seek || !inode->is_fresh_by_read));
-    bool may_answer = kept_leaves_fresh(op->mount->kept, inode) || follows_lookup(inode, caller);
+    bool may_answer = !cache_is_enabled(op->mount->cache);
     if (is_for_him && mount_is_fresh(inode) && may_answer &&
         !(data_is_changed(data) && (is_seek || data->readers > 0))) {
-        if (op->mount->kept != NULL) {
+        if (cache_is_enabled(op->mount->cache)) {
             inode->fresh_for = -1; /* once: where names are kept nothing is to be a moment old */
         }
         op_reply_attr(op, inode, mount_fresh_meta(inode));

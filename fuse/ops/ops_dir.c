@@ -181,12 +181,10 @@ static bool list_plus(struct listing *listing, const struct mapping_path *path,
         changed = mount_data_meta(data);
         meta = &changed;
     } else {
-        uint64_t age_us = dir_age_us(op->dir, clock_now_us());
-        mount_note_fresh(inode, meta, age_us < FRESH_LONG_US ? FRESH_LONG_US - age_us : 0);
-        inode->is_listed = inode->is_awaited = true;
+        mount_note_fresh(inode, meta, 0);
     }
     struct fuse_entry_param param = { .ino = inode->number, .generation = 1 };
-    kept_listed(op->mount->kept, dir_listing(op->dir), path, entry);
+    cache_listed(op->mount->cache, dir_listing(op->dir), path, entry);
     mount_stat(op->mount, inode, meta, &param.attr);
     param.entry_timeout = param.attr_timeout = op_told_s(op->mount, inode, meta);
     size_t size =
@@ -248,19 +246,13 @@ static struct cairn_listing *begin_keeping(const struct op *op)
 {
     struct mapping_path folder = { .size = op->inode->path_size };
     memcpy(folder.text, op->inode->path, op->inode->path_size);
-    return kept_list(op->mount->kept, &folder);
+    return cache_list(op->mount->cache, &folder);
 }
 
 static void readdir_begin(struct op *op, int error)
 {
-    struct walk_part *part = NULL;
-    if (error != 0) {
-        op_fail(op, error);
-    } else if (!op->mount->reads_ahead || !walk_wait(op, readdir_begin, &part)) {
-        dir_take_part(op->dir, part);
-        dir_set_listing(op->dir, part == NULL ? begin_keeping(op) : NULL);
-        op_seek(op, op->dir, 0, readdir_ready);
-    }
+    dir_set_listing(op->dir, begin_keeping(op));
+    op_seek(op, op->dir, 0, readdir_ready);
 }
 
 static void readdir_start(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,

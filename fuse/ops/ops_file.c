@@ -48,13 +48,16 @@ bool description_has_pages(const struct mount *mount, const struct inode *inode)
 /* True: what is open, or was closed lately, is known to be the newest. */
 static bool is_newest(struct mount *mount, struct data *data)
 {
-    const struct cairn_meta *now = kept_record(mount->kept, data->key, data->key_size);
-    uint8_t *bytes;
-    size_t size;
-    if (now != NULL && !data->is_loaded &&
-        values_take(&mount->values, data->key, data->key_size, now->version, &bytes, &size) &&
-        !data_restore(data, now, bytes, size)) {
-        free(bytes);
+    const struct cairn_meta *now = cache_record(mount->cache, data->key, data->key_size);
+    if (now != NULL && (now->attributes.form == CAIRN_NAME || meta_type(now) != 0)) {
+        return false;
+    }
+    const void *bytes = now != NULL && !data->is_loaded
+                            ? cache_value(mount->cache, data->key, data->key_size, now->version)
+                            : NULL;
+    uint8_t *copy = bytes != NULL ? malloc(now->size + 1) : NULL;
+    if (copy != NULL && !data_restore(data, now, memcpy(copy, bytes, now->size), now->size)) {
+        free(copy);
     }
     return now != NULL && data_is_ready(data) && data->base_version == now->version;
 }
@@ -72,7 +75,7 @@ static bool is_only_read(const struct mount *mount, const struct data *data)
 /* The kernel's pages of the node can serve him: they, and its size of the file, are of one version, which is his. */
 static bool may_have_pages(struct mount *mount, struct data *data, int flags)
 {
-    return mount->kept != NULL && (flags & O_ACCMODE) == O_RDONLY && !data->inode->is_detached &&
+    return cache_is_enabled(mount->cache) && (flags & O_ACCMODE) == O_RDONLY && !data->inode->is_detached &&
            data->inode->data == data && data->content == NULL && data->has_meta &&
            data->base_version > DATA_NO_VERSION && !data_is_changed(data) &&
            data->state == DATA_IDLE && is_newest(mount, data) && is_only_read(mount, data);
@@ -189,7 +192,7 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     /* Who only writes mostly truncates next, which takes no value; else the first write reads it. */
     bool is_only_written = (file->flags & O_ACCMODE) == O_WRONLY && !(file->flags & O_APPEND);
     /* Where names aren't kept the lookup just before has found out whether readers have the newest. */
-    bool is_looked_up = mount->kept == NULL && data_is_held(op->data) && data_is_ready(op->data);
+    bool is_looked_up = !cache_is_enabled(mount->cache) && data_is_held(op->data) && data_is_ready(op->data);
     if (draft != NULL || is_only_written || is_looked_up || is_newest(mount, op->data)) {
         open_reply(op);
     } else {

@@ -179,7 +179,6 @@ static void mkdir_reply(struct op *op, const struct cairn_meta *meta)
     struct inode *inode = inode_at_path(&op->mount->inodes, path->text, path->size, true);
     op->inode = inode_ref(inode);
     inode->fresh_until_us = 0;
-    kept_note_filled(inode, true);
     if (meta != NULL) {
         mount_note_fresh(inode, meta, FRESH_LONG_US);
     }

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fuse/sys/errands.h"
+#include "fuse/sys/notifier.h"
 
 /* The times of the folders in which a name came or went. */
 static void move_folder_times(const struct op *op)
@@ -41,20 +41,6 @@ void op_release_shared(struct op *op)
 struct op *op_new(fuse_req_t request)
 {
     return op_start(request, sizeof(struct op), op_release_shared);
-}
-
-/* What was read ahead doesn't show what the operation has just written. */
-void op_note_written(const struct op *op)
-{
-    const struct mapping_path *source = &op->source.path;
-    if (op->renames != NULL || op->target.path.size > 0 || op->finish != op_release_shared) {
-        walk_note_change(op->mount, NULL, 0);
-        return;
-    }
-    walk_note_change(op->mount, source->text, source->size);
-    if (op->inode != NULL) {
-        walk_note_change(op->mount, op->inode->path, op->inode->path_size);
-    }
 }
 
 /* The operation may be gone when the last of them has ended. */
@@ -121,8 +107,8 @@ void op_resolve_both(struct op *op, op_step step)
     op->resolve_error = 0;
     /* Until both are under way neither can be the last. */
     op->target.is_running = true;
-    resolve_start(&op->source, op->mount->cairn, &op->mount->mapping, op_resolved, op);
-    resolve_start(&op->target, op->mount->cairn, &op->mount->mapping, op_resolved, op);
+    resolve_start(&op->source, op->mount->cache, op_resolved, op);
+    resolve_start(&op->target, op->mount->cache, op_resolved, op);
 }
 
 void op_resolve(struct op *op, struct resolve *resolve, op_step step)
@@ -131,7 +117,7 @@ void op_resolve(struct op *op, struct resolve *resolve, op_step step)
     op->resolve_error = 0;
     op_wait(op, step, OP_UNTIL_DEADLINE, cancel_resolves, NULL);
     op->resolving = resolve;
-    resolve_start(resolve, op->mount->cairn, &op->mount->mapping, op_resolved, op);
+    resolve_start(resolve, op->mount->cache, op_resolved, op);
 }
 
 void op_probe(struct op *op, const void *prefix, size_t prefix_size, size_t wanted, op_step step)
@@ -147,16 +133,10 @@ void op_read_tree(struct op *op, const void *prefix, size_t prefix_size, op_step
     tree_read(&op->tree, op->mount->cairn, prefix, prefix_size, op_wake, op);
 }
 
-static void errand_done(void *arg, uint64_t ticket)
-{
-    op_wake(arg, 0);
-}
-
 void op_drop_pages(struct op *op, const struct inode *inode, op_step step)
 {
     op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
-    errands_drop_pages(op->mount->errands, inode->number);
-    errands_then(op->mount->errands, ERRANDS_PAGES, errand_done, op, 0);
+    notifier_drop_pages(op->mount->notifier, inode->number, op_wake, op);
 }
 
 void op_load(struct op *op, struct data *data, op_step step)
@@ -190,8 +170,8 @@ void op_seek(struct op *op, struct dir *dir, uint64_t offset, op_step step)
  * late: so it is told of half the time that is left. */
 double op_told_s(const struct mount *mount, struct inode *inode, const struct cairn_meta *meta)
 {
-    if (mount->kept != NULL) {
-        return kept_tell(mount->kept, inode, meta);
+    if (cache_is_enabled(mount->cache)) {
+        return cache_grant(mount->cache, inode, meta);
     }
     bool is_known =
         inode->is_directory && !inode->is_detached && !inode->is_virtual && !mount->counts_links;
@@ -204,7 +184,7 @@ double op_told_s(const struct mount *mount, struct inode *inode, const struct ca
 /* An answer to a question the kernel drops if it was told meanwhile that the node has changed; of changes it takes every answer. */
 static double tell(const struct op *op, struct inode *inode, const struct cairn_meta *meta)
 {
-    return op->is_question || op->mount->kept == NULL ? op_told_s(op->mount, inode, meta) : 0;
+    return op->is_question || !cache_is_enabled(op->mount->cache) ? op_told_s(op->mount, inode, meta) : 0;
 }
 
 void op_reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *meta)

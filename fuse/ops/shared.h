@@ -10,7 +10,6 @@ typedef void (*op_description)(struct op *op, struct inode *inode, const struct 
 struct op *op_new(fuse_req_t request);
 /* The finish hook of op_new. */
 void op_release_shared(struct op *op);
-void op_note_written(const struct op *op);
 /* Both answer and free. */
 void op_reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *meta);
 /* How long the kernel may go by a node and its attributes; 0: it asks each time. */
@@ -71,9 +70,6 @@ bool folder_is_in_doubt(struct mount *mount, const struct resolve *found);
 /* In the place of the step behind a resolve that found such a one: resolves again, until it is known. */
 void op_settle_doubt(struct op *op, const struct resolve *found);
 void folder_note_lost(struct mount *mount, const char *path, size_t path_size);
-
-/* ahead.c: a name has to be looked up. True when it is worth to wait until its whole folder was read: then `again` follows. */
-bool ahead_wait(struct op *op, struct inode *folder, const struct inode *inode, op_step again);
 
 /* parent.c: the folder that a name leaves */
 enum { VIRTUAL_MAX = 1024 }; /* directories for pieces without keys; more: ENOSPC */

@@ -15,6 +15,7 @@ void mount_tick(struct mount *mount)
         return;
     }
     op_tick(mount, now_us);
+    revoke_tick(&mount->revocations, now_us);
     mount_tick_at(mount, folder_time_tick(mount, now_us));
     if (mount->locks != NULL) {
         mount_tick_at(mount, locks_tick(mount->locks, now_us));

@@ -1,6 +1,6 @@
 /* The cairn_keep_… functions of cairn.h (caching under leases): wrappers of features/cache.c.
  *
- * The mount is the main caller (fuse/names/kept.c). Each wrapper adds the current time, which the core
+ * The mount is the main caller (fuse/names/cache.c). Each wrapper adds the current time, which the core
  * cannot read itself, and passes the result on unchanged. Those that may queue a request call
  * sockets_touch, so that the caller's event loop steps the handle. cairn_keep_open allocates the
  * struct cairn_keep, which borrows the handle; cairn_keep_close frees it. */

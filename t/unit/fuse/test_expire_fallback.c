@@ -4,12 +4,13 @@
 #include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "fuse/sys/errands.h"
+#include "fuse/sys/notifier.h"
 
 int fuse_lowlevel_notify_expire_entry(struct fuse_session *session, uint64_t parent,
                                       const char *name, size_t size);
@@ -32,35 +33,34 @@ int fuse_lowlevel_notify_inval_entry(struct fuse_session *session, uint64_t pare
     return 0;
 }
 
-static void set_done(void *is_done, uint64_t ticket)
+static void set_done(void *is_done, int error)
 {
     *(bool *)is_done = true;
 }
 
 /* Returns what was invalidated when libfuse answers the request to expire with `status`. */
-static const char *invalidated_after(struct errands *errands, int status)
+static const char *invalidated_after(struct notifier *notifier, int status)
 {
-    struct pollfd readable = { .fd = errands_fd(errands), .events = POLLIN };
+    struct pollfd readable = { .fd = notifier_fd(notifier), .events = POLLIN };
     bool is_done = false;
 
     expire_status = status;
     invalidated[0] = '\0';
-    errands_expire_name(errands, 7, "name", 4);
-    errands_then(errands, ERRANDS_NAMES, set_done, &is_done, 0);
+    notifier_expire_name(notifier, 7, "name", 4, set_done, &is_done);
     assert_int_equal(poll(&readable, 1, 60000), 1);
-    errands_step(errands);
+    notifier_step(notifier);
     assert_true(is_done);
     return invalidated;
 }
 
 static void only_enosys_invalidates(void **state)
 {
-    struct errands *errands = errands_new(NULL);
+    struct notifier *notifier = notifier_new(NULL);
 
-    assert_non_null(errands);
-    assert_string_equal(invalidated_after(errands, 0), "");
-    assert_string_equal(invalidated_after(errands, -ENOENT), "");
-    assert_string_equal(invalidated_after(errands, -ENOSYS), "7/name");
+    assert_non_null(notifier);
+    assert_string_equal(invalidated_after(notifier, 0), "");
+    assert_string_equal(invalidated_after(notifier, -ENOENT), "");
+    assert_string_equal(invalidated_after(notifier, -ENOSYS), "7/name");
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-/* Bytes of closed files: given back once, only of the version that is asked for, and within a bound. */
+/* The cache of small values returns only the requested version, and stays within its bound. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,79 +10,54 @@
 
 #include "fuse/names/values.h"
 
-static bool give(struct values *values, const char *key, uint64_t version, const char *text)
+static struct span text(const char *string)
 {
-    size_t size = strlen(text);
-    uint8_t *bytes = malloc(size + 1);
-    memcpy(bytes, text, size + 1);
-    bool is_taken = values_give(values, key, strlen(key), version, bytes, size);
-    if (!is_taken) {
-        free(bytes);
-    }
-    return is_taken;
+    return span_of(string, strlen(string));
 }
 
-/* The text, to be freed; NULL: there is none. */
-static char *take(struct values *values, const char *key, uint64_t version)
-{
-    uint8_t *bytes;
-    size_t size;
-    bool is_there = values_take(values, key, strlen(key), version, &bytes, &size);
-    assert_true(!is_there || strlen((char *)bytes) == size);
-    return is_there ? (char *)bytes : NULL;
-}
-
-static void test_only_that_version_comes_back(void **state)
+static void test_only_that_version_is_found(void **state)
 {
     struct values values;
     values_init(&values);
-    assert_true(give(&values, "a", 7, "seven"));
-    assert_true(give(&values, "b", 7, "other"));
-    assert_null(take(&values, "a", 8));
-    char *text = take(&values, "a", 7);
-    assert_string_equal(text, "seven");
-    free(text);
-    assert_null(take(&values, "a", 7));
-    assert_true(give(&values, "b", 9, "newer"));
-    assert_null(take(&values, "b", 7));
-    values_drop(&values, "b", 1);
-    assert_null(take(&values, "b", 9));
+    values_put(&values, text("a"), 7, text("seven"));
+    values_put(&values, text("b"), 7, text("other"));
+    assert_null(values_find(&values, text("a"), 8).data);
+    assert_true(span_equal(values_find(&values, text("a"), 7), text("seven")));
+    values_put(&values, text("b"), 9, text(""));
+    assert_null(values_find(&values, text("b"), 7).data);
+    assert_non_null(values_find(&values, text("b"), 9).data);
+    values_drop(&values, text("a"));
+    values_drop(&values, text("b"));
+    assert_null(values_find(&values, text("b"), 9).data);
     assert_int_equal(values.bytes, 0);
-    hashtab_fini(&values.by_key);
+    values_fini(&values);
 }
 
-static void test_what_was_used_last_stays(void **state)
+static void test_least_recently_used_is_evicted(void **state)
 {
-    enum { FILES = 200, SIZE = 1 << 20 };
+    enum { FILES = 200 };
     struct values values;
-    char key[16], *text = malloc(SIZE + 2);
+    char key[16], *bytes = calloc(1, VALUES_ONE_BYTES_MAX + 1);
     values_init(&values);
-    memset(text, 'x', SIZE + 1);
-    text[SIZE + 1] = 0;
-    assert_false(give(&values, "large", 5, text));
-    text[SIZE - 100] = 0;
+    values_put(&values, text("large"), 5, span_of(bytes, VALUES_ONE_BYTES_MAX + 1));
+    assert_null(values_find(&values, text("large"), 5).data);
     for (int i = 0; i < FILES; i++) {
         snprintf(key, sizeof key, "%d", i);
-        assert_true(give(&values, key, 5, text));
-        assert_in_range(values.bytes, 1, 32 << 20);
+        values_put(&values, text(key), 5, span_of(bytes, VALUES_ONE_BYTES_MAX));
+        assert_in_range(values.bytes, 1, VALUES_BYTES_MAX);
+        assert_non_null(values_find(&values, text("0"), 5).data);
     }
-    assert_null(take(&values, "0", 5));
-    for (int i = 0; i < FILES; i++) {
-        snprintf(key, sizeof key, "%d", i);
-        char *found = take(&values, key, 5);
-        assert_true(i < FILES - 20 || found != NULL);
-        free(found);
-    }
-    assert_int_equal(values.bytes, 0);
-    hashtab_fini(&values.by_key);
-    free(text);
+    assert_null(values_find(&values, text("1"), 5).data);
+    assert_non_null(values_find(&values, text(key), 5).data);
+    values_fini(&values);
+    free(bytes);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_only_that_version_comes_back),
-        cmocka_unit_test(test_what_was_used_last_stays),
+        cmocka_unit_test(test_only_that_version_is_found),
+        cmocka_unit_test(test_least_recently_used_is_evicted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

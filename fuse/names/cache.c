@@ -8,7 +8,7 @@
  * now; then the kernel looks the name up again. Only what kind of node it is the kernel doesn't ask: readlink and unlink may take a name for what it was a moment ago.
  *
  * The kernel counts the time from when a program takes the answer, which may be late on a busy machine. So a name counts as told for a while longer. */
-#include "kept.h"
+#include "cache.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -18,8 +18,9 @@
 #include "base/hashtab.h"
 #include "base/list.h"
 #include "fuse/file/drafts.h"
-#include "fuse/sys/errands.h"
+#include "fuse/sys/notifier.h"
 #include "fuse/op/op.h"
+#include "values.h"
 
 enum {
     NAMES_MAX = 50000,
@@ -28,7 +29,6 @@ enum {
     TOLD_LEAST_US = 20 * 1000,
     LATE_US = 2000 * 1000, /* a program may take an answer so late */
     TOP_S = 1,
-    FILLED_US = 200 * 1000, /* between the names of a folder that is being filled */
 };
 
 struct name {
@@ -45,10 +45,10 @@ struct name {
     uint8_t key[];
 };
 
-struct kept_names {
+struct cache {
     struct mount *mount;
-    struct errands *errands;
     struct cairn_keep *keep;
+    struct values values;
     struct hashtab by_key;
     struct list used; /* the last one first */
     size_t count;
@@ -57,26 +57,25 @@ struct kept_names {
 /* --- What the cluster says */
 
 /* The kernel is to look the name of this node up again. */
-static void expire_name(struct kept_names *names, const struct inode *inode)
+static void expire_name(struct cache *names, const struct inode *inode)
 {
     size_t folder_size = mapping_parent_size(inode->path, inode->path_size);
     size_t start = folder_size > 0 ? folder_size + 1 : 0, size = inode->path_size - start;
     const struct inode *folder =
         inode_find_path(&names->mount->inodes, inode->path, folder_size, true);
     if (folder != NULL && size > 0) {
-        errands_expire_name(names->errands, folder->number, inode->path + start, size);
+        revoke_name(&names->mount->revocations, folder->number, inode->path + start, 0);
     }
 }
 
 static void on_drop(void *arg, struct cairn_kept *kept)
 {
-    struct kept_names *names = arg;
+    struct cache *names = arg;
     struct name *name = (struct name *)kept;
     name->is_known = false;
-    values_drop(&names->mount->values, name->key, name->key_size);
     if (name->told_until_us != 0 && clock_now_us() < name->told_until_us + LATE_US) {
         const struct inode *inode = inode_find(&names->mount->inodes, name->told_number);
-        errands_drop_attributes(names->errands, name->told_number, name->told_until_us);
+        revoke_attributes(&names->mount->revocations, name->told_number, name->told_until_us);
         name->told_until_us = 0;
         if (inode != NULL) {
             expire_name(names, inode);
@@ -86,23 +85,19 @@ static void on_drop(void *arg, struct cairn_kept *kept)
 
 static void tell_dropped(void *arg, uint64_t ticket)
 {
-    const struct kept_names *names = arg;
+    const struct cache *names = arg;
     cairn_keep_dropped(names->keep, ticket);
 }
 
 static bool on_dropped(void *arg, uint64_t ticket)
 {
-    struct kept_names *names = arg;
-    if (errands_are_done(names->errands, ERRANDS_ATTRIBUTES)) {
-        return true;
-    }
-    errands_then(names->errands, ERRANDS_ATTRIBUTES, tell_dropped, names, ticket);
-    return false;
+    struct cache *names = arg;
+    return revoke_await(&names->mount->revocations, tell_dropped, names, ticket);
 }
 
 /* --- Names */
 
-static void free_name(struct kept_names *names, struct name *name)
+static void free_name(struct cache *names, struct name *name)
 {
     cairn_keep_forget(names->keep, &name->kept);
     hashtab_take(&names->by_key, name->hash);
@@ -120,7 +115,7 @@ static size_t name_size(const struct mapping_target *target)
                                                                   : 0;
 }
 
-static struct name *find_name(struct kept_names *names, const void *key, size_t key_size)
+static struct name *find_name(struct cache *names, const void *key, size_t key_size)
 {
     struct name *name = hashtab_find(&names->by_key, hash_bytes(key, key_size));
     bool is_it =
@@ -133,7 +128,7 @@ static struct name *find_name(struct kept_names *names, const void *key, size_t 
 }
 
 /* The one that was not used for longest goes, if the kernel doesn't go by it. */
-static bool make_room(struct kept_names *names)
+static bool make_room(struct cache *names)
 {
     struct name *last =
         names->count < NAMES_MAX ? NULL : container_of(names->used.prev, struct name, link);
@@ -146,7 +141,7 @@ static bool make_room(struct kept_names *names)
     return true;
 }
 
-static struct name *get_name(struct kept_names *names, const void *key, size_t key_size)
+static struct name *get_name(struct cache *names, const void *key, size_t key_size)
 {
     struct name *name = find_name(names, key, key_size);
     uint64_t hash = hash_bytes(key, key_size);
@@ -166,12 +161,15 @@ static struct name *get_name(struct kept_names *names, const void *key, size_t k
     return name;
 }
 
-bool kept_find(struct kept_names *names, struct resolve *resolve)
+bool cache_find(struct cache *names, struct resolve *resolve)
 {
     size_t size = name_size(&resolve->target);
     struct name *name =
-        names != NULL && size > 0 ? find_name(names, resolve->target.key, size) : NULL;
+        names->keep != NULL && size > 0 ? find_name(names, resolve->target.key, size) : NULL;
     if (name == NULL || !name->is_known || cairn_keep_left_us(names->keep, &name->kept) == 0) {
+        return false;
+    }
+    if (name->has_below && !resolve->expects_directory) {
         return false;
     }
     resolve->kind = name->kind;
@@ -183,20 +181,79 @@ bool kept_find(struct kept_names *names, struct resolve *resolve)
     return true;
 }
 
-const struct cairn_meta *kept_record(struct kept_names *names, const void *key, size_t key_size)
+const struct cairn_meta *cache_record(struct cache *names, const void *key, size_t key_size)
 {
-    const struct name *name = names != NULL ? find_name(names, key, key_size) : NULL;
-    bool is_file = name != NULL && name->is_known && name->kind == RESOLVE_FILE &&
-                   name->has_value && meta_type(&name->value_meta) == 0 &&
-                   name->value_meta.attributes.form != CAIRN_NAME;
-    return is_file && cairn_keep_left_us(names->keep, &name->kept) > 0 ? &name->value_meta : NULL;
+    bool is_marker = key_size > 1 && ((const char *)key)[key_size - 1] == '/';
+    const struct name *name = find_name(names, key, key_size - is_marker);
+    if (name == NULL || !name->is_known || cairn_keep_left_us(names->keep, &name->kept) == 0) {
+        return NULL;
+    }
+    if (is_marker) {
+        return name->has_marker ? &name->marker_meta : NULL;
+    }
+    return name->kind == RESOLVE_FILE ? &name->value_meta : NULL;
 }
 
-uint64_t kept_begin(struct kept_names *names, const struct resolve *resolve)
+const void *cache_value(struct cache *cache, const void *key, size_t key_size, uint64_t version)
+{
+    return values_find(&cache->values, span_of(key, key_size), version).data;
+}
+
+void cache_store_value(struct cache *cache, const void *key, size_t key_size, uint64_t version,
+                       const void *bytes, size_t size)
+{
+    if (cache->keep != NULL) {
+        values_put(&cache->values, span_of(key, key_size), version, span_of(bytes, size));
+    }
+}
+
+struct read {
+    struct cache *cache;
+    cairn_done done;
+    void *arg;
+    size_t key_size;
+    uint8_t key[];
+};
+
+static void read_done(void *arg, struct cairn_result *result)
+{
+    struct read *read = arg;
+    if (result->status == 0 && result->meta.attributes.form == 0) {
+        values_put(&read->cache->values, span_of(read->key, read->key_size), result->meta.version,
+                   span_of(result->value, result->value_size));
+    }
+    read->done(read->arg, result);
+    free(read);
+}
+
+int cache_submit(struct cache *cache, const struct cairn_request *request, cairn_done done,
+                 void *arg, uint64_t *id)
+{
+    bool is_read = cache->keep != NULL && request->verb == CAIRN_GET;
+    struct read *read = is_read ? malloc(sizeof *read + request->key_size) : NULL;
+    if (read == NULL) {
+        return cairn_submit(cache->mount->cairn, request, done, arg, id);
+    }
+    *read = (struct read){ cache, done, arg, request->key_size };
+    memcpy(read->key, request->key, request->key_size);
+    int status = cairn_submit(cache->mount->cairn, request, read_done, read, id);
+    if (status != 0) {
+        free(read);
+    }
+    return status;
+}
+
+int cache_submit_transaction(struct cache *cache, const struct cairn_transaction *transaction,
+                             cairn_done_transaction done, void *arg)
+{
+    return cairn_submit_transaction(cache->mount->cairn, transaction, done, arg);
+}
+
+uint64_t cache_begin(struct cache *names, const struct resolve *resolve)
 {
     const struct mapping_target *target = &resolve->target;
     size_t size = name_size(target), folder_size = size;
-    struct name *name = names != NULL && size > 0 ? get_name(names, target->key, size) : NULL;
+    struct name *name = names->keep != NULL && size > 0 ? get_name(names, target->key, size) : NULL;
     if (name == NULL) {
         return 0;
     }
@@ -207,7 +264,7 @@ uint64_t kept_begin(struct kept_names *names, const struct resolve *resolve)
     return cairn_keep_begin(names->keep, &name->kept, target->key, folder_size, target->key, size);
 }
 
-void kept_came(struct kept_names *names, const struct resolve *resolve, uint64_t turn)
+void cache_came(struct cache *names, const struct resolve *resolve, uint64_t turn)
 {
     struct name *name =
         turn != 0 ? find_name(names, resolve->target.key, name_size(&resolve->target)) : NULL;
@@ -228,23 +285,10 @@ void kept_came(struct kept_names *names, const struct resolve *resolve, uint64_t
     name->marker_meta = resolve->marker_meta;
 }
 
-void kept_note_filled(struct inode *folder, bool is_new)
-{
-    if (is_new || kept_is_filled(folder)) {
-        folder->filled_until_us = clock_now_us() + FILLED_US;
-    }
-}
-
-bool kept_is_filled(const struct inode *folder)
-{
-    return folder != NULL && folder->filled_until_us != 0 &&
-           clock_now_us() < folder->filled_until_us;
-}
-
-struct cairn_listing *kept_list(struct kept_names *names, const struct mapping_path *folder)
+struct cairn_listing *cache_list(struct cache *names, const struct mapping_path *folder)
 {
     struct mapping_target target;
-    if (names == NULL ||
+    if (names->keep == NULL ||
         mapping_path_to_key(&names->mount->mapping, folder->text, folder->size, &target) != 0 ||
         (target.kind != MAPPING_PLAIN && target.kind != MAPPING_ROOT)) {
         return NULL;
@@ -253,7 +297,7 @@ struct cairn_listing *kept_list(struct kept_names *names, const struct mapping_p
     return size <= CAIRN_KEY_BYTES_MAX ? cairn_keep_list(names->keep, target.key, size) : NULL;
 }
 
-void kept_listed(struct kept_names *names, struct cairn_listing *listing,
+void cache_listed(struct cache *names, struct cairn_listing *listing,
                  const struct mapping_path *path, const struct dir_entry *entry)
 {
     struct mapping_target target;
@@ -264,7 +308,8 @@ void kept_listed(struct kept_names *names, struct cairn_listing *listing,
         return;
     }
     struct name *name = get_name(names, target.key, target.key_size);
-    bool is_there = name == NULL || (name->is_known &&
+    bool is_there = name == NULL || S_ISCHR(meta_type(&entry->meta)) ||
+                    S_ISBLK(meta_type(&entry->meta)) || (name->is_known &&
                                      cairn_keep_left_us(names->keep, &name->kept) > 0);
     if (is_there ||
         !cairn_keep_listed(listing, &name->kept, target.key, target.key_size, !has_marker)) {
@@ -293,12 +338,12 @@ static bool is_same(const struct name *name, const struct inode *inode,
            is_equal;
 }
 
-double kept_tell(struct kept_names *names, struct inode *inode, const struct cairn_meta *meta)
+double cache_grant(struct cache *names, struct inode *inode, const struct cairn_meta *meta)
 {
     struct mapping_target target;
     uint64_t now_us = clock_now_us();
     bool is_top = inode->number == INODE_ROOT;
-    if (names == NULL || inode->is_detached || inode->is_apart || inode->is_virtual ||
+    if (names->keep == NULL || inode->is_detached || inode->is_apart || inode->is_virtual ||
         inode->data != NULL ||
         inode->type != 0 || /* a link is followed without a look at its attributes */
         drafts_are_of(names->mount, inode) || /* who writes it anew sees something else */
@@ -324,47 +369,50 @@ double kept_tell(struct kept_names *names, struct inode *inode, const struct cai
     return (double)(left_us - MARGIN_US) / 1e6;
 }
 
-void kept_forgot(struct kept_names *names, uint64_t number)
-{
-    if (names != NULL) {
-        errands_forgot(names->errands, number);
-    }
-}
-
-bool kept_is_told(const struct inode *inode)
+bool cache_is_granted(const struct inode *inode)
 {
     return inode->told_until_us != 0 && clock_now_us() < inode->told_until_us;
 }
 
-bool kept_leaves_fresh(const struct kept_names *names, const struct inode *inode)
-{
-    return names == NULL ||
-           (!kept_is_told(inode) && !(inode->is_directory && inode->has_fresh_meta));
-}
-
 /* --- Beginning and end */
 
-struct kept_names *kept_open(struct cairn *cairn, struct mount *mount, struct errands *errands)
+struct cache *cache_new(struct mount *mount)
 {
-    static const struct cairn_keep_events events = { on_drop, on_dropped };
-    struct kept_names *names = errands != NULL ? calloc(1, sizeof *names) : NULL;
-    if (names == NULL) {
-        return NULL;
+    struct cache *cache = calloc(1, sizeof *cache);
+    if (cache == NULL) {
+        abort();
     }
-    names->mount = mount;
-    names->errands = errands;
-    list_init(&names->used);
-    if (cairn_keep_open(cairn, &events, names, &names->keep) != 0) {
-        free(names);
-        return NULL;
-    }
-    return names;
+    cache->mount = mount;
+    list_init(&cache->used);
+    values_init(&cache->values);
+    return cache;
 }
 
-void kept_end(struct kept_names *names)
+void cache_enable(struct cache *cache)
 {
-    if (names != NULL) {
-        cairn_keep_end(names->keep);
-        cairn_step(names->mount->cairn);
+    static const struct cairn_keep_events events = { on_drop, on_dropped };
+    cairn_keep_open(cache->mount->cairn, &events, cache, &cache->keep);
+}
+
+bool cache_is_enabled(const struct cache *cache)
+{
+    return cache->keep != NULL;
+}
+
+struct cairn *cache_cairn(const struct cache *cache)
+{
+    return cache->mount->cairn;
+}
+
+const struct mapping *cache_mapping(const struct cache *cache)
+{
+    return &cache->mount->mapping;
+}
+
+void cache_end(struct cache *cache)
+{
+    if (cache->keep != NULL) {
+        cairn_keep_end(cache->keep);
+        cairn_step(cache->mount->cairn);
     }
 }

@@ -1,0 +1,119 @@
+/* Revocation of the kernel's cached attributes and names.
+ *
+ * R1  Attributes are revoked once the kernel has confirmed it or has forgotten the inode. ENOENT is
+ *     no confirmation: a process may be about to create the inode from an earlier reply. The kernel
+ *     does not report that moment, so the invalidation is repeated.
+ * R2  Expiring a name takes the directory's lock. Its holder may be waiting for a write that waits
+ *     for another mount in the same position. So no wait for a name outlasts the name's timeout.
+ * R3  A waiter is called only when everything before it in the queue is complete. */
+#include "revoke.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "fuse/op/op.h"
+#include "fuse/sys/host.h"
+#include "fuse/sys/notifier.h"
+
+enum { REPEAT_US = 500 };
+
+struct revocation {
+    struct list link;
+    struct revocations *revocations;
+    uint64_t until_us; /* 0: complete */
+    uint64_t number;   /* R1: the inode; otherwise 0 */
+    bool is_expiring;  /* R2: the notifier refers to it */
+    void (*done)(void *arg, uint64_t ticket);
+    void *arg;
+    uint64_t ticket;
+};
+
+void revoke_init(struct revocations *revocations, struct mount *mount)
+{
+    revocations->mount = mount;
+    list_init(&revocations->queue);
+}
+
+static struct revocation *enqueue(struct revocations *revocations, struct revocation contents)
+{
+    struct revocation *revocation = malloc(sizeof *revocation);
+    CHECK(revocation != NULL);
+    *revocation = contents;
+    revocation->revocations = revocations;
+    list_append(&revocations->queue, &revocation->link);
+    return revocation;
+}
+
+static bool try_attributes(struct mount *mount, uint64_t number)
+{
+    const struct inode *inode = inode_find(&mount->inodes, number);
+    return inode == NULL || notifier_drop_attributes(mount->notifier, number) != -ENOENT ||
+           inode->lookups == 0;
+}
+
+void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_t until_us)
+{
+    if (!try_attributes(revocations->mount, number)) {
+        enqueue(revocations, (struct revocation){ .number = number, .until_us = until_us });
+        mount_tick_at(revocations->mount, clock_now_us() + REPEAT_US);
+    }
+}
+
+static void name_expired(void *arg, int error)
+{
+    struct revocation *revocation = arg;
+    if (!list_is_linked(&revocation->link)) {
+        free(revocation); /* its timeout passed first */
+        return;
+    }
+    revocation->is_expiring = false;
+    revocation->until_us = 0;
+    mount_tick_at(revocation->revocations->mount, 0);
+}
+
+void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
+                 uint64_t until_us)
+{
+    struct revocation *revocation = NULL;
+    if (until_us != 0) {
+        revocation =
+            enqueue(revocations, (struct revocation){ .until_us = until_us, .is_expiring = true });
+        mount_tick_at(revocations->mount, until_us);
+    }
+    notifier_expire_name(revocations->mount->notifier, parent, name, strlen(name),
+                         revocation != NULL ? name_expired : NULL, revocation);
+}
+
+bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
+                  void *arg, uint64_t ticket)
+{
+    if (list_is_empty(&revocations->queue)) {
+        return true;
+    }
+    enqueue(revocations, (struct revocation){ .done = done, .arg = arg, .ticket = ticket });
+    return false;
+}
+
+void revoke_tick(struct revocations *revocations, uint64_t now_us)
+{
+    struct mount *mount = revocations->mount;
+    LIST_FOR_SAFE(link, &revocations->queue)
+    {
+        struct revocation *revocation = container_of(link, struct revocation, link);
+        bool is_complete = now_us >= revocation->until_us ||
+                           (revocation->number != 0 && try_attributes(mount, revocation->number));
+        if (!is_complete) {
+            mount_tick_at(mount, revocation->number != 0 ? now_us + REPEAT_US : revocation->until_us);
+        } else if (revocation->done == NULL || revocations->queue.next == link) { /* R3 */
+            list_remove(link);
+            if (revocation->done != NULL) {
+                revocation->done(revocation->arg, revocation->ticket);
+            }
+            if (!revocation->is_expiring) {
+                free(revocation);
+            }
+        }
+    }
+}

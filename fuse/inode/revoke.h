@@ -1,0 +1,32 @@
+/* Takes back what the kernel was allowed to cache, and reports when that is complete. */
+#ifndef FUSE_REVOKE_H
+#define FUSE_REVOKE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+
+struct mount;
+
+/* Revocations in progress and their waiters, in order of arrival. */
+struct revocations {
+    struct mount *mount;
+    struct list queue;
+};
+
+void revoke_init(struct revocations *revocations, struct mount *mount);
+
+/* In the next two, `until_us` is the monotonic time at which the kernel's timeout has certainly
+ * passed. The revocation is complete then at the latest. */
+void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_t until_us);
+/* With `until_us` 0, nothing waits for the name. */
+void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
+                 uint64_t until_us);
+
+/* Returns true if all revocations so far are complete. Otherwise calls `done` once they are. */
+bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
+                  void *arg, uint64_t ticket);
+void revoke_tick(struct revocations *revocations, uint64_t now_us);
+
+#endif

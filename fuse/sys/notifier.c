@@ -1,0 +1,161 @@
+/* Two threads send the blocking invalidations, each in the order of submission. Pages and names
+ * have separate threads, so that an open never waits for the lock of some directory. */
+#include "notifier.h"
+
+#define FUSE_USE_VERSION 314
+#include <errno.h>
+#include <fuse_lowlevel.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+
+#include "base/check.h"
+#include "base/list.h"
+
+struct job {
+    struct list link;
+    uint64_t number; /* of the inode, or of the name's directory */
+    notifier_done done;
+    void *arg;
+    size_t size; /* of the name; 0 for pages */
+    char name[];
+};
+
+struct worker {
+    struct notifier *notifier;
+    pthread_cond_t has_jobs;
+    struct list jobs;
+};
+
+struct notifier {
+    struct fuse_session *session;
+    int event_fd;
+    pthread_mutex_t lock; /* protects the three lists */
+    struct worker pages, names;
+    struct list finished;
+};
+
+/* A kernel that cannot expire a name invalidates it, which also detaches whatever is mounted on it.
+ * libfuse 3.14 leaves that fallback to the kernel; later versions return ENOSYS and send nothing. */
+static void expire_name(struct fuse_session *session, const struct job *job)
+{
+#ifdef CAIRN_FUSE_EXPIRE_WITHOUT_FLAGS
+    int status = fuse_lowlevel_notify_expire_entry(session, job->number, job->name, job->size);
+#else
+    int status = fuse_lowlevel_notify_expire_entry(session, job->number, job->name, job->size,
+                                                   FUSE_LL_EXPIRE_ONLY);
+#endif
+    if (status == -ENOSYS) {
+        fuse_lowlevel_notify_inval_entry(session, job->number, job->name, job->size);
+    }
+}
+
+static struct job *await_job(struct worker *worker)
+{
+    struct list *link;
+    pthread_mutex_lock(&worker->notifier->lock);
+    while ((link = list_take_first(&worker->jobs)) == NULL) {
+        pthread_cond_wait(&worker->has_jobs, &worker->notifier->lock);
+    }
+    pthread_mutex_unlock(&worker->notifier->lock);
+    return container_of(link, struct job, link);
+}
+
+static void *work(void *arg)
+{
+    struct worker *worker = arg;
+    struct notifier *notifier = worker->notifier;
+    for (;;) {
+        struct job *job = await_job(worker);
+        if (job->size > 0) {
+            expire_name(notifier->session, job);
+        } else {
+            fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
+        }
+        if (job->done == NULL) {
+            free(job);
+            continue;
+        }
+        pthread_mutex_lock(&notifier->lock);
+        list_append(&notifier->finished, &job->link);
+        pthread_mutex_unlock(&notifier->lock);
+        eventfd_write(notifier->event_fd, 1);
+    }
+    return NULL;
+}
+
+static bool start_worker(struct notifier *notifier, struct worker *worker)
+{
+    pthread_t thread;
+    worker->notifier = notifier;
+    list_init(&worker->jobs);
+    return pthread_cond_init(&worker->has_jobs, NULL) == 0 &&
+           pthread_create(&thread, NULL, work, worker) == 0;
+}
+
+struct notifier *notifier_new(struct fuse_session *session)
+{
+    struct notifier *notifier = calloc(1, sizeof *notifier);
+    CHECK(notifier != NULL);
+    notifier->session = session;
+    notifier->event_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    list_init(&notifier->finished);
+    bool is_started = notifier->event_fd >= 0 && pthread_mutex_init(&notifier->lock, NULL) == 0 &&
+                      start_worker(notifier, &notifier->pages) &&
+                      start_worker(notifier, &notifier->names);
+    return is_started ? notifier : NULL; /* not freed: one thread may be running */
+}
+
+int notifier_fd(const struct notifier *notifier)
+{
+    return notifier->event_fd;
+}
+
+void notifier_step(struct notifier *notifier)
+{
+    eventfd_t count;
+    if (eventfd_read(notifier->event_fd, &count) != 0) {
+        return;
+    }
+    for (; count > 0; count--) {
+        pthread_mutex_lock(&notifier->lock);
+        struct list *link = list_take_first(&notifier->finished);
+        pthread_mutex_unlock(&notifier->lock);
+        CHECK(link != NULL); /* a job is counted after it was appended */
+        struct job *job = container_of(link, struct job, link);
+        job->done(job->arg, 0);
+        free(job);
+    }
+}
+
+/* With a negative offset the kernel touches no page and takes no lock that a request can hold. */
+int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
+{
+    return fuse_lowlevel_notify_inval_inode(notifier->session, number, -1, 0);
+}
+
+static void submit(struct worker *worker, uint64_t number, const char *name, size_t size,
+                   notifier_done done, void *arg)
+{
+    struct job *job = calloc(1, sizeof *job + size + 1);
+    CHECK(job != NULL);
+    *job = (struct job){ .number = number, .done = done, .arg = arg, .size = size };
+    memcpy(job->name, name, size);
+    pthread_mutex_lock(&worker->notifier->lock);
+    list_append(&worker->jobs, &job->link);
+    pthread_cond_signal(&worker->has_jobs);
+    pthread_mutex_unlock(&worker->notifier->lock);
+}
+
+void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
+{
+    submit(&notifier->pages, number, "", 0, done, arg);
+}
+
+void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                          notifier_done done, void *arg)
+{
+    CHECK(size > 0);
+    submit(&notifier->names, parent, name, size, done, arg);
+}

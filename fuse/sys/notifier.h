@@ -1,0 +1,31 @@
+/* Kernel invalidations. Those that can block run on threads of their own, because they may wait for
+ * a request that only the event loop can answer. Call these functions from the event loop only. */
+#ifndef FUSE_NOTIFIER_H
+#define FUSE_NOTIFIER_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+struct fuse_session;
+struct notifier;
+
+/* Runs in notifier_step, with error 0. */
+typedef void (*notifier_done)(void *arg, int error);
+
+/* Returns NULL if the threads cannot be started. They end with the process, which must not join
+ * them: the kernel may block them until the process is gone. */
+struct notifier *notifier_new(struct fuse_session *session);
+/* Readable when notifier_step has callbacks to run. */
+int notifier_fd(const struct notifier *notifier);
+void notifier_step(struct notifier *notifier);
+
+/* Invalidates an inode's attributes, and those in replies that are still on their way to it. Does
+ * not block. Returns 0, or -ENOENT if the kernel does not have the inode. */
+int notifier_drop_attributes(struct notifier *notifier, uint64_t number);
+/* Invalidates an inode's pages and attributes; waits for reads in progress. `done` may be NULL. */
+void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg);
+/* Makes the kernel look a name up again; waits for the directory's lock. `done` may be NULL. */
+void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                          notifier_done done, void *arg);
+
+#endif
