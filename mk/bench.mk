@@ -26,7 +26,7 @@ $(BENCH_GAPS) $(BENCH_TRANSFER): $(BUILD)/bench/%: $(BUILD)/obj/bench/%.o $(BUIL
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
-deps-bench: ## install etcd, Redis, sshfs and perf for the benchmarks with apt (starts no service)
+deps-bench: ## install etcd, Redis, sshfs, MooseFS, GlusterFS and perf for the benchmarks with apt (starts no service)
 	@mk/deps.sh bench
 
 # The published figures. `figures` builds nothing, because it needs an idle machine from the start.

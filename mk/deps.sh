@@ -24,7 +24,8 @@ iproute2 procps python3-django python3-sqlalchemy python3-psycopg2"
 [ "${1:-}" = monitoring ] && packages="$packages prometheus"
 [ "${1:-}" = deb ] && packages="$packages debhelper po-debconf"
 [ "${1:-}" = deb-check ] && packages="$packages dpkg-dev mmdebstrap"
-[ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf"
+[ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf
+moosefs-master moosefs-chunkserver moosefs-client glusterfs-server"
 
 # The PostgreSQL that pg_config names, or the distribution's if none is installed. One that does not come
 # from packages needs none.
