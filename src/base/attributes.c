@@ -5,7 +5,7 @@
 
 void attributes_merge(struct attributes *to, const struct attributes *from, uint32_t mask)
 {
-    mask &= from->mask;
+    mask &= from->mask & ATTRIBUTE_ALL;
     to->mask |= mask;
     to->mode = mask & ATTRIBUTE_MODE ? from->mode : to->mode;
     to->uid = mask & ATTRIBUTE_UID ? from->uid : to->uid;
@@ -31,6 +31,10 @@ void attributes_pack(const struct attributes *attributes, uint8_t *at)
     put_u32(at + 20, mask & ATTRIBUTE_EXPIRES ? attributes->ttl : 0);
     put_u64(at + 24, mask & ATTRIBUTE_MTIME ? attributes->mtime_us : 0);
     put_u64(at + 32, mask & ATTRIBUTE_EXPIRES ? attributes->expires_at_us : 0);
+    if (mask & ATTRIBUTE_IDENTITY) {
+        put_u64(at + 40, attributes->id);
+        put_u64(at + 48, attributes->ctime_us);
+    }
 }
 
 bool attributes_unpack(struct reader *reader, struct attributes *out)
@@ -45,8 +49,11 @@ bool attributes_unpack(struct reader *reader, struct attributes *out)
     out->ttl = reader_u32(reader);
     out->mtime_us = reader_u64(reader);
     out->expires_at_us = reader_u64(reader);
+    out->id = mask & ATTRIBUTE_IDENTITY ? reader_u64(reader) : 0;
+    out->ctime_us = mask & ATTRIBUTE_IDENTITY ? reader_u64(reader) : 0;
+    uint32_t known = ATTRIBUTE_ALL | (out->id != 0 || out->ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0);
     return out->form <= FORM_MOVED && out->ttl < 2u * ATTRIBUTES_TTL_SECONDS && mask != 0 &&
-           (mask & ~(uint32_t)ATTRIBUTE_ALL) == 0 && (mask & ATTRIBUTE_MODE || out->mode == 0) &&
+           (mask & ~known) == 0 && (mask & ATTRIBUTE_MODE || out->mode == 0) &&
            (mask & ATTRIBUTE_UID || out->uid == 0) && (mask & ATTRIBUTE_GID || out->gid == 0) &&
            (mask & ATTRIBUTE_FLAGS || out->flags == 0) &&
            (mask & ATTRIBUTE_MTIME || out->mtime_us == 0) &&

@@ -8,9 +8,10 @@
 #define BASE_ATTRIBUTES_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
-enum { ATTRIBUTES_PACKED_BYTES = 40 };
+enum { ATTRIBUTES_PACKED_BYTES = 40, ATTRIBUTES_IDENTITY_BYTES = 16 };
 
 enum attribute_mask {
     ATTRIBUTE_MODE = 1,
@@ -19,7 +20,9 @@ enum attribute_mask {
     ATTRIBUTE_MTIME = 8,
     ATTRIBUTE_FLAGS = 16,
     ATTRIBUTE_EXPIRES = 32,
-    ATTRIBUTE_ALL = 63,
+    ATTRIBUTE_ALL = 63, /* those that users see, and the only ones in the mask of a message */
+    /* From LEVEL_0_2: `id` or `ctime_us` is not 0 (docs/internals/file-identity.md). */
+    ATTRIBUTE_IDENTITY = 128,
 };
 
 enum record_flags { RECORD_DIRECTORY = 1 };
@@ -45,7 +48,17 @@ struct attributes {
     uint32_t form; /* enum record_form */
     uint64_t mtime_us; /* without ATTRIBUTE_MTIME, this is hlc_to_us of the record's time */
     uint64_t expires_at_us;
+    uint64_t id, ctime_us; /* file id and change time; 0: none. Set by attributes_set_identity */
 };
+
+static inline void attributes_set_identity(struct attributes *attributes, uint64_t id,
+                                           uint64_t ctime_us)
+{
+    attributes->id = id;
+    attributes->ctime_us = ctime_us;
+    attributes->mask &= ATTRIBUTE_ALL;
+    attributes->mask |= id != 0 || ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0;
+}
 
 /* A TTL is encoded in 32 bits: as milliseconds up to about 12 days, and above that as seconds,
  * rounded up, with this bit set. 0 means no TTL. A TTL above 34 years is cut to 34 years. */
@@ -76,12 +89,17 @@ static inline void attributes_carry_reference(struct attributes *attributes)
 #define ATTRIBUTE_END_KEPT UINT64_MAX
 
 /* Copies into `to` the attributes that are present in `from` and named in `mask`. An expiry of 0
- * removes the expiry. The TTL and the form are not copied. */
+ * removes the expiry. The TTL, the form and the identity are not copied. */
 void attributes_merge(struct attributes *to, const struct attributes *from, uint32_t mask);
 
 /* The packed form that commands use, with sizes in bytes: mask 2, form 2, mode 4, uid 4, gid 4,
- * flags 4, TTL 4, mtime 8, expiry 8. Fields that the mask does not name are zero. attributes_unpack
- * returns false if the bytes are not a valid packing or the mask is empty. */
+ * flags 4, TTL 4, mtime 8, expiry 8. Fields that the mask does not name are zero. With
+ * ATTRIBUTE_IDENTITY, id 8 and change time 8 follow. attributes_unpack returns false if the bytes
+ * are not a valid packing or the mask is empty. */
+static inline size_t attributes_packed_size(uint32_t mask)
+{
+    return ATTRIBUTES_PACKED_BYTES + (mask & ATTRIBUTE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0);
+}
 struct reader; /* base/bytes.h */
 void attributes_pack(const struct attributes *attributes, uint8_t *at);
 bool attributes_unpack(struct reader *reader, struct attributes *out);

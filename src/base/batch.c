@@ -2,15 +2,24 @@
  * encoding, because replicas compare the bytes that they hold. */
 #include "base/batch.h"
 
+#include "base/batch_note.h"
 #include "base/batch_range.h"
+#include "base/file_id.h"
 #include "base/hash.h"
 #include "base/limits.h"
 
-enum { ITEM_HEAD_BYTES = 24, ITEM_HAS_FENCE = 64, ITEM_HAS_ATTRIBUTES = 128 };
+enum {
+    ITEM_HEAD_BYTES = 24,
+    ITEM_HAS_ANCESTORS = 32,
+    ITEM_HAS_FENCE = 64,
+    ITEM_HAS_ATTRIBUTES = 128,
+};
 
 size_t batch_item_size(const struct batch_item *item)
 {
-    return ITEM_HEAD_BYTES + (item->attributes.mask != 0 ? ATTRIBUTES_PACKED_BYTES : 0) +
+    uint32_t mask = item->attributes.mask;
+    return ITEM_HEAD_BYTES + (mask != 0 ? attributes_packed_size(mask) : 0) +
+           (item->ancestors.size > 0 ? 2 + item->ancestors.size : 0) +
            (item->fence != 0 ? 8 : 0) + item->key.size + item->value.size + item->expected.size;
 }
 
@@ -32,6 +41,7 @@ uint8_t *batch_item_pack(uint8_t *at, const struct batch_item *item)
 {
     bool has_attributes = item->attributes.mask != 0;
     at[0] = (uint8_t)(item->kind | (has_attributes ? ITEM_HAS_ATTRIBUTES : 0) |
+                      (item->ancestors.size > 0 ? ITEM_HAS_ANCESTORS : 0) |
                       (item->fence != 0 ? ITEM_HAS_FENCE : 0));
     at[1] = item->condition;
     put_u16(at + 2, (uint16_t)item->key.size);
@@ -42,11 +52,15 @@ uint8_t *batch_item_pack(uint8_t *at, const struct batch_item *item)
     at += ITEM_HEAD_BYTES;
     if (has_attributes) {
         attributes_pack(&item->attributes, at);
-        at += ATTRIBUTES_PACKED_BYTES;
+        at += attributes_packed_size(item->attributes.mask);
     }
     if (item->fence != 0) {
         put_u64(at, item->fence);
         at += 8;
+    }
+    if (item->ancestors.size > 0) {
+        put_u16(at, (uint16_t)item->ancestors.size);
+        at = pack_span(at + 2, item->ancestors);
     }
     return pack_span(pack_span(pack_span(at, item->key), item->value), item->expected);
 }
@@ -56,8 +70,10 @@ static bool is_sound(const struct batch_item *item)
     bool has_attributes = item->attributes.mask != 0;
     bool is_bare = item->value.size == 0;
     if (item->key.size == 0 || item->key.size > LIMIT_KEY_BYTES ||
-        item->value.size > LIMIT_VALUE_BYTES || item->condition > BATCH_IF_VALUE ||
-        (item->condition != BATCH_IF_VERSION && item->version != 0 &&
+        item->value.size > LIMIT_VALUE_BYTES || item->condition > BATCH_IF_ID ||
+        (item->ancestors.size > 0 && item->kind != BATCH_PUT) ||
+        (item->condition != BATCH_IF_VERSION && item->condition != BATCH_IF_ID &&
+         item->version != 0 &&
          !(item->condition == BATCH_IF_VALUE &&
            (item->kind == BATCH_DELETE || item->kind == BATCH_PUT))) ||
         (item->condition != BATCH_IF_VALUE && item->expected.size != 0)) {
@@ -67,7 +83,7 @@ static bool is_sound(const struct batch_item *item)
     case BATCH_CHECK:
         return is_bare && !has_attributes && item->condition != BATCH_ALWAYS && item->fence == 0;
     case BATCH_PUT:
-        return true;
+        return ancestors_are_sound(item->ancestors);
     case BATCH_DELETE:
         return is_bare && (!has_attributes || (item->attributes.mask == ATTRIBUTE_FLAGS &&
                                                item->condition != BATCH_ALWAYS));
@@ -76,6 +92,10 @@ static bool is_sound(const struct batch_item *item)
     case BATCH_RANGE:
         return !has_attributes && item->condition == BATCH_ALWAYS && item->fence == 0 &&
                batch_range_is_sound(item);
+    case BATCH_FILE_NOTE:
+    case BATCH_DIRECTORY_NOTE:
+        return !has_attributes && item->condition == BATCH_ALWAYS && item->fence == 0 &&
+               batch_note_unpack(item, &(struct batch_note){ 0 });
     default:
         return false;
     }
@@ -86,7 +106,7 @@ bool batch_next(struct span *rest, struct batch_item *out)
     struct reader reader = reader_of(*rest);
     struct batch_item item = { 0 };
     uint8_t kind = reader_u8(&reader);
-    item.kind = kind & (ITEM_HAS_FENCE - 1);
+    item.kind = kind & (ITEM_HAS_ANCESTORS - 1);
     item.condition = reader_u8(&reader);
     size_t key_size = reader_u16(&reader);
     size_t value_size = reader_u32(&reader), expected_size = reader_u32(&reader);
@@ -97,6 +117,12 @@ bool batch_next(struct span *rest, struct batch_item *out)
     }
     if (kind & ITEM_HAS_FENCE && (item.fence = reader_u64(&reader)) == 0) {
         return false;
+    }
+    if (kind & ITEM_HAS_ANCESTORS) {
+        item.ancestors = reader_span(&reader, reader_u16(&reader));
+        if (item.ancestors.size == 0) {
+            return false;
+        }
     }
     item.key = reader_span(&reader, key_size);
     item.value = reader_span(&reader, value_size);

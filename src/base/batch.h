@@ -4,15 +4,18 @@
  *
  * A batch is a sequence of items with this layout:
  *   offset size field
- *        0    1 kind (enum batch_kind), plus 128 if attributes follow, plus 64 if a fence does
+ *        0    1 kind (enum batch_kind), plus 128 if attributes follow, 64 if a fence does, and 32
+ *               if ancestors do
  *        1    1 condition (enum batch_condition)
  *        2    2 key size
  *        4    4 value size, for a put
  *        8    4 size of the expected value, for BATCH_IF_VALUE
  *       12    4 CRC32C of key and value (a record's checksum continues from it)
- *       16    8 version, for BATCH_IF_VERSION; a write with BATCH_IF_VALUE checks it unless 0
- *        …   40 attributes (attributes_pack)
+ *       16    8 version, for BATCH_IF_VERSION; a write with BATCH_IF_VALUE checks it unless 0;
+ *               the file id, for BATCH_IF_ID
+ *        …    … attributes (attributes_pack)
  *        …    8 fence: the write is refused if the key has seen a greater one
+ *        …    2 size of the ancestors of a put, and then these (base/file_id.h)
  *        …      key, value, expected value
  *
  * All conditions are evaluated before the first write, so the order of items does not matter. No
@@ -22,7 +25,8 @@
  * record must refer to the same list of extended attributes as these flags (request/tickets.c).
  *
  * From LEVEL_0_2, a BATCH_RANGE item is a condition on a key range. Its key is not a user's key
- * (batch_range.h). Older nodes refuse the kind as malformed.
+ * (batch_range.h). Older nodes refuse the kind as malformed. The same holds for forwarding notes
+ * (batch_note.h), BATCH_IF_ID, ancestors and ATTRIBUTE_IDENTITY.
  *
  * A *fence* is a number that grows with each holder of a lock. The client packs items with
  * batch_item_pack (client/features/txn.c); the node that receives them and every replica read them
@@ -34,16 +38,28 @@
 
 #include "base/attributes.h"
 #include "base/bytes.h"
+#include "base/name.h"
 
-enum batch_kind { BATCH_CHECK, BATCH_PUT, BATCH_DELETE, BATCH_SETATTR, BATCH_RANGE };
+enum batch_kind {
+    BATCH_CHECK,
+    BATCH_PUT,
+    BATCH_DELETE,
+    BATCH_SETATTR,
+    BATCH_RANGE,
+    BATCH_FILE_NOTE,
+    BATCH_DIRECTORY_NOTE,
+};
 
-/* The first four have the same numbers as the conditions in commands and messages. */
+enum { BATCH_GROUP_BYTES = 4 };
+
+/* All but BATCH_IF_VALUE have the same numbers as the conditions in commands and messages. */
 enum batch_condition {
     BATCH_ALWAYS,
     BATCH_IF_ABSENT,
     BATCH_IF_VERSION,
     BATCH_IF_PRESENT,
-    BATCH_IF_VALUE
+    BATCH_IF_VALUE,
+    BATCH_IF_ID,
 };
 
 struct batch_item {
@@ -52,12 +68,43 @@ struct batch_item {
     struct attributes attributes;     /* for puts and setattrs; mask 0 if none */
     uint64_t fence;                   /* for writes; 0 if none */
     struct span key, value, expected; /* borrowed */
+    struct span ancestors;            /* for puts; borrowed */
     uint32_t checksum;
 };
 
 static inline bool batch_writes(const struct batch_item *item)
 {
-    return item->kind != BATCH_CHECK && item->kind != BATCH_RANGE;
+    return item->kind >= BATCH_PUT && item->kind <= BATCH_SETATTR;
+}
+
+/* Whether the item checks or writes the record of its key. */
+static inline bool batch_has_record(const struct batch_item *item)
+{
+    return item->kind <= BATCH_SETATTR;
+}
+
+static inline bool batch_is_note(const struct batch_item *item)
+{
+    return item->kind == BATCH_FILE_NOTE || item->kind == BATCH_DIRECTORY_NOTE;
+}
+
+/* Whether the item's key is the group number of a partition, in BATCH_GROUP_BYTES. */
+static inline bool batch_names_group(const struct batch_item *item)
+{
+    return item->kind == BATCH_RANGE || item->kind == BATCH_DIRECTORY_NOTE;
+}
+
+/* Whether the item addresses a hard link's own record, and not its inode (base/name.h). */
+static inline bool batch_addresses_link(const struct batch_item *item)
+{
+    return item->condition != BATCH_IF_ID && (item->version & NAME_VERSION);
+}
+
+/* Whether the item uses file identity, which needs LEVEL_0_2. */
+static inline bool batch_uses_ids(const struct batch_item *item)
+{
+    return batch_is_note(item) || item->condition == BATCH_IF_ID || item->ancestors.size > 0 ||
+           (item->attributes.mask & ATTRIBUTE_IDENTITY);
 }
 
 size_t batch_item_size(const struct batch_item *item);

@@ -36,7 +36,7 @@ extern const char batch_range_limit_text[], batch_range_level_text[];
 
 enum {
     BATCH_RANGE_BOUND_BYTES = LIMIT_KEY_BYTES + 1, /* as in a scan */
-    BATCH_RANGE_GROUP_BYTES = 4,
+    BATCH_RANGE_GROUP_BYTES = BATCH_GROUP_BYTES,
     BATCH_RANGE_HEAD_BYTES = 18,
     BATCH_RANGE_ROOM =
         BATCH_RANGE_GROUP_BYTES + BATCH_RANGE_HEAD_BYTES + 2 * BATCH_RANGE_BOUND_BYTES,

@@ -29,4 +29,25 @@ static inline bool key_is_directory(struct span key)
     return key.size > 0 && key.data[key.size - 1] == '/';
 }
 
+/* The *ancestors* of a key are the ids of the directories above it, 8 bytes each: the first belongs
+ * to the prefix that ends with the key's first slash, and so on. The list may end early, and an id
+ * of 0 is not checked. A key has room for no more directories with names than the limit. */
+enum { ANCESTORS_MAX = 256, ANCESTOR_BYTES = 8 };
+
+static inline bool ancestors_are_sound(struct span ancestors)
+{
+    return ancestors.size % ANCESTOR_BYTES == 0 && ancestors.size / ANCESTOR_BYTES <= ANCESTORS_MAX;
+}
+
+static inline uint64_t ancestors_get(struct span ancestors, size_t index)
+{
+    return index < ancestors.size / ANCESTOR_BYTES
+               ? get_u64(ancestors.data + index * ANCESTOR_BYTES)
+               : 0;
+}
+
+/* A get in the space NOTES returns this value: the id of what has moved (8 bytes), the size of its
+ * old key (2 bytes), and then the new form of the key that was asked for. */
+enum { FOLLOWED_HEAD_BYTES = 10 };
+
 #endif

@@ -75,7 +75,7 @@ enum {
 /* Bits of a record's mask in addition to those of enum attribute_mask (store/record.h). */
 enum {
     FORMAT_RECORD_HAS_FENCE = 64, /* reserved: 8 bytes, the greatest fencing number seen */
-    /* reserved: a 4-byte size, then that many bytes of future fields */
+    /* a 4-byte size, then that many bytes: from LEVEL_0_2, the file id and the change time */
     FORMAT_RECORD_HAS_MORE = 128,
 };
 

@@ -274,7 +274,8 @@ struct cairn_meta {
     uint64_t time_us;       /* time of that change, by the primary's wall clock */
     uint64_t size;          /* size of the value in bytes */
     struct cairn_attributes attributes;
-    /* See "File identity". Both are 0 if the record stores none, and in the changes of a watch. */
+    /* See "File identity". Both are 0 if the record stores none. Watches, and scans with a `shape`,
+     * may omit them. */
     uint64_t id;            /* the stored file id; cairn_file_id also covers records without one */
     uint64_t ctime_us;      /* the change time that the last write gave; if 0, use time_us */
 };
@@ -553,9 +554,9 @@ int cairn_txn_begin(struct cairn *cairn, struct cairn_txn **out);
  * repeated read returns the same result. Free the result with cairn_result_free. */
 int cairn_txn_get(struct cairn_txn *txn, const void *key, size_t key_size, struct cairn_result *result);
 
-/* Buffers a copy of a PUT or DELETE; other verbs return CAIRN_USAGE. Its condition is checked at
- * the commit. A later write of the same key replaces the earlier one, but keeps the earlier one's
- * condition. */
+/* Buffers a copy of a PUT or DELETE; other verbs, CAIRN_IF_ID and `ancestors` return CAIRN_USAGE.
+ * Its condition is checked at the commit. A later write of the same key replaces the earlier one,
+ * but keeps the earlier one's condition. */
 int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request);
 
 /* Blocking. Commits like cairn_transact, and frees the transaction whatever the result. `outcome`
@@ -760,8 +761,8 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
  *
  * FORWARDING NOTES. Each cairn_move of a transaction leaves a note that says where the file went,
  * and removes the note that the same file left at `to`. The first hard link of a file leaves a note
- * that leads to its linked inode. A note lasts ten minutes. A partition keeps up to 16,384 notes of
- * files and as many of directories, and drops older ones early when it nears that limit.
+ * that leads to its linked inode. A note lasts at least ten minutes, unless its partition has
+ * several thousand newer notes of the same kind (files or directories).
  *
  * The move of a directory needs a range condition that covers the prefix `from`, and `writes` must
  * move all keys below it. Those keys need no moves of their own. A PUT whose `ancestors` name a

@@ -45,8 +45,10 @@ static int request_check(const struct cairn_request *request)
         return ERR_VALUE_TOO_LARGE;
     }
     bool is_read = request->verb == CAIRN_GET || request->verb == CAIRN_GET_META;
-    if ((unsigned)request->verb > CAIRN_SETATTR ||
-        (unsigned)request->condition > CAIRN_IF_PRESENT ||
+    if ((unsigned)request->verb > CAIRN_FOLLOW || (unsigned)request->condition > CAIRN_IF_ID ||
+        request->condition == CAIRN_IF_VALUE || !identity_is_sound(request) ||
+        (request->verb == CAIRN_FOLLOW &&
+         (request->condition != CAIRN_ALWAYS || request->consistency != CAIRN_LINEARIZABLE)) ||
         (unsigned)request->consistency > CAIRN_SNAPSHOT || (unsigned)request->ack > CAIRN_ACK_ALL ||
         (is_read && request->max_staleness_ms && request->consistency < CAIRN_STALE) ||
         (request->consistency == CAIRN_SNAPSHOT && (!request->snapshot || !is_read)) ||
@@ -58,15 +60,38 @@ static int request_check(const struct cairn_request *request)
     return 0;
 }
 
+/* Takes over what the request says about file identity. Returns the end of what it copied. */
+static uint8_t *operation_init_identity(struct operation *operation,
+                                        const struct cairn_request *request, uint8_t *bytes)
+{
+    bool is_stored = request->verb == CAIRN_PUT || request->verb == CAIRN_SETATTR;
+    bool is_compared = request->condition == CAIRN_IF_ID;
+    operation->id = is_stored || is_compared || request->verb == CAIRN_FOLLOW ? request->id : 0;
+    operation->ctime_us = is_stored ? request->ctime_us : 0;
+    operation->version = is_compared ? request->id : request->version;
+    if (request->verb == CAIRN_FOLLOW) {
+        operation->verb = CAIRN_GET;
+        operation->space = CAIRN__V1__SPACE__NOTES;
+        operation->is_alone = true;
+    }
+    if (request->ancestor_count == 0) {
+        return bytes;
+    }
+    struct span ancestors = ancestors_of_caller(request);
+    bytes += -(uintptr_t)bytes % ANCESTOR_BYTES;
+    operation->ancestors = span_of(memcpy(bytes, ancestors.data, ancestors.size), ancestors.size);
+    operation->is_alone = true; /* the message of a MULTI has no room for them */
+    return bytes + ancestors.size;
+}
+
 static uint8_t *operation_init(struct core *core, struct call *call, struct operation *operation,
                                const struct cairn_request *request, uint8_t *bytes)
 {
     operation->call = call;
     operation->verb = (uint8_t)request->verb;
     operation->condition = (uint8_t)request->condition;
-    operation->is_write = request->verb != CAIRN_GET && request->verb != CAIRN_GET_META &&
-                          (int)request->verb < CORE_OUTCOME;
-    operation->version = request->version;
+    bytes = operation_init_identity(operation, request, bytes);
+    operation->is_write = operation->verb > CAIRN_GET_META && operation->verb < CORE_OUTCOME;
     operation->consistency =
         (uint8_t)(operation->is_write ? CAIRN_LINEARIZABLE : request->consistency);
     operation->ack = (uint8_t)request->ack;
@@ -131,6 +156,9 @@ static int call_make(struct core *core, const struct cairn_request *requests, si
     size_t bytes = 0;
     for (size_t i = 0; i < count; i++) {
         bytes += requests[i].key_size + requests[i].value_size;
+        if (requests[i].ancestor_count > 0) {
+            bytes += ancestors_of_caller(&requests[i]).size + ANCESTOR_BYTES; /* with alignment */
+        }
     }
     struct call *call = call_new(core, count, bytes);
     if (!call) {
@@ -578,6 +606,13 @@ static bool operation_is_too_new(const struct core *core, const struct operation
            core->topology->feature_level < LEVEL_EXPIRY;
 }
 
+/* Nodes of 0.1.0 would ignore the fields. */
+static bool operation_uses_ids(const struct operation *operation)
+{
+    return operation->id != 0 || operation->ctime_us != 0 || operation->ancestors.size > 0 ||
+           operation->space == CAIRN__V1__SPACE__NOTES;
+}
+
 static struct link *operation_choose(struct core *core, const struct operation *operation,
                                      size_t partition)
 {
@@ -593,6 +628,12 @@ static void operation_route(struct core *core, struct operation *operation)
     if (operation_needs_word(core, operation)) {
         operation_wait(core, operation, OPERATION_HOMELESS, &core->homeless);
         core->topology_wanted = true;
+        return;
+    }
+    if (core->topology->feature_level < LEVEL_0_2 && operation_uses_ids(operation)) {
+        core->topology_wanted = true; /* the level may have risen */
+        snprintf(core->trouble, sizeof core->trouble, FILE_ID_LEVEL_TEXT);
+        operation_finish(core, operation, ERR_UNSUPPORTED);
         return;
     }
     if (operation->is_name && operation->verb == CAIRN_DELETE) { /* it would only be refused */

@@ -27,7 +27,7 @@ _Static_assert((int)CAIRN_NOT_FOUND == (int)ERR_NOT_FOUND &&
                    (int)CAIRN_STORE_FULL == (int)ERR_STORE_FULL &&
                    (int)CAIRN_LIMIT == (int)ERR_LIMIT && (int)CAIRN_ABORTED == (int)ERR_ABORTED &&
                    (int)CAIRN_SNAPSHOT_LOST == (int)ERR_SNAPSHOT_LOST &&
-                   (int)CAIRN_FENCED == (int)ERR_FENCED &&
+                   (int)CAIRN_FENCED == (int)ERR_FENCED && (int)CAIRN_MOVED == (int)ERR_MOVED &&
                    (int)CAIRN_LOCK_LOST == (int)ERR_LOCK_LOST &&
                    (int)CAIRN_LINKED == (int)ERR_LINKED && (int)CAIRN_TOO_OLD == (int)ERR_TOO_OLD &&
                    (int)CAIRN_UNAUTHENTICATED == (int)ERR_UNAUTHENTICATED &&

@@ -82,7 +82,7 @@ enum {
 /* The library's attributes and the caller's: cairn.h stands alone. */
 static inline struct cairn_attributes attributes_for_caller(const struct attributes *from)
 {
-    return (struct cairn_attributes){ from->mask,
+    return (struct cairn_attributes){ from->mask & ATTRIBUTE_ALL,
                                       from->mode,
                                       from->uid,
                                       from->gid,
@@ -125,6 +125,22 @@ static inline struct attributes attributes_of_caller(const struct cairn_attribut
         to.expires_at_us = 0;
     }
     return to;
+}
+
+/* Returns the request's ancestors in their packed form (base/file_id.h), which is that of the
+ * array, because only little-endian hosts are supported. */
+static inline struct span ancestors_of_caller(const struct cairn_request *request)
+{
+    size_t count = request->ancestor_count < ANCESTORS_MAX ? request->ancestor_count : ANCESTORS_MAX;
+    return span_of(request->ancestors, count * ANCESTOR_BYTES);
+}
+
+/* Whether the request's fields for file identity fit its verb and condition. */
+static inline bool identity_is_sound(const struct cairn_request *request)
+{
+    return (request->condition != CAIRN_IF_ID || request->id != 0) &&
+           (request->ancestor_count == 0 ||
+            (request->ancestors && (request->verb == CAIRN_PUT || request->verb == CAIRN_FOLLOW)));
 }
 
 /* --- Timers: a binary heap, soonest first */
@@ -297,6 +313,8 @@ struct operation {
     struct span key, value;
     uint64_t version;
     struct cairn_attributes attributes;
+    uint64_t id, ctime_us;  /* as in struct cairn_request */
+    struct span ancestors;  /* packed, and aligned like the caller's array */
     uint64_t fence;
     uint64_t number, client_time; /* session; number 0: not yet routed; client_time 0: not yet sent */
     uint64_t avoid;               /* node that failed last time; 0: none */

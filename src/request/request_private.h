@@ -70,6 +70,8 @@ struct operation {
     uint64_t staleness_ms;    /* stale gets */
     const char *text;         /* more for people than the status says; NULL: nothing */
     /* What follows is written before it is read, and need not be cleared. */
+    uint64_t id;                /* in the space NOTES: the file's id, */
+    struct span ancestors;      /* and those above it, in the request's arena */
     struct replica_write write; /* while WRITING */
     struct replica_read read;   /* while READING */
     struct record record;         /* if has_record: gets, what another node answered (arena), or is read at the end */

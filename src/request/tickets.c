@@ -401,7 +401,7 @@ bool tickets_allow_references(const struct request *request, const struct batch_
     }
     bool is_partial = attributes_are_name(attributes)
                           ? (attributes->mask & number) != number
-                          : (write->version & NAME_VERSION) && (attributes->mask & number) &&
+                          : batch_addresses_link(write) && (attributes->mask & number) &&
                                 !(attributes->mask & ATTRIBUTE_MODE);
     if (is_partial && granted(request, span_of_string(INTERNAL_LINKS)) != TICKET_ALL) {
         return false;

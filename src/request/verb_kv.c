@@ -39,8 +39,10 @@ static bool is_locked(const struct operation *operation)
     const struct groups *groups = operation->request->host->groups;
     struct replica *replica = groups_find(groups, operation->group);
     uint64_t index = operation->is_alone ? UINT64_MAX : operation->read.index;
-    return replica && operation->space == CAIRN__V1__SPACE__KEYS &&
-           store_is_locked(replica_store(replica), operation->key, false, index);
+    /* A directory's rename locks only a range, so a read of notes waits like a write. */
+    bool is_follow = kv_is_follow(operation);
+    return replica && (operation->space == CAIRN__V1__SPACE__KEYS || is_follow) &&
+           store_is_locked(replica_store(replica), operation->key, is_follow, index);
 }
 
 /* A read that began before the end may have the value. */

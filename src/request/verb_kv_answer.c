@@ -27,6 +27,9 @@ static int read_store(struct operation *operation, struct replica *replica, stru
     if (operation->space == CAIRN__V1__SPACE__CHUNKS) {
         return store_chunk_get(store, operation->key, &operation->record, err);
     }
+    if (kv_is_follow(operation)) {
+        return kv_follow_read(operation, store, err);
+    }
     if (kv_is_stale_read(operation) &&
         store_is_due(store, operation->key, operation->request->started_us)) {
         return err_set(err, ERR_NOT_FOUND, "no such key");
@@ -414,6 +417,9 @@ void kv_settle(struct request *request)
         count_operation(request->host->counters, &request->operations[i]);
         note_time(request, &request->operations[i]);
         hide_version(request, &request->operations[i]);
+        if (kv_is_follow(&request->operations[i]) && request->operations[i].has_record) {
+            kv_follow_hide(request, &request->operations[i]);
+        }
     }
     refuse_names(request);
     refuse_references(request);

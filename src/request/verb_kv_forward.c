@@ -25,6 +25,11 @@ static Operation *remake_operation(const struct operation *operation, struct rem
     out->space = operation->space;
     out->ack = operation->ack_all ? CAIRN__V1__ACK__ALL : CAIRN__V1__ACK__MAJORITY;
     *piece = (struct conn_piece){ { NULL, 0 }, NULL };
+    if (kv_is_follow(operation)) {
+        out->version = operation->id;
+        out->ancestors = (ProtobufCBinaryData){ operation->ancestors.size,
+                                                (uint8_t *)operation->ancestors.data };
+    }
     if (!operation->command) {
         return out;
     }
@@ -35,6 +40,8 @@ static Operation *remake_operation(const struct operation *operation, struct rem
     out->condition = (Cairn__V1__Condition)command.condition;
     out->version = command.condition_version;
     out->fence = command.fence;
+    out->ancestors =
+        (ProtobufCBinaryData){ command.ancestors.size, (uint8_t *)command.ancestors.data };
     out->value_size = (uint32_t)command.value.size;
     *piece = (struct conn_piece){ command.value, operation->command };
     if (command.attributes.mask != 0) {

@@ -31,6 +31,11 @@ static inline bool kv_is_weak_read(const struct operation *operation)
            !kv_is_snapshot_read(operation);
 }
 
+static inline bool kv_is_follow(const struct operation *operation)
+{
+    return operation->space == CAIRN__V1__SPACE__NOTES;
+}
+
 static inline bool kv_is_stale_read(const struct operation *operation)
 {
     return kv_is_read(operation) && operation->consistency == CAIRN__V1__CONSISTENCY__STALE;
@@ -66,6 +71,13 @@ struct peer_link *kv_choose_link(struct operation *operation, int *status);
 /* Sends the new operations that go to `link` on their way, beginning with number `first`. False:
  * there is no memory. */
 bool kv_forward_to(struct request *request, struct peer_link *link, size_t first);
+
+/* --- verb_kv_follow.c */
+
+/* Reads a note into operation->record. Returns 0, ERR_NOT_FOUND or the store's error. */
+int kv_follow_read(struct operation *operation, struct store_replica *store, struct err *err);
+/* Turns a note that was found into ERR_NOT_FOUND if the user may not read its new key. */
+void kv_follow_hide(struct request *request, struct operation *operation);
 
 /* --- verb_kv_answer.c */
 

@@ -1,6 +1,7 @@
 /* Requests on keys as they come in: judged, and taken apart into operations (verb_kv.c). A get in its usual form has a short way. */
 #include <stdio.h>
 
+#include "base/file_id.h"
 #include "base/name.h"
 #include "request/tickets.h"
 #include "base/units.h"
@@ -11,8 +12,8 @@ static int judge_key(size_t size)
     return size == 0 ? ERR_KEY_EMPTY : size > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG : 0;
 }
 
-/* False: there is no memory for it. */
-static bool make_command(struct operation *operation, const Operation *from, struct span value)
+/* Returns 0, ERR_NO_MEMORY, or ERR_BAD_REQUEST if the operation has parts that its kind cannot. */
+static int make_command(struct operation *operation, const Operation *from, struct span value)
 {
     static const uint8_t types[] = {
         [CAIRN__V1__OPERATION__KIND__PUT] = COMMAND_PUT,
@@ -25,7 +26,11 @@ static bool make_command(struct operation *operation, const Operation *from, str
                                                                 : types[from->kind],
         .feature_level = (uint16_t)operation->request->host->groups->topology->feature_level,
         .condition = (uint8_t)from->condition,
-        .condition_version = from->version,
+        .condition_version = from->condition == CAIRN__V1__CONDITION__VERSION ||
+                                     from->condition == CAIRN__V1__CONDITION__FILE_ID
+                                 ? from->version
+                                 : 0,
+        .ancestors = span_of(from->ancestors.data, from->ancestors.len),
         .key = operation->key,
         .value = value,
         .fence = from->fence,
@@ -43,9 +48,12 @@ static bool make_command(struct operation *operation, const Operation *from, str
     } else if (command.attributes.form != FORM_INLINE) {
         attributes_carry_reference(&command.attributes);
     }
+    if (!command_is_sound(&command)) {
+        return ERR_BAD_REQUEST;
+    }
     struct mem_gate *gate = env_gate(operation->request->host->env, MEM_REQUEST);
     operation->command = command_try_pack(&command, gate);
-    return operation->command != NULL;
+    return operation->command ? 0 : ERR_NO_MEMORY;
 }
 
 /* What belongs to large values: 0, or why not. */
@@ -110,6 +118,21 @@ static bool needs_expiry(const Operation *from)
     return from->fence != 0 || (from->attributes && from->attributes->ttl_ms != 0);
 }
 
+static bool uses_ids(const Operation *from)
+{
+    return from->space == CAIRN__V1__SPACE__NOTES || from->ancestors.len > 0 ||
+           from->condition == CAIRN__V1__CONDITION__FILE_ID ||
+           (from->attributes && (from->attributes->id != 0 || from->attributes->ctime_us != 0));
+}
+
+static int judge_follow(const Operation *from)
+{
+    bool is_sound = from->kind == CAIRN__V1__OPERATION__KIND__GET && !from->is_control &&
+                    from->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE &&
+                    ancestors_are_sound(span_of(from->ancestors.data, from->ancestors.len));
+    return is_sound ? 0 : ERR_BAD_REQUEST;
+}
+
 static int judge_operation(const struct request *request, const Operation *from, struct span value)
 {
     if (from->is_control && kv_is_multi(request) && !request->origin->is_node) {
@@ -126,7 +149,14 @@ static int judge_operation(const struct request *request, const Operation *from,
         request->host->groups->topology->feature_level < LEVEL_NAMES) {
         return ERR_UNSUPPORTED;
     }
-    if (from->condition > CAIRN__V1__CONDITION__PRESENT ||
+    if (request->host->groups->topology->feature_level < LEVEL_0_2 && uses_ids(from)) {
+        return ERR_UNSUPPORTED;
+    }
+    if (from->space == CAIRN__V1__SPACE__NOTES) {
+        return judge_follow(from);
+    }
+    if ((from->condition > CAIRN__V1__CONDITION__PRESENT &&
+         from->condition != CAIRN__V1__CONDITION__FILE_ID) ||
         from->kind > CAIRN__V1__OPERATION__KIND__SETATTR || from->ack > CAIRN__V1__ACK__ALL ||
         (from->session && from->session->number != 0 &&
          from->session->lowest > from->session->number)) {
@@ -209,10 +239,14 @@ static void take_operation(struct request *request, struct operation *operation,
     operation->ack_all = from->ack == CAIRN__V1__ACK__ALL;
     operation->is_control = from->is_control;
     operation->space = from->space;
+    operation->id = from->version;
+    operation->ancestors = span_of(from->ancestors.data, from->ancestors.len);
     int status = judge_operation(request, from, value);
-    if (begin_operation(request, operation, from, value, status) && !kv_is_read(operation) &&
-        !make_command(operation, from, value)) {
-        kv_finish(operation, ERR_NO_MEMORY);
+    if (begin_operation(request, operation, from, value, status) && !kv_is_read(operation)) {
+        int failure = make_command(operation, from, value);
+        if (failure != 0) {
+            kv_finish(operation, failure);
+        }
     }
     if (status == ERR_VALUE_TOO_LARGE && operation->status == status) {
         operation->text = name_value_limit(request, value);
@@ -277,6 +311,8 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->consistency = get->consistency;
             out->max_staleness_ms = get->max_staleness_ms;
             out->space = get->space;
+            out->version = get->id;
+            out->ancestors = get->ancestors;
         }
         return get != NULL && take_tickets(request, get->tickets, get->lock_place);
     }
@@ -293,6 +329,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->ack = put->ack;
             out->fence = put->fence;
             out->space = put->space;
+            out->ancestors = put->ancestors;
         }
         return put != NULL && take_tickets(request, put->tickets, put->lock_place);
     }

@@ -364,7 +364,7 @@ static bool take_page(struct request *request, struct scan_source *source,
     struct scan_page_entry entry;
     uint8_t wanted = wanted_flags(request->scan->asked);
     while (scan_page_next(&rest, &entry)) {
-        if ((entry.flags & ~SCAN_PAGE_ATTRIBUTES) != wanted) {
+        if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted) {
             return false;
         }
     }
@@ -563,6 +563,7 @@ struct filling {
     size_t count, limit;     /* entries: now, at most */
     uint8_t wanted;
     bool knows_large, knows_names; /* who asks */
+    bool wants_ids;
 };
 
 static void filling_init(struct filling *filling, struct request *request, struct buf *page)
@@ -579,6 +580,7 @@ static void filling_init(struct filling *filling, struct request *request, struc
         .wanted = wanted_flags(asked),
         .knows_large = request_knows_large(request),
         .knows_names = request_knows_names(request),
+        .wants_ids = asked->wants_ids,
     };
 }
 
@@ -624,6 +626,10 @@ static int filling_add(struct filling *filling, const struct scan_source *source
     }
     if (!is_bare) {
         make_entry(source, filling->wanted, filling->knows_large, &entry);
+        if (filling->wants_ids && (entry.flags & SCAN_PAGE_ATTRIBUTES) &&
+            (entry.attributes.mask & ATTRIBUTE_IDENTITY)) {
+            entry.flags |= SCAN_PAGE_IDENTITY;
+        }
     }
     size_t size = is_bare ? scan_page_key_size(source->key) : scan_page_entry_size(&entry);
     if (filling->count == filling->limit ||

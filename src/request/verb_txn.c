@@ -37,6 +37,7 @@
  * ERR_UNAVAILABLE. */
 #include <stdlib.h>
 
+#include "base/batch_note.h"
 #include "base/batch_range.h"
 #include "base/check.h"
 #include "base/hash.h"
@@ -74,15 +75,15 @@ struct division {
     bool has_ranges;
 };
 
-/* Returns the index of the item's partition in the topology, or 0 if a range condition names no
+/* Returns the index of the item's partition in the topology, or 0 if it names a group that is no
  * partition. */
 static uint32_t locate(const struct topology *topology, const struct batch_item *item)
 {
-    if (item->kind != BATCH_RANGE) {
+    if (!batch_names_group(item)) {
         return (uint32_t)topology_locate(topology, item->key);
     }
     const struct topology_partition *partition =
-        topology_find_group(topology, batch_range_unpack(item).group);
+        topology_find_group(topology, get_u32(item->key.data));
     return partition ? (uint32_t)(partition - topology->partitions) : 0;
 }
 
@@ -105,12 +106,32 @@ static int judge_range(struct request *request, const struct batch_item *item)
     return is_allowed ? 0 : request_deny(request, "list", range.from);
 }
 
+/* A note needs write permission on both keys. Otherwise a user could make the mounts of other users
+ * create files where this user cannot. */
+static int judge_note(struct request *request, const struct batch_item *item)
+{
+    struct batch_note note;
+    if (!batch_note_unpack(item, &note) || locate(request->host->groups->topology, item) == 0) {
+        return ERR_BAD_REQUEST;
+    }
+    struct batch_item write = { .kind = BATCH_DELETE, .key = note.from };
+    int status = request_judge_write(request, &write);
+    write.key = note.to;
+    return status != 0 || note.to.size == 0 ? status : request_judge_write(request, &write);
+}
+
 /* Checks that the feature level supports the item and that the user may execute it. An item that
  * only checks, or that has a condition on the value, needs read permission. */
 static int judge_item(struct request *request, const struct batch_item *item)
 {
     if (item->kind == BATCH_RANGE) {
         return judge_range(request, item);
+    }
+    if (request->host->groups->topology->feature_level < LEVEL_0_2 && batch_uses_ids(item)) {
+        return ERR_UNSUPPORTED;
+    }
+    if (batch_is_note(item)) {
+        return judge_note(request, item);
     }
     if (item->attributes.ttl != 0 &&
         request->host->groups->topology->feature_level < LEVEL_EXPIRY) {
@@ -325,7 +346,8 @@ static int make_parts(struct request *request, const struct command *head,
 static bool is_final(int status)
 {
     return status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_CONDITION_FAILED ||
-           status == ERR_FENCED || status == ERR_LINKED || status == ERR_ABORTED;
+           status == ERR_FENCED || status == ERR_LINKED || status == ERR_MOVED ||
+           status == ERR_ABORTED;
 }
 
 static void fill_response(struct request *request, Cairn__V1__TxnResponse *response,

@@ -5,6 +5,7 @@
 #include "store/command.h"
 
 #include "base/check.h"
+#include "base/file_id.h"
 #include "base/hash.h"
 #include "base/limits.h"
 #include "raft/members.h"
@@ -18,8 +19,11 @@ enum {
     ATTRIBUTES_TTL_OFFSET = 20,
     ATTRIBUTES_MTIME_OFFSET = 24,
     ATTRIBUTES_EXPIRY_OFFSET = 32,
-    COMMAND_FLAGS_ALL =
-        COMMAND_HAS_SESSION | COMMAND_HAS_CONDITION | COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_FENCE,
+    ANCESTORS_SIZE_BYTES = 2,
+    COMMAND_FLAGS_BEFORE_ANCESTORS =
+        COMMAND_HAS_SESSION | COMMAND_HAS_CONDITION | COMMAND_HAS_FENCE,
+    COMMAND_FLAGS_ALL = COMMAND_FLAGS_BEFORE_ANCESTORS | COMMAND_HAS_ANCESTORS |
+                        COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_IDENTITY,
 };
 
 static uint32_t command_flags(const struct command *command)
@@ -27,15 +31,28 @@ static uint32_t command_flags(const struct command *command)
     return (command->number != 0 ? COMMAND_HAS_SESSION : 0) |
            (command->condition != CONDITION_NONE ? COMMAND_HAS_CONDITION : 0) |
            (command->attributes.mask != 0 ? COMMAND_HAS_ATTRIBUTES : 0) |
+           (command->attributes.mask & ATTRIBUTE_IDENTITY ? COMMAND_HAS_IDENTITY : 0) |
+           (command->ancestors.size > 0 ? COMMAND_HAS_ANCESTORS : 0) |
            (command->fence != 0 ? COMMAND_HAS_FENCE : 0);
 }
 
+/* The optional parts without the ancestors themselves. */
 static size_t optional_size(uint32_t flags)
 {
     return (flags & COMMAND_HAS_SESSION ? COMMAND_SESSION_BYTES : 0) +
            (flags & COMMAND_HAS_CONDITION ? COMMAND_CONDITION_BYTES : 0) +
            (flags & COMMAND_HAS_FENCE ? COMMAND_FENCE_BYTES : 0) +
+           (flags & COMMAND_HAS_ANCESTORS ? ANCESTORS_SIZE_BYTES : 0) +
+           (flags & COMMAND_HAS_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0) +
            (flags & COMMAND_HAS_ATTRIBUTES ? ATTRIBUTES_PACKED_BYTES : 0);
+}
+
+/* The command must be known to be as long as its flags require. */
+static size_t ancestors_size(const uint8_t *head)
+{
+    uint32_t flags = get_u16(head + 4);
+    size_t offset = COMMAND_HEAD_BYTES + optional_size(flags & COMMAND_FLAGS_BEFORE_ANCESTORS);
+    return flags & COMMAND_HAS_ANCESTORS ? get_u16(head + offset) : 0;
 }
 
 /* The numbers between are taken by builds to come. */
@@ -47,15 +64,17 @@ static bool is_known(uint8_t type)
 
 /* Which parts go with which type; the same rule when packing (a bug of ours) and when unpacking
  * (damage). */
-static bool command_is_sound(const struct command *command)
+bool command_is_sound(const struct command *command)
 {
-    if (command->condition > CONDITION_PRESENT) {
+    if (command->condition != CONDITION_VERSION && command->condition != CONDITION_ID &&
+        (command->condition > CONDITION_PRESENT || command->condition_version != 0)) {
         return false;
     }
-    if (command->condition != CONDITION_VERSION && command->condition_version != 0) {
+    if (command->attributes.mask & ~(uint32_t)(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY)) {
         return false;
     }
-    if (command->attributes.mask & ~(uint32_t)ATTRIBUTE_ALL) {
+    if (command->ancestors.size > 0 &&
+        (command->type != COMMAND_PUT || !ancestors_are_sound(command->ancestors))) {
         return false;
     }
     bool has_key = command_has_key(command->type);
@@ -160,8 +179,8 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
 {
     CHECK(command_is_sound(command));
     uint32_t flags = command_flags(command);
-    size_t size =
-        COMMAND_HEAD_BYTES + optional_size(flags) + command->key.size + command->value.size;
+    size_t size = COMMAND_HEAD_BYTES + optional_size(flags) + command->ancestors.size +
+                  command->key.size + command->value.size;
     CHECK(size <= LIMIT_ENTRY_BYTES);
     struct blob *blob = blob_try_new(gate, size);
     if (!blob) {
@@ -182,10 +201,15 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
         put_u64(at, command->fence);
         at += COMMAND_FENCE_BYTES;
     }
+    if (flags & COMMAND_HAS_ANCESTORS) {
+        put_u16(at, (uint16_t)command->ancestors.size);
+        at += ANCESTORS_SIZE_BYTES;
+    }
     if (flags & COMMAND_HAS_ATTRIBUTES) {
         attributes_pack(&command->attributes, at);
-        at += ATTRIBUTES_PACKED_BYTES;
+        at += attributes_packed_size(command->attributes.mask);
     }
+    at = pack_bytes(at, command->ancestors);
     uint8_t *content = at;
     at = pack_bytes(pack_bytes(at, command->key), command->value);
     CHECK((size_t)(at - head) == size);
@@ -196,13 +220,14 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
 /* All before key and value. */
 static size_t head_size(const uint8_t *head)
 {
-    return COMMAND_HEAD_BYTES + optional_size(get_u16(head + 4));
+    return COMMAND_HEAD_BYTES + optional_size(get_u16(head + 4)) + ancestors_size(head);
 }
 
 bool command_peek(const struct blob *packed, struct session_id *session, struct span *key)
 {
     const uint8_t *head = packed->data;
-    if (packed->size < COMMAND_HEAD_BYTES + COMMAND_SESSION_BYTES) {
+    if (packed->size < COMMAND_HEAD_BYTES + COMMAND_SESSION_BYTES ||
+        packed->size < COMMAND_HEAD_BYTES + optional_size(get_u16(head + 4))) {
         return false;
     }
     size_t key_size = get_u16(head + 6), before = head_size(head);
@@ -228,7 +253,7 @@ static uint8_t *attributes_of(uint8_t *head)
     uint32_t flags = get_u16(head + 4);
     return flags & COMMAND_HAS_ATTRIBUTES
                ? head + COMMAND_HEAD_BYTES +
-                     optional_size(flags & ~(uint32_t)COMMAND_HAS_ATTRIBUTES)
+                     optional_size(flags & (COMMAND_FLAGS_BEFORE_ANCESTORS | COMMAND_HAS_ANCESTORS))
                : NULL;
 }
 
@@ -280,7 +305,7 @@ static bool unpack_condition(struct reader *reader, struct command *out)
 {
     uint64_t kind = reader_u64(reader);
     out->condition_version = reader_u64(reader);
-    if (kind == CONDITION_NONE || kind > CONDITION_PRESENT) {
+    if (kind == CONDITION_NONE || kind > CONDITION_ID) {
         return false; /* also when one of the seven bytes isn't zero */
     }
     out->condition = (uint8_t)kind;
@@ -312,7 +337,8 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
     if (flags & ~(uint32_t)COMMAND_FLAGS_ALL) {
         return newer(err, head);
     }
-    if (bytes.size != COMMAND_HEAD_BYTES + optional_size(flags) + key_size + value_size) {
+    size_t known_size = COMMAND_HEAD_BYTES + optional_size(flags) + key_size + value_size;
+    if (bytes.size < known_size || bytes.size != known_size + ancestors_size(head)) {
         return err_set(err, ERR_CORRUPT,
                        "command of %zu bytes does not match the lengths in its header", bytes.size);
     }
@@ -332,8 +358,13 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
         command.fence = reader_u64(&reader);
         sound = sound && command.fence != 0;
     }
+    size_t ancestor_bytes = flags & COMMAND_HAS_ANCESTORS ? reader_u16(&reader) : 0;
     if (flags & COMMAND_HAS_ATTRIBUTES) {
         sound = sound && attributes_unpack(&reader, &command.attributes);
+    }
+    if (flags & (COMMAND_HAS_ANCESTORS | COMMAND_HAS_IDENTITY)) {
+        command.ancestors = reader_span(&reader, ancestor_bytes);
+        sound = sound && command_flags(&command) == flags;
     }
     const uint8_t *content = reader.at;
     command.key = reader_span(&reader, key_size);

@@ -16,8 +16,10 @@
  *       56    8 client time         /
  *        …    1 condition, 7 zero, 8 version       only with COMMAND_HAS_CONDITION
  *        …    8 fence                              only with COMMAND_HAS_FENCE
- *        …   40 attributes                         only with COMMAND_HAS_ATTRIBUTES:
+ *        …    2 size of the ancestors              only with COMMAND_HAS_ANCESTORS
+ *        …   40 attributes, 56 with an identity    only with COMMAND_HAS_ATTRIBUTES:
  *               as base/attributes.h packs them; an expiry that follows from a time to live is set with the command's time
+ *        …      ancestors (base/file_id.h)
  *        …      key, value
  *
  * A put, delete or setattr has a key; only a put has a value; a delete has no attributes, a setattr has some; a fence and a mark
@@ -66,9 +68,18 @@ enum command_flags {
     COMMAND_HAS_CONDITION = 2,
     COMMAND_HAS_ATTRIBUTES = 4,
     COMMAND_HAS_FENCE = 8, /* from LEVEL_EXPIRY on */
+    /* From LEVEL_0_2 on. */
+    COMMAND_HAS_IDENTITY = 16, /* the attributes have ATTRIBUTE_IDENTITY */
+    COMMAND_HAS_ANCESTORS = 32,
 };
 
-enum condition_kind { CONDITION_NONE, CONDITION_ABSENT, CONDITION_VERSION, CONDITION_PRESENT };
+enum condition_kind {
+    CONDITION_NONE,
+    CONDITION_ABSENT,
+    CONDITION_VERSION,
+    CONDITION_PRESENT,
+    CONDITION_ID = 5, /* condition_version is a file id. From LEVEL_0_2 on */
+};
 
 struct session_id {
     uint64_t high, low;
@@ -86,6 +97,7 @@ struct command {
     uint64_t fence; /* of a put, delete or setattr: refused if the key has seen a greater one; 0: none */
     struct attributes attributes; /* mask 0: none */
     struct span key, value;       /* borrowed */
+    struct span ancestors;        /* of a put: ERR_MOVED if one of them was renamed; borrowed */
     uint32_t checksum;            /* CRC32C of key and value; set by command_unpack, command_pack computes its own */
 };
 
@@ -94,6 +106,8 @@ static inline bool command_has_key(uint8_t type)
     return type < COMMAND_FENCE || type == COMMAND_CHUNK || type == COMMAND_UPLOAD;
 }
 
+/* Whether the command's parts fit its type. Only such a command may be packed. */
+bool command_is_sound(const struct command *command);
 /* Packs into a fresh blob (one reference, the caller's). Checks nothing but CHECKs sizes. */
 struct blob *command_pack(const struct command *command);
 /* The same; NULL when there is no memory, or the gate (NULL allowed) refuses. */

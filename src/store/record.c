@@ -9,7 +9,9 @@
  *        8    8 version
  *       16    8 time (HLC)
  *       24    … mode 4, uid 4, gid 4, flags 4, mtime 8, expiry 8: each only if the mask names it
- *        …      fence 8, size of more fields 4 and these fields: to come, by the mask's highest bits
+ *        …      fence 8: reserved, with FORMAT_RECORD_HAS_FENCE
+ *        …      with FORMAT_RECORD_HAS_MORE: the size of the further fields 4, file id 8, and the
+ *               change time 8 unless it is 0. Other sizes are left to later versions
  *        …      value, to the end
  *
  * Checksum, version and time keep their places in all kinds and formats, and the mask says where the head ends. So a record can be
@@ -29,15 +31,20 @@
 enum {
     RECORD_CHECKSUM_OFFSET = 4,
     RECORD_HEAD_BYTES = 24,
+    MORE_HEAD_BYTES = 4,
+    MORE_ID_BYTES = 8,
 };
+_Static_assert((int)ATTRIBUTE_IDENTITY == (int)FORMAT_RECORD_HAS_MORE, "the mask is stored as is");
 
 uint32_t record_content_checksum(struct span key, struct span value)
 {
     return hash_crc32c(hash_crc32c(0, key.data, key.size), value.data, value.size);
 }
 
-/* head, four times 4, twice 8 */
-_Static_assert(RECORD_HEAD_BYTES_MAX == RECORD_HEAD_BYTES + 16 + 16, "all attributes");
+/* head, four times 4, twice 8, identity */
+_Static_assert(RECORD_HEAD_BYTES_MAX ==
+                   RECORD_HEAD_BYTES + 16 + 16 + MORE_HEAD_BYTES + ATTRIBUTES_IDENTITY_BYTES,
+               "all attributes");
 
 static size_t head_size(uint32_t mask)
 {
@@ -53,9 +60,16 @@ static uint32_t head_checksum(uint32_t content_checksum, const uint8_t *head, si
     return hash_crc32c(crc, head + RECORD_CHECKSUM_OFFSET + 4, size - RECORD_CHECKSUM_OFFSET - 4);
 }
 
+static uint32_t more_size(const struct attributes *attributes)
+{
+    return attributes->ctime_us != 0 ? ATTRIBUTES_IDENTITY_BYTES : MORE_ID_BYTES;
+}
+
 size_t record_packed_size(const struct record *record)
 {
-    return head_size(record->attributes.mask) + record->value.size;
+    const struct attributes *attributes = &record->attributes;
+    size_t more = attributes->mask & ATTRIBUTE_IDENTITY ? MORE_HEAD_BYTES + more_size(attributes) : 0;
+    return head_size(attributes->mask) + more + record->value.size;
 }
 
 static uint8_t *pack_u32_if(uint8_t *at, bool present, uint32_t value)
@@ -80,7 +94,8 @@ void record_pack(const struct record *record, uint32_t content_checksum, void *o
 {
     const struct attributes *attributes = &record->attributes;
     uint32_t mask = attributes->mask;
-    CHECK((mask & ~(uint32_t)ATTRIBUTE_ALL) == 0 && attributes->form <= FORM_REFERENCE);
+    CHECK((mask & ~(uint32_t)(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY)) == 0 &&
+          attributes->form <= FORM_REFERENCE);
     uint8_t *head = out;
     head[0] = attributes->form == FORM_REFERENCE ? FORMAT_RECORD_REFERENCE : FORMAT_RECORD_INLINE;
     head[1] = FORMAT_RECORD;
@@ -95,6 +110,12 @@ void record_pack(const struct record *record, uint32_t content_checksum, void *o
     at = pack_u32_if(at, mask & ATTRIBUTE_FLAGS, attributes->flags);
     at = pack_u64_if(at, mask & ATTRIBUTE_MTIME, attributes->mtime_us);
     at = pack_u64_if(at, mask & ATTRIBUTE_EXPIRES, attributes->expires_at_us);
+    if (mask & ATTRIBUTE_IDENTITY) {
+        put_u32(at, more_size(attributes));
+        put_u64(at + MORE_HEAD_BYTES, attributes->id);
+        at += MORE_HEAD_BYTES + MORE_ID_BYTES;
+        at = pack_u64_if(at, attributes->ctime_us != 0, attributes->ctime_us);
+    }
     put_u32(head + RECORD_CHECKSUM_OFFSET,
             head_checksum(content_checksum, head, (size_t)(at - head)));
     if (record->value.size > 0) {
@@ -111,6 +132,11 @@ static void unpack_attributes(struct reader *reader, struct attributes *out)
     out->flags = mask & ATTRIBUTE_FLAGS ? reader_u32(reader) : 0;
     out->mtime_us = mask & ATTRIBUTE_MTIME ? reader_u64(reader) : 0;
     out->expires_at_us = mask & ATTRIBUTE_EXPIRES ? reader_u64(reader) : 0;
+    if (mask & ATTRIBUTE_IDENTITY) {
+        uint32_t size = reader_u32(reader);
+        out->id = reader_u64(reader);
+        out->ctime_us = size > MORE_ID_BYTES ? reader_u64(reader) : 0;
+    }
 }
 
 /* Where the head of a record of any kind and format ends; false when it is cut off. */
@@ -127,12 +153,20 @@ static bool find_head_end(struct span bytes, size_t *out)
     return size <= bytes.size;
 }
 
+/* The head has no fence, and find_head_end has checked its size. */
+static bool is_more_known(const uint8_t *head)
+{
+    uint32_t size = get_u32(head + head_size(head[2]));
+    return size == MORE_ID_BYTES || size == ATTRIBUTES_IDENTITY_BYTES;
+}
+
 /* Whether all of it is what this build writes and reads. */
 static bool is_known(const uint8_t *head)
 {
     return (head[0] == FORMAT_RECORD_INLINE || head[0] == FORMAT_RECORD_REFERENCE) &&
            head[1] >= 1 && head[1] <= FORMAT_RECORD_READ &&
-           (head[2] & ~(uint32_t)ATTRIBUTE_ALL) == 0 && head[3] == 0;
+           !(head[2] & FORMAT_RECORD_HAS_FENCE) && head[3] == 0 &&
+           (!(head[2] & FORMAT_RECORD_HAS_MORE) || is_more_known(head));
 }
 
 static int check_sum(struct span key, struct span bytes, size_t head_bytes,

@@ -3,12 +3,14 @@
 #include "store/store.h"
 
 #include "base/check.h"
+#include "base/file_id.h"
 #include "base/hash.h"
 #include "base/hlc.h"
 #include "base/internal_key.h"
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
+#include "store/store_notes.h"
 #include "store/store_private.h"
 
 /* With more operations unflushed, the number of keys is estimated rather than looked up. */
@@ -291,6 +293,43 @@ static int find_present(struct store_replica *replica, const struct command *com
     return present_from_lmdb(replica, command, out, err);
 }
 
+static uint64_t present_id(const struct present *present, struct span key)
+{
+    return present->attributes.id != 0 ? present->attributes.id
+                                       : file_id_derive(key, present->version);
+}
+
+/* Returns the file id that a put or setattr stores, or 0 (docs/internals/file-identity.md). */
+static uint64_t written_id(const struct command *command, const struct present *present)
+{
+    enum { OF_A_FILE = ATTRIBUTE_MODE | ATTRIBUTE_UID | ATTRIBUTE_GID | ATTRIBUTE_FLAGS };
+    const struct attributes *given = &command->attributes, *old = &present->attributes;
+    bool is_put = command->type == COMMAND_PUT;
+    if (given->id != 0 || !present->exists) {
+        return given->id;
+    }
+    /* Another file takes the key: a mount of 0.1.0 renames, or a hard link is replaced. */
+    if (is_put && ((given->mask & ATTRIBUTE_FLAGS) || attributes_are_name(old))) {
+        return 0;
+    }
+    bool stores_derived = command->feature_level >= LEVEL_0_2 && !attributes_are_name(old) &&
+                          (!is_put || (old->mask & OF_A_FILE));
+    return stores_derived ? present_id(present, command->key) : old->id;
+}
+
+/* Computes the attributes that a put or setattr leaves. */
+static void written_attributes(const struct command *command, const struct present *present,
+                               struct attributes *out)
+{
+    if (command->type == COMMAND_PUT) {
+        attributes_for_put(present->exists ? &present->attributes : NULL, &command->attributes,
+                           out);
+    } else {
+        attributes_for_setattr(&present->attributes, present->time, &command->attributes, out);
+    }
+    attributes_set_identity(out, written_id(command, present), command->attributes.ctime_us);
+}
+
 static int check_condition(const struct command *command, const struct present *present)
 {
     if (present->exists && attributes_are_name(&present->attributes) &&
@@ -309,6 +348,10 @@ static int check_condition(const struct command *command, const struct present *
         return present->exists ? 0 : ERR_NOT_FOUND;
     case CONDITION_VERSION:
         return present->exists && present->version == command->condition_version
+                   ? 0
+                   : ERR_CONDITION_FAILED;
+    case CONDITION_ID:
+        return present->exists && present_id(present, command->key) == command->condition_version
                    ? 0
                    : ERR_CONDITION_FAILED;
     default:
@@ -396,8 +439,7 @@ static void apply_put(struct store_replica *replica, uint64_t index, const struc
 {
     struct attributes attributes = { 0 };
     if (command->attributes.mask != 0 || present->attributes.mask != 0) {
-        attributes_for_put(present->exists ? &present->attributes : NULL, &command->attributes,
-                           &attributes);
+        written_attributes(command, present, &attributes);
     }
     bool is_held = is_held_there(replica->store, place, command->value.size);
     struct overlay_entry entry = { .blob = is_held ? NULL : blob_ref(payload),
@@ -435,7 +477,7 @@ static bool apply_setattr(struct store_replica *replica, uint64_t index,
         entry.value = blob_span(entry.blob);
     }
     struct attributes attributes;
-    attributes_for_setattr(&present->attributes, present->time, &command->attributes, &attributes);
+    written_attributes(command, present, &attributes);
     set_entry(replica, place, command, &entry, &attributes);
     return true;
 }
@@ -496,13 +538,7 @@ static bool plan_write(struct store_replica *replica, uint64_t index,
     out->entry.version = replica->partition.version_base + index;
     out->entry.checksum = is_put ? command->checksum : present->checksum;
     out->entry.is_blind = out->is_blind = present->is_blind;
-    if (is_put) {
-        attributes_for_put(present->exists ? &present->attributes : NULL, &command->attributes,
-                           &out->attributes);
-    } else {
-        attributes_for_setattr(&present->attributes, present->time, &command->attributes,
-                               &out->attributes);
-    }
+    written_attributes(command, present, &out->attributes);
     if (!is_put && present->entry && present->entry->blob) {
         out->entry.blob = blob_ref(present->entry->blob);
         out->entry.value = present->value;
@@ -706,6 +742,13 @@ static int apply_command(struct store_replica *replica, uint64_t index,
         result->status = ERR_LOCKED;
         result->version = 0;
         return 0;
+    }
+    if (command->ancestors.size > 0) {
+        int rc = store_notes_judge(replica, command->key, command->ancestors, &result->status, err);
+        if (rc != 0 || result->status != 0) {
+            result->version = 0;
+            return rc;
+        }
     }
     if (store_expiry_concerns(replica, command)) {
         return apply_planned(replica, index, command, result, err);

@@ -430,7 +430,7 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
         return search.is_found;
     }
     for (struct span rest = part.items; batch_next(&rest, &item);) {
-        if (item.kind != BATCH_RANGE && store_is_due(replica, item.key, by_us) &&
+        if (batch_has_record(&item) && store_is_due(replica, item.key, by_us) &&
             !store_is_locked(replica, item.key, true, UINT64_MAX)) {
             return true;
         }

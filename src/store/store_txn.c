@@ -31,6 +31,7 @@
 #include "base/level.h"
 #include "base/name.h"
 #include "base/reference.h"
+#include "store/store_notes.h"
 #include "store/store_range.h"
 #include "store/store_txn_result.h"
 #include "store/txn_cost.h"
@@ -83,6 +84,7 @@ static int refuse_starved(struct err *err)
 struct plan {
     struct store_planned *items;
     size_t count;
+    struct note_plan notes;
 };
 
 static void plan_free(struct plan *plan)
@@ -91,6 +93,7 @@ static void plan_free(struct plan *plan)
         store_plan_fini(&plan->items[i]);
     }
     mem_free(plan->items);
+    store_notes_fini(&plan->notes);
 }
 
 /* Fills in an item's times from the transaction's date. The date becomes the mtime of an item that
@@ -133,7 +136,7 @@ static struct command command_of(const struct command *whole, const struct batch
     }
     /* A version with NAME_VERSION addresses a hard link itself instead of its inode (base/name.h).
      * That flag is needed even when settling, where conditions are otherwise skipped. */
-    if (has_condition || (item->version & NAME_VERSION)) {
+    if (has_condition || batch_addresses_link(item)) {
         command.condition = item->condition != BATCH_IF_VALUE ? item->condition
                             : item->version != 0              ? CONDITION_VERSION
                                                               : CONDITION_PRESENT;
@@ -193,10 +196,11 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
 {
     struct batch_item item;
     size_t count = 0, at = 0;
-    bool has_ranges = false;
+    bool has_ranges = false, has_notes = false;
     for (struct span rest = items; batch_next(&rest, &item);) {
         count++;
         has_ranges = has_ranges || item.kind == BATCH_RANGE;
+        has_notes = has_notes || batch_is_note(&item);
     }
     if (has_ranges && !settles) {
         int rc = check_ranges(replica, items, result, err);
@@ -211,7 +215,7 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
         return refuse_starved(err);
     }
     for (struct span rest = items; batch_next(&rest, &item); at++) {
-        if (item.kind == BATCH_RANGE) {
+        if (!batch_has_record(&item)) {
             continue;
         }
         struct store_planned *planned = &plan->items[plan->count];
@@ -221,6 +225,13 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
             : !settles && store_is_locked(replica, item.key, batch_writes(&item), UINT64_MAX)
                 ? ERR_LOCKED
                 : 0;
+        if (result->status == 0 && !settles && item.ancestors.size > 0) {
+            int rc = store_notes_judge(replica, item.key, item.ancestors, &result->status, err);
+            if (rc != 0) {
+                plan_free(plan);
+                return rc;
+            }
+        }
         if (result->status == 0 && !(settles && !batch_writes(&item))) {
             struct command command = command_of(whole, &item, !settles);
             int rc =
@@ -240,10 +251,15 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
         }
         if (result->status != 0) {
             result->version = at | (is_uncompared ? STORE_TXN_UNCOMPARED : 0);
-            break;
+            return 0;
         }
     }
-    return 0;
+    int rc =
+        has_notes && writes ? store_notes_plan(replica, items, whole->time, &plan->notes, err) : 0;
+    if (rc != 0) {
+        plan_free(plan);
+    }
+    return rc;
 }
 
 static void install(struct store_replica *replica, struct plan *plan)
@@ -251,6 +267,7 @@ static void install(struct store_replica *replica, struct plan *plan)
     for (size_t i = 0; i < plan->count; i++) {
         store_plan_install(replica, &plan->items[i]);
     }
+    store_notes_install(replica, &plan->notes);
 }
 
 /* --- Pieces */
@@ -409,7 +426,7 @@ static int decide(struct store_replica *replica, const struct command *command,
     if (code != 0) {
         return code;
     }
-    if (!store_plan_reserve(replica, plan->items, plan->count, 1, groups.size)) {
+    if (!store_plan_reserve(replica, plan->items, plan->count, 1 + plan->notes.count, groups.size)) {
         return refuse_starved(err);
     }
     if (part->stage == TXN_DECIDE) {
@@ -527,7 +544,7 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     struct txn_staged *staged =
         prepared->part.is_staged ? txn_table_find_staged(replica->txns, &pieces) : NULL;
     bool ends_staged = staged && staged->prepared_count == 1 && verdict == TXN_COMMITTED;
-    size_t state_count = 1;
+    size_t state_count = 1 + plan.notes.count;
     if (ends_staged) { /* gcc 14.2 miscompiles this as a conditional expression */
         state_count += staged->pieces;
     }
@@ -718,6 +735,9 @@ static bool meets_lock(void *ctx, const struct batch_item *item)
     if (item->kind == BATCH_RANGE) {
         struct batch_range range = batch_range_unpack(item);
         return store_range_conflicts(replica, &range);
+    }
+    if (!batch_has_record(item)) {
+        return false;
     }
     bool is_locked = store_is_locked(replica, item->key, batch_writes(item), UINT64_MAX);
     if (is_locked && batch_writes(item)) {

@@ -1,6 +1,7 @@
 /* Estimates the cost of transaction commands. See txn_cost.h. */
 #include "store/txn_cost.h"
 
+#include "base/batch_note.h"
 #include "base/batch_range.h"
 
 /* What costs as much as writing one key. */
@@ -12,7 +13,9 @@ uint64_t txn_cost_of_items(struct span items)
     struct batch_item item;
     while (batch_next(&items, &item)) {
         cost++;
-        if (item.kind == BATCH_RANGE) {
+        if (item.kind == BATCH_DIRECTORY_NOTE) {
+            cost += item.value.size / BATCH_NOTE_TOKEN_BYTES / UNIT_RANGE_KEYS;
+        } else if (item.kind == BATCH_RANGE) {
             struct range_summary summary = batch_range_unpack(&item).summary;
             cost += summary.keys / UNIT_RANGE_KEYS + summary.bytes / UNIT_BYTES;
         }

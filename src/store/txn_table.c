@@ -164,7 +164,7 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
     bool is_sound = txn_part_unpack(value, &part);
     CHECK(is_sound && part.stage == TXN_PREPARE);
     for (struct span rest = part.items; batch_next(&rest, &item);) {
-        lock_count += item.kind != BATCH_RANGE;
+        lock_count += batch_has_record(&item);
         range_count += item.kind == BATCH_RANGE;
     }
     struct txn_prepared *prepared =
@@ -182,7 +182,7 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
     for (struct span rest = part.items; batch_next(&rest, &item);) {
         if (item.kind == BATCH_RANGE) {
             add_range_lock(prepared, &item);
-        } else {
+        } else if (batch_has_record(&item)) {
             add_key_lock(prepared, &item);
         }
     }

@@ -13,7 +13,7 @@
 static inline void attributes_message_pack(const struct attributes *from, Cairn__V1__Attributes *to)
 {
     cairn__v1__attributes__init(to);
-    to->mask = from->mask;
+    to->mask = from->mask & ATTRIBUTE_ALL;
     to->mode = from->mode;
     to->uid = from->uid;
     to->gid = from->gid;
@@ -22,6 +22,8 @@ static inline void attributes_message_pack(const struct attributes *from, Cairn_
     to->expires_at_us = from->expires_at_us;
     to->ttl_ms = attributes_ttl_us(from->ttl) / 1000;
     to->form = from->form;
+    to->id = from->id;
+    to->ctime_us = from->ctime_us;
 }
 
 /* Ignores attributes that this build does not know. If `from` is NULL, *to is unchanged. */
@@ -40,6 +42,7 @@ static inline void attributes_message_unpack(const Cairn__V1__Attributes *from,
             .expires_at_us = from->expires_at_us,
             .form = from->form == FORM_REFERENCE ? FORM_REFERENCE : FORM_INLINE,
         };
+        attributes_set_identity(to, from->id, from->ctime_us);
     }
 }
 

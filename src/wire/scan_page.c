@@ -8,14 +8,15 @@ enum {
     HEAD_BYTES = 4,
     META_BYTES = 24,
     ATTRIBUTES_BYTES = 40,
-    FLAGS_ALL = SCAN_PAGE_META | SCAN_PAGE_ATTRIBUTES | SCAN_PAGE_VALUE,
+    FLAGS_ALL = SCAN_PAGE_META | SCAN_PAGE_OPTIONAL | SCAN_PAGE_VALUE,
 };
 
 /* Bytes before the key. */
 static size_t head_size(uint8_t flags)
 {
     return HEAD_BYTES + (flags & SCAN_PAGE_META ? META_BYTES : 0) +
-           (flags & SCAN_PAGE_ATTRIBUTES ? ATTRIBUTES_BYTES : 0);
+           (flags & SCAN_PAGE_ATTRIBUTES ? ATTRIBUTES_BYTES : 0) +
+           (flags & SCAN_PAGE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0);
 }
 
 static bool flags_are_sound(uint8_t flags)
@@ -31,7 +32,7 @@ size_t scan_page_entry_size(const struct scan_page_entry *entry)
 
 static uint8_t *pack_attributes(uint8_t *at, const struct scan_page_entry *entry)
 {
-    put_u32(at, entry->attributes.mask);
+    put_u32(at, entry->attributes.mask & ATTRIBUTE_ALL);
     put_u32(at + 4, entry->attributes.mode);
     put_u32(at + 8, entry->attributes.uid);
     put_u32(at + 12, entry->attributes.gid);
@@ -59,6 +60,11 @@ void scan_page_add(struct buf *page, const struct scan_page_entry *entry)
     }
     if (entry->flags & SCAN_PAGE_ATTRIBUTES) {
         at = pack_attributes(at, entry);
+    }
+    if (entry->flags & SCAN_PAGE_IDENTITY) {
+        put_u64(at, entry->attributes.id);
+        put_u64(at + 8, entry->attributes.ctime_us);
+        at += ATTRIBUTES_IDENTITY_BYTES;
     }
     memcpy(at, entry->key.data, entry->key.size);
     if (entry->flags & SCAN_PAGE_VALUE && entry->size > 0) {
@@ -113,6 +119,10 @@ bool scan_page_next(struct span *page, struct scan_page_entry *out)
     if (out->flags & SCAN_PAGE_ATTRIBUTES) {
         unpack_attributes(at, out);
         at += ATTRIBUTES_BYTES;
+    }
+    if (out->flags & SCAN_PAGE_IDENTITY) {
+        attributes_set_identity(&out->attributes, get_u64(at), get_u64(at + 8));
+        at += ATTRIBUTES_IDENTITY_BYTES;
     }
     out->key = span_of(at, key_size);
     if (out->flags & SCAN_PAGE_VALUE) {

@@ -8,10 +8,11 @@
  *        …    8 version, 8 time (HLC), 8 value size           only with SCAN_PAGE_META
  *        …   40 attributes                                    only with SCAN_PAGE_ATTRIBUTES:
  *               mask 4, mode 4, uid 4, gid 4, flags 4, form 4, mtime 8, expiry 8
+ *        …    8 file id, 8 change time                        only with SCAN_PAGE_IDENTITY
  *        …      key
  *        …      value                                         only with SCAN_PAGE_VALUE
  *
- * Attributes and value come with META only. */
+ * Attributes and value come with META only. A node sends the identity only if ScanRequest.wants_ids is set. */
 #ifndef WIRE_SCAN_PAGE_H
 #define WIRE_SCAN_PAGE_H
 
@@ -20,7 +21,13 @@
 #include "base/attributes.h"
 #include "base/bytes.h"
 
-enum scan_page_flags { SCAN_PAGE_META = 1, SCAN_PAGE_ATTRIBUTES = 2, SCAN_PAGE_VALUE = 4 };
+enum scan_page_flags {
+    SCAN_PAGE_META = 1,
+    SCAN_PAGE_ATTRIBUTES = 2,
+    SCAN_PAGE_VALUE = 4,
+    SCAN_PAGE_IDENTITY = 8,
+    SCAN_PAGE_OPTIONAL = SCAN_PAGE_ATTRIBUTES | SCAN_PAGE_IDENTITY, /* these depend on the record */
+};
 
 struct scan_page_entry {
     uint8_t flags;

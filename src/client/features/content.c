@@ -92,6 +92,7 @@ struct core_content {
     cairn_done done;
     void *done_arg;
     struct cairn_request request;
+    struct buf ancestors; /* a copy of the request's */
     struct buf key;
     struct buf
         inode_key; /* the linked inode's key, if `key` is known to be a hard link */
@@ -247,6 +248,7 @@ void core_content_close(struct core_content *content)
     buf_fini(&content->tail);
     buf_fini(&content->key);
     buf_fini(&content->inode_key);
+    buf_fini(&content->ancestors);
     mem_free(content);
 }
 
@@ -746,6 +748,8 @@ static void publish(struct core_content *content)
     if (content->inode_key.size > 0 && request.condition == CAIRN_ALWAYS) {
         request.condition = CAIRN_IF_PRESENT; /* do not recreate an inode whose last link is gone */
     }
+    request.ancestors = (const uint64_t *)(const void *)content->ancestors.data;
+    request.ancestor_count = content->ancestors.size / ANCESTOR_BYTES;
     request.value = value.data;
     request.value_size = value.size;
     int status = value.size > LIMIT_VALUE_BYTES
@@ -765,9 +769,16 @@ int core_content_store(struct core_content *content, const struct cairn_request 
 {
     struct span key = span_of(request->key, request->key_size);
     if (request->verb != CAIRN_PUT || content->done || content->key.size == 0 ||
-        (key.size > 0 && !span_equal(key, buf_span(&content->key)))) {
+        !identity_is_sound(request) || (key.size > 0 && !span_equal(key, buf_span(&content->key)))) {
         return ERR_USAGE;
     }
+    struct span ancestors = ancestors_of_caller(request);
+    buf_clear(&content->ancestors);
+    if (ancestors.size > 0 &&
+        !buf_try_reserve(&content->ancestors, content->core->gate, ancestors.size)) {
+        return ERR_NO_MEMORY;
+    }
+    buf_append_span(&content->ancestors, ancestors);
     content->request = *request;
     content->done = done;
     content->done_arg = arg;

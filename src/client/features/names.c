@@ -168,7 +168,13 @@ static void submit(struct following *following, struct span key, enum cairn_cond
                                      .attributes = operation->attributes,
                                      .consistency = (enum cairn_consistency)operation->consistency,
                                      .timeout_ms = left_ms(following),
-                                     .ack = (enum cairn_ack)operation->ack };
+                                     .ack = (enum cairn_ack)operation->ack,
+                                     .id = operation->id,
+                                     .ctime_us = operation->ctime_us };
+    if (span_equal(key, operation->key)) {
+        request.ancestors = (const uint64_t *)(const void *)operation->ancestors.data;
+        request.ancestor_count = operation->ancestors.size / ANCESTOR_BYTES;
+    }
     request.attributes.form = operation->is_write ? 0 : request.attributes.form;
     if (is_snapshot) {
         request.snapshot = &snapshot;
@@ -186,6 +192,17 @@ static void submit(struct following *following, struct span key, enum cairn_cond
         following->request = 0;
         finish(following, status);
     }
+}
+
+/* Returns whether the operation's condition requires more of the inode than that it exists. */
+static bool has_inode_condition(const struct operation *operation)
+{
+    return operation->condition == CAIRN_IF_VERSION || operation->condition == CAIRN_IF_ID;
+}
+
+static bool has_ids(const struct core *core)
+{
+    return core->topology && core->topology->feature_level >= LEVEL_0_2;
 }
 
 static void on_answered(void *arg, struct cairn_result *result)
@@ -236,6 +253,11 @@ static void on_read(void *arg, struct cairn_result *result)
     struct following *following = arg;
     uint8_t consistency = following->operation->consistency;
     following->request = 0;
+    if (result->status == 0 && has_ids(following->core)) {
+        /* The caller cannot derive the id, because it does not know the inode's key. */
+        struct name_key key = name_key_of(name_number(&following->name), "");
+        result->meta.id = meta_file_id(span_of_string(key.text), &result->meta);
+    }
     bool is_answer = result->status == 0 || result->status == ERR_NOT_FOUND;
     if (!is_answer || consistency == CAIRN_STALE || consistency == CAIRN_SNAPSHOT) {
         adopt(following, result);
@@ -291,7 +313,8 @@ static void write_content(struct following *following)
         return;
     }
     submit(following, span_of_string(key.text),
-           operation->condition == CAIRN_IF_VERSION ? CAIRN_IF_VERSION : CAIRN_IF_PRESENT,
+           has_inode_condition(operation) ? (enum cairn_condition)operation->condition
+                                          : CAIRN_IF_PRESENT,
            on_written);
 }
 
@@ -302,7 +325,7 @@ static void on_named(void *arg, struct cairn_result *result);
 static void on_deleted(void *arg, struct cairn_outcome *outcome)
 {
     struct following *following = arg;
-    bool has_condition = following->operation->condition == CAIRN_IF_VERSION;
+    bool has_condition = has_inode_condition(following->operation);
     int status = outcome->status;
     following->txn = NULL;
     if (status == 0) {
@@ -328,11 +351,12 @@ static void on_counted(void *arg, struct cairn_result *result)
         return;
     }
     uint64_t names = cairn_link_count(result);
-    bool has_condition = operation->condition == CAIRN_IF_VERSION;
+    bool has_condition = has_inode_condition(operation);
     struct cairn_check check = { .key = content.text,
                                  .key_size = strlen(content.text),
-                                 .condition = CAIRN_IF_VERSION,
-                                 .version = operation->version };
+                                 .condition = (enum cairn_condition)operation->condition,
+                                 .version = operation->version,
+                                 .id = operation->id };
     struct cairn_request writes[3] = { { .verb = CAIRN_DELETE,
                                          .key = operation->key.data,
                                          .key_size = operation->key.size,
@@ -499,7 +523,7 @@ static void on_linked(void *arg, struct cairn_outcome *outcome)
     link_finish(linking, is_refused && !is_callers ? ERR_ABORTED : status);
 }
 
-static struct cairn_request put_name(struct span key, uint64_t number, uint32_t type)
+static struct cairn_request put_name(struct span key, uint64_t number, uint32_t type, uint64_t id)
 {
     return (struct cairn_request){
         .verb = CAIRN_PUT,
@@ -511,17 +535,22 @@ static struct cairn_request put_name(struct span key, uint64_t number, uint32_t 
                         .mode = NAME_MODE | type,
                         .uid = (uint32_t)(number >> 32),
                         .gid = (uint32_t)number },
+        .id = id,
     };
 }
 
-static void link_transact(struct linking *linking, const struct cairn_request *writes, size_t count)
+static void link_transact(struct linking *linking, const struct cairn_request *writes, size_t count,
+                          const struct cairn_move *move)
 {
     struct cairn_transaction transaction = { .checks = linking->checks,
                                              .check_count = linking->check_count,
                                              .writes = writes,
                                              .write_count = count,
-                                             .timeout_ms = link_left_ms(linking) };
+                                             .timeout_ms = link_left_ms(linking),
+                                             .moves = move,
+                                             .move_count = move != NULL };
     struct core *core = linking->core;
+    linking->made.id = writes[0].id;
     linking->made.attributes = writes[0].attributes;
     linking->made.attributes.form = CAIRN_NAME;
     int status = core_transact(core, &transaction, on_linked, linking, core->now_us, &linking->txn);
@@ -549,10 +578,11 @@ static void on_link_counted(void *arg, struct cairn_result *result)
     linking->count = count + 1;
     cairn_link_writes(&linking->made, linking->count, result->meta.version, &raise);
     struct cairn_request writes[] = {
-        put_name(linking->name, number, linking->made.attributes.mode & ~(uint32_t)NAME_MODE_MASK),
+        put_name(linking->name, number, linking->made.attributes.mode & ~(uint32_t)NAME_MODE_MASK,
+                 linking->made.id),
         raise.writes[0],
     };
-    link_transact(linking, writes, 2);
+    link_transact(linking, writes, 2, NULL);
 }
 
 static void link_content(struct linking *linking, const struct cairn_meta *name)
@@ -594,8 +624,14 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
     const struct cairn_attributes *attributes = &file->meta.attributes;
     uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
     bool is_large = attributes->form == CAIRN_LARGE;
-    struct cairn_request name =
-        put_name(linking->name, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT);
+    uint32_t type = (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT;
+    uint64_t id = has_ids(linking->core) ? meta_file_id(linking->key, &file->meta) : 0;
+    struct cairn_move move = { .id = id,
+                               .from = linking->key.data,
+                               .from_size = linking->key.size,
+                               .to = content.text,
+                               .to_size = strlen(content.text) };
+    struct cairn_request name = put_name(linking->name, number, type, id);
     struct cairn_link_writes count;
     cairn_link_writes(&(struct cairn_meta){ .attributes = name.attributes }, 2, 0, &count);
     struct cairn_request writes[] = {
@@ -606,8 +642,9 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
           .value = file->value,
           .value_size = file->value_size,
           .condition = CAIRN_IF_ABSENT,
-          .attributes = *attributes },
-        put_name(linking->key, number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT),
+          .attributes = *attributes,
+          .id = id },
+        put_name(linking->key, number, type, id),
         count.writes[0],
     };
     if (!(attributes->mask & CAIRN_ATTR_MTIME) || attributes->mtime_us == 0) {
@@ -620,7 +657,8 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
         writes[2].replaced = file;
     }
     linking->count = 2;
-    link_transact(linking, writes, sizeof writes / sizeof writes[0]);
+    link_transact(linking, writes, sizeof writes / sizeof writes[0],
+                  id != 0 && !key_is_directory(linking->key) ? &move : NULL);
 }
 
 static void on_found(void *arg, struct cairn_result *result)
@@ -635,9 +673,10 @@ static void on_found(void *arg, struct cairn_result *result)
         link_finish(linking, result->status);
     } else if (linking->number != 0) {
         uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
-        struct cairn_request name =
-            put_name(linking->name, linking->number, (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT);
-        link_content(linking, &(struct cairn_meta){ .attributes = name.attributes });
+        struct cairn_request name = put_name(linking->name, linking->number,
+                                             (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT, 0);
+        link_content(linking,
+                     &(struct cairn_meta){ .attributes = name.attributes, .id = result->meta.id });
     } else if (attributes->form == CAIRN_NAME) {
         link_content(linking, &result->meta);
     } else if (!core->topology || core->topology->feature_level < LEVEL_NAMES) {

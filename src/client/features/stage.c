@@ -220,8 +220,8 @@ static int add(struct stage *stage, const struct batch_item *item)
 {
     size_t size = batch_item_size(item);
     bool is_range = item->kind == BATCH_RANGE;
-    size_t index = is_range ? route_find_group(stage->core, batch_range_unpack(item).group)
-                            : topology_locate(stage->core->topology, item->key);
+    size_t index = batch_names_group(item) ? route_find_group(stage->core, get_u32(item->key.data))
+                                           : topology_locate(stage->core->topology, item->key);
     if (index == 0) {
         return ERR_USAGE; /* the range was read from another cluster */
     }

@@ -444,6 +444,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.page_bytes = (uint32_t)page_bytes;
     request.keys_only = scan->keys_only;
     request.meta_only = scan->meta_only;
+    request.wants_ids = !scan->keys_only;
     request.consistency = (Cairn__V1__Consistency)scan->consistency;
     request.max_staleness_ms = scan->max_staleness_ms;
     if (scan->shape) {
@@ -477,7 +478,7 @@ static int page_check(const struct source *source, struct span page, size_t *cou
     *count = 0;
     for (; scan_page_next(&page, &entry); ++*count) {
         int order = *count ? span_compare(*last, entry.key) : 0;
-        if ((entry.flags & ~SCAN_PAGE_ATTRIBUTES) != wanted ||
+        if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted ||
             (*count && (scan->is_reverse ? order <= 0 : order >= 0))) {
             return ERR_PROTOCOL;
         }
@@ -970,6 +971,8 @@ static void entry_meta(const struct scan_page_entry *from, struct cairn_meta *to
     to->size = from->size;
     if (from->flags & SCAN_PAGE_ATTRIBUTES) {
         to->attributes = attributes_for_caller(&from->attributes);
+        to->id = from->attributes.id;
+        to->ctime_us = from->attributes.ctime_us;
         meta_note_name(to);
     }
 }

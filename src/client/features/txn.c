@@ -39,6 +39,7 @@
 #include "client/features/range.h"
 #include "client/features/stage.h"
 #include "client/features/ticket_cache.h"
+#include "client/features/txn_moves.h"
 #include "client/features/txn_values.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
@@ -54,6 +55,7 @@ struct core_txn {
     struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
+    bool uses_ids;      /* some item needs file identity */
     bool was_overtaken; /* others changed or locked its keys while it read or validated them */
     struct cairn_request *
         asked; /* the reads, then the conditions' other keys; borrows from `keys` and `batch` */
@@ -117,12 +119,14 @@ static const char *name_limit(int status)
 
 static void finish(struct core_txn *txn, int status)
 {
-    /* A node of 0.1.0 takes a range condition for a malformed item. */
+    /* A node of 0.1.0 takes a range condition or a file id for a malformed item. */
     const struct topology *topology = txn->core->topology;
-    if (txn->range_costs && (status == ERR_BAD_REQUEST || status == ERR_UNSUPPORTED) && topology &&
+    if ((txn->range_costs || txn->uses_ids) &&
+        (status == ERR_BAD_REQUEST || status == ERR_UNSUPPORTED) && topology &&
         topology->feature_level < LEVEL_0_2) {
         status = ERR_UNSUPPORTED;
-        core_set_error(txn->core, status, batch_range_level_text);
+        core_set_error(txn->core, status,
+                       txn->uses_ids ? FILE_ID_LEVEL_TEXT : batch_range_level_text);
     }
     txn->outcome.status = status;
     if (status == ERR_ABORTED) {
@@ -178,7 +182,7 @@ static void note_id(struct core_txn *txn)
     }
     for (struct span rest = resolved_batch(txn); !txn->stage && batch_next(&rest, &item);) {
         /* a range condition involves all partitions */
-        size_t partition = item.kind == BATCH_RANGE ? 1 : topology_locate(core->topology, item.key);
+        size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
     }
     uint32_t group = txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
@@ -331,7 +335,7 @@ static void on_tried(void *arg, struct cairn_result *result)
         return;
     }
     txn->outcome.version = status == 0 ? result->meta.version : 0;
-    txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED ? 0
+    txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED && status != ERR_MOVED ? 0
                           : txn->stage ? stage_item(txn->stage, result->meta.size)
                                        : caller_index(txn, result->meta.size & UINT32_MAX);
     if (needs_comparison(txn, result)) {
@@ -410,6 +414,8 @@ static bool do_conditions_hold(const struct core_txn *txn, const struct cairn_re
         bool holds =
             item.condition == BATCH_IF_ABSENT    ? !exists
             : item.condition == BATCH_IF_VERSION ? exists && result->meta.version == item.version
+            : item.condition == BATCH_IF_ID
+                ? exists && meta_file_id(item.key, &result->meta) == item.version
             : item.condition == BATCH_IF_VALUE
                 ? exists && span_equal(span_of(result->value, result->value_size), item.expected) &&
                       (item.version == 0 || result->meta.version == item.version)
@@ -534,6 +540,7 @@ static int add_item(struct core_txn *txn, const struct batch_item *item)
     if (item->value.size > LIMIT_VALUE_BYTES || item->expected.size > LIMIT_VALUE_BYTES) {
         return ERR_VALUE_TOO_LARGE;
     }
+    txn->uses_ids = txn->uses_ids || batch_uses_ids(item);
     if (txn->stage) {
         return stage_add(txn->stage, item);
     }
@@ -557,7 +564,11 @@ static int add_check(struct core_txn *txn, const struct cairn_check *check)
                                .expected = check->condition == CAIRN_IF_VALUE
                                                ? span_of(check->value, check->value_size)
                                                : span_of(NULL, 0) };
-    bool is_right = check->condition > CAIRN_ALWAYS && check->condition <= CAIRN_IF_VALUE;
+    bool is_right = check->condition > CAIRN_ALWAYS && check->condition <= CAIRN_IF_ID;
+    if (check->condition == CAIRN_IF_ID) {
+        item.version = check->id;
+        is_right = check->id != 0;
+    }
     return is_right ? add_item(txn, &item) : ERR_USAGE;
 }
 
@@ -581,11 +592,13 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
     };
     if (request->verb < CAIRN_PUT || request->verb > CAIRN_SETATTR ||
         (request->condition == CAIRN_IF_VALUE ? !replaced || request->verb != CAIRN_PUT
-                                              : (unsigned)request->condition > CAIRN_IF_PRESENT) ||
+                                              : (unsigned)request->condition > CAIRN_IF_ID) ||
+        !identity_is_sound(request) ||
         request->attributes.mask >= 2 * CAIRN_ATTR_TTL ||
         (request->verb != CAIRN_PUT && request->value_size > 0 && !is_moved) ||
         (request->verb == CAIRN_DELETE && request->attributes.mask != 0 && !is_moved) ||
-        (request->verb == CAIRN_SETATTR && request->attributes.mask == 0)) {
+        (request->verb == CAIRN_SETATTR && request->attributes.mask == 0 && request->id == 0 &&
+         request->ctime_us == 0)) {
         return ERR_USAGE;
     }
     struct batch_item item = { .kind = kinds[request->verb],
@@ -597,7 +610,14 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
                                             ? request->fence
                                             : 0,
                                .key = span_of(request->key, request->key_size),
-                               .value = span_of(request->value, request->value_size) };
+                               .value = span_of(request->value, request->value_size),
+                               .ancestors = ancestors_of_caller(request) };
+    if (request->verb != CAIRN_DELETE) {
+        attributes_set_identity(&item.attributes, request->id, request->ctime_us);
+    }
+    if (request->condition == CAIRN_IF_ID) {
+        item.version = request->id;
+    }
     if (replaced) {
         item.version = replaced->meta.version;
         item.expected = span_of(replaced->value, replaced->value_size);
@@ -606,6 +626,8 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
         item.attributes.form = FORM_MOVED;
         item.attributes.mask |= ATTRIBUTE_FLAGS;
     } else if (is_moved) {
+        /* A reference has one owner, so the condition on the value implies that on the id. */
+        item.version = item.condition == BATCH_IF_ID ? 0 : item.version;
         item.condition = BATCH_IF_VALUE;
         item.expected = item.value;
         item.value = span_of(NULL, 0);
@@ -720,6 +742,11 @@ static int add_reads(struct core_txn *txn, const struct cairn_transaction *trans
     return 0;
 }
 
+static int add_note(void *txn, const struct batch_item *item)
+{
+    return add_item(txn, item);
+}
+
 /* Packs the caller's items. Sets the handle's error on failure. */
 static int fill(struct core_txn *txn, const struct cairn_transaction *transaction)
 {
@@ -740,6 +767,10 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
         if (added != 0) {
             return added;
         }
+    }
+    int noted = status == 0 ? txn_moves_pack(txn->core, transaction, add_note, txn) : 0;
+    if (noted != 0) {
+        return noted;
     }
     struct batch_item first;
     struct span rest = buf_span(&txn->batch);

@@ -62,7 +62,14 @@ static struct batch_item check_name(const struct named_item *named, struct span 
 static bool is_followed(const struct named_item *named, const struct batch_item *item)
 {
     return named->name.attributes.form == CAIRN_NAME && item->condition != BATCH_IF_ABSENT &&
-           !(item->version & NAME_VERSION);
+           !batch_addresses_link(item);
+}
+
+/* Returns whether the item's condition requires more of the inode than that it exists. */
+static bool has_inode_condition(const struct batch_item *item)
+{
+    return item->condition == BATCH_IF_VERSION || item->condition == BATCH_IF_VALUE ||
+           item->condition == BATCH_IF_ID;
 }
 
 static bool is_deletion(const struct named_item *named, const struct batch_item *item)
@@ -93,7 +100,7 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
         return add(names, &item) ? 0 : ERR_NO_MEMORY;
     }
     struct name_key key = name_key_of(name_number(&named->name), "");
-    bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
+    bool has_condition = has_inode_condition(from);
     if (from->kind == BATCH_DELETE && from->fence != 0) {
         return ERR_LINKED; /* as for a delete outside a transaction */
     }
@@ -112,6 +119,7 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
         named->is_written = true;
         named->is_ours = !has_condition;
         item.condition = has_condition ? from->condition : (uint8_t)BATCH_IF_PRESENT;
+        item.ancestors = span_of(NULL, 0); /* they belong to the link's key */
         item.key = span_of_string(key.text);
     } else if (has_condition) {
         item.kind = BATCH_CHECK;
@@ -128,7 +136,7 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
 static bool append(struct txn_names *names, size_t index, const struct batch_item *from)
 {
     const struct named_item *named = &names->items[index];
-    bool has_condition = from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE;
+    bool has_condition = has_inode_condition(from);
     bool is_there = from->kind != BATCH_PUT && from->kind != BATCH_SETATTR && !has_condition;
     if (!is_followed(named, from) || is_there) {
         return true; /* the replacement already applies to the link itself */
@@ -293,8 +301,8 @@ struct txn_names *txn_names_find(struct core *core, struct span batch, uint32_t 
                                  .done = done,
                                  .arg = arg };
     count = 0;
-    /* Range conditions come last, and have no key to resolve. */
-    for (struct span rest = batch; batch_next(&rest, &item) && item.kind != BATCH_RANGE; count++) {
+    /* Range conditions and notes come last, and have no key to resolve. */
+    for (struct span rest = batch; batch_next(&rest, &item) && batch_has_record(&item); count++) {
         asks[count] = (struct cairn_request){ .verb = CAIRN_GET_META,
                                               .key = item.key.data,
                                               .key_size = item.key.size,

@@ -142,7 +142,8 @@ int cairn_txn_get(struct cairn_txn *txn, const void *key, size_t key_size,
 int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
 {
     int status = check_key(request->key_size);
-    if (status == 0 && request->verb != CAIRN_PUT && request->verb != CAIRN_DELETE) {
+    if (status == 0 && ((request->verb != CAIRN_PUT && request->verb != CAIRN_DELETE) ||
+                        request->condition == CAIRN_IF_ID || request->ancestor_count > 0)) {
         status = CAIRN_USAGE;
     }
     if (status == 0 && request->value_size > CAIRN_VALUE_BYTES_MAX) {

@@ -27,6 +27,7 @@ _Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + 3 * TI
 struct packed_write {
     Cairn__V1__Session session;
     Cairn__V1__Attributes attributes;
+    bool has_attributes;
 };
 
 /* The client time is fixed when the write first leaves, not earlier: while it waited for a link the
@@ -51,10 +52,14 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
             0; /* no key has an end there, and this would be taken for a date */
         attributes.mask &= ~(uint32_t)ATTRIBUTE_EXPIRES;
     }
+    if (operation->verb != CAIRN_DELETE) {
+        attributes_set_identity(&attributes, operation->id, operation->ctime_us);
+    }
     if (operation->is_reference) {
         attributes_carry_reference(&attributes);
     }
     attributes_message_pack(&attributes, &out->attributes);
+    out->has_attributes = attributes.mask != 0;
 }
 
 /* What the node has for its answer. */
@@ -89,6 +94,8 @@ static void send_special_read(struct core *core, struct link *link, struct frame
     get.key = binary(operation->key);
     get.consistency = (Cairn__V1__Consistency)operation->consistency;
     get.space = (Cairn__V1__Space)operation->space;
+    get.id = operation->id;
+    get.ancestors = binary(operation->ancestors);
     get.meta_only = operation->verb == CAIRN_GET_META;
     get.max_staleness_ms = operation->max_staleness_ms;
     struct tickets_shown shown = show(core, link, operation);
@@ -120,7 +127,8 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     put.key = binary(operation->key);
     put.condition = (Cairn__V1__Condition)operation->condition;
     put.version = operation->version;
-    put.attributes = write->attributes.mask ? &write->attributes : NULL;
+    put.ancestors = binary(operation->ancestors);
+    put.attributes = write->has_attributes ? &write->attributes : NULL;
     put.session = &write->session;
     put.ack = (Cairn__V1__Ack)operation->ack;
     put.space = (Cairn__V1__Space)operation->space;
@@ -303,7 +311,7 @@ static void pack_operation(struct core *core, struct operation *operation,
         out->fence = operation->fence;
         pack_write(core, operation, write);
         out->session = &write->session;
-        out->attributes = write->attributes.mask ? &write->attributes : NULL;
+        out->attributes = write->has_attributes ? &write->attributes : NULL;
     }
 }
 
@@ -449,6 +457,8 @@ void exchange_take_meta(const Cairn__V1__Meta *from, struct cairn_meta *to)
     struct attributes attributes = { 0 };
     attributes_message_unpack(from->attributes, &attributes);
     to->attributes = attributes_for_caller(&attributes);
+    to->id = attributes.id;
+    to->ctime_us = attributes.ctime_us;
     meta_note_name(to);
 }
 
@@ -592,6 +602,21 @@ static bool is_outcome(int status)
     return err_is_answer(status) || status == ERR_ABORTED;
 }
 
+/* Turns the value of a get in the space NOTES into the result of CAIRN_FOLLOW. Returns its status. */
+static int take_note(struct operation *operation)
+{
+    struct cairn_result *result =
+        &operation->call->results[operation - operation->call->operations];
+    uint8_t *value = (uint8_t *)(uintptr_t)result->value;
+    if (result->value_size <= FOLLOWED_HEAD_BYTES) {
+        return ERR_PROTOCOL;
+    }
+    result->meta = (struct cairn_meta){ .id = get_u64(value), .size = get_u16(value + 8) };
+    result->value_size -= FOLLOWED_HEAD_BYTES;
+    memmove(value, value + FOLLOWED_HEAD_BYTES, result->value_size);
+    return result->value_size > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG : 0;
+}
+
 static void operation_conclude(struct core *core, struct operation *operation,
                                struct flight *flight, const struct outcome *outcome)
 {
@@ -610,6 +635,9 @@ static void operation_conclude(struct core *core, struct operation *operation,
             if (has_memory) {
                 return;
             }
+        }
+        if (has_memory && status == 0 && operation->space == CAIRN__V1__SPACE__NOTES) {
+            status = take_note(operation);
         }
         operation_finish(core, operation, has_memory ? status : ERR_NO_MEMORY);
     } else if (operation->verb == CORE_OUTCOME && status == ERR_UNKNOWN_OUTCOME) {

@@ -1,0 +1,57 @@
+/* Packs and unpacks the forwarding notes of a transaction. See batch_note.h. */
+#include "base/batch_note.h"
+
+#include "base/check.h"
+#include "base/file_id.h"
+
+size_t batch_note_size(const struct batch_note *note)
+{
+    return key_is_directory(note->from) ? BATCH_DIRECTORY_NOTE_HEAD_BYTES + note->from.size +
+                                              note->to.size + note->arrivals.size
+                                        : BATCH_FILE_NOTE_HEAD_BYTES + note->to.size;
+}
+
+static uint8_t *pack_bytes(uint8_t *at, struct span bytes)
+{
+    if (bytes.size > 0) {
+        memcpy(at, bytes.data, bytes.size);
+    }
+    return at + bytes.size;
+}
+
+struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room)
+{
+    CHECK(note->from.size <= LIMIT_KEY_BYTES && note->to.size <= LIMIT_KEY_BYTES);
+    struct span value = span_of(room, batch_note_size(note));
+    put_u64(room, note->id);
+    if (!key_is_directory(note->from)) {
+        pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->to);
+        return (struct batch_item){ .kind = BATCH_FILE_NOTE, .key = note->from, .value = value };
+    }
+    put_u16(room + 8, (uint16_t)note->from.size);
+    put_u16(room + 10, (uint16_t)note->to.size);
+    uint8_t *at = pack_bytes(room + BATCH_DIRECTORY_NOTE_HEAD_BYTES, note->from);
+    pack_bytes(pack_bytes(at, note->to), note->arrivals);
+    return (struct batch_item){ .kind = BATCH_DIRECTORY_NOTE, .value = value };
+}
+
+bool batch_note_unpack(const struct batch_item *item, struct batch_note *out)
+{
+    struct reader reader = reader_of(item->value);
+    bool is_directory = item->kind == BATCH_DIRECTORY_NOTE;
+    *out = (struct batch_note){ .id = reader_u64(&reader), .from = item->key };
+    if (is_directory) {
+        size_t from_size = reader_u16(&reader);
+        size_t to_size = reader_u16(&reader);
+        out->from = reader_span(&reader, from_size);
+        out->to = reader_span(&reader, to_size);
+        out->arrivals = reader_span(&reader, reader.left);
+    } else {
+        out->to = reader_span(&reader, reader.left);
+    }
+    return !reader.bad && out->id != 0 && (!is_directory || item->key.size == BATCH_GROUP_BYTES) &&
+           out->from.size <= LIMIT_KEY_BYTES && out->to.size <= LIMIT_KEY_BYTES &&
+           key_is_directory(out->from) == is_directory &&
+           key_is_directory(out->to) == is_directory && !span_equal(out->from, out->to) &&
+           out->arrivals.size % BATCH_NOTE_TOKEN_BYTES == 0;
+}

@@ -1,0 +1,44 @@
+/* Forwarding notes in a batch (batch.h), from LEVEL_0_2 on. A note says that the file or directory
+ * with some id has moved from one key to another. store/store_notes.c keeps the notes.
+ *
+ * BATCH_FILE_NOTE goes to the partition of its key, which is the file's old key. Its value is:
+ *   offset size field
+ *        0    8 id
+ *        8    … new key; if it is empty, the note is removed
+ *
+ * BATCH_DIRECTORY_NOTE is needed in every partition. As in a range condition, its key is the
+ * partition's group number, in 4 bytes. Its value is:
+ *        0    8 id
+ *        8    2 size of the old prefix
+ *       10    2 size of the new prefix
+ *       12    … old prefix, new prefix
+ *        …    … tokens (file_id_token), 8 bytes each, of the directories that arrive at or below the
+ *               new prefix; the notes that they once left there are removed
+ *
+ * Notes lock nothing and cannot fail. Unpacked spans point into the item. */
+#ifndef BASE_BATCH_NOTE_H
+#define BASE_BATCH_NOTE_H
+
+#include "base/batch.h"
+#include "base/limits.h"
+
+enum {
+    BATCH_FILE_NOTE_HEAD_BYTES = 8,
+    BATCH_DIRECTORY_NOTE_HEAD_BYTES = 12,
+    BATCH_NOTE_TOKEN_BYTES = 8,
+};
+
+struct batch_note {
+    uint64_t id;
+    struct span from, to;
+    struct span arrivals; /* of a directory: packed tokens */
+};
+
+/* Returns the size of the item's value. `from` says whether it is the note of a directory. */
+size_t batch_note_size(const struct batch_note *note);
+/* Returns the item, whose value is written to `room`. The item of a directory has no key yet. */
+struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room);
+/* Unpacks the key and value of a note. Returns false if they are malformed. */
+bool batch_note_unpack(const struct batch_item *item, struct batch_note *out);
+
+#endif

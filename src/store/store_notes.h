@@ -1,0 +1,47 @@
+/* Forwarding notes: where renamed files and directories went. store_notes.c has the format.
+ *
+ * store_txn.c writes notes with store_notes_plan and store_notes_install. store.c and store_txn.c
+ * check a put's ancestors with store_notes_judge. The request layer reads with store_notes_follow.
+ * Besides the errors named, all may return ERR_CORRUPT or ERR_IO. */
+#ifndef STORE_STORE_NOTES_H
+#define STORE_STORE_NOTES_H
+
+#include "store/store.h"
+
+enum {
+    NOTE_BUCKETS = 2048, /* for files, and as many for directories */
+    NOTES_PER_BUCKET = 8,
+};
+#define NOTE_LIFETIME_US (10ull * 60 * 1000 * 1000)
+
+struct store_note {
+    uint64_t id;      /* of the file or directory that moved */
+    size_t from_size; /* its old key is this long a prefix of the key that was asked for */
+    struct span to;   /* its new key; borrowed like the value of store_state_get */
+};
+
+/* Finds the note that the file `id` (0: none) left at `key`, or else that of the innermost of the
+ * key's `ancestors` (base/file_id.h) that left one. Returns 0 or ERR_NOT_FOUND. */
+int store_notes_follow(struct store_replica *replica, struct span key, uint64_t id,
+                       struct span ancestors, struct store_note *out, struct err *err);
+
+/* Sets *status to ERR_MOVED if one of the key's ancestors has left a note, and otherwise to 0. */
+int store_notes_judge(struct store_replica *replica, struct span key, struct span ancestors,
+                      int *status, struct err *err);
+
+/* The changes that the notes of one transaction make. A zeroed struct has none. */
+struct note_plan {
+    struct note_change *changes;
+    size_t count, capacity; /* `count` entries of the replica's state will change */
+    uint16_t *places;       /* by bucket: 1 + the index of its change, or 0 */
+};
+
+/* Plans the notes among the items of an entry with the timestamp `time`. Changes nothing. May return
+ * ERR_NO_MEMORY. Call store_notes_fini in any case. */
+int store_notes_plan(struct store_replica *replica, struct span items, uint64_t time,
+                     struct note_plan *plan, struct err *err);
+/* Cannot fail after store_plan_reserve for plan->count entries of state. */
+void store_notes_install(struct store_replica *replica, struct note_plan *plan);
+void store_notes_fini(struct note_plan *plan);
+
+#endif
