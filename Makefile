@@ -110,7 +110,7 @@ $(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 
 # Programs that system tests use, over the client library alone.
 CLIENT_PROGRAMS := $(BUILD)/t/writer $(BUILD)/t/failover $(BUILD)/t/history $(BUILD)/t/bank $(BUILD)/t/snapshots $(BUILD)/t/watchers \
-                   $(BUILD)/t/watch_resume $(BUILD)/t/ranges $(BUILD)/t/large_conditions
+                   $(BUILD)/t/watch_resume $(BUILD)/t/ranges $(BUILD)/t/large_conditions $(BUILD)/t/file_ids
 $(CLIENT_PROGRAMS): $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
@@ -120,7 +120,7 @@ $(BUILD)/t/forget: $(BUILD)/obj/t/lib/forget.o $(call links,store $(call needs,s
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
-TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget
+TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget $(BUILD)/t/file_ids_fake
 
 .PHONY: unit
 unit: $(UNIT_TESTS) ## run the unit tests

@@ -11,3 +11,9 @@ $(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(FUSE_LIBS)
+
+# The checks of file ids, against the double instead of a cluster (t/185_file_ids.t).
+$(BUILD)/t/file_ids_fake: t/lib/file_ids.c $(BUILD)/obj/t/lib/fake_cairn.o $(call links,base)
+	@mkdir -p $(@D)
+	@echo "  LINK    $@"
+	@$(CC) $(ALL_CPPFLAGS) -DFAKE $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.c %.o %.a,$^) $(LIBS)

@@ -11,6 +11,7 @@
  */
 #include "fake_cairn.h"
 
+#include "base/file_id.h"
 #include "client/file_access.h"
 #include "client/trouble.h"
 
@@ -31,7 +32,23 @@ struct item {
     struct cairn_meta meta;
 };
 
+/* A forwarding note. They never expire here. */
+struct note {
+    struct note *next;
+    uint64_t id;
+    size_t from_size, to_size;
+    unsigned char from[CAIRN_KEY_BYTES_MAX], to[CAIRN_KEY_BYTES_MAX];
+};
+
+/* A range condition: the number of keys with the prefix, and the sum of their derived ids. */
+struct cairn_range {
+    uint64_t keys, digest;
+    size_t prefix_size;
+    unsigned char prefix[CAIRN_KEY_BYTES_MAX];
+};
+
 struct store {
+    struct note *notes;
     struct item *items;
     size_t count, capacity;
     uint64_t version;
@@ -54,6 +71,10 @@ struct pending {
     /* A transaction: its checks stand before its writes, as requests without a verb of their own. */
     cairn_done_transaction done_transaction;
     size_t check_count;
+    struct cairn_range *ranges;
+    size_t range_count;
+    struct note *moves;
+    void (*checked)(void *arg, int status); /* of cairn_check_ids */
     void *arg;
 };
 
@@ -212,6 +233,15 @@ static struct item *store_insert(struct store *store, const void *key, size_t si
     return &store->items[at];
 }
 
+static void notes_free(struct note *note)
+{
+    while (note != NULL) {
+        struct note *next = note->next;
+        free(note);
+        note = next;
+    }
+}
+
 static void store_unref(struct store *store)
 {
     if (--store->references > 0) {
@@ -220,8 +250,175 @@ static void store_unref(struct store *store)
     while (store->count > 0) {
         store_remove(store, store->count - 1);
     }
+    notes_free(store->notes);
     free(store->items);
     free(store);
+}
+
+/* --- File identity */
+
+uint64_t cairn_file_id(const void *key, size_t key_size, const struct cairn_meta *meta)
+{
+    return meta->id != 0 ? meta->id : file_id_derive(span_of(key, key_size), meta->version);
+}
+
+/* Call it before anything else of the item changes. */
+static void set_identity(struct item *item, const struct cairn_request *request)
+{
+    enum { OF_A_FILE = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS };
+    bool is_put = request->verb == CAIRN_PUT;
+    if (request->id != 0 || (is_put && (request->attributes.mask & CAIRN_ATTR_FLAGS))) {
+        item->meta.id = request->id;
+    } else if (!is_put || (item->meta.attributes.mask & OF_A_FILE)) {
+        item->meta.id = cairn_file_id(item->key, item->key_size, &item->meta);
+    }
+    item->meta.ctime_us = request->ctime_us;
+}
+
+/* Returns the link to the note, or to the end of the list. */
+static struct note **note_link(struct store *store, const void *key, size_t size, uint64_t id)
+{
+    struct note **link = &store->notes;
+    while (*link != NULL &&
+           ((*link)->id != id || compare((*link)->from, (*link)->from_size, key, size) != 0)) {
+        link = &(*link)->next;
+    }
+    return link;
+}
+
+static void note_remove(struct store *store, const void *key, size_t size, uint64_t id)
+{
+    struct note **link = note_link(store, key, size, id), *note = *link;
+    if (note != NULL) {
+        *link = note->next;
+        free(note);
+    }
+}
+
+/* Returns the note of the innermost ancestor that has one, or NULL. */
+static const struct note *note_of_ancestor(struct store *store, const struct cairn_request *request)
+{
+    const unsigned char *key = request->key;
+    const struct note *found = NULL;
+    for (size_t i = 0, slash = 0; i < request->key_size && slash < request->ancestor_count; i++) {
+        if (key[i] == '/') {
+            const struct note *note = *note_link(store, key, i + 1, request->ancestors[slash++]);
+            found = note != NULL ? note : found;
+        }
+    }
+    return found;
+}
+
+static void apply_follow(struct store *store, const struct cairn_request *request,
+                         struct cairn_result *result)
+{
+    const struct note *note = *note_link(store, request->key, request->key_size, request->id);
+    note = note != NULL ? note : note_of_ancestor(store, request);
+    size_t rest = note != NULL ? request->key_size - note->from_size : 0;
+    if (note == NULL || note->to_size + rest > CAIRN_KEY_BYTES_MAX) {
+        result->status = note == NULL ? CAIRN_NOT_FOUND : CAIRN_KEY_TOO_LONG;
+        return;
+    }
+    unsigned char key[CAIRN_KEY_BYTES_MAX];
+    memcpy(key, note->to, note->to_size);
+    memcpy(key + note->to_size, (const char *)request->key + note->from_size, rest);
+    result->value_size = note->to_size + rest;
+    result->value = copy(key, result->value_size);
+    result->meta = (struct cairn_meta){ .id = note->id, .size = note->from_size };
+}
+
+int cairn_range_open(struct cairn *cairn, const void *prefix, size_t prefix_size,
+                     struct cairn_range **out)
+{
+    if (prefix_size > CAIRN_KEY_BYTES_MAX) {
+        return CAIRN_KEY_TOO_LONG;
+    }
+    *out = must(calloc(1, sizeof **out));
+    (*out)->prefix_size = prefix_size;
+    memcpy((*out)->prefix, prefix_size > 0 ? prefix : "", prefix_size);
+    return 0;
+}
+
+int cairn_range_add(struct cairn *cairn, struct cairn_range *range, const struct cairn_entry *entry)
+{
+    range->keys++;
+    range->digest += file_id_derive(span_of(entry->key, entry->key_size), entry->meta.version);
+    return 0;
+}
+
+void cairn_range_free(struct cairn_range *range)
+{
+    free(range);
+}
+
+static bool range_holds(const struct store *store, const struct cairn_range *range)
+{
+    uint64_t keys = 0, digest = 0;
+    for (size_t i = 0; i < store->count; i++) {
+        const struct item *item = &store->items[i];
+        struct span key = span_of(item->key, item->key_size);
+        if (span_has_prefix(key, span_of(range->prefix, range->prefix_size)) && !is_expired(item)) {
+            keys++;
+            digest += file_id_derive(key, item->meta.version);
+        }
+    }
+    return keys == range->keys && digest == range->digest;
+}
+
+static int check_move(const struct cairn_transaction *transaction, const struct cairn_move *move)
+{
+    struct span from = span_of(move->from, move->from_size), to = span_of(move->to, move->to_size);
+    if (from.size > CAIRN_KEY_BYTES_MAX || to.size > CAIRN_KEY_BYTES_MAX) {
+        return CAIRN_KEY_TOO_LONG;
+    }
+    bool is_covered = !key_is_directory(from);
+    for (size_t i = 0; i < transaction->range_count; i++) {
+        const struct cairn_range *range = transaction->ranges[i];
+        is_covered = is_covered || span_has_prefix(from, span_of(range->prefix, range->prefix_size));
+    }
+    return is_covered && move->id != 0 && from.size > 0 && to.size > 0 && !span_equal(from, to) &&
+                   key_is_directory(from) == key_is_directory(to)
+               ? 0
+               : CAIRN_USAGE;
+}
+
+static void copy_ranges_and_moves(struct pending *pending,
+                                  const struct cairn_transaction *transaction)
+{
+    pending->range_count = transaction->range_count;
+    pending->ranges = must(calloc(pending->range_count + 1, sizeof *pending->ranges));
+    for (size_t i = 0; i < pending->range_count; i++) {
+        pending->ranges[i] = *transaction->ranges[i];
+    }
+    for (size_t i = 0; i < transaction->move_count; i++) {
+        const struct cairn_move *move = &transaction->moves[i];
+        struct note *note = must(malloc(sizeof *note));
+        *note = (struct note){ pending->moves, move->id, move->from_size, move->to_size, "", "" };
+        memcpy(note->from, move->from, move->from_size);
+        memcpy(note->to, move->to, move->to_size);
+        pending->moves = note;
+    }
+}
+
+/* Turns the moves of a committed transaction into notes. */
+static void leave_notes(struct store *store, struct pending *pending)
+{
+    while (pending->moves != NULL) {
+        struct note *note = pending->moves;
+        struct span to = span_of(note->to, note->to_size);
+        pending->moves = note->next;
+        note_remove(store, note->from, note->from_size, note->id);
+        note_remove(store, note->to, note->to_size, note->id);
+        for (size_t i = pending->check_count; i < pending->count && key_is_directory(to); i++) {
+            const struct cairn_request *write = &pending->requests[i];
+            struct span key = span_of(write->key, write->key_size);
+            if (write->verb == CAIRN_PUT && key_is_directory(key) && span_has_prefix(key, to)) {
+                note_remove(store, key.data, key.size, write->id);
+            }
+        }
+        note->next = store->notes;
+        store->notes = note;
+    }
 }
 
 /* --- Applying */
@@ -240,7 +437,11 @@ static int check_request(const struct cairn_request *request)
     if (request->consistency != CAIRN_LINEARIZABLE && request->consistency != CAIRN_SNAPSHOT) {
         return CAIRN_UNSUPPORTED;
     }
-    return 0;
+    bool has_ancestors = request->verb == CAIRN_PUT || request->verb == CAIRN_FOLLOW;
+    return (request->condition == CAIRN_IF_ID && request->id == 0) ||
+                   (request->ancestor_count > 0 && !has_ancestors)
+               ? CAIRN_USAGE
+               : 0;
 }
 
 /* True when this operation is to fail; counts down. */
@@ -280,9 +481,12 @@ static void set_attributes(struct cairn_attributes *to, const struct cairn_attri
     }
 }
 
-static int check_condition(const struct cairn_request *request, const struct item *item,
-                           struct cairn_result *result)
+static int check_condition(struct store *store, const struct cairn_request *request,
+                           const struct item *item, struct cairn_result *result)
 {
+    if (note_of_ancestor(store, request) != NULL) {
+        return CAIRN_MOVED;
+    }
     result->meta.version = item != NULL ? item->meta.version : 0;
     switch (request->condition) {
     case CAIRN_ALWAYS:
@@ -293,8 +497,11 @@ static int check_condition(const struct cairn_request *request, const struct ite
         return item != NULL && item->meta.version == request->version ? 0 : CAIRN_CONDITION_FAILED;
     case CAIRN_IF_PRESENT:
         return item != NULL ? 0 : CAIRN_NOT_FOUND;
-    case CAIRN_IF_VALUE: /* in transactions only */
     case CAIRN_IF_ID:
+        return item != NULL && cairn_file_id(item->key, item->key_size, &item->meta) == request->id
+                   ? 0
+                   : CAIRN_CONDITION_FAILED;
+    case CAIRN_IF_VALUE: /* in transactions only */
         break;
     }
     return CAIRN_USAGE;
@@ -315,6 +522,7 @@ static void apply_put(struct store *store, struct item *item, const struct cairn
     if (item == NULL) {
         item = store_insert(store, request->key, request->key_size);
     }
+    set_identity(item, request);
     free(item->value);
     item->value = copy(request->value, request->value_size);
     item->value_size = request->value_size;
@@ -330,8 +538,9 @@ static void apply_verb(struct cairn *cairn, const struct cairn_request *request,
 {
     struct store *store = cairn->store;
     struct item *item = store_find(store, request->key, request->key_size);
-    bool is_read = request->verb == CAIRN_GET || request->verb == CAIRN_GET_META;
-    if (!is_read && (result->status = check_condition(request, item, result)) != 0) {
+    bool is_read = request->verb == CAIRN_GET || request->verb == CAIRN_GET_META ||
+                   request->verb == CAIRN_FOLLOW;
+    if (!is_read && (result->status = check_condition(store, request, item, result)) != 0) {
         return;
     }
     switch (request->verb) {
@@ -362,6 +571,7 @@ static void apply_verb(struct cairn *cairn, const struct cairn_request *request,
             result->status = CAIRN_NOT_FOUND;
             return;
         }
+        set_identity(item, request);
         if (!(item->meta.attributes.mask & CAIRN_ATTR_MTIME)) {
             item->meta.attributes.mask |= CAIRN_ATTR_MTIME;
             item->meta.attributes.mtime_us = item->meta.time_us;
@@ -370,7 +580,8 @@ static void apply_verb(struct cairn *cairn, const struct cairn_request *request,
         touch(store, item, result);
         return;
     case CAIRN_FOLLOW:
-        break;
+        apply_follow(store, request, result);
+        return;
     }
     result->status = CAIRN_USAGE;
 }
@@ -380,7 +591,7 @@ static void count_verb(struct cairn *cairn, enum cairn_verb verb)
     uint64_t *counters[] = {
         [CAIRN_GET] = &cairn->counts.gets,         [CAIRN_GET_META] = &cairn->counts.get_metas,
         [CAIRN_PUT] = &cairn->counts.puts,         [CAIRN_DELETE] = &cairn->counts.deletes,
-        [CAIRN_SETATTR] = &cairn->counts.setattrs,
+        [CAIRN_SETATTR] = &cairn->counts.setattrs, [CAIRN_FOLLOW] = &cairn->counts.follows,
     };
     ++*counters[verb];
 }
@@ -476,7 +687,10 @@ static void pending_free(struct pending *pending)
     for (size_t i = 0; i < pending->count; i++) {
         free((void *)pending->requests[i].key);
         free((void *)pending->requests[i].value);
+        free((void *)pending->requests[i].ancestors);
     }
+    notes_free(pending->moves);
+    free(pending->ranges);
     free(pending->requests);
     free(pending);
 }
@@ -539,7 +753,7 @@ int cairn_call(struct cairn *cairn, const struct cairn_request *request,
 static bool is_answer(int status)
 {
     return status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_EXISTS ||
-           status == CAIRN_CONDITION_FAILED;
+           status == CAIRN_CONDITION_FAILED || status == CAIRN_MOVED;
 }
 
 int cairn_call_many(struct cairn *cairn, const struct cairn_request *requests, size_t count,
@@ -605,7 +819,15 @@ static void pending_copy(struct pending *pending, const struct cairn_request *re
         pending->requests[i] = requests[i];
         pending->requests[i].key = copy(requests[i].key, requests[i].key_size);
         pending->requests[i].value = copy(requests[i].value, requests[i].value_size);
+        pending->requests[i].ancestors =
+            copy(requests[i].ancestors, requests[i].ancestor_count * sizeof(uint64_t));
     }
+}
+
+int cairn_check_ids(struct cairn *cairn, void (*done)(void *arg, int status), void *arg)
+{
+    enqueue(cairn, 0, arg)->checked = done;
+    return 0;
 }
 
 int cairn_submit(struct cairn *cairn, const struct cairn_request *request, cairn_done done,
@@ -681,7 +903,7 @@ int cairn_timeout_ms(struct cairn *cairn)
     return soonest <= now ? 0 : (int)((soonest - now + 999) / 1000);
 }
 
-/* Checks, writes and nothing else: what is read instead, and conditions on values, no test has needed yet. */
+/* Checks, writes, ranges and moves: what is read instead, and conditions on values, no test has needed yet. */
 int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction *transaction,
                              cairn_done_transaction done, void *arg)
 {
@@ -693,7 +915,8 @@ int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction
         requests[i] = (struct cairn_request){ .key = check->key,
                                               .key_size = check->key_size,
                                               .condition = check->condition,
-                                              .version = check->version };
+                                              .version = check->version,
+                                              .id = check->id };
     }
     for (size_t i = 0; i < transaction->write_count; i++) {
         requests[checks + i] = transaction->writes[i];
@@ -701,9 +924,13 @@ int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction
     for (size_t i = 0; i < count; i++) {
         wrong = wrong != 0 ? wrong : check_request(&requests[i]);
     }
+    for (size_t i = 0; i < transaction->move_count; i++) {
+        wrong = wrong != 0 ? wrong : check_move(transaction, &transaction->moves[i]);
+    }
     if (wrong == 0) {
         struct pending *pending = enqueue(cairn, transaction->timeout_ms, arg);
         pending_copy(pending, requests, count);
+        copy_ranges_and_moves(pending, transaction);
         pending->check_count = checks;
         pending->done_transaction = done;
     }
@@ -733,11 +960,20 @@ static void pending_finish_transaction(struct cairn *cairn, struct pending *pend
         const struct cairn_request *request = &pending->requests[i];
         outcome.failed = i;
         outcome.status = check_condition(
-            request, store_find(cairn->store, request->key, request->key_size), &result);
+            cairn->store, request, store_find(cairn->store, request->key, request->key_size),
+            &result);
+    }
+    for (size_t i = 0; i < pending->range_count && outcome.status == 0; i++) {
+        outcome.failed = pending->count + i;
+        outcome.status =
+            range_holds(cairn->store, &pending->ranges[i]) ? 0 : CAIRN_CONDITION_FAILED;
     }
     for (size_t i = pending->check_count; i < pending->count && outcome.status == 0; i++) {
         result = (struct cairn_result){ 0 };
         apply_verb(cairn, &pending->requests[i], &result);
+    }
+    if (outcome.status == 0) {
+        leave_notes(cairn->store, pending);
     }
     outcome.status = fails && outcome.status == 0 ? cairn->fail_code : outcome.status;
     pending->done_transaction(pending->arg, &outcome);
@@ -779,6 +1015,9 @@ static void pending_finish(struct cairn *cairn, struct pending *pending)
         pending->scan_done(pending->arg, scan->status);
     } else if (pending->done_transaction != NULL) {
         pending_finish_transaction(cairn, pending);
+    } else if (pending->checked != NULL) {
+        int status = cairn->refuses_transactions ? CAIRN_UNSUPPORTED : 0;
+        pending->checked(pending->arg, pending->is_cancelled ? CAIRN_CANCELLED : status);
     } else if (pending->is_snapshot) {
         struct cairn_result result = { .status = pending->is_cancelled ? CAIRN_CANCELLED : 0,
                                        .meta.version = SNAPSHOT_ID };
@@ -1277,6 +1516,17 @@ void cairn_content_key(const struct cairn_meta *name, char *key)
 }
 
 void cairn_names_key(const struct cairn_meta *name, char *key)
+{
+    abort();
+}
+
+uint64_t cairn_link_count(const struct cairn_result *result)
+{
+    abort();
+}
+
+void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t count_version,
+                       struct cairn_link_writes *out)
 {
     abort();
 }

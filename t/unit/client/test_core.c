@@ -989,7 +989,7 @@ static char (*many_keys(size_t count))[16]
 {
     char(*keys)[16] = mem_zalloc(count * sizeof *keys);
     for (size_t i = 0; i < count; i++) {
-        snprintf(keys[i], sizeof keys[i], "key%06zu", i);
+        snprintf(keys[i], sizeof keys[i], "key%06u", (unsigned)i);
     }
     return keys;
 }
