@@ -110,6 +110,9 @@ extern struct write_key *load_find(struct write_buffer *buffer, size_t number);
 extern void move_prepare(struct connection *connection, void *arg);
 /* Adds what move_prepare found to the request. key->move must be set. */
 extern void move_complete(const struct write_key *key, struct cairn_request *request);
+/* Lists the moves of files that have a stored id, so that descriptors on mounts follow them. */
+extern void move_list(struct connection *connection, struct cairn_transaction *transaction,
+                      MemoryContext context);
 /* Returns true if a large value moves away from this key. The key's delete must then directly
  * follow the put that takes over the value. */
 extern bool move_is_left_by_large(const struct write_key *key);

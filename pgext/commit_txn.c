@@ -136,6 +136,7 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
         }
     }
     transaction->writes = writes;
+    move_list(connection, transaction, context);
 }
 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,

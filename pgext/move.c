@@ -37,6 +37,7 @@ enum {
 struct move {
     struct cairn_meta stored;           /* the key's own record; version 0 if there is none */
     struct cairn_attributes attributes; /* for the key's put, except for the expiry */
+    uint64 id;                          /* the file id that arrives with the row, or 0 */
     const char *reference; /* if not NULL, sent instead of the value; empty for a hard link */
     size_t reference_size;
     bool is_left_by_link, is_left_by_large;
@@ -174,6 +175,7 @@ static void take_attributes(struct write_key *key)
     const struct cairn_meta *from = &key->newest->origin->move->stored;
     struct cairn_attributes *to = &key->move->attributes;
 
+    key->move->id = from->id;
     *to = from->attributes;
     to->form = 0;
     to->mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
@@ -220,6 +222,8 @@ static void cover_stored(struct write_key *key)
     to->mode = left & CAIRN_ATTR_MODE ? FILE_MODE : to->mode;
     to->flags = left & CAIRN_ATTR_FLAGS ? 0 : to->flags;
     to->mask |= left & (CAIRN_ATTR_MODE | CAIRN_ATTR_FLAGS);
+    /* Only a put that sets flags drops the stored file id, which may have moved to another key. */
+    to->mask |= key->move->stored.id != 0 ? CAIRN_ATTR_FLAGS : 0;
 }
 
 void move_prepare(struct connection *connection, void *arg)
@@ -255,6 +259,7 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
     struct cairn_attributes end = request->attributes;
 
     if (request->verb == CAIRN_PUT) {
+        request->id = move->id;
         request->attributes = move->attributes;
         request->attributes.mask |= end.mask;
         request->attributes.expires_at_us = end.expires_at_us;
@@ -268,6 +273,46 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
     }
     if (move->is_left_by_link) {
         request->version = move->stored.version; /* the version of the link, not of the file */
+    }
+}
+
+/* A hard link needs no note, because its inode stays where it is. */
+static bool leaves_note(const struct write_key *key)
+{
+    const struct write_key *origin;
+
+    if (key->move == NULL || key->move->id == 0) {
+        return false;
+    }
+    origin = key->newest->origin;
+    return origin != key && !is_hard_link(origin) && origin->bytes[origin->size - 1] != '/' &&
+           key->bytes[key->size - 1] != '/';
+}
+
+void move_list(struct connection *connection, struct cairn_transaction *transaction,
+               MemoryContext context)
+{
+    struct write_key *first = write_buffer_first(connection->buffer);
+    struct cairn_move *moves;
+    size_t count = 0;
+
+    if (!write_buffer_has_moves(connection->buffer)) {
+        return;
+    }
+    for (struct write_key *key = first; key != NULL; key = key->next[0]) {
+        count += leaves_note(key);
+    }
+    moves = MemoryContextAllocHuge(context, sizeof *moves * (count + 1));
+    transaction->moves = moves;
+    transaction->move_count = count;
+    for (struct write_key *key = first; key != NULL; key = key->next[0]) {
+        if (leaves_note(key)) {
+            *moves++ = (struct cairn_move){ .id = key->move->id,
+                                            .from = key->newest->origin->bytes,
+                                            .from_size = key->newest->origin->size,
+                                            .to = key->bytes,
+                                            .to_size = key->size };
+        }
     }
 }
 
