@@ -36,6 +36,7 @@
 
 enum {
     ATTEMPTS_MAX = 1000, /* the deadline usually comes first */
+    NAME_COUNT_BYTES = 24,
     NAMES_MAX = 65000,   /* links per inode, as in ext4 */
     CHECKS_MAX = 4,
     NUMBERS_TRIED = 1 << 16, /* to find an inode key in the file's partition */

@@ -14,7 +14,6 @@ struct name_key {
     char text[CAIRN_CONTENT_KEY_BYTES];
 };
 #define NAME_COUNT ".names" /* the suffix of the link count's key */
-enum { NAME_COUNT_BYTES = 24 };
 
 struct name_key name_key_of(uint64_t number, const char *suffix);
 /* Returns the number of the inode that a hard link refers to. */

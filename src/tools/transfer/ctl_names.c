@@ -11,11 +11,12 @@
 /* A linked inode whose link count changes. */
 struct shared {
     uint64_t number;
+    struct cairn_meta link; /* any of its links */
     int64_t change;
     uint64_t count, version; /* of its link count record, before the change; 0 if it has none */
     uint32_t xattrs;         /* id of its extended attributes; 0 if it has none */
     struct name_key content, names;
-    char text[NAME_COUNT_BYTES];
+    struct cairn_link_writes update;
 };
 
 struct named {
@@ -36,7 +37,7 @@ static void add_change(struct named *named, const struct cairn_attributes *name,
     if (name->form == CAIRN_NAME) {
         const struct cairn_meta meta = { .attributes = *name };
         named->shared[named->shared_count++] =
-            (struct shared){ .number = name_number(&meta), .change = change };
+            (struct shared){ .number = name_number(&meta), .link = meta, .change = change };
     }
 }
 
@@ -158,23 +159,11 @@ static void add_count(struct named *named, struct shared *shared)
     if (shared->change == 0) {
         return;
     }
-    struct cairn_request count = { .verb = is_over(shared) ? CAIRN_DELETE : CAIRN_PUT,
-                                   .key = shared->names.text,
-                                   .key_size = strlen(shared->names.text),
-                                   .condition =
-                                       shared->version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
-                                   .version = shared->version };
-    if (is_over(shared)) {
-        named->writes[named->write_count++] =
-            (struct cairn_request){ .verb = CAIRN_DELETE,
-                                    .key = shared->content.text,
-                                    .key_size = strlen(shared->content.text) };
-    } else {
-        unsigned long long names = shared->count + (uint64_t)shared->change;
-        count.value = shared->text;
-        count.value_size = (size_t)snprintf(shared->text, sizeof shared->text, "%llu", names);
+    uint64_t count = is_over(shared) ? 0 : shared->count + (uint64_t)shared->change;
+    cairn_link_writes(&shared->link, count, shared->version, &shared->update);
+    for (size_t i = 0; i < shared->update.write_count; i++) {
+        named->writes[named->write_count++] = shared->update.writes[i];
     }
-    named->writes[named->write_count++] = count;
 }
 
 static int transact(struct ctl *ctl, const struct named *named)
