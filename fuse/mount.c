@@ -24,6 +24,7 @@
 #include "base/version.h"
 #include "fuse/sys/notifier.h"
 #include "handshake.h"
+#include "helper_options.h"
 #include "fuse/sys/holders.h"
 #include "fuse/names/cache.h"
 #include "mount_options.h"
@@ -45,6 +46,7 @@ struct daemon {
     struct fuse_buf buf;
     int signal_fd,
         parent_fd; /* parent_fd: tells the waiting parent the exit code; -1: nobody waits */
+    bool starts_stale; /* there was no majority at the start */
     bool is_ending;
     uint64_t end_us; /* when it stops waiting for commits */
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
@@ -126,6 +128,12 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
     struct cairn_result result = { 0 };
     status = cairn_call(*out, &request, &result);
     cairn_result_free(&result);
+    if (daemon->options.reads_stale && cairn_error(status)->is_retryable) {
+        daemon->starts_stale = true;
+        request.consistency = CAIRN_STALE;
+        status = cairn_call(*out, &request, &result);
+        cairn_result_free(&result);
+    }
     if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_DENIED) {
         const char *detail = cairn_last_error(*out);
         fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown,
@@ -223,6 +231,7 @@ static int start(struct daemon *daemon)
     mount_init(&daemon->mount, cairn, &daemon->options.mapping);
     daemon->mount.timeout_ms = daemon->mount.pool.timeout_ms = daemon->options.timeout_ms;
     daemon->mount.is_read_only = daemon->options.is_read_only;
+    daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
     set_defaults(&daemon->mount, &daemon->options);
     daemon->signal_fd = open_signals();
@@ -422,6 +431,9 @@ static int serve(struct daemon *daemon)
     if (code != 0) {
         return code;
     }
+    if (daemon->starts_stale) {
+        outage_begin(&daemon->mount);
+    }
     loop(daemon);
     unmount(daemon);
     cache_end(daemon->mount.cache);
@@ -486,6 +498,9 @@ int main(int argc, char **argv)
     }
     if (daemon.options.is_fake) {
         return 0;
+    }
+    if (is_helper) {
+        helper_options_recover(&daemon.options);
     }
     /* exit, so that what still hangs off the daemon counts as reachable: the kernel may hold
      * requests that nobody will answer. */

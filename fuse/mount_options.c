@@ -35,6 +35,8 @@ const char mount_options_usage[] =
     "                   its owner (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
     "  -o ac, -o noac   ac caches names, attributes and small files under cache leases, which\n"
     "                   the cluster recalls before a change; noac asks each time (default)\n"
+    "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
+    "                   reads from any replica, which may be out of date\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
@@ -321,6 +323,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     }
     if (strcmp(option, "ahead") == 0) {
         return true; /* tree walks are always prefetched */
+    }
+    if (strcmp(option, "stale") == 0) {
+        out->reads_stale = true;
+        return true;
     }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;

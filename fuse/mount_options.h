@@ -21,6 +21,7 @@ struct mount_options {
     bool is_foreground, is_fake, is_help, is_version, is_debug;
     bool has_uid, has_gid, has_umask;
     bool is_read_only; /* the kernel sees to that, but for what locking writes */
+    bool reads_stale;  /* during an outage */
     bool counts_links; /* of folders */
     bool
         keeps_names; /* what was looked up is kept while the cluster promises to say when it changes */

@@ -316,7 +316,7 @@ is(sh('echo a >a; echo b >b; for i in 1 2 3 4 5; do cat a b >a || echo "exit $?"
 # With a line as in /etc/fstab, mount(8) mounts, detects the existing mount, and unmounts. Its exit
 # codes are checked too.
 SKIP: {
-    skip 'no mount.fuse here', 6 unless -x '/sbin/mount.fuse';
+    skip 'no mount.fuse here', 8 unless -x '/sbin/mount.fuse';
     my $folder = File::Temp::tempdir('cairn-fstab-XXXXXX', DIR => '/tmp', CLEANUP => 1);
     mkdir "$folder/team" or die;
     open my $table, '>', "$folder/fstab" or die;
@@ -331,6 +331,15 @@ SKIP: {
     symlink bin('cairn-fuse'), "$folder/mount.cairn" or die;
     my @codes = map { (run_command(["$folder/mount.cairn", '127.0.0.1:1', "$folder/team", '-o', $_]))[0] } 'rw,timeout=1s', 'remount';
     is("@codes", '32 1', 'a helper of mount(8) fails with its codes');
+
+    # mount(8) drops dev and suid before it runs a helper. The shell stands in for it.
+    for (['dev,suid', 'rw,relatime'], ['defaults', 'rw,nosuid,nodev,relatime']) {
+        my ($asked, $expected) = @$_;
+        my $helper = "$folder/mount.cairn " . $cluster->endpoints . " $folder/team -o rw";
+        run_command(['sh', '-c', "$helper; exit", 'mount', '-o', $asked]);
+        like(sh("grep $folder/team /proc/mounts"), qr/ $expected,/, "mount -o $asked");
+        system('umount', "$folder/team");
+    }
 }
 
 is($_->unmount, 0, 'umount') for $mount, $other;

@@ -19,6 +19,7 @@
 
 #include "base/list.h"
 #include "client/cairn.h"
+#include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
 
 /* For the shared fields. */
@@ -50,11 +51,6 @@ enum op_until {
     OP_UNTIL_KILLED,   /* the caller is being killed; for waits with a time limit of their own */
     OP_UNTIL_DEADLINE, /* that, or the operation's deadline */
     OP_UNTIL_SIGNAL,   /* any signal */
-};
-
-/* Operations that wait for the same event, in order of arrival. A zeroed queue is empty. */
-struct op_queue {
-    struct op *first;
 };
 
 struct op {

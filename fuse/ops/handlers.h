@@ -37,6 +37,9 @@ void ops_readdir(fuse_req_t request, fuse_ino_t number, size_t size, off_t offse
 void ops_readdirplus(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
                      struct fuse_file_info *file);
 
+/* statfs.c */
+void ops_statfs(fuse_req_t request, fuse_ino_t number);
+
 /* ops_special.c */
 void ops_symlink(fuse_req_t request, const char *target, fuse_ino_t parent, const char *name);
 void ops_readlink(fuse_req_t request, fuse_ino_t number);

@@ -12,6 +12,8 @@
 #include "fuse/op/op.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -192,21 +194,6 @@ static void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forge
 
 /* --- The rest */
 
-/* The cluster doesn't say how much room it has; programs that ask before they write are told of
- * plenty. */
-static void ops_statfs(fuse_req_t request, fuse_ino_t number)
-{
-    struct statvfs statvfs = {
-        .f_bsize = 4096,
-        .f_frsize = 4096,
-        .f_blocks = (fsblkcnt_t)1 << 28,
-        .f_bfree = (fsblkcnt_t)1 << 28,
-        .f_bavail = (fsblkcnt_t)1 << 28,
-        .f_namemax = MAPPING_NAME_MAX,
-    };
-    fuse_reply_statfs(request, &statvfs);
-}
-
 /* Before 6.6 a write past the page cache (to a file opened for appending) left the pages that others
  * had read as they were: `tail -f` showed zeros behind its place. */
 static bool leaves_stale_pages(void)
@@ -235,40 +222,81 @@ static void ops_init(void *arg, struct fuse_conn_info *connection)
     connection->time_gran = 1000;
 }
 
+/* During an outage (names/outage.h) the mount refuses whatever would begin a change. */
+#define UNLESS_OUTAGE(name, error, is_change, parameters, ...)                                     \
+    static void guarded_##name parameters                                                          \
+    {                                                                                              \
+        if (mount_of(request)->outage.began_us != 0 && (is_change)) {                              \
+            fuse_reply_err(request, error);                                                        \
+        } else {                                                                                   \
+            ops_##name(request, __VA_ARGS__);                                                      \
+        }                                                                                          \
+    }
+/* clang-format off */
+UNLESS_OUTAGE(setattr, EROFS, true, (fuse_req_t request, fuse_ino_t number, struct stat *stat,
+              int to_set, struct fuse_file_info *file), number, stat, to_set, file)
+UNLESS_OUTAGE(setxattr, EROFS, true, (fuse_req_t request, fuse_ino_t number, const char *name,
+              const char *value, size_t size, int flags), number, name, value, size, flags)
+UNLESS_OUTAGE(removexattr, EROFS, true, (fuse_req_t request, fuse_ino_t number, const char *name),
+              number, name)
+UNLESS_OUTAGE(symlink, EROFS, true, (fuse_req_t request, const char *target, fuse_ino_t parent,
+              const char *name), target, parent, name)
+UNLESS_OUTAGE(link, EROFS, true, (fuse_req_t request, fuse_ino_t number, fuse_ino_t parent,
+              const char *name), number, parent, name)
+UNLESS_OUTAGE(open, EROFS, (file->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY,
+              (fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file), number, file)
+UNLESS_OUTAGE(create, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name,
+              mode_t mode, struct fuse_file_info *file), parent, name, mode, file)
+UNLESS_OUTAGE(mknod, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name,
+              mode_t mode, dev_t device), parent, name, mode, device)
+UNLESS_OUTAGE(mkdir, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name,
+              mode_t mode), parent, name, mode)
+UNLESS_OUTAGE(unlink, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name),
+              parent, name)
+UNLESS_OUTAGE(rmdir, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name),
+              parent, name)
+UNLESS_OUTAGE(rename, EROFS, true, (fuse_req_t request, fuse_ino_t parent, const char *name,
+              fuse_ino_t to, const char *to_name, unsigned flags), parent, name, to, to_name, flags)
+UNLESS_OUTAGE(setlk, ENOLCK, lock->l_type != F_UNLCK, (fuse_req_t request, fuse_ino_t number,
+              struct fuse_file_info *file, struct flock *lock, int waits), number, file, lock, waits)
+UNLESS_OUTAGE(flock, ENOLCK, !(verb & LOCK_UN), (fuse_req_t request, fuse_ino_t number,
+              struct fuse_file_info *file, int verb), number, file, verb)
+/* clang-format on */
+
 const struct fuse_lowlevel_ops mount_operations = {
     .init = ops_init,
     .lookup = ops_lookup,
     .forget = ops_forget,
     .forget_multi = ops_forget_multi,
     .getattr = ops_getattr,
-    .setattr = ops_setattr,
+    .setattr = guarded_setattr,
     .getxattr = ops_getxattr,
     .listxattr = ops_listxattr,
-    .setxattr = ops_setxattr,
-    .removexattr = ops_removexattr,
+    .setxattr = guarded_setxattr,
+    .removexattr = guarded_removexattr,
     .opendir = ops_opendir,
     .readdir = ops_readdir,
     .readdirplus = ops_readdirplus,
     .releasedir = ops_releasedir,
     .fsyncdir = ops_fsyncdir,
     .statfs = ops_statfs,
-    .symlink = ops_symlink,
+    .symlink = guarded_symlink,
     .readlink = ops_readlink,
-    .link = ops_link,
-    .open = ops_open,
-    .create = ops_create,
-    .mknod = ops_mknod,
+    .link = guarded_link,
+    .open = guarded_open,
+    .create = guarded_create,
+    .mknod = guarded_mknod,
     .read = ops_read,
     .write = ops_write,
     .flush = ops_flush,
     .fsync = ops_fsync,
     .fallocate = ops_fallocate,
     .release = ops_release,
-    .setlk = ops_setlk,
+    .setlk = guarded_setlk,
     .getlk = ops_getlk,
-    .flock = ops_flock,
-    .unlink = ops_unlink,
-    .mkdir = ops_mkdir,
-    .rmdir = ops_rmdir,
-    .rename = ops_rename,
+    .flock = guarded_flock,
+    .unlink = guarded_unlink,
+    .mkdir = guarded_mkdir,
+    .rmdir = guarded_rmdir,
+    .rename = guarded_rename,
 };

@@ -12,6 +12,9 @@
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
 #include "fuse/inode/revoke.h"
+#include "fuse/names/outage.h"
+#include "fuse/op/op_queue.h"
+#include "client/capacity.h"
 
 struct fuse_lowlevel_ops;
 struct description;
@@ -61,6 +64,12 @@ struct mount {
     uint64_t silent_us, failed_us; /* when the cluster fell silent (0: it answers), and the last
                                       operation that it failed */
     uint64_t without_transactions_until_us; /* some node doesn't know them yet */
+    struct outage outage;
+    /* statfs.c */
+    struct client_capacity capacity;
+    uint64_t capacity_until_us;
+    bool is_fetching_capacity;
+    struct op_queue capacity_waiters;
     struct folder_times folder_times;
     struct description *opened; /* the last one first */
     /* Threads whose open was refused, so that the kernel repeats it (drafts.c). */

@@ -7,6 +7,7 @@
 
 void mount_tick(struct mount *mount)
 {
+    outage_tick(mount, mount->ops != NULL);
     if (mount->tick_us == UINT64_MAX) {
         return;
     }
@@ -15,6 +16,7 @@ void mount_tick(struct mount *mount)
         return;
     }
     op_tick(mount, now_us);
+    outage_tick(mount, mount->ops != NULL); /* again, because op_tick resets the next tick */
     revoke_tick(&mount->revocations, now_us);
     mount_tick_at(mount, folder_time_tick(mount, now_us));
     if (mount->locks != NULL) {

@@ -665,6 +665,10 @@ static void operation_route(struct core *core, struct operation *operation)
             return;
         }
     }
+    if (core->reads_stale && operation->consistency == CAIRN_LINEARIZABLE &&
+        (operation->verb == CAIRN_GET || operation->verb == CAIRN_GET_META)) {
+        operation->consistency = CAIRN_STALE;
+    }
     size_t partition = topology_locate(core->topology, operation->key);
     struct link *link = operation_choose(core, operation, partition);
     operation->avoid = 0;

@@ -161,6 +161,11 @@ const char *cairn_last_error(const struct cairn *cairn)
     return core_last_error(cairn->core);
 }
 
+void client_read_stale(struct cairn *cairn, bool is_on)
+{
+    core_read_stale(cairn->core, is_on);
+}
+
 const char *client_trouble(struct cairn *cairn)
 {
     return core_trouble(cairn->core);

@@ -493,6 +493,11 @@ void core_stats(const struct core *core, struct cairn_stats *out)
     *out = core->stats;
 }
 
+void core_read_stale(struct core *core, bool is_on)
+{
+    core->reads_stale = is_on;
+}
+
 uint64_t core_value_bytes_max(const struct core *core)
 {
     return core->value_bytes;

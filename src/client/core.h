@@ -138,6 +138,8 @@ int core_want_topology(struct core *core, core_asked done, void *arg, uint32_t t
                        uint64_t now_us, uint64_t *id);
 /* The topology that is held now, NULL before the first. Borrowed until the next event. */
 const struct topology *core_topology(const struct core *core);
+/* As client_read_stale. */
+void core_read_stale(struct core *core, bool is_on);
 uint64_t core_value_bytes_max(const struct core *core);
 /* Node believed to be the primary of the partition at this index of topology->partitions; 0:
  * unknown. */

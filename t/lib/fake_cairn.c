@@ -13,6 +13,7 @@
 
 #include "base/file_id.h"
 #include "client/file_access.h"
+#include "client/capacity.h"
 #include "client/trouble.h"
 
 #include <errno.h>
@@ -725,6 +726,17 @@ void cairn_close(struct cairn *cairn)
 const char *cairn_last_error(const struct cairn *cairn)
 {
     return cairn->last_error;
+}
+
+void client_read_stale(struct cairn *cairn, bool is_on)
+{
+    /* there is only one copy */
+}
+
+int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capacity_done done,
+                          void *arg)
+{
+    return CAIRN_UNSUPPORTED;
 }
 
 const char *client_trouble(struct cairn *cairn)

@@ -163,7 +163,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
         return key.size == 0 ? ERR_KEY_EMPTY : ERR_KEY_TOO_LONG;
     }
     if (!core->topology || core->topology->feature_level < LEVEL_LOOK ||
-        core->now_us < core->look_again_us) {
+        core->now_us < core->look_again_us || core->reads_stale) {
         return ERR_UNAVAILABLE;
     }
     size_t count = 0;

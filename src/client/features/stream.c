@@ -244,12 +244,18 @@ static void source_free(struct core_scan *scan, struct source *source)
     mem_free(source);
 }
 
+static enum cairn_consistency scan_consistency(const struct core_scan *scan)
+{
+    bool is_weakened = scan->core->reads_stale && scan->consistency == CAIRN_LINEARIZABLE;
+    return is_weakened ? CAIRN_STALE : scan->consistency;
+}
+
 /* The node to ask for a group: the one that leads it, or for stale scans the handle's replica. */
 static size_t scan_home(const struct core_scan *scan, uint32_t group)
 {
     size_t partition = route_find_group(scan->core, group);
-    return scan->consistency == CAIRN_STALE ? route_preferred_replica(scan->core, partition)
-                                            : route_preferred(scan->core, partition);
+    return scan_consistency(scan) == CAIRN_STALE ? route_preferred_replica(scan->core, partition)
+                                                 : route_preferred(scan->core, partition);
 }
 
 static void scan_fail(struct core_scan *scan, int status)
@@ -373,8 +379,9 @@ static bool source_wants_page(const struct source *source)
 static struct link *source_choose(struct core *core, const struct source *source, uint64_t avoid)
 {
     size_t partition = route_find_group(core, source->groups[0]);
-    return source->scan->consistency == CAIRN_STALE ? route_choose_replica(core, partition, avoid)
-                                                    : route_choose(core, partition, avoid);
+    return scan_consistency(source->scan) == CAIRN_STALE
+               ? route_choose_replica(core, partition, avoid)
+               : route_choose(core, partition, avoid);
 }
 
 /* The link is looked at every now and then until retry_us, or the deadline. */
@@ -445,7 +452,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.keys_only = scan->keys_only;
     request.meta_only = scan->meta_only;
     request.wants_ids = !scan->keys_only;
-    request.consistency = (Cairn__V1__Consistency)scan->consistency;
+    request.consistency = (Cairn__V1__Consistency)scan_consistency(scan);
     request.max_staleness_ms = scan->max_staleness_ms;
     if (scan->shape) {
         request.shape = (char *)(uintptr_t)scan->shape;

@@ -1,0 +1,92 @@
+/* Detects an outage and its end with a probe: a scan for the first key, which succeeds
+ * only if every partition has a majority. Probes run only while operations wait, and during an
+ * outage. A probe waits for two fifths of the mount's timeout. That outlasts an election, and leaves the
+ * waiting reads enough time to be repeated as stale reads. */
+#include "outage.h"
+
+#include "client/trouble.h"
+#include "fuse/op/op.h"
+
+enum { PAUSE_PART = 20 }; /* of the mount's timeout, between probes */
+
+void outage_begin(struct mount *mount)
+{
+    mount->outage.began_us = clock_now_us();
+    client_read_stale(mount->cairn, true);
+    mount_tick_at(mount, 0);
+    host_log(LOG_WARNING,
+             "no majority: the mount is read-only and may show stale data advice=\"run cairn "
+             "status\" last_error=\"%s\"",
+             client_trouble(mount->cairn));
+}
+
+static void outage_end(struct mount *mount)
+{
+    host_log(LOG_NOTICE, "a majority is back: the mount is writable and current after_s=%llu",
+             (unsigned long long)(clock_now_us() - mount->outage.began_us) / 1000000);
+    client_read_stale(mount->cairn, false);
+    mount->outage.began_us = 0;
+}
+
+static uint64_t pause_us(const struct mount *mount)
+{
+    return (uint64_t)mount->timeout_ms * 1000 / PAUSE_PART;
+}
+
+static void probed(void *arg, int status)
+{
+    struct mount *mount = arg;
+    struct outage *outage = &mount->outage;
+    struct cairn_entry first;
+    if (status == 0 && (status = cairn_scan_try(outage->probe, &first)) == CAIRN_BUSY &&
+        (status = cairn_scan_fetch(outage->probe, probed, mount)) == 0) {
+        return;
+    }
+    if (outage->probe != NULL) {
+        cairn_scan_close(outage->probe);
+        outage->probe = NULL;
+    }
+    bool is_silent =
+        status == CAIRN_UNAVAILABLE || status == CAIRN_TIMEOUT || status == CAIRN_CONNECT;
+    if (is_silent && outage->began_us == 0) {
+        outage_begin(mount);
+    } else if (!is_silent && outage->began_us != 0) {
+        outage_end(mount);
+    }
+    outage->next_us = clock_now_us() + pause_us(mount);
+    mount_tick_at(mount, outage->next_us);
+}
+
+static void probe(struct mount *mount)
+{
+    struct cairn_scan_options options = {
+        .prefix = mount->mapping.prefix,
+        .prefix_size = mount->mapping.prefix_size,
+        .limit = 1,
+        .keys_only = true,
+        .consistency = CAIRN_LEASE, /* client_read_stale leaves this level alone */
+        .timeout_ms = mount->timeout_ms * 2 / 5 + 1,
+    };
+    probed(mount, cairn_scan_open(mount->cairn, &options, &mount->outage.probe));
+}
+
+void outage_tick(struct mount *mount, bool is_waiting)
+{
+    struct outage *outage = &mount->outage;
+    if (!outage->is_allowed || outage->probe != NULL) {
+        return;
+    }
+    if (!is_waiting && outage->began_us == 0) {
+        outage->next_us = 0;
+        return;
+    }
+    uint64_t now_us = clock_now_us();
+    if (outage->next_us == 0) {
+        outage->next_us = now_us + pause_us(mount);
+    }
+    if (now_us >= outage->next_us) {
+        probe(mount);
+    } else {
+        mount_tick_at(mount, outage->next_us);
+    }
+}

@@ -1,0 +1,24 @@
+/* The option `stale`: while the cluster has no majority, the mount is read-only and reads from any
+ * replica that it can reach. */
+#ifndef FUSE_OUTAGE_H
+#define FUSE_OUTAGE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct cairn_scan;
+struct mount;
+
+struct outage {
+    bool is_allowed;          /* the option is set */
+    uint64_t began_us;        /* monotonic; 0: there is no outage */
+    uint64_t next_us;         /* no probe before this time */
+    struct cairn_scan *probe; /* in flight */
+};
+
+/* Switches to stale reads. The mount switches back by itself. */
+void outage_begin(struct mount *mount);
+/* Probes the cluster if that is due. `is_waiting`: some operation is waiting. */
+void outage_tick(struct mount *mount, bool is_waiting);
+
+#endif

@@ -1,0 +1,83 @@
+#!/usr/bin/perl
+# Shows what a mount does without a majority. With -o stale it stays readable and refuses changes,
+# until the majority is back. df shows the cluster's space to any user, and never hangs.
+use strict;
+use warnings;
+use Test::More;
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Mount qw(read_bytes write_bytes names error_of);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--map-bytes 1GiB)]);
+my $tokens = tempdir(CLEANUP => 1);
+
+sub cairn {
+    my ($exit, $out, $err) = $cluster->cairn(@_);
+    die "cairn @_: $err" if $exit ne '0';
+    return $out;
+}
+
+cairn(qw(user add root --admin --save), "$tokens/root");
+$ENV{CAIRN_TOKEN_FILE} = "$tokens/root";
+cairn(qw(user add ada --read etc/ --write etc/ --save), "$tokens/ada");
+cairn(qw(user remove anonymous));
+my $options = "stale,timeout=2s,credentials=$tokens/ada";
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "credentials=$tokens/ada");
+
+sub space {
+    my (undef, $out) = run_command([qw(df -B1), '--output=size,used,avail,iused', $mount->root]);
+    my %space;
+    @space{qw(size used free files)} = $out =~ /\b(\d+)\b/g;
+    return \%space;
+}
+
+my $large = join '', map { sprintf '%15d,', $_ } 1 .. 600_000;
+my $before = space();
+cmp_ok($before->{size}, '<=', 1 << 30, 'df shows at most what one node may store');
+cmp_ok($before->{free}, '>', 0, 'and free space');
+cairn('put', "etc/app/$_", "value $_", '--ack', 'all') for 1 .. 20;
+is(write_bytes($mount->path('etc/large'), $large), 1, 'a large file is stored');
+wait_until('df to count one copy of the new bytes and keys', sub {
+    my $now = space();
+    my $grown = $now->{used} - $before->{used};
+    return $grown > length $large && $grown < 2.5 * length $large && $now->{files} >= $before->{files} + 21;
+});
+pass('df follows the data');
+$cluster->wait_settled;
+wait_until('n3 to have everything', sub {
+    my ($exit, $out) = run_command([bin('cairn'), '--endpoints', $cluster->address(3), qw(get etc/large --consistency stale)]);
+    return $out eq $large;
+});
+
+is($mount->unmount, 0, 'unmounted');
+$mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
+
+# One node dies and the other hangs.
+$cluster->kill9(1);
+$cluster->pause(2);
+wait_until('the mount to notice', sub { -e $mount->path('etc/absent' . time); $mount->log_text =~ /no majority/ });
+is(read_bytes($mount->path('etc/app/7')), 'value 7', 'a file that was never read is readable');
+is(names($mount->path('etc/app')), join(' ', sort 1 .. 20), 'its directory is listed');
+ok(read_bytes($mount->path('etc/large')) eq $large, 'a large file is readable');
+is(error_of(sub { open my $file, '>', $mount->path('etc/app/7') }), 'EROFS', 'no file is changed');
+is(error_of(sub { open my $file, '>', $mount->path('etc/new') }), 'EROFS', 'or created');
+is(error_of(sub { unlink $mount->path('etc/app/7') }), 'EROFS', 'or removed');
+cmp_ok(space()->{size}, '>', 0, 'df answers');
+
+my $late = Cairn::Mount->new(source => $cluster->address(3) . '/etc', options => $options);
+is(read_bytes($late->path('app/8')), 'value 8', 'a mount can start during the outage');
+like($late->log_text, qr/no majority/, 'and says so');
+
+$cluster->resume(2);
+for my $each ($mount, $late) {
+    wait_until('the end of the outage', sub { $each->log_text =~ /a majority is back/ });
+}
+wait_until('a write', sub { write_bytes($mount->path('etc/app/8'), 'new') eq '1' });
+is(read_bytes($late->path('app/8')), 'new', 'afterwards, reads are current again');
+
+$cluster->kill9($_) for 2, 3;
+is((run_command(['df', $late->root]))[0], 0, 'df works without any node');
+is($_->unmount, 0, 'unmounted') for $mount, $late;
+done_testing;
