@@ -8,6 +8,18 @@ $(SIM_BINARY): $(SIM_OBJECTS) $(call links,$(NEEDS_sim))
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(SIM_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
+# The mount's simulator: the same world, with t/sim/mount/ in place of libfuse, fuse/sys/ and the client's sockets.
+SIMFS_OWN_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard t/sim/mount/*.c))
+SIMFS_OBJECTS := $(SIMFS_OWN_OBJECTS) $(filter-out %/program.o,$(SIM_OBJECTS)) \
+                 $(patsubst %.c,$(BUILD)/obj/%.o,fuse/mount_options.c $(filter-out fuse/sys/%,$(wildcard fuse/*/*.c)))
+$(SIMFS_OWN_OBJECTS): ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
+
+SIMFS_BINARY := $(BUILD)/t/simfs
+$(SIMFS_BINARY): $(SIMFS_OBJECTS) $(call links,$(sort fsformat $(NEEDS_sim)))
+	@mkdir -p $(@D)
+	@echo "  LINK    $@"
+	@$(CC) $(ALL_LDFLAGS) -o $@ $(SIMFS_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+
 # The same sources compiled as one program, with a profile of what runs do: for long campaigns. The same traces, a tenth cheaper, but each build
 # takes a minute of two cores. (Warnings are the plain build's business: over all files gcc guesses more of them.)
 SIM_WHOLE := $(BUILD)/t/sim-whole
@@ -51,10 +63,13 @@ $(LINEAR_BINARY): $(BUILD)/obj/t/sim/linear_main.o $(BUILD)/obj/t/sim/linear.o $
 
 # SEED=n [TRACE=1] replays one run; SEEDS=n, SECONDS=n say how much, JOBS=n how many runs at a time (else one a core); SIM_FLAGS=… passes
 # anything else.
-.PHONY: sim
-sim: $(SIM_BINARY) ## simulate clusters under faults (SEEDS=200 SECONDS=60; one run: SEED=n TRACE=1)
-	@$(SIM_BINARY) $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace) $(if $(SEEDS),--seeds $(SEEDS)) \
+SIM_ARGUMENTS = $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace) $(if $(SEEDS),--seeds $(SEEDS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(filter command% environment,$(origin JOBS)),--jobs $(JOBS)) $(SIM_FLAGS)
+.PHONY: sim simfs
+sim: $(SIM_BINARY) ## simulate clusters under faults (SEEDS=200 SECONDS=60; one run: SEED=n TRACE=1)
+	@$(SIM_BINARY) $(SIM_ARGUMENTS)
+simfs: $(SIMFS_BINARY) ## simulate mounts and their kernels under faults (the same variables as sim)
+	@$(SIMFS_BINARY) $(SIM_ARGUMENTS)
 
 # The same seeds plain and under the sanitizers, leaks included, each twice: clean, and with the same traces. FIRST=n begins there.
 SANITIZED := $(BUILD)/san-address-undefined

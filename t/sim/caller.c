@@ -144,7 +144,7 @@ static void transport_close(void *ctx, uint64_t number)
     }
 }
 
-static const struct core_transport transport = { transport_connect, transport_send,
+const struct core_transport caller_transport = { transport_connect, transport_send,
                                                  transport_close };
 
 static void caller_step(struct env_task *task)
@@ -172,7 +172,7 @@ void caller_rouse(struct caller *caller)
 
 /* --- Life */
 
-void caller_init(struct caller *caller, const struct caller_config *config)
+void caller_init_process(struct caller *caller, const struct caller_config *config)
 {
     char host[32];
     snprintf(host, sizeof host, "127.0.1.%u", config->machine);
@@ -185,6 +185,11 @@ void caller_init(struct caller *caller, const struct caller_config *config)
     list_init(&caller->links);
     caller->step.run = caller_step;
     caller->due.fire = caller_due;
+}
+
+void caller_init(struct caller *caller, const struct caller_config *config)
+{
+    caller_init_process(caller, config);
     struct core_options options = { .endpoints = config->endpoints,
                                     .program = "sim",
                                     .timeout_ms = config->timeout_ms,
@@ -194,7 +199,7 @@ void caller_init(struct caller *caller, const struct caller_config *config)
     }
     struct err err;
     int status =
-        core_open(&options, &transport, caller, caller_now_us(caller), &caller->core, &err);
+        core_open(&options, &caller_transport, caller, caller_now_us(caller), &caller->core, &err);
     CHECK(status == 0);
     if (config->chunk_bytes > 0) {
         caller->core->chunk_bytes = caller->core->whole_bytes = config->chunk_bytes;
@@ -261,7 +266,13 @@ void caller_kill(struct caller *caller)
     struct core *core = caller->core;
     caller->core = NULL; /* callbacks see that it ends */
     core_close(core);
-    env_sim_kill(caller->env, ENV_SIM_CRASH);
+    caller_end_process(caller, ENV_SIM_CRASH);
+}
+
+void caller_end_process(struct caller *caller, enum env_sim_end end)
+{
+    caller->core = NULL;
+    env_sim_kill(caller->env, end);
     while (!list_is_empty(&caller->links)) {
         free_link(container_of(caller->links.next, struct caller_link, link));
     }

@@ -29,6 +29,11 @@ struct caller_config {
 };
 
 void caller_init(struct caller *caller, const struct caller_config *config);
+/* The same without a core. The owner opens one on caller_transport, whose ctx is the caller. */
+void caller_init_process(struct caller *caller, const struct caller_config *config);
+extern const struct core_transport caller_transport;
+/* Ends the process without closing its core, so no callback runs. */
+void caller_end_process(struct caller *caller, enum env_sim_end end);
 /* The client's clock. */
 uint64_t caller_now_us(struct caller *caller);
 /* To be called after each submission: the core's next step is run at the end of this event. */

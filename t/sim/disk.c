@@ -92,7 +92,7 @@ void disk_process_ended(struct disk *disk)
     while ((link = list_take_first(&disk->files)) != NULL) {
         struct env_file *file = container_of(link, struct env_file, link);
         file->disk = NULL;
-        inode_unref(disk, file->inode);
+        disk_inode_unref(disk, file->inode);
         file->inode = NULL;
     }
     for (size_t i = 0; i < sizeof disk->locked / sizeof disk->locked[0]; i++) {

@@ -205,7 +205,7 @@ void disk_file_close(struct env_file *file)
 {
     if (file->disk) {
         list_remove(&file->link);
-        inode_unref(file->disk, file->inode);
+        disk_inode_unref(file->disk, file->inode);
     }
     mem_free(file);
 }

@@ -40,7 +40,7 @@ static void chunk_own_shadow(struct disk *disk, struct chunk *chunk)
     }
 }
 
-void inode_unref(struct disk *disk, struct inode *inode)
+void disk_inode_unref(struct disk *disk, struct inode *inode)
 {
     if (!inode || --inode->references > 0) {
         return;

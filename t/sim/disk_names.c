@@ -26,7 +26,7 @@ void names_remove(struct disk *disk, struct names *names, const char *path)
         if (name->inode && names == &disk->durable) {
             name->inode->durable_names--;
         }
-        inode_unref(disk, name->inode);
+        disk_inode_unref(disk, name->inode);
         *name = names->items[--names->count];
     }
 }
@@ -70,7 +70,7 @@ void disk_operation_fini(struct disk *disk, struct operation *operation)
 {
     mem_free(operation->gone);
     mem_free(operation->come);
-    inode_unref(disk, operation->inode);
+    disk_inode_unref(disk, operation->inode);
 }
 
 void disk_operation_apply(struct disk *disk, struct names *names, const struct operation *operation)

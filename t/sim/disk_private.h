@@ -99,7 +99,7 @@ static inline bool bytes_are_zero(const uint8_t *data, size_t size)
 /* --- disk_inode.c */
 
 /* NULL is fine. */
-void inode_unref(struct disk *disk, struct inode *inode);
+void disk_inode_unref(struct disk *disk, struct inode *inode);
 /* Writes bytes, or zeroes when data is NULL (which makes no chunk that does not exist). The size is left alone. */
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *data, size_t size);
 void inode_read(const struct inode *inode, uint64_t offset, uint8_t *out, size_t size);

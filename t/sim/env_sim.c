@@ -158,6 +158,7 @@ bool env_sim_step(struct schedule *schedule, struct schedule_event *event)
         schedule_add(schedule, event, env->paused_until_us); /* in order: sequences grow */
         return false;
     }
+    schedule->running = env;
     do {
         schedule_note(schedule, schedule->now_us * 64 + (env ? env->machine + 1 : 0));
         event->run(event);

@@ -112,7 +112,7 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
 static void tell_replay(const struct arguments *arguments, uint64_t seed)
 {
     char flags[200];
-    printf("  replay: make sim SEED=%lu TRACE=1%s\n", seed,
+    printf("  replay: make %s SEED=%lu TRACE=1%s\n", world_program.target, seed,
            replay_flags(arguments, flags, sizeof flags));
     fflush(stdout);
 }

@@ -165,7 +165,9 @@ static void print_refused(const struct report *report)
 void report_print(const struct report *report)
 {
     double simulated = (double)report->virtual_us / 1e6;
-    print_cells(report);
+    if (!world_program.live) {
+        print_cells(report);
+    }
     printf("disks: %lu jobs cut in the middle, %lu sectors lost, %lu torn, %lu blocks "
            "spoiled, %lu directory operations lost\n",
            report->jobs_cut, report->sectors_lost, report->sectors_torn, report->blocks_spoiled,

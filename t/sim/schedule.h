@@ -22,6 +22,7 @@ struct schedule {
     uint64_t now_us;
     uint64_t sequence;
     uint64_t steps;
+    struct env_sim *running; /* the owner of the current event */
     uint64_t hash; /* of everything that happened: equal for equal seeds */
     struct schedule_entry {
         uint64_t at_us, sequence;

@@ -864,7 +864,11 @@ void world_run(const struct world_options *options, struct world_report *report)
     world->report = report;
     CHECK(mkdir(options->scratch, 0700) == 0);
     world_init(world);
-    live(world);
+    if (world_program.live) {
+        world_program.live(world);
+    } else {
+        live(world);
+    }
     report->hash = world->schedule.hash;
     report->steps = world->schedule.steps;
     report->virtual_us = world->schedule.now_us - BEGIN_US;

@@ -74,6 +74,18 @@ enum world_bias {
 };
 const char *world_bias_name(enum world_bias bias);
 
+struct world;
+
+/* What sets one simulator program apart. Each links its own definition of `world_program`. */
+struct world_program {
+    const char *target; /* of make, to replay a seed */
+    /* NULL for the cluster's simulator. Otherwise the run has no older builds, guest or watchers,
+     * `bend` adjusts what was drawn, and `live` replaces the workloads and the course of the run. */
+    void (*bend)(struct world *world);
+    void (*live)(struct world *world);
+};
+extern const struct world_program world_program;
+
 struct world_options {
     uint64_t seed;
     uint64_t like;      /* the seed that decides what the run is like; 0: its own */

@@ -489,6 +489,9 @@ void world_init(struct world *world)
     world->draw = shape_stream(world, 1);
     world->nemesis = random_stream(seed, 2);
     draw_run(world);
+    if (world_program.bend) {
+        world_program.bend(world);
+    }
     if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS ||
         world->bias == BIAS_PINS) {
         world->grain_us = 0;
@@ -502,16 +505,21 @@ void world_init(struct world *world)
         to += (size_t)snprintf(world->endpoints + to, sizeof world->endpoints - to, "%s%s",
                                i ? "," : "", world->nodes[i].address);
     }
-    draw_builds(world);
+    bool is_plain = world_program.live != NULL;
+    if (!is_plain) {
+        draw_builds(world);
+    }
     struct random guests = shape_stream(world, 3); /* runs without one are what they were */
-    if (world->node_count > 1 && world->bias != BIAS_RESTARTS &&
+    if (!is_plain && world->node_count > 1 && world->bias != BIAS_RESTARTS &&
         (random_percent(&guests, GUEST_PERCENT) || world->bias == BIAS_MEMBERS ||
          world->bias == BIAS_REJOINS)) {
         world_init_guest(world);
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);
     init_workload(world);
-    draw_watchers(world);
+    if (!is_plain) {
+        draw_watchers(world);
+    }
     if (world->node_count > 1 && random_percent(&world->draw, MOVER_PERCENT)) {
         /* Clients find one that moved by what the others tell. */
         world->mover = &world->nodes[random_below(&world->draw, world->node_count)];

@@ -1,0 +1,43 @@
+/* A host with a mount: the daemon's production code in one simulated process, and its kernel.
+ *
+ * machine.c stands in for fuse/mount.c, machine_sys.c for fuse/sys/, and machine_sockets.c for the
+ * client library's sockets. */
+#ifndef SIM_MOUNT_MACHINE_H
+#define SIM_MOUNT_MACHINE_H
+
+#include "sim/caller.h"
+#include "sim/mount/vfs.h"
+
+struct machine_daemon;
+
+struct machine {
+    struct caller caller; /* the daemon's process and connections */
+    struct machine *next;
+    struct schedule_event wake;
+    char name[8];
+    char source[300], options[64]; /* of the command line */
+    uint32_t jiffy_us;
+    bool stages_transactions; /* as if they were large */
+    struct random random;
+    struct logger *logger;
+    void (*violated)(void *ctx, const char *text);
+    void *ctx;
+    struct vfs *vfs;               /* of the last mount; aborted while no daemon runs */
+    struct machine_daemon *daemon; /* the last one */
+};
+
+/* The machine whose daemon is running code now. */
+struct machine *machine_current(void);
+
+/* Boots the process; the caller then fills in the settings and calls machine_mount. */
+void machine_init(struct machine *machine, const struct caller_config *config);
+void machine_mount(struct machine *machine);
+/* The daemon ends without running any more code. */
+void machine_kill(struct machine *machine, enum env_sim_end end);
+void machine_break_links(struct machine *machine);
+/* Makes the daemon's loop run soon. */
+void machine_wake(struct machine *machine);
+/* Once the kernel has closed and forgotten everything: what the daemon still holds, or NULL. */
+const char *machine_find_leak(const struct machine *machine);
+
+#endif

@@ -1,0 +1,218 @@
+/* fuse/sys/ for the daemon that is running: clocks, the log, /proc and the notifier's threads. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "fuse/sys/caller.h"
+#include "fuse/sys/holders.h"
+#include "fuse/sys/host.h"
+#include "fuse/sys/notifier.h"
+
+/* syslog.h and base/logger.h both define these. */
+#undef LOG_INFO
+#undef LOG_DEBUG
+#include "sim/mount/machine.h"
+
+static struct env *current_env(void)
+{
+    return &machine_current()->caller.env->env;
+}
+
+/* --- host.h */
+
+uint64_t clock_now_us(void)
+{
+    return env_now_us(current_env());
+}
+
+uint64_t clock_boot_us(void)
+{
+    return env_now_us(current_env());
+}
+
+uint64_t clock_host_us(void)
+{
+    return env_wall_us(current_env());
+}
+
+uint64_t host_random(void)
+{
+    return env_random_u64(current_env());
+}
+
+void host_log(int priority, const char *format, ...)
+{
+    const struct machine *machine = machine_current();
+    char line[400];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(line, sizeof line, format, arguments);
+    va_end(arguments);
+    LOG_INFO(machine->logger, "%s logs: %s", machine->name, line);
+}
+
+void host_log_once(int priority, const char *literal)
+{
+    host_log(priority, "%s", literal);
+}
+
+size_t host_describe(char *text, size_t capacity)
+{
+    snprintf(text, capacity, "%s 1\n", machine_current()->name);
+    return strlen(text);
+}
+
+bool host_kernel_is_before(unsigned major, unsigned minor)
+{
+    return major > 6 || (major == 6 && minor > 8);
+}
+
+/* --- caller.h and holders.h. Processes are unrelated, and none gets a signal. */
+
+bool caller_is_dying(pid_t thread)
+{
+    return false;
+}
+
+bool caller_has_group(pid_t thread, gid_t group)
+{
+    return false;
+}
+
+enum caller_gave caller_gave(pid_t thread)
+{
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    if (!process || !process->call || !process->has_path) {
+        return CALLER_GAVE_DESCRIPTOR;
+    }
+    return strcmp(process->call, "open") == 0   ? CALLER_OPENS_NAME
+           : strcmp(process->call, "stat") == 0 ? CALLER_GAVE_NAME
+                                                : CALLER_GAVE_DESCRIPTOR;
+}
+
+void holders_note(struct holders *holders, pid_t opener)
+{
+    *holders = (struct holders){ .opener = opener };
+}
+
+bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
+{
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, closing);
+    return process && vfs_has_writer(process, file->shown_number, file->is_append);
+}
+
+bool holders_are_family(pid_t opener, pid_t asking)
+{
+    return opener == asking;
+}
+
+/* --- notifier.h */
+
+struct notice {
+    struct list link;
+    uint64_t number;
+    char name[VFS_NAME_BYTES]; /* empty: drop pages */
+    notifier_done done;
+    void *arg;
+};
+
+struct notifier_thread {
+    struct fiber fiber;
+    struct notifier *notifier;
+    struct list notices, idle;
+};
+
+struct notifier {
+    struct machine *machine;
+    struct vfs *vfs; /* after the daemon's end, the threads finish their work on its kernel */
+    struct notifier_thread pages, names;
+    struct list finished;
+};
+
+enum { THREAD_WAKE_US = 40, THREAD_PREEMPTED_US = 5000, THREAD_PREEMPTED_EVERY = 10 };
+
+static void notifier_work(struct fiber *fiber)
+{
+    struct notifier_thread *thread = container_of(fiber, struct notifier_thread, fiber);
+    struct machine *machine = thread->notifier->machine;
+    const struct env_sim *env = machine->caller.env;
+    for (;;) {
+        while (list_is_empty(&thread->notices)) {
+            fiber_wait_in(fiber, &thread->idle);
+        }
+        bool is_preempted = random_one_in(&machine->random, THREAD_PREEMPTED_EVERY);
+        fiber_sleep(fiber, random_delay(&machine->random,
+                                        is_preempted ? THREAD_PREEMPTED_US : THREAD_WAKE_US));
+        while (env->paused_until_us > env->schedule->now_us) {
+            fiber_sleep(fiber, env->paused_until_us - env->schedule->now_us);
+        }
+        struct notice *notice = container_of(thread->notices.next, struct notice, link);
+        if (notice->name[0] == 0) {
+            vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
+        } else {
+            vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name);
+        }
+        list_remove(&notice->link);
+        list_append(&thread->notifier->finished, &notice->link);
+        machine_wake(machine);
+    }
+}
+
+static void thread_start(struct notifier_thread *thread, struct notifier *notifier)
+{
+    thread->notifier = notifier;
+    list_init(&thread->notices);
+    list_init(&thread->idle);
+    fiber_start(&thread->fiber, notifier->machine->caller.env->schedule, notifier_work);
+}
+
+struct notifier *notifier_new(struct fuse_session *session)
+{
+    struct notifier *notifier = MEM_NEW(struct notifier);
+    notifier->machine = machine_current();
+    notifier->vfs = notifier->machine->vfs;
+    list_init(&notifier->finished);
+    thread_start(&notifier->pages, notifier);
+    thread_start(&notifier->names, notifier);
+    return notifier;
+}
+
+void notifier_step(struct notifier *notifier)
+{
+    struct list *link;
+    while ((link = list_take_first(&notifier->finished)) != NULL) {
+        struct notice *notice = container_of(link, struct notice, link);
+        if (notice->done) {
+            notice->done(notice->arg, 0);
+        }
+        mem_free(notice);
+    }
+}
+
+int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
+{
+    return vfs_notify_attributes(notifier->vfs, number);
+}
+
+static void thread_give(struct notifier_thread *thread, const struct notice *notice)
+{
+    struct notice *copy = mem_dup(notice, sizeof *notice);
+    list_append(&thread->notices, &copy->link);
+    fiber_wake_all(&thread->idle);
+}
+
+void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
+{
+    thread_give(&notifier->pages, &(struct notice){ .number = number, .done = done, .arg = arg });
+}
+
+void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                          notifier_done done, void *arg)
+{
+    struct notice notice = { .number = parent, .done = done, .arg = arg };
+    CHECK(size > 0 && size < sizeof notice.name);
+    memcpy(notice.name, name, size);
+    thread_give(&notifier->names, &notice);
+}

@@ -1,0 +1,386 @@
+/* The course of a run of the mount's simulator (t/sim/README.md):
+ *
+ *   form the cluster → mount → prepare files → actors work while faults strike → heal →
+ *   every host reads everything → kernels forget everything → judge
+ *
+ * Checks on every run, whatever its workloads:
+ *   M1  without a fault, no system call fails with EIO or takes long (a deadlock shows here)
+ *   M2  every system call ends once the faults have healed
+ *   M3  a daemon whose kernel has closed and forgotten everything holds nothing any more */
+#include "sim/mount/run.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/level.h"
+
+enum {
+    FIRST_MACHINE = 16, /* of the network; nodes and the world's clients come before */
+    FIRST_PID = 100,
+    CALM_PERCENT = 35,            /* of the runs */
+    CALM_CALL_US = 4 * SECOND_US, /* M1 */
+    FORM_MAX_US = 30 * SECOND_US,
+    FINISH_MAX_US = 90 * SECOND_US, /* M2; a dead host's locks last 12 s */
+    SETTLE_US = 2 * SECOND_US,      /* until writes with an unknown outcome have landed */
+    EMPTY_MAX_US = 20 * SECOND_US,  /* M3 */
+    STEPS_PER_ACTOR = 200,          /* in a run, about */
+    BURST_STEPS_MAX = 5,
+    SHRINK_EVERY = 60, /* steps */
+};
+
+static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names, &mount_log,
+                                                                       &mount_counter,
+                                                                       &mount_rmdir };
+
+/* A process runs one seed. Daemons cannot be freed, so the run stays reachable from here. */
+static struct run *the_run;
+
+/* --- What a run is like */
+
+/* Leases need a short round trip, and runs are short to keep them cheap. */
+static void run_bend(struct world *world)
+{
+    static const enum world_fault faults[] = { FAULT_CRASH,      FAULT_POWER,      FAULT_CRASH_ALL,
+                                               FAULT_RESTART,    FAULT_PAUSE,      FAULT_ISOLATE,
+                                               FAULT_SPLIT,      FAULT_ONE_WAY,    FAULT_BREAK,
+                                               FAULT_REIGNS,     FAULT_SLOW_DISK,  FAULT_HANG,
+                                               FAULT_CLOCK_JUMP, FAULT_CLOCK_DRIFT };
+    const struct world_options *options = world->options;
+    struct run *run = the_run = MEM_NEW(struct run);
+    struct random *shape = &run->shape;
+    run->world = world;
+    run->shape = random_stream(options->like ? options->like : options->seed, 0x5000);
+    run->nemesis = random_stream(options->seed, 0x5001);
+    run->is_calm = random_percent(shape, CALM_PERCENT);
+    bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
+    memset(world->may_strike, 0, sizeof world->may_strike);
+    for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++) {
+        world->may_strike[faults[i]] = random_percent(shape, 30) && strikes_nodes;
+    }
+    run_draw_faults(run);
+    uint64_t seconds = random_between(shape, run->is_calm ? 2 : 5, run->is_calm ? 5 : 10);
+    world->trouble_us = (options->fault_seconds ? options->fault_seconds : seconds) * SECOND_US;
+    world->fault_interval_us = (uint32_t)random_between(shape, SECOND_US, 4 * SECOND_US);
+    world->bias = BIAS_NONE;
+    world->node_count = world->replicas = random_one_in(shape, 8) ? 1 : 3;
+    world->victim = 0;
+    world->partitions = LIMIT_PARTITIONS_MIN;
+    world->segment_bytes = 1 << 20;
+    world->log_bytes = 8 * world->segment_bytes;
+    world->flush_bytes = 1 << 20;
+    world->flush_idle_ms = 3000;
+    world->scrub_interval_ms = 60000;
+    world->map_bytes = 64 << 20;
+    world->has_small_map = false;
+    world->grain_us = random_one_in(shape, 2) ? 0 : 50u << random_below(shape, 3);
+    uint32_t typical_us = (uint32_t)random_between(shape, 30, 700);
+    for (uint32_t i = 0; i < NETWORK_MACHINES_MAX; i++) {
+        for (uint32_t j = 0; j < NETWORK_MACHINES_MAX; j++) {
+            world->network.latency_us[i][j] =
+                (uint32_t)random_between(shape, typical_us / 3, typical_us * 2);
+        }
+    }
+}
+
+static void draw_load(struct run *run)
+{
+    static const uint32_t write_percents[] = { 4, 10, 25, 50 };
+    struct random *shape = &run->shape;
+    run->prefix = random_one_in(shape, 2) ? "" : "mnt/";
+    run->write_percent = write_percents[random_below(shape, 4)];
+    run->rouse_percent = (uint32_t)random_between(shape, 20, 100);
+    run->timeout_ms = run->is_calm || random_one_in(shape, 2) ? 5000 : 1000;
+    run->burst_us =
+        (uint32_t)(run->world->trouble_us * (BURST_STEPS_MAX + 1) / 2 / STEPS_PER_ACTOR);
+    for (int i = 1; i < RUN_WORKLOADS; i++) {
+        run->weights[i] = random_percent(shape, 25) ? 1 : 0;
+    }
+    bool has_others = run->weights[1] + run->weights[2] + run->weights[3] > 0;
+    run->weights[0] = has_others && random_one_in(shape, 3) ? 0 : 4;
+}
+
+/* --- Hosts and actors */
+
+/* M1 */
+static void on_returned(struct vfs_process *process, int result)
+{
+    struct run *run = container_of(process, struct actor, process)->run;
+    struct workload_stats *stats = &run->world->workload.stats;
+    uint64_t took_us = run_now_us(run) - process->began_us;
+    stats->calls++;
+    stats->ok += result >= 0;
+    stats->unknown += run_is_outage(result);
+    stats->refused += result < 0 && !run_is_outage(result);
+    if (run->is_calm && run_is_outage(result)) {
+        run_fail(run, "failure without a fault: %s of pid %d returned %s after %lu ms",
+                 process->call, process->pid, strerrorname_np(-result), took_us / 1000);
+    } else if (run->is_calm && took_us > CALM_CALL_US && strcmp(process->call, "lock") != 0) {
+        run_fail(run, "delay without a fault: %s of pid %d took %lu ms", process->call,
+                 process->pid, took_us / 1000);
+    }
+}
+
+static void add_actor(struct run *run, struct machine *machine)
+{
+    uint32_t number = run->actor_count++;
+    struct actor *actor = &run->actors[number];
+    actor->run = run;
+    actor->machine = machine;
+    actor->random = random_stream(run->world->options->seed, 0x5100 + number);
+    actor->process.pid = FIRST_PID + (pid_t)number;
+    actor->process.returned = on_returned;
+}
+
+static void add_machine(struct run *run)
+{
+    static const uint32_t jiffies_us[] = { 1000, 4000, 10000 };
+    struct world *world = run->world;
+    uint32_t number = run->machine_count++;
+    struct machine *machine = &run->machines[number];
+    machine->random = random_stream(world->options->seed, 0x5200 + number);
+    machine_init(machine, &(struct caller_config){ .schedule = &world->schedule,
+                                                   .network = &world->network,
+                                                   .random = &machine->random,
+                                                   .machine = FIRST_MACHINE + number,
+                                                   .seed = world->options->seed });
+    snprintf(machine->name, sizeof machine->name, "host%c", 'A' + number);
+    snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
+             run->prefix[0] ? "/" : "", run->prefix);
+    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s", run->timeout_ms,
+             random_one_in(&run->shape, 8) ? "noac" : "ac");
+    machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
+    machine->stages_transactions = random_one_in(&run->shape, 6);
+    machine->logger = &world->logger;
+    machine->violated = world_note_violation;
+    machine->ctx = world;
+    machine_mount(machine);
+    for (uint64_t left = random_between(&run->shape, 2, 3); left > 0; left--) {
+        add_actor(run, machine);
+    }
+}
+
+static struct actor *actor_of(struct fiber *fiber)
+{
+    return container_of(fiber, struct actor, process.fiber);
+}
+
+static void attach(struct actor *actor)
+{
+    vfs_attach(&actor->process, actor->machine->vfs);
+    actor->home = NULL;
+}
+
+static void take_step(struct actor *actor)
+{
+    struct run *run = actor->run;
+    if (actor->machine && actor->process.vfs != actor->machine->vfs) {
+        attach(actor);
+    }
+    if (actor->machine && vfs_is_aborted(actor->process.vfs)) {
+        return;
+    }
+    if (actor->machine && random_one_in(&actor->random, SHRINK_EVERY)) {
+        vfs_shrink(actor->process.vfs, (uint32_t)random_between(&actor->random, 30, 100));
+    }
+    int chosen = 0;
+    while (!actor->suggestion) {
+        chosen = (int)random_below(&actor->random, RUN_WORKLOADS);
+        if (random_below(&actor->random, 4) < run->weights[chosen]) {
+            break;
+        }
+    }
+    const struct mount_workload *workload = workloads[chosen];
+    if (actor->machine) {
+        workload->step(run->states[chosen], actor);
+    } else if (workload->client_step) {
+        workload->client_step(run->states[chosen], actor);
+    }
+}
+
+/* All actors work in bursts at the same moments, so that their few steps collide. */
+static void actor_work(struct fiber *fiber)
+{
+    struct actor *actor = actor_of(fiber);
+    struct run *run = actor->run;
+    while (!run->is_ending) {
+        uint64_t left = actor->suggestion ? 1 : random_between(&actor->random, 1, BURST_STEPS_MAX);
+        for (; left > 0 && !run->is_ending; left--) {
+            take_step(actor);
+            actor->suggestion = NULL;
+        }
+        uint64_t spread_us = random_one_in(&actor->random, 4) ? run->burst_us : 3000;
+        actor->is_dozing = true;
+        fiber_sleep(fiber, run->burst_us - run_now_us(run) % run->burst_us +
+                               random_below(&actor->random, spread_us));
+        actor->is_dozing = false;
+    }
+}
+
+static void actor_prepare(struct fiber *fiber)
+{
+    struct actor *actor = actor_of(fiber);
+    attach(actor);
+    for (int i = 0; i < RUN_WORKLOADS; i++) {
+        if (actor->run->weights[i] > 0) {
+            LOG_INFO(&actor->run->world->logger, "world: workload %s", workloads[i]->name);
+            actor->run->states[i] = workloads[i]->prepare(actor);
+        }
+    }
+}
+
+static void actor_verify(struct fiber *fiber)
+{
+    struct actor *actor = actor_of(fiber);
+    attach(actor);
+    for (int i = 0; i < RUN_WORKLOADS; i++) {
+        if (actor->run->weights[i] > 0 && workloads[i]->verify) {
+            workloads[i]->verify(actor->run->states[i], actor);
+        }
+    }
+}
+
+/* --- The phases */
+
+static bool are_actors_done(struct world *world)
+{
+    for (uint32_t i = 0; i < the_run->actor_count; i++) {
+        const struct fiber *fiber = &the_run->actors[i].process.fiber;
+        if (fiber->stack && !fiber->is_done) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_upgraded(struct world *world)
+{
+    bool is_ready = world_is_formed(world);
+    for (uint32_t i = 0; i < world->node_count && is_ready; i++) {
+        const struct node *node = server_node(world->nodes[i].server);
+        is_ready = node->groups.topology->feature_level >= node_known_level(node);
+    }
+    return is_ready;
+}
+
+static bool are_daemons_running(struct world *world)
+{
+    for (uint32_t i = 0; i < the_run->machine_count; i++) {
+        if (the_run->machines[i].caller.env->paused_until_us > world->schedule.now_us) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* What some host still holds, or NULL. */
+static const char *find_leak(struct run *run)
+{
+    const char *leak = NULL;
+    for (uint32_t i = 0; i < run->machine_count && !leak; i++) {
+        const struct machine *machine = &run->machines[i];
+        vfs_shrink(machine->vfs, 100);
+        leak = vfs_is_empty(machine->vfs) ? machine_find_leak(machine) : "a request";
+    }
+    return leak;
+}
+
+static bool has_no_leak(struct world *world)
+{
+    return find_leak(the_run) == NULL;
+}
+
+/* world_run_until looks at a condition too rarely for an idle cluster. */
+static bool await(struct run *run, uint64_t most_us, bool (*is_done)(struct world *world))
+{
+    struct world *world = run->world;
+    uint64_t end_us = run_now_us(run) + most_us;
+    while (world->report->violations == 0 && !is_done(world)) {
+        if (run_now_us(run) >= end_us) {
+            return false;
+        }
+        world_run_until(world, run_now_us(run) + 10000, NULL);
+    }
+    return true;
+}
+
+static void expect(struct run *run, uint64_t most_us, bool (*is_done)(struct world *world),
+                   const char *what)
+{
+    if (!await(run, most_us, is_done)) {
+        for (uint32_t i = 0; i < run->machine_count; i++) {
+            vfs_log_requests(run->machines[i].vfs);
+        }
+        run_fail(run, "no progress: %s", what);
+    }
+}
+
+static void expect_writable(struct run *run)
+{
+    expect(run, FORM_MAX_US, is_upgraded, "the cluster does not form");
+    workload_probe(&run->world->workload);
+    caller_rouse(&run->world->workload.callers[0]);
+    expect(run, FORM_MAX_US, world_is_writable, "a partition takes no writes");
+}
+
+static void run_alone(struct actor *actor, void (*main)(struct fiber *fiber))
+{
+    if (actor->run->world->report->violations == 0) {
+        fiber_start(&actor->process.fiber, &actor->run->world->schedule, main);
+        expect(actor->run, FINISH_MAX_US, are_actors_done, "a system call hangs");
+    }
+}
+
+static void run_load(struct run *run)
+{
+    struct world *world = run->world;
+    for (uint32_t i = 0; i < run->actor_count; i++) {
+        fiber_start(&run->actors[i].process.fiber, &world->schedule, actor_work);
+    }
+    run_begin_faults(run);
+    world_run_until(world, run_now_us(run) + world->trouble_us, NULL);
+    run->is_ending = true;
+    run_end_faults(run);
+    expect(run, FINISH_MAX_US, are_daemons_running, "a daemon stays stopped");
+    expect(run, FINISH_MAX_US, are_actors_done, "a system call hangs"); /* M2 */
+    if (!run->is_calm && world->report->violations == 0) {
+        expect_writable(run);
+        world_run_until(world, run_now_us(run) + SETTLE_US, NULL);
+    }
+}
+
+static void run_live(struct world *world)
+{
+    struct run *run = the_run;
+    draw_load(run);
+    expect_writable(run);
+    for (uint64_t left = random_between(&run->shape, 2, RUN_MACHINES_MAX); left > 0; left--) {
+        add_machine(run);
+    }
+    add_actor(run, NULL);
+    run_alone(&run->actors[0], actor_prepare);
+    run_load(run);
+    for (uint32_t i = 0; i < run->actor_count; i++) {
+        struct actor *actor = &run->actors[i];
+        if (actor->machine && (i == 0 || actor->machine != actor[-1].machine)) {
+            run_alone(actor, actor_verify);
+        }
+        if (actor->machine && world->report->violations == 0) {
+            attach(actor);
+        }
+    }
+    for (int i = 0; i < RUN_WORKLOADS && world->report->violations == 0; i++) {
+        if (run->weights[i] > 0 && workloads[i]->judge) {
+            workloads[i]->judge(run->states[i], run);
+        }
+    }
+    if (!await(run, EMPTY_MAX_US, has_no_leak)) { /* M3 */
+        run_fail(run, "leak: a daemon still holds %s", find_leak(run));
+    }
+    for (uint32_t i = 0; i < run->machine_count; i++) {
+        if (!run->machines[i].caller.env->is_dead) {
+            machine_kill(&run->machines[i], ENV_SIM_CRASH);
+        }
+    }
+}
+
+const struct world_program world_program = { "simfs", run_bend, run_live };

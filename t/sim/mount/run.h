@@ -1,0 +1,90 @@
+/* One run of the mount's simulator: its hosts, the actors on them, and what workloads share. */
+#ifndef SIM_MOUNT_RUN_H
+#define SIM_MOUNT_RUN_H
+
+#include "sim/mount/machine.h"
+#include "sim/world_private.h"
+
+enum { RUN_MACHINES_MAX = 3, RUN_ACTORS_MAX = 12, RUN_PATH_BYTES = 64 };
+
+struct run;
+
+/* A process on a host, or a plain client of the cluster. */
+struct actor {
+    struct vfs_process process; /* a plain client uses only its fiber and pid */
+    struct run *run;
+    struct machine *machine; /* NULL: a plain client */
+    struct random random;
+    bool is_dozing;   /* between two steps; actor_rouse may wake it */
+    void *suggestion; /* from actor_rouse, for the workload `names` */
+    void *home;       /* the same workload's directory that is the working directory */
+    uint32_t serial;  /* for unique names */
+};
+
+/* All hooks but `judge` run in an actor's fiber. */
+struct mount_workload {
+    const char *name;
+    /* Makes the directories and files, before any fault. Returns the workload's state. */
+    void *(*prepare)(struct actor *actor);
+    void (*step)(void *state, struct actor *actor);
+    void (*client_step)(void *state, struct actor *actor); /* NULL: plain clients take no part */
+    /* Reads everything back, once on each host, after all faults have healed; may be NULL. */
+    void (*verify)(void *state, struct actor *actor);
+    void (*judge)(void *state, struct run *run); /* may be NULL */
+};
+
+extern const struct mount_workload mount_names, mount_log, mount_counter, mount_rmdir;
+enum { RUN_WORKLOADS = 4 };
+
+struct run {
+    struct world *world;
+    struct random shape;   /* what the run is like; follows --like */
+    struct random nemesis; /* the faults of hosts */
+    struct machine machines[RUN_MACHINES_MAX];
+    struct actor actors[RUN_ACTORS_MAX];
+    uint32_t machine_count, actor_count;
+    void *states[RUN_WORKLOADS];
+    uint32_t weights[RUN_WORKLOADS]; /* 0: not in this run */
+    const char *prefix;              /* of the mounted keys */
+    uint32_t write_percent;
+    uint32_t burst_us; /* actors begin their steps at multiples of it */
+    uint32_t rouse_percent;
+    uint32_t timeout_ms;
+    uint32_t host_faults; /* a bit for each kind that may strike */
+    bool is_calm;         /* no fault can explain an error or a delay */
+    bool is_ending;
+    struct schedule_event strike, heal;
+};
+
+static inline uint64_t run_now_us(const struct run *run)
+{
+    return run->world->schedule.now_us;
+}
+
+void run_fail(struct run *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/* Whether the error leaves open what the call did: the cluster or the daemon did not answer. */
+bool run_is_outage(int result);
+/* Fails the run unless the result is a success or an outage. True on success. */
+bool actor_expect(struct actor *actor, int result, const char *what);
+/* Lets a moment pass, and sometimes a long one, as a program does between two system calls. */
+void actor_pause(struct actor *actor);
+/* May wake an idle process on a host, and gives it the suggestion. */
+void actor_rouse(struct actor *actor, void *suggestion);
+/* Reads to the end of the file, into VFS_FILE_BYTES bytes. Returns the size or an error. */
+int actor_read_all(struct vfs_file *file, uint8_t *out);
+/* Opens, writes and closes. Returns the first error. */
+int actor_write_file(struct actor *actor, const char *path, int flags, const void *bytes,
+                     size_t size);
+/* A plain client's request on a path of the mount. A GET copies the value to `out`, which has
+ * VFS_FILE_BYTES bytes. Returns the value's size, -ENOENT, or -EIO for any other error. */
+int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, const void *value,
+                  size_t size, uint8_t *out);
+
+/* --- run_faults.c */
+
+void run_draw_faults(struct run *run);
+void run_begin_faults(struct run *run);
+void run_end_faults(struct run *run);
+
+#endif

@@ -1,0 +1,131 @@
+/* A model of Linux's VFS and FUSE client (6.6 and later, with default_permissions), as far as they
+ * decide what a program sees: path walks, the caches and their timeouts, inode locks, lookup counts
+ * and the retry after ESTALE. Comments name the kernel function that a piece of code stands for.
+ *
+ * One `struct vfs` is one mount from mount(2) until its daemon ends. It goes on answering from its
+ * caches while the daemon is stopped. System calls block the calling fiber, and return a negative
+ * errno on failure. Paths that begin with '/' start at the mount's root.
+ *
+ * Not modelled: permissions (all callers are root), symbolic links, mappings, signals, atime. */
+#ifndef SIM_MOUNT_VFS_H
+#define SIM_MOUNT_VFS_H
+
+#include <sys/stat.h>
+#include <sys/types.h>
+
+#include "base/logger.h"
+#include "sim/env_sim.h"
+#include "sim/mount/fiber.h"
+
+enum {
+    VFS_PAGE_BYTES = 4096,
+    VFS_FILE_BYTES = 8 * VFS_PAGE_BYTES, /* the largest file */
+    VFS_NAME_BYTES = 24,
+    VFS_HELD_MAX = 32,
+    VFS_FILES_MAX = 4,
+};
+
+struct vfs;
+struct vfs_dentry;
+struct vfs_file;
+
+struct vfs_config {
+    const char *name;
+    struct env_sim *clock; /* the daemon's */
+    struct logger *logger;
+    struct random random;
+    uint32_t jiffy_us;
+    void (*wake_daemon)(void *ctx); /* a request is waiting */
+    void (*violated)(void *ctx, const char *text);
+    void *ctx;
+};
+
+/* A single-threaded process. */
+struct vfs_process {
+    struct fiber fiber;
+    struct vfs *vfs;
+    struct list in_vfs;
+    pid_t pid;
+    gid_t gid;
+    struct vfs_dentry *cwd; /* NULL: none */
+    struct vfs_file *files[VFS_FILES_MAX];
+
+    /* The system call in progress. */
+    const char *call; /* NULL: none */
+    bool has_path, is_retry;
+    uint64_t began_us;
+    struct vfs_dentry *held[VFS_HELD_MAX];
+    size_t held_count;
+    /* Runs at the end of each system call. */
+    void (*returned)(struct vfs_process *process, int result);
+
+    /* How far the last path walk came. Workloads give each directory a group of its own, so the
+     * group with which the kernel first saw an inode identifies the directory. */
+    gid_t walked_gid;
+    bool has_reached_parent;
+};
+
+struct vfs *vfs_new(const struct vfs_config *config);
+/* The daemon has ended: requests fail from now on. */
+void vfs_abort(struct vfs *vfs);
+bool vfs_is_aborted(const struct vfs *vfs);
+/* Memory pressure: evicts each unused dentry with this probability. */
+void vfs_shrink(struct vfs *vfs, uint32_t percent);
+/* No request is unanswered, and only the root is cached. */
+bool vfs_is_empty(const struct vfs *vfs);
+/* Logs the unanswered requests. */
+void vfs_log_requests(const struct vfs *vfs);
+
+/* Moves a process without open files to this mount, and drops its working directory. */
+void vfs_attach(struct vfs_process *process, struct vfs *vfs);
+
+/* --- System calls on paths */
+
+int vfs_stat(struct vfs_process *process, const char *path, struct stat *out);
+int vfs_chdir(struct vfs_process *process, const char *path);
+int vfs_mkdir(struct vfs_process *process, const char *path);
+int vfs_rmdir(struct vfs_process *process, const char *path);
+int vfs_unlink(struct vfs_process *process, const char *path);
+int vfs_rename(struct vfs_process *process, const char *from, const char *to, unsigned flags);
+/* *source: what the kernel knew of the file; st_size is -1 if it found none. */
+int vfs_link(struct vfs_process *process, const char *from, const char *to, struct stat *source);
+int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
+int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);
+
+/* --- System calls on descriptors */
+
+/* Each duplicate needs a vfs_close of its own. */
+void vfs_dup(struct vfs_file *file);
+int vfs_close(struct vfs_file *file);
+int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset);
+int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset);
+int vfs_write(struct vfs_file *file, const void *bytes, size_t size);
+int vfs_fstat(struct vfs_file *file, struct stat *out);
+int vfs_ftruncate(struct vfs_file *file, off_t size);
+int vfs_fchmod(struct vfs_file *file, mode_t mode);
+int vfs_fsync(struct vfs_file *file);
+int vfs_flock(struct vfs_file *file, int verb);
+/* fcntl(F_SETLKW); length 0 means the rest of the file. */
+int vfs_lock_range(struct vfs_file *file, short type, off_t start, off_t length);
+/* Reads an open directory from its start to its end. */
+int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx);
+
+/* --- Notifications from the daemon. They return 0 or -ENOENT, and block `thread`. */
+
+int vfs_notify_attributes(struct vfs *vfs, uint64_t number);
+int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number);
+int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name);
+
+/* --- The daemon's side */
+
+/* Negotiates with mount_operations.init; `mount` is the handlers' user data. */
+void vfs_handshake(struct vfs *vfs, void *mount);
+/* Passes the next request to its handler. False if there is none. */
+bool vfs_dispatch(struct vfs *vfs);
+bool vfs_has_requests(const struct vfs *vfs);
+
+/* What /proc tells. */
+const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
+bool vfs_has_writer(const struct vfs_process *process, uint64_t st_ino, bool is_append);
+
+#endif

@@ -1,0 +1,342 @@
+/* The system calls that take descriptors (fs/fuse/file.c and readdir.c). */
+#include "sim/mount/vfs_private.h"
+
+#include <fcntl.h>
+#include <string.h>
+
+enum { DIRENTS_MAX = 20 }; /* in one reply, as in a page */
+
+static struct fuse_req request_for(const struct vfs_file *file, enum vfs_opcode opcode)
+{
+    return (struct fuse_req){ .opcode = opcode,
+                              .number = file->inode->number,
+                              .has_info = true,
+                              .info = { .fh = file->info.fh, .flags = file->flags } };
+}
+
+static int end_call(const struct vfs_file *file, const char *name, int result)
+{
+    return vfs_end_call(file->process, result, name ? name : file->dentry->name, NULL);
+}
+
+/* --- Opening and closing */
+
+struct vfs_file *vfs_file_new(struct vfs_process *process, struct vfs_dentry *dentry, int flags,
+                              const struct fuse_file_info *info)
+{
+    struct vfs *vfs = process->vfs;
+    struct vfs_file *file = vfs_alloc(vfs, sizeof *file);
+    *file = (struct vfs_file){ .process = process,
+                               .dentry = dentry,
+                               .inode = dentry->inode,
+                               .info = *info,
+                               .flags = flags & ~(O_CREAT | O_EXCL | O_TRUNC),
+                               .descriptors = 1,
+                               .flock_owner = ++vfs->owners << 32 };
+    CHECK(!info->cache_readdir); /* not modelled */
+    dentry->refs++;
+    size_t slot = 0;
+    while (process->files[slot]) {
+        slot++;
+        CHECK(slot < VFS_FILES_MAX);
+    }
+    process->files[slot] = file;
+    if (!info->keep_cache) {
+        vfs_drop_pages(&process->fiber, file->inode);
+    }
+    return file;
+}
+
+/* Nobody waits for a RELEASE. */
+void vfs_file_release(struct vfs_file *file)
+{
+    struct vfs_process *process = file->process;
+    for (size_t i = 0; i < VFS_FILES_MAX; i++) {
+        process->files[i] = process->files[i] == file ? NULL : process->files[i];
+    }
+    struct fuse_req request =
+        request_for(file, S_ISDIR(file->inode->attr.st_mode) ? VFS_RELEASEDIR : VFS_RELEASE);
+    request.info.flock_release = file->has_flock;
+    request.info.lock_owner = file->has_flock ? file->flock_owner : 0;
+    request.pins = file->dentry;
+    vfs_request_later(process->vfs, &request);
+}
+
+void vfs_dup(struct vfs_file *file)
+{
+    file->descriptors++;
+}
+
+int vfs_close(struct vfs_file *file)
+{
+    struct vfs_process *process = file->process;
+    vfs_begin_call(process, "close", false);
+    CHECK(file->descriptors > 0);
+    file->descriptors--;
+    int error = 0;
+    if (S_ISREG(file->inode->attr.st_mode) && !file->info.noflush) {
+        struct fuse_req request = request_for(file, VFS_FLUSH);
+        request.info.flags = 0;
+        request.info.flush = 1;
+        request.info.lock_owner = (uint64_t)process->pid;
+        error = vfs_request(process, &request);
+    }
+    if (file->descriptors == 0) {
+        vfs_file_release(file);
+    }
+    return end_call(file, NULL, error);
+}
+
+bool vfs_has_writer(const struct vfs_process *process, uint64_t st_ino, bool is_append)
+{
+    for (size_t i = 0; i < VFS_FILES_MAX; i++) {
+        const struct vfs_file *file = process->files[i];
+        if (file && file->descriptors > 0 && file->inode->attr.st_ino == st_ino &&
+            (file->flags & O_ACCMODE) != O_RDONLY && !(file->flags & O_APPEND) == !is_append) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Reading */
+
+static int ask_bytes(struct vfs_file *file, void *out, size_t size, off_t offset)
+{
+    struct fuse_req request = request_for(file, VFS_READ);
+    request.out = out;
+    request.count = size;
+    request.offset = offset;
+    int error = vfs_request(file->process, &request);
+    return error != 0 ? error : (int)request.done;
+}
+
+/* fuse_readahead, from a page to the end of the file. A short read reduces the size. */
+static int read_pages(struct vfs_file *file, off_t first)
+{
+    struct vfs *vfs = file->process->vfs;
+    struct vfs_inode *inode = file->inode;
+    off_t end = first;
+    while (end * VFS_PAGE_BYTES < inode->attr.st_size && !(inode->valid_pages >> end & 1)) {
+        end++;
+    }
+    off_t offset = first * VFS_PAGE_BYTES;
+    size_t size = (size_t)(end - first) * VFS_PAGE_BYTES;
+    CHECK(end * VFS_PAGE_BYTES <= VFS_FILE_BYTES);
+    inode->pages = inode->pages ? inode->pages : mem_alloc(VFS_FILE_BYTES);
+    uint64_t version = vfs->attr_version;
+    inode->is_reading = true;
+    int got = ask_bytes(file, inode->pages + offset, size, offset);
+    inode->is_reading = false;
+    fiber_wake_all(&inode->waiters);
+    if (got < 0) {
+        return got;
+    }
+    memset(inode->pages + offset + got, 0, size - (size_t)got);
+    inode->valid_pages |= (1u << end) - (1u << first);
+    if ((size_t)got < size && inode->attr_version <= version && !inode->is_size_unstable &&
+        offset + got < inode->attr.st_size) {
+        inode->attr_version = ++vfs->attr_version;
+        inode->attr.st_size = offset + got;
+    }
+    return 0;
+}
+
+/* fuse_cache_read_iter */
+static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t offset)
+{
+    struct vfs_process *process = file->process;
+    struct vfs_inode *inode = file->inode;
+    off_t at = offset, end = offset + (off_t)size;
+    int error = 0;
+    if (process->vfs->checks_mtime || end > inode->attr.st_size) {
+        error = vfs_getattr(process, inode, file, NULL);
+    }
+    while (error == 0 && at < end && at < inode->attr.st_size) {
+        off_t page = at / VFS_PAGE_BYTES, stop = (page + 1) * VFS_PAGE_BYTES;
+        if (inode->valid_pages >> page & 1) {
+            stop = stop < end ? stop : end;
+            stop = stop < inode->attr.st_size ? stop : inode->attr.st_size;
+            memcpy(out + (at - offset), inode->pages + at, (size_t)(stop - at));
+            at = stop;
+        } else if (inode->is_reading) {
+            fiber_wait_in(&process->fiber, &inode->waiters);
+        } else {
+            error = read_pages(file, page);
+        }
+    }
+    return error != 0 ? error : (int)(at - offset);
+}
+
+int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset)
+{
+    vfs_begin_call(file->process, "read", false);
+    return end_call(file, NULL,
+                    file->info.direct_io ? ask_bytes(file, out, size, offset)
+                                         : read_cached(file, out, size, offset));
+}
+
+/* The kernel passes no handle with the GETATTR of an fstat. */
+int vfs_fstat(struct vfs_file *file, struct stat *out)
+{
+    vfs_begin_call(file->process, "fstat", false);
+    return end_call(file, NULL, vfs_getattr(file->process, file->inode, NULL, out));
+}
+
+/* One READDIRPLUS. Returns the number of entries. */
+static int read_entries(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx)
+{
+    struct vfs_process *process = file->process;
+    struct vfs_dirent entries[DIRENTS_MAX];
+    struct fuse_req request = request_for(file, VFS_READDIRPLUS);
+    request.out = entries;
+    request.count =
+        sizeof entries[0] * random_between(&process->vfs->config.random, 3, DIRENTS_MAX);
+    request.offset = file->position;
+    uint64_t version = process->vfs->attr_version;
+    int error = file->inode->is_dead ? -ENOENT : vfs_request(process, &request);
+    if (error != 0) {
+        return error;
+    }
+    size_t count = request.done / sizeof entries[0];
+    for (size_t i = 0; i < count; i++) {
+        const struct vfs_dirent *dirent = &entries[i];
+        file->position = dirent->next;
+        if (strcmp(dirent->name, ".") == 0 || strcmp(dirent->name, "..") == 0) {
+            continue;
+        }
+        if (dirent->entry.ino != 0) { /* fuse_direntplus_link */
+            vfs_enter(process, file->dentry, dirent->name, &dirent->entry, version);
+            vfs_release_held(process);
+        }
+        each(ctx, dirent->name);
+    }
+    return (int)count;
+}
+
+int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx)
+{
+    struct vfs_process *process = file->process;
+    vfs_begin_call(process, "readdir", false);
+    file->position = 0;
+    int count;
+    do {
+        vfs_lock_shared(&process->fiber, file->inode);
+        count = read_entries(file, each, ctx);
+        vfs_unlock(file->inode);
+    } while (count > 0);
+    return end_call(file, NULL, count);
+}
+
+/* --- Writing. There is no write-back cache; a write drops the pages instead of updating them. */
+
+static int write_at(struct vfs_file *file, const void *bytes, size_t size, off_t *offset)
+{
+    struct vfs_process *process = file->process;
+    struct vfs_inode *inode = file->inode;
+    vfs_begin_call(process, "write", false);
+    vfs_lock(&process->fiber, inode);
+    struct fuse_req request = request_for(file, VFS_WRITE);
+    request.bytes = bytes;
+    request.count = size;
+    request.offset = file->flags & O_APPEND ? inode->attr.st_size : *offset;
+    vfs_drop_pages(&process->fiber, inode);
+    int error = vfs_request(process, &request);
+    if (error == 0) {
+        *offset = request.offset + (off_t)request.done;
+        inode->attr.st_size = *offset > inode->attr.st_size ? *offset : inode->attr.st_size;
+        vfs_drop_pages(&process->fiber, inode);
+    }
+    vfs_touch(process->vfs, inode);
+    vfs_unlock(inode);
+    return end_call(file, NULL, error != 0 ? error : (int)request.done);
+}
+
+int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
+{
+    return write_at(file, bytes, size, &offset);
+}
+
+int vfs_write(struct vfs_file *file, const void *bytes, size_t size)
+{
+    return write_at(file, bytes, size, &file->position);
+}
+
+/* fuse_do_setattr */
+int vfs_setattr(struct vfs_process *process, struct vfs_inode *inode, struct vfs_file *file,
+                int to_set, const struct stat *change)
+{
+    struct fuse_req request = { .opcode = VFS_SETATTR, .number = inode->number };
+    if (file) {
+        request = request_for(file, VFS_SETATTR);
+    }
+    request.flags = to_set;
+    request.change = *change;
+    vfs_lock(&process->fiber, inode);
+    inode->is_size_unstable = to_set & FUSE_SET_ATTR_SIZE;
+    int error = vfs_request(process, &request);
+    inode->is_size_unstable = false;
+    if (error == 0) {
+        bool is_resized = inode->attr.st_size != request.entry.attr.st_size;
+        vfs_take_attributes(process->vfs, inode, &request.entry, 0);
+        if (is_resized) {
+            vfs_drop_pages(&process->fiber, inode);
+        }
+    }
+    vfs_unlock(inode);
+    return error;
+}
+
+int vfs_ftruncate(struct vfs_file *file, off_t size)
+{
+    vfs_begin_call(file->process, "ftruncate", false);
+    return end_call(file, NULL,
+                    vfs_setattr(file->process, file->inode, file, FUSE_SET_ATTR_SIZE,
+                                &(struct stat){ .st_size = size }));
+}
+
+/* The kernel passes no handle with a change of the mode. */
+int vfs_fchmod(struct vfs_file *file, mode_t mode)
+{
+    vfs_begin_call(file->process, "fchmod", false);
+    return end_call(file, NULL,
+                    vfs_setattr(file->process, file->inode, NULL, FUSE_SET_ATTR_MODE,
+                                &(struct stat){ .st_mode = S_IFREG | mode }));
+}
+
+int vfs_fsync(struct vfs_file *file)
+{
+    struct vfs_process *process = file->process;
+    struct fuse_req request = request_for(file, VFS_FSYNC);
+    vfs_begin_call(process, "fsync", false);
+    vfs_lock(&process->fiber, file->inode);
+    int error = vfs_request(process, &request);
+    vfs_unlock(file->inode);
+    return end_call(file, NULL, error);
+}
+
+/* --- Locks */
+
+int vfs_flock(struct vfs_file *file, int verb)
+{
+    struct fuse_req request = request_for(file, VFS_FLOCK);
+    request.info.flags = 0;
+    request.info.lock_owner = file->flock_owner;
+    request.flags = verb;
+    vfs_begin_call(file->process, "lock", false);
+    file->has_flock = true;
+    return end_call(file, verb == LOCK_UN ? "LOCK_UN" : "LOCK_EX",
+                    vfs_request(file->process, &request));
+}
+
+int vfs_lock_range(struct vfs_file *file, short type, off_t start, off_t length)
+{
+    struct vfs_process *process = file->process;
+    struct fuse_req request = request_for(file, VFS_SETLKW);
+    request.info.flags = 0;
+    request.info.lock_owner = (uint64_t)process->pid;
+    request.lock =
+        (struct flock){ .l_type = type, .l_start = start, .l_len = length, .l_pid = process->pid };
+    vfs_begin_call(process, "lock", false);
+    return end_call(file, type == F_UNLCK ? "F_UNLCK" : "F_WRLCK", vfs_request(process, &request));
+}

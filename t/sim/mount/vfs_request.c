@@ -1,0 +1,356 @@
+/* /dev/fuse and libfuse: carries requests to the mount's handlers, and defines the fuse_reply_*
+ * and fuse_req_* functions that the handlers call. */
+#include "sim/mount/vfs_private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+extern const struct fuse_lowlevel_ops mount_operations;
+
+enum {
+    WAKE_US = 20,            /* until a caller runs again after its reply */
+    PREEMPTED_MAX_US = 2000, /* the same, for one reply in PREEMPTED_EVERY */
+    PREEMPTED_EVERY = 30,
+};
+
+#define X(name) #name,
+static const char *const opcode_names[] = { VFS_OPCODES(X) };
+#undef X
+
+static void log_request(const struct fuse_req *request, const char *state)
+{
+    const struct vfs_config *config = &request->vfs->config;
+    LOG_DEBUG(config->logger, "%s   pid=%d %s inode=%lu %s %s: %s", config->name, request->ctx.pid,
+              opcode_names[request->opcode], request->number, request->name ? request->name : "",
+              request->other_name ? request->other_name : "", state);
+}
+
+void vfs_log_requests(const struct vfs *vfs)
+{
+    LIST_FOR(link, &vfs->unanswered)
+    {
+        log_request(container_of(link, struct fuse_req, link), "UNANSWERED");
+    }
+}
+
+/* --- The kernel's side */
+
+static void finish(struct fuse_req *request, int error)
+{
+    struct vfs *vfs = request->vfs;
+    struct random *random = &vfs->config.random;
+    CHECK(!request->is_answered);
+    request->is_answered = true;
+    request->error = error;
+    list_remove(&request->link);
+    if (request->waiter) {
+        bool is_preempted = random_one_in(random, PREEMPTED_EVERY);
+        fiber_wake(request->waiter, is_preempted ? random_below(random, PREEMPTED_MAX_US)
+                                                 : random_delay(random, WAKE_US));
+    }
+    vfs_put(vfs, request->pins);
+}
+
+static void enqueue(struct vfs *vfs, struct fuse_req *request)
+{
+    request->vfs = vfs;
+    if (vfs->is_aborted) {
+        finish(request, -ENOTCONN);
+        return;
+    }
+    list_append(&vfs->unread, &request->link);
+    vfs->config.wake_daemon(vfs->config.ctx);
+}
+
+int vfs_request(struct vfs_process *process, struct fuse_req *request)
+{
+    request->waiter = &process->fiber;
+    request->ctx = (struct fuse_ctx){ .pid = process->pid, .gid = process->gid };
+    enqueue(process->vfs, request);
+    fiber_wait(&process->fiber);
+    CHECK(request->is_answered);
+    return request->error;
+}
+
+void vfs_request_later(struct vfs *vfs, const struct fuse_req *request)
+{
+    struct fuse_req *copy = vfs_alloc(vfs, sizeof *copy);
+    *copy = *request;
+    enqueue(vfs, copy);
+}
+
+void vfs_abort(struct vfs *vfs)
+{
+    struct list *link;
+    vfs->is_aborted = true;
+    while ((link = list_take_first(&vfs->unanswered)) || (link = list_take_first(&vfs->unread))) {
+        finish(container_of(link, struct fuse_req, link), -ECONNABORTED);
+    }
+}
+
+bool vfs_is_aborted(const struct vfs *vfs)
+{
+    return vfs->is_aborted;
+}
+
+/* --- The daemon's side */
+
+void vfs_handshake(struct vfs *vfs, void *mount)
+{
+    unsigned modelled = FUSE_CAP_ASYNC_READ | FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS |
+                        FUSE_CAP_READDIRPLUS | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_AUTO_INVAL_DATA;
+    unsigned defaults = modelled | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_READDIRPLUS_AUTO;
+    struct fuse_conn_info connection = {
+        .proto_major = 7,
+        .proto_minor = 39,
+        .capable = defaults | FUSE_CAP_EXPLICIT_INVAL_DATA | FUSE_CAP_WRITEBACK_CACHE,
+        .want = defaults,
+    };
+    vfs->mount = mount;
+    mount_operations.init(mount, &connection);
+    CHECK((connection.want & ~(modelled | FUSE_CAP_EXPLICIT_INVAL_DATA)) == 0);
+    vfs->checks_mtime = connection.want & FUSE_CAP_AUTO_INVAL_DATA;
+    vfs->keeps_pages = !vfs->checks_mtime && (connection.want & FUSE_CAP_EXPLICIT_INVAL_DATA);
+}
+
+bool vfs_has_requests(const struct vfs *vfs)
+{
+    return !list_is_empty(&vfs->unread);
+}
+
+/* As in libfuse, the arguments are valid only while the handler runs. */
+static void call_handler(struct fuse_req *request, const char *name, const char *other_name)
+{
+    const struct fuse_lowlevel_ops *ops = &mount_operations;
+    struct fuse_file_info info = request->info, *optional = request->has_info ? &info : NULL;
+    struct stat change = request->change;
+    struct flock lock = request->lock;
+    fuse_ino_t number = request->number;
+    switch (request->opcode) {
+    case VFS_LOOKUP:
+        ops->lookup(request, number, name);
+        break;
+    case VFS_FORGET:
+        ops->forget(request, number, request->count);
+        break;
+    case VFS_GETATTR:
+        ops->getattr(request, number, optional);
+        break;
+    case VFS_SETATTR:
+        ops->setattr(request, number, &change, request->flags, optional);
+        break;
+    case VFS_MKDIR:
+        ops->mkdir(request, number, name, 0755);
+        break;
+    case VFS_UNLINK:
+        ops->unlink(request, number, name);
+        break;
+    case VFS_RMDIR:
+        ops->rmdir(request, number, name);
+        break;
+    case VFS_RENAME:
+        ops->rename(request, number, name, request->other_number, other_name,
+                    (unsigned)request->flags);
+        break;
+    case VFS_LINK:
+        ops->link(request, request->other_number, number, name);
+        break;
+    case VFS_OPEN:
+        ops->open(request, number, &info);
+        break;
+    case VFS_CREATE:
+        ops->create(request, number, name, S_IFREG | 0644, &info);
+        break;
+    case VFS_READ:
+        ops->read(request, number, request->count, request->offset, &info);
+        break;
+    case VFS_WRITE:
+        ops->write(request, number, request->bytes, request->count, request->offset, &info);
+        break;
+    case VFS_FLUSH:
+        ops->flush(request, number, &info);
+        break;
+    case VFS_FSYNC:
+        ops->fsync(request, number, 0, &info);
+        break;
+    case VFS_RELEASE:
+        ops->release(request, number, &info);
+        break;
+    case VFS_OPENDIR:
+        ops->opendir(request, number, &info);
+        break;
+    case VFS_READDIRPLUS:
+        ops->readdirplus(request, number, request->count, request->offset, &info);
+        break;
+    case VFS_RELEASEDIR:
+        ops->releasedir(request, number, &info);
+        break;
+    case VFS_SETLKW:
+        ops->setlk(request, number, &info, &lock, 1);
+        break;
+    case VFS_FLOCK:
+        ops->flock(request, number, &info, request->flags);
+        break;
+    }
+}
+
+bool vfs_dispatch(struct vfs *vfs)
+{
+    struct list *link = list_take_first(&vfs->unread);
+    if (!link) {
+        return false;
+    }
+    struct fuse_req *request = container_of(link, struct fuse_req, link);
+    list_append(&vfs->unanswered, link);
+    log_request(request, "received");
+    char names[2][VFS_NAME_BYTES] = { "", "" };
+    memcpy(names[0], request->name ? request->name : "", request->name ? strlen(request->name) : 0);
+    if (request->other_name) {
+        memcpy(names[1], request->other_name, strlen(request->other_name));
+    }
+    call_handler(request, names[0], names[1]);
+    explicit_bzero(names, sizeof names);
+    return true;
+}
+
+/* --- libfuse. It frees a request with the reply, so any later use is a bug. */
+
+void *fuse_req_userdata(fuse_req_t request)
+{
+    CHECK(!request->is_answered);
+    return request->vfs->mount;
+}
+
+const struct fuse_ctx *fuse_req_ctx(fuse_req_t request)
+{
+    CHECK(!request->is_answered);
+    return &request->ctx;
+}
+
+/* No simulated process gets a signal. */
+void fuse_req_interrupt_func(fuse_req_t request, fuse_interrupt_func_t function, void *arg)
+{
+    CHECK(!request->is_answered);
+}
+
+static int reply(fuse_req_t request, int error)
+{
+    if (request->vfs->config.logger->level >= LOGGER_DEBUG && request->opcode != VFS_FORGET) {
+        const struct fuse_entry_param *entry = &request->entry;
+        char text[160];
+        snprintf(text, sizeof text, "%s bytes=%zu%s%s", error ? strerrorname_np(error) : "ok",
+                 request->done, request->info.direct_io ? " direct" : "",
+                 request->info.keep_cache ? " keep_cache" : "");
+        if (entry->attr.st_mode != 0 || entry->entry_timeout > 0) {
+            snprintf(text, sizeof text, "ok inode=%lu size=%ld gid=%u entry_s=%.3f attr_s=%.3f",
+                     entry->ino, entry->attr.st_size, entry->attr.st_gid, entry->entry_timeout,
+                     entry->attr_timeout);
+        }
+        log_request(request, text);
+    }
+    finish(request, -error);
+    return 0;
+}
+
+int fuse_reply_err(fuse_req_t request, int error)
+{
+    CHECK(error >= 0 && error < 512);
+    return reply(request, error);
+}
+
+void fuse_reply_none(fuse_req_t request)
+{
+    CHECK(request->opcode == VFS_FORGET);
+    reply(request, 0);
+}
+
+int fuse_reply_entry(fuse_req_t request, const struct fuse_entry_param *entry)
+{
+    request->entry = *entry;
+    return reply(request, 0);
+}
+
+int fuse_reply_create(fuse_req_t request, const struct fuse_entry_param *entry,
+                      const struct fuse_file_info *info)
+{
+    request->info = *info;
+    return fuse_reply_entry(request, entry);
+}
+
+int fuse_reply_attr(fuse_req_t request, const struct stat *attr, double timeout_s)
+{
+    request->entry = (struct fuse_entry_param){ .ino = request->number,
+                                                .attr = *attr,
+                                                .attr_timeout = timeout_s };
+    return reply(request, 0);
+}
+
+int fuse_reply_open(fuse_req_t request, const struct fuse_file_info *info)
+{
+    request->info = *info;
+    return reply(request, 0);
+}
+
+int fuse_reply_write(fuse_req_t request, size_t count)
+{
+    CHECK(count <= request->count);
+    request->done = count;
+    return reply(request, 0);
+}
+
+int fuse_reply_buf(fuse_req_t request, const char *bytes, size_t size)
+{
+    CHECK(request->out && size <= request->count);
+    if (size > 0) {
+        memcpy(request->out, bytes, size);
+    }
+    request->done = size;
+    return reply(request, 0);
+}
+
+size_t fuse_add_direntry_plus(fuse_req_t request, char *out, size_t room, const char *name,
+                              const struct fuse_entry_param *entry, off_t next)
+{
+    if (out && room >= sizeof(struct vfs_dirent)) {
+        struct vfs_dirent dirent = { .entry = *entry, .next = next };
+        CHECK(strlen(name) < sizeof dirent.name);
+        memcpy(dirent.name, name, strlen(name));
+        memcpy(out, &dirent, sizeof dirent);
+    }
+    return sizeof(struct vfs_dirent);
+}
+
+/* The model never sends the requests that these answer. */
+
+static int unexpected(fuse_req_t request)
+{
+    vfs_fail(request->vfs, "%s got a reply of the wrong kind", opcode_names[request->opcode]);
+    return -EINVAL;
+}
+
+size_t fuse_add_direntry(fuse_req_t request, char *out, size_t room, const char *name,
+                         const struct stat *attr, off_t next)
+{
+    unexpected(request);
+    return room + 1;
+}
+
+int fuse_reply_readlink(fuse_req_t request, const char *target)
+{
+    return unexpected(request);
+}
+
+int fuse_reply_statfs(fuse_req_t request, const struct statvfs *numbers)
+{
+    return unexpected(request);
+}
+
+int fuse_reply_xattr(fuse_req_t request, size_t count)
+{
+    return unexpected(request);
+}
+
+int fuse_reply_lock(fuse_req_t request, const struct flock *lock)
+{
+    return unexpected(request);
+}

@@ -1,0 +1,4 @@
+/* The cluster's simulator. The mount's simulator links mount/run.c in place of this file. */
+#include "sim/world.h"
+
+const struct world_program world_program = { .target = "sim" };
