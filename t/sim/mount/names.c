@@ -272,6 +272,8 @@ static void visit_link(struct visit *visit)
         uint16_t value = names_value_of_attr(visit, &source);
         if (result == 0) {
             visit_record_read(visit, 0, value);
+        } else if (run_is_outage(result)) { /* it may find the file again */
+            visit_record(visit, result, ORDER_LINK, visit->name, other, 0);
         }
         record_creation(visit, result, other, value);
     }

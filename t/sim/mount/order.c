@@ -36,8 +36,8 @@ struct event {
 
 const char *order_kind_name(enum order_kind kind)
 {
-    static const char *const names[] = { "read",   "exists", "one-absent", "put",     "create",
-                                         "delete", "move",   "move-new",   "exchange" };
+    static const char *const names[] = { "read",   "exists", "one-absent", "put",      "create",
+                                         "delete", "move",   "move-new",   "exchange", "link" };
     return names[kind];
 }
 
@@ -70,6 +70,9 @@ static bool apply(const struct order_op *op, uint16_t *values)
         values[op->name] = own == other ? own : 0;
         values[op->other] = own;
         return true;
+    case ORDER_LINK:
+        values[op->other] = other == 0 ? own : other;
+        return own != 0 && other == 0;
     case ORDER_EXCHANGE:
         if (own == 0 || other == 0) {
             return false;

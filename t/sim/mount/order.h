@@ -24,6 +24,7 @@ enum order_kind {
     ORDER_MOVE,     /* to `other`; does nothing if both are links of one file */
     ORDER_MOVE_NEW, /* to `other`, which was absent */
     ORDER_EXCHANGE,
+    ORDER_LINK, /* to `other`, which was absent */
 };
 
 struct order_op {

@@ -87,7 +87,7 @@ int vfs_mkdir(struct vfs_process *process, const char *path);
 int vfs_rmdir(struct vfs_process *process, const char *path);
 int vfs_unlink(struct vfs_process *process, const char *path);
 int vfs_rename(struct vfs_process *process, const char *from, const char *to, unsigned flags);
-/* *source: what the kernel knew of the file; st_size is -1 if it found none. */
+/* *source: the file that was linked, or was to be; st_size is -1 if there was none. */
 int vfs_link(struct vfs_process *process, const char *from, const char *to, struct stat *source);
 int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
 int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);

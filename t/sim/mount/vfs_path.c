@@ -164,7 +164,7 @@ static int create_entry(struct vfs_process *process, const struct place *place,
 
 /* filename_create, then mkdir or link. `source` is the file to link. */
 static int create_exclusively(struct vfs_process *process, const char *path,
-                              struct vfs_inode *source)
+                              struct vfs_inode *source, struct stat *linked)
 {
     struct place place;
     struct vfs_dentry *dentry;
@@ -183,6 +183,7 @@ static int create_exclusively(struct vfs_process *process, const char *path,
         vfs_lock(&process->fiber, source);
         error =
             source->attr.st_nlink == 0 ? -ENOENT : create_entry(process, &place, &request, &dentry);
+        *linked = error == 0 ? request.entry.attr : *linked;
         vfs_touch(process->vfs, source);
         vfs_unlock(source);
     }
@@ -192,7 +193,7 @@ static int create_exclusively(struct vfs_process *process, const char *path,
 
 static int attempt_mkdir(struct vfs_process *process, const struct call *call)
 {
-    return create_exclusively(process, call->path, NULL);
+    return create_exclusively(process, call->path, NULL, NULL);
 }
 
 int vfs_mkdir(struct vfs_process *process, const char *path)
@@ -209,7 +210,7 @@ static int attempt_link(struct vfs_process *process, const struct call *call)
         return error;
     }
     *call->attr = source->inode->attr;
-    return create_exclusively(process, call->other, source->inode);
+    return create_exclusively(process, call->other, source->inode, call->attr);
 }
 
 int vfs_link(struct vfs_process *process, const char *from, const char *to, struct stat *source)
