@@ -129,7 +129,7 @@ unit: $(UNIT_TESTS) ## run the unit tests
 include $(filter-out mk/layers.mk mk/toolchain.mk,$(wildcard mk/*.mk))
 
 .PHONY: test-programs
-test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(LINEAR_BINARY) ## build everything that the tests need
+test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(SIMFS_BINARY) $(LINEAR_BINARY) ## build everything that the tests need
 
 .PHONY: lint
 lint: all ## check the includes between layers, and that only src/env calls the operating system

@@ -29,7 +29,6 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sim/report.h"
-#include "sim/self_test.h"
 #include "sim/world.h"
 
 enum { RUN_SECONDS_MAX = 600, KEEP_BYTES = 1 << 28, HEAP_BYTES = 1 << 27, JOBS_MAX = 64 };
@@ -465,7 +464,7 @@ int main(int argc, char **argv)
     case 0:
         break;
     case 1:
-        return self_test();
+        return world_program.self_test();
     default:
         return usage();
     }

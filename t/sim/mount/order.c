@@ -41,8 +41,7 @@ const char *order_kind_name(enum order_kind kind)
     return names[kind];
 }
 
-/* False, without a change, if the operation cannot have happened in this state. */
-static bool apply(const struct order_op *op, uint16_t *values)
+bool order_apply(const struct order_op *op, uint16_t *values)
 {
     uint16_t own = values[op->name], other = values[op->other];
     switch (op->kind) {
@@ -119,7 +118,7 @@ static void explore(struct search *search, struct configuration item)
 {
     for (uint64_t left = search->read_bits & ~item.applied; left != 0; left &= left - 1) {
         int slot = __builtin_ctzll(left);
-        item.applied |= (uint64_t)apply(search->open[slot], item.values) << slot;
+        item.applied |= (uint64_t)order_apply(search->open[slot], item.values) << slot;
     }
     set_add(&search->explored, item, search->unknown_bits);
 }
@@ -144,7 +143,7 @@ static void end_op(struct search *search, uint64_t ended)
             struct configuration next = item;
             int slot = __builtin_ctzll(writes);
             next.applied |= 1ull << slot;
-            if (apply(search->open[slot], next.values)) {
+            if (order_apply(search->open[slot], next.values)) {
                 explore(search, next);
             }
         }

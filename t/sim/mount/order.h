@@ -42,5 +42,10 @@ enum order_verdict { ORDER_YES, ORDER_NO, ORDER_UNDECIDED };
 enum order_verdict order_check(const struct order_op *ops, size_t count, size_t *culprit);
 
 const char *order_kind_name(enum order_kind kind);
+/* False, without a change, if the operation cannot have happened in this state. */
+bool order_apply(const struct order_op *op, uint16_t *values);
+
+/* order_test.c */
+int order_self_test(void);
 
 #endif

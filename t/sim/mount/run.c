@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/level.h"
+#include "sim/mount/order.h"
 
 enum {
     FIRST_MACHINE = 16, /* of the network; nodes and the world's clients come before */
@@ -383,4 +384,4 @@ static void run_live(struct world *world)
     }
 }
 
-const struct world_program world_program = { "simfs", run_bend, run_live };
+const struct world_program world_program = { "simfs", run_bend, run_live, order_self_test };

@@ -43,22 +43,21 @@ sub die_usage {
     exit 2;
 }
 
-my $simulator    = "$option{build}/t/sim";
 my $seeds_path   = "$option{dir}/seeds.txt";
 my $results_path = "$option{build}/mutants/results";
 
 # --- Patches: unified diffs behind a few lines of comment
 
-# { number, name, path, bug, flags, bias, seconds, check, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
+# { number, name, path, bug, flags, bias, program, seconds, check, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
 sub mutant_read {
     my ($path) = @_;
     my ($number, $name) = $path =~ m{(\d{3})-([a-z0-9-]+)\.patch$} or die "$path: the name is not NNN-name.patch\n";
     my %mutant = (number => $number, name => $name, path => $path, flags => '', bias => '', seconds => 0, check => '',
-        hunks => []);
+        program => 'sim', hunks => []);
     open my $in, '<', $path or die "$path: $!\n";
     my ($file, $hunk);
     while (my $line = <$in>) {
-        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|seconds|check): (.*\S)/) {
+        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|program|seconds|check): (.*\S)/) {
             $mutant{$1} = $2;
         } elsif ($line =~ m{^--- a/}) {
             undef $hunk;
@@ -77,6 +76,7 @@ sub mutant_read {
     for my $field (qw(bug row effect)) {
         defined $mutant{$field} or die "$path: no \"# $field:\" line\n";
     }
+    $mutant{simulator} = "$option{build}/t/$mutant{program}";
     @{ $mutant{hunks} } or die "$path: it changes nothing\n";
     return \%mutant;
 }
@@ -134,7 +134,7 @@ sub tree_make {
     make_path("$tree/$build/t");
     my @shared = grep { -e } qw(Makefile mk proto t);
     symlink absolute($_), "$tree/$_" or die "$tree/$_: $!\n" for @shared;
-    system('cp', '-a', 'src', "$tree/src") == 0 or die "cannot copy src\n";
+    system('cp', '-a', 'src', 'fuse', $tree) == 0 or die "cannot copy the sources\n";
     for my $part (qw(obj lib proto)) {
         system('cp', '-a', "$build/$part", "$tree/$build/$part") == 0 or die "cannot copy $build/$part: build first\n";
     }
@@ -146,7 +146,7 @@ sub absolute {
 }
 
 sub tree_build {
-    my ($tree) = @_;
+    my ($tree, $simulator) = @_;
     my @san = $ENV{SAN} ? "SAN=$ENV{SAN}" : "BUILD=$option{build}";
     my @quick = $option{keep} || $ENV{SAN} ? () : ('STAGE_CFLAGS=-g0', 'STAGE_LDFLAGS=-Wl,-S');
     my ($status, @lines) =
@@ -214,7 +214,7 @@ sub search {
             $result{other} = $text;
             next;
         }
-        my (undef, undef, $unpatched) = simulate($simulator, @how, '--seed', $seed);
+        my (undef, undef, $unpatched) = simulate($mutant->{simulator}, @how, '--seed', $seed);
         die "--seed $seed @how fails without the patch, too: $unpatched\n" if defined $unpatched;
         return { %result, seed => $seed, like => $series->{like} // $seed, text => $text };
     }
@@ -228,8 +228,8 @@ sub mutant_run {
     my $result = eval {
         tree_make($tree);
         mutant_apply($mutant, $tree, 0);
-        tree_build($tree);
-        search($mutant, "$tree/$simulator");
+        tree_build($tree, $mutant->{simulator});
+        search($mutant, "$tree/$mutant->{simulator}");
     };
     my $took = sprintf '%.1f', processor_seconds();
     my ($verdict, $text) = ('error', "ERROR $@");
@@ -337,11 +337,12 @@ my @paths = grep { is_wanted($_) } sort glob "$option{dir}/*.patch";
 @paths or die "no such mutant\n";
 exit check_all(@paths) if $option{check};
 
--x $simulator or die "$simulator is not built\n";
 make_path(dirname($results_path));
 my @mutants = map { mutant_read($_) } @paths;
-my ($seeds, $earlier, $build) = (seeds_read(), results_read(), digest_file($simulator));
+my ($seeds, $earlier, %digests) = (seeds_read(), results_read());
 for my $mutant (@mutants) {
+    -x $mutant->{simulator} or die "$mutant->{simulator} is not built\n";
+    my $build    = $digests{ $mutant->{simulator} } //= digest_file($mutant->{simulator});
     my $result   = $earlier->{ $mutant->{number} };
     my $is_found = $result && $result->{verdict} eq 'found';
     $mutant->{key}    = Digest::MD5::md5_hex($build, digest_file($mutant->{path}), $option{'sim-flags'});
