@@ -7,6 +7,9 @@
 #include "base/check.h"
 #include "sim/mount/run.h"
 
+/* Long enough for the mount to store an open file by itself. */
+enum { LONG_PAUSE_US = 5300 * 1000, LONG_PAUSE_EVERY = 600 };
+
 void run_fail(struct run *run, const char *format, ...)
 {
     char text[400];
@@ -35,7 +38,9 @@ void actor_pause(struct actor *actor)
 {
     static const uint32_t typical_us[] = { 10, 10, 10, 300, 300, 3000, 3000, 60000 };
     uint32_t typical = typical_us[random_below(&actor->random, 8)];
-    fiber_sleep(&actor->process.fiber, random_delay(&actor->random, typical));
+    bool is_long = random_one_in(&actor->random, LONG_PAUSE_EVERY);
+    fiber_sleep(&actor->process.fiber,
+                is_long ? LONG_PAUSE_US : random_delay(&actor->random, typical));
 }
 
 void actor_rouse(struct actor *actor, void *suggestion)

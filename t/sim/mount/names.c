@@ -156,6 +156,8 @@ static void visit_look(struct visit *visit)
         visit_list(visit);
     } else if (draw < 6 && is_file) {
         visit_read(visit);
+    } else if (draw < 8 && visit->kind == GROUP_SYMLINK) {
+        visit_readlink(visit);
     } else {
         visit_stat(visit);
     }
@@ -319,6 +321,8 @@ static void visit_change(struct visit *visit)
         visit_rename(visit);
     } else if (visit->kind == GROUP_SPOOL) {
         change_spool(visit);
+    } else if (visit->kind == GROUP_SYMLINK) {
+        (random_one_in(&visit->actor->random, 4) ? visit_remove : visit_replace)(visit);
     } else if (visit->kind == GROUP_IMPLICIT) {
         visit_look(visit);
     } else if (visit->kind != GROUP_REWRITE) {

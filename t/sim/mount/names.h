@@ -9,7 +9,7 @@
 enum {
     NAMES_EMPTY = 1, /* the value of an empty file, and of a subdirectory */
     NAMES_FIRST_VALUE = 2,
-    NAMES_VALUES_MAX = 4000,
+    NAMES_VALUES_MAX = 3000,
     NAMES_FIXED = 2, /* directories that stay where they are */
     NAMES_MOVING_MAX = 3,
     NAMES_FIRST_GID = 1000, /* directory i has the group NAMES_FIRST_GID + i */
@@ -20,6 +20,7 @@ enum group_kind {
     GROUP_SPOOL,    /* s0 to s2: complete files that are renamed into place, moved and removed */
     GROUP_FLAG,     /* f0: an empty file, created with O_EXCL */
     GROUP_SUBDIR,   /* m0: mkdir and rmdir */
+    GROUP_SYMLINK,  /* l0: a symbolic link that is renamed into place, and removed */
     GROUP_REWRITE,  /* w0: a file that always exists, and is overwritten or truncated */
     GROUP_IMPLICIT, /* i0: a directory that exists while a plain client keeps the key i0/x */
     GROUP_KINDS,
@@ -98,6 +99,7 @@ uint16_t names_value_of_bytes(struct visit *visit, const uint8_t *bytes, int siz
 uint16_t names_make(struct names *names, uint8_t *out);
 
 void visit_read(struct visit *visit);
+void visit_readlink(struct visit *visit);
 void visit_edit(struct visit *visit);
 void visit_replace(struct visit *visit);
 void visit_overwrite(struct visit *visit);

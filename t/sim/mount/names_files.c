@@ -59,6 +59,9 @@ uint16_t names_value_of_attr(struct visit *visit, const struct stat *attr)
     if (S_ISDIR(attr->st_mode)) {
         return visit->kind == GROUP_TOP ? (uint16_t)(attr->st_gid - NAMES_FIRST_GID) : NAMES_EMPTY;
     }
+    if (S_ISLNK(attr->st_mode)) {
+        return (uint16_t)attr->st_size;
+    }
     uint16_t value = value_of_size(visit->names, attr->st_size);
     mode_t mode = attr->st_mode & 07777;
     if (value == 0 || (mode != 0644 && mode != edited_mode(value))) {
@@ -133,6 +136,17 @@ void visit_read(struct visit *visit)
     actor_expect(actor, vfs_close(file), "closing a reader");
 }
 
+/* A symbolic link's value is the length of its target. */
+void visit_readlink(struct visit *visit)
+{
+    char path[RUN_PATH_BYTES];
+    visit_begin(visit, false);
+    int result = vfs_readlink(&visit->actor->process, visit_path(visit, visit->name, path));
+    if (visit_arrive(visit, result)) {
+        visit_record_read(visit, result, (uint16_t)result);
+    }
+}
+
 /* --- Editing through a descriptor, while others replace, move and remove the file */
 
 static int learn_value(struct visit *visit, struct vfs_file *file, int flags, uint16_t *value)
@@ -190,6 +204,18 @@ void visit_edit(struct visit *visit)
 
 /* --- Writing */
 
+static int make_temporary(struct visit *visit, const char *path, uint16_t value, uint8_t *bytes)
+{
+    struct actor *actor = visit->actor;
+    if (visit->kind == GROUP_SYMLINK) {
+        memset(bytes, 'x', value);
+        bytes[value] = 0;
+        return vfs_symlink(&actor->process, (const char *)bytes, path);
+    }
+    int flags = O_WRONLY | O_CREAT | (random_one_in(&actor->random, 2) ? O_EXCL : O_TRUNC);
+    return actor_write_file(actor, path, flags, bytes, names_size_of(visit->names, value));
+}
+
 /* Writes a temporary file and renames it. A path through /top may lead to two directories in two
  * calls, so the temporary file is then made elsewhere. */
 void visit_replace(struct visit *visit)
@@ -202,10 +228,8 @@ void visit_replace(struct visit *visit)
     snprintf(temporary, sizeof temporary, "%st%d-%u", is_beside ? visit->base : "/tmp/",
              process->pid, actor->serial++);
     uint16_t value = names_make(visit->names, bytes);
-    int flags = O_WRONLY | O_CREAT | (random_one_in(&actor->random, 2) ? O_EXCL : O_TRUNC);
     visit_begin(visit, false);
-    int result =
-        actor_write_file(actor, temporary, flags, bytes, names_size_of(visit->names, value));
+    int result = make_temporary(visit, temporary, value, bytes);
     if (result != 0) {
         visit_refused(visit, result, "writing a temporary file");
         return;

@@ -11,8 +11,10 @@
 
 #include "base/check.h"
 
-static const char letters[] = { [GROUP_SPOOL] = 's',   [GROUP_FLAG] = 'f',     [GROUP_SUBDIR] = 'm',
-                                [GROUP_REWRITE] = 'w', [GROUP_IMPLICIT] = 'i', [GROUP_TOP] = 'd' };
+static const char letters[] = {
+    [GROUP_SPOOL] = 's',    [GROUP_FLAG] = 'f',    [GROUP_SUBDIR] = 'm', [GROUP_REWRITE] = 'w',
+    [GROUP_IMPLICIT] = 'i', [GROUP_SYMLINK] = 'l', [GROUP_TOP] = 'd'
+};
 
 const char *visit_path(const struct visit *visit, uint8_t name, char *out)
 {

@@ -6,7 +6,7 @@
  * caches while the daemon is stopped. System calls block the calling fiber, and return a negative
  * errno on failure. Paths that begin with '/' start at the mount's root.
  *
- * Not modelled: permissions (all callers are root), symbolic links, mappings, signals, atime. */
+ * Not modelled: permissions (all callers are root), following links, mappings, signals, atime. */
 #ifndef SIM_MOUNT_VFS_H
 #define SIM_MOUNT_VFS_H
 
@@ -89,6 +89,9 @@ int vfs_unlink(struct vfs_process *process, const char *path);
 int vfs_rename(struct vfs_process *process, const char *from, const char *to, unsigned flags);
 /* *source: the file that was linked, or was to be; st_size is -1 if there was none. */
 int vfs_link(struct vfs_process *process, const char *from, const char *to, struct stat *source);
+int vfs_symlink(struct vfs_process *process, const char *target, const char *path);
+/* Returns the length of the target. */
+int vfs_readlink(struct vfs_process *process, const char *path);
 int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
 int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);
 

@@ -7,7 +7,7 @@
 
 /* The arguments of any of them. */
 struct call {
-    const char *path, *other;
+    const char *path, *other, *target;
     int flags;
     off_t size;
     struct stat *attr;
@@ -118,6 +118,24 @@ int vfs_stat(struct vfs_process *process, const char *path, struct stat *out)
     return run_call(process, "stat", attempt_stat, &(struct call){ .path = path, .attr = out });
 }
 
+/* As when a walk follows a link, the kernel does not look at the link's attributes. */
+static int attempt_readlink(struct vfs_process *process, const struct call *call)
+{
+    struct vfs_dentry *dentry;
+    int error = walk(process, call->path, &dentry);
+    if (error != 0 || !S_ISLNK(dentry->inode->attr.st_mode)) {
+        return error != 0 ? error : -EINVAL;
+    }
+    struct fuse_req request = { .opcode = VFS_READLINK, .number = dentry->inode->number };
+    error = vfs_request(process, &request);
+    return error != 0 ? error : (int)request.done;
+}
+
+int vfs_readlink(struct vfs_process *process, const char *path)
+{
+    return run_call(process, "readlink", attempt_readlink, &(struct call){ .path = path });
+}
+
 static int attempt_chdir(struct vfs_process *process, const struct call *call)
 {
     struct vfs_dentry *dentry;
@@ -162,9 +180,9 @@ static int create_entry(struct vfs_process *process, const struct place *place,
     return error;
 }
 
-/* filename_create, then mkdir or link. `source` is the file to link. */
+/* filename_create, then the request. `source` is the file to link, or NULL. */
 static int create_exclusively(struct vfs_process *process, const char *path,
-                              struct vfs_inode *source, struct stat *linked)
+                              struct fuse_req *request, struct vfs_inode *source)
 {
     struct place place;
     struct vfs_dentry *dentry;
@@ -177,13 +195,11 @@ static int create_exclusively(struct vfs_process *process, const char *path,
     if (error == 0 && dentry->inode) {
         error = -EEXIST;
     } else if (error == 0 && !source) {
-        error = create_entry(process, &place, &(struct fuse_req){ .opcode = VFS_MKDIR }, &dentry);
+        error = create_entry(process, &place, request, &dentry);
     } else if (error == 0) {
-        struct fuse_req request = { .opcode = VFS_LINK, .other_number = source->number };
         vfs_lock(&process->fiber, source);
         error =
-            source->attr.st_nlink == 0 ? -ENOENT : create_entry(process, &place, &request, &dentry);
-        *linked = error == 0 ? request.entry.attr : *linked;
+            source->attr.st_nlink == 0 ? -ENOENT : create_entry(process, &place, request, &dentry);
         vfs_touch(process->vfs, source);
         vfs_unlock(source);
     }
@@ -193,12 +209,24 @@ static int create_exclusively(struct vfs_process *process, const char *path,
 
 static int attempt_mkdir(struct vfs_process *process, const struct call *call)
 {
-    return create_exclusively(process, call->path, NULL, NULL);
+    return create_exclusively(process, call->path, &(struct fuse_req){ .opcode = VFS_MKDIR }, NULL);
 }
 
 int vfs_mkdir(struct vfs_process *process, const char *path)
 {
     return run_call(process, "mkdir", attempt_mkdir, &(struct call){ .path = path });
+}
+
+static int attempt_symlink(struct vfs_process *process, const struct call *call)
+{
+    struct fuse_req request = { .opcode = VFS_SYMLINK, .bytes = call->target };
+    return create_exclusively(process, call->path, &request, NULL);
+}
+
+int vfs_symlink(struct vfs_process *process, const char *target, const char *path)
+{
+    return run_call(process, "symlink", attempt_symlink,
+                    &(struct call){ .path = path, .target = target });
 }
 
 static int attempt_link(struct vfs_process *process, const struct call *call)
@@ -210,7 +238,10 @@ static int attempt_link(struct vfs_process *process, const struct call *call)
         return error;
     }
     *call->attr = source->inode->attr;
-    return create_exclusively(process, call->other, source->inode, call->attr);
+    struct fuse_req request = { .opcode = VFS_LINK, .other_number = source->inode->number };
+    error = create_exclusively(process, call->other, &request, source->inode);
+    *call->attr = error == 0 ? request.entry.attr : *call->attr;
+    return error;
 }
 
 int vfs_link(struct vfs_process *process, const char *from, const char *to, struct stat *source)

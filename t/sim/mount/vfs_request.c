@@ -155,6 +155,12 @@ static void call_handler(struct fuse_req *request, const char *name, const char 
     case VFS_LINK:
         ops->link(request, request->other_number, number, name);
         break;
+    case VFS_SYMLINK:
+        ops->symlink(request, request->bytes, number, name);
+        break;
+    case VFS_READLINK:
+        ops->readlink(request, number);
+        break;
     case VFS_OPEN:
         ops->open(request, number, &info);
         break;
@@ -308,6 +314,12 @@ int fuse_reply_buf(fuse_req_t request, const char *bytes, size_t size)
     return reply(request, 0);
 }
 
+int fuse_reply_readlink(fuse_req_t request, const char *target)
+{
+    request->done = strlen(target);
+    return reply(request, 0);
+}
+
 size_t fuse_add_direntry_plus(fuse_req_t request, char *out, size_t room, const char *name,
                               const struct fuse_entry_param *entry, off_t next)
 {
@@ -333,11 +345,6 @@ size_t fuse_add_direntry(fuse_req_t request, char *out, size_t room, const char 
 {
     unexpected(request);
     return room + 1;
-}
-
-int fuse_reply_readlink(fuse_req_t request, const char *target)
-{
-    return unexpected(request);
 }
 
 int fuse_reply_statfs(fuse_req_t request, const struct statvfs *numbers)
