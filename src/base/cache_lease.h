@@ -1,20 +1,21 @@
 /* Constants and encodings of the cache lease protocol, shared by nodes and caching clients. Under a
  * cache lease, a node recalls a client's cached entry before a change to it becomes visible.
- * docs/concepts/caching.md describes the protocol.
+ * docs/internals/cache-leases.md describes the protocol.
  *
  * A *name* is a directory entry, written as a full path. The key "a/b/c" involves three names: "a"
  * in the directory "", "a/b" in "a/", and "a/b/c" in "a/b/". Writing the key changes the last name.
  * It may also make the others appear or disappear; they are then said to be touched *below*.
  * Writing a directory's marker key, "a/b/", changes the name "a/b".
  *
- * The client (client/features/cache.c) and the node (replica/cache_leases.c) must compute the same
- * hashes, or a recall would miss its entry. The iterators allocate nothing and return spans that
- * point into their input. */
+ * Leases, mutes and recalls travel as *items*: a kind (1 byte), a size (2 bytes) and a path.
+ * Clients of 0.1.0 get their recalls as name hashes instead. The iterators allocate nothing and
+ * return spans that point into their input. */
 #ifndef BASE_CACHE_LEASE_H
 #define BASE_CACHE_LEASE_H
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "base/limits.h"
 
 enum {
     /* How long a node honours a lease after the client's last request, on the node's clock. */
@@ -27,23 +28,95 @@ enum {
     CACHE_LEASE_WAIT_US = 200 * 1000,
     /* A client that needs longer than CACHE_LEASE_SLOW_US for a recall gets no lease for
      * CACHE_LEASE_PAUSE_US, and must send every read to the cluster. */
-    CACHE_LEASE_SLOW_US = 100 * 1000,
+    CACHE_LEASE_SLOW_US = 300 * 1000,
     CACHE_LEASE_PAUSE_US = 10 * 1000 * 1000,
-    /* The most names in one response, and the most directories in one request. */
-    CACHE_LEASE_NAMES_MAX = 4096,
+    /* The most items in one hold request. */
     CACHE_LEASE_DIRECTORIES_MAX = 256,
+    CACHE_LEASE_ITEM_BYTES = 3 + LIMIT_KEY_BYTES, /* at most */
 };
 
-/* On the wire, a name is a hash whose lowest bit says that the name was touched below. A hash
- * collision only causes a needless recall. CACHE_LEASE_ALL recalls all names; a node sends it when
- * it does not know which ones were written. */
-#define CACHE_LEASE_BELOW ((uint64_t)1)
-#define CACHE_LEASE_ALL ((uint64_t)0)
+/* The kind of an item in a hold request. Its path is a directory. A *mute* on "a/b/" stops the
+ * lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it. */
+enum cache_lease_kind {
+    CACHE_LEASE_DIRECTORY,
+    CACHE_LEASE_TREE,
+    CACHE_LEASE_MUTE_ADDS,
+    CACHE_LEASE_MUTE_REMOVES,
+    CACHE_LEASE_KINDS,
+    CACHE_LEASE_RETURN = 128, /* added to a kind */
+};
+
+/* PARTIAL: granted, but the user may read only some keys in the directory. */
+enum cache_lease_grant { CACHE_LEASE_REFUSED, CACHE_LEASE_GRANTED, CACHE_LEASE_PARTIAL };
+
+/* The kind of a recall is a set of these bits. Without BELOW or PREFIX, its path is a key. */
+enum {
+    CACHE_LEASE_ADDS = 1,    /* a put or a change of attributes */
+    CACHE_LEASE_REMOVES = 2, /* a delete or an expiry */
+    CACHE_LEASE_CHANGES = CACHE_LEASE_ADDS | CACHE_LEASE_REMOVES,
+    CACHE_LEASE_BELOW = 4,  /* of a key below this directory, where the holder has no lease */
+    CACHE_LEASE_PREFIX = 8, /* of any keys that begin with this directory */
+};
+
+struct cache_lease_item {
+    uint8_t kind;
+    struct span path;
+};
+
+/* The caller has reserved the room. */
+static inline void cache_lease_append_item(struct buf *out, struct cache_lease_item item)
+{
+    *buf_extend(out, 1) = item.kind;
+    put_u16(buf_extend(out, 2), (uint16_t)item.path.size);
+    buf_append_span(out, item.path);
+}
+
+/* Takes the next item. Returns false at the end, or if it is malformed; in that case *rest is not
+ * empty. */
+static inline bool cache_lease_next_item(struct span *rest, struct cache_lease_item *item)
+{
+    size_t size = rest->size >= 3 ? get_u16(rest->data + 1) : SIZE_MAX;
+    if (size > LIMIT_KEY_BYTES || size > rest->size - 3) {
+        return false;
+    }
+    *item = (struct cache_lease_item){ rest->data[0], span_of(rest->data + 3, size) };
+    *rest = span_of(rest->data + 3 + size, rest->size - 3 - size);
+    return true;
+}
+
+static inline bool cache_lease_is_directory(struct span path)
+{
+    return path.size == 0 || (path.size <= LIMIT_KEY_BYTES && path.data[path.size - 1] == '/');
+}
+
+/* Returns the path up to and including its last slash. */
+static inline struct span cache_lease_parent(struct span path)
+{
+    while (path.size > 0 && path.data[path.size - 1] != '/') {
+        path.size--;
+    }
+    return path;
+}
+
+/* Returns the deepest directory that both paths begin with. It borrows from `a`. */
+static inline struct span cache_lease_common(struct span a, struct span b)
+{
+    size_t size = 0;
+    while (size < a.size && size < b.size && a.data[size] == b.data[size]) {
+        size++;
+    }
+    return cache_lease_parent(span_of(a.data, size));
+}
+
+/* The lowest bit of a name hash says that the name was touched below. A collision only causes a
+ * needless recall. CACHE_LEASE_HASH_ALL recalls all names. */
+#define CACHE_LEASE_HASH_BELOW ((uint64_t)1)
+#define CACHE_LEASE_HASH_ALL ((uint64_t)0)
 
 static inline uint64_t cache_lease_name_hash(struct span name)
 {
-    uint64_t hash = hash_bytes(name.data, name.size) & ~CACHE_LEASE_BELOW;
-    return hash != CACHE_LEASE_ALL ? hash : 2;
+    uint64_t hash = hash_bytes(name.data, name.size) & ~CACHE_LEASE_HASH_BELOW;
+    return hash != CACHE_LEASE_HASH_ALL ? hash : 2;
 }
 
 /* Returns the hash of a directory, which is "" or a path that ends in a slash. */
@@ -74,7 +147,7 @@ static inline bool cache_lease_next_name(struct span key, size_t *at, struct spa
 static inline bool cache_lease_next_directory(struct span *rest, struct span *directory)
 {
     size_t size = rest->size >= 2 ? get_u16(rest->data) : SIZE_MAX;
-    if (size > rest->size - 2) {
+    if (rest->size < 2 || size > rest->size - 2) {
         return false;
     }
     *directory = span_of(rest->data + 2, size);

@@ -1215,11 +1215,10 @@ struct cairn_keep;
  * use. Its fields are private. Do not move or free it while it is tracked, that is, until `drop`,
  * cairn_keep_forget or cairn_keep_close. */
 struct cairn_kept {
-    struct cairn_kept *next, **link;            /* entries of the same name */
-    struct cairn_kept *folder_next, **folder_link;
-    struct keep_folder *folder;                 /* NULL while the entry is not tracked */
-    uint64_t name, nodes, turn;
-    bool has_come, depends_below;
+    struct cairn_kept *next, **link; /* entries of the same name */
+    struct cache_name *name;         /* NULL while the entry is not tracked */
+    uint64_t turn;
+    unsigned flags;
 };
 
 /* The callbacks for recalls. They run in the handle's steps; `arg` is that of cairn_keep_open. They
@@ -1231,7 +1230,7 @@ struct cairn_keep_events {
     /* Ends a batch of `drop` calls. Return true if everything derived from those entries, such as a
      * copy in the kernel's cache, is gone too. Otherwise return false and call cairn_keep_dropped
      * with `ticket` once it is gone. Do that promptly, because writers are waiting, and in the
-     * order in which the tickets were issued. */
+     * order in which the tickets were issued. Returning true does not confirm earlier tickets. */
     bool (*dropped)(void *arg, uint64_t ticket);
 };
 
@@ -1297,6 +1296,9 @@ enum {
      * submitted after the turn. It may combine the reply with what was validly cached when the turn
      * was taken, or was read since. Requires drop_own. */
     CAIRN_KEEP_WRITTEN = 8,
+    /* The entry holds only the marker key "name/". A lease on that directory itself then covers it
+     * too, which helps a user who may not read the parent. */
+    CAIRN_KEEP_MARKER = 16,
 };
 
 /* Tracks `kept` as the entry for `name`, with data obtained after `turn`. Returns true if the data

@@ -24,6 +24,7 @@
 
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/features/cache.h"
 #include "client/features/ticket_cache.h"
 
 static void operation_timer_fired(struct core *core, struct timer *timer);
@@ -390,6 +391,9 @@ void operation_finish(struct core *core, struct operation *operation, int status
     struct call *call = operation->call;
     operation->state = OPERATION_DONE;
     core->open_gets -= operation_is_get(operation);
+    if (core->keep && operation->number) {
+        core_cache_end_write(core->keep, operation, status);
+    }
     gather_abandon(operation);
     names_abandon(operation);
     tickets_abandon(core, operation);
@@ -623,6 +627,19 @@ static struct link *operation_choose(struct core *core, const struct operation *
     return home ? home : route_choose(core, partition, operation->avoid);
 }
 
+/* Lets the cache drop what a write changes. Returns false if the write must wait or has ended. */
+static bool operation_passes_cache(struct core *core, struct operation *operation)
+{
+    int status = core_cache_begin_write(core->keep, operation);
+    if (status == ERR_BUSY) {
+        operation_wait(core, operation, OPERATION_WINDOW, &core->window);
+    } else if (status != 0) {
+        bool is_open = operation->may_have_happened || operation->flight_count > 0;
+        operation_finish(core, operation, is_open ? ERR_UNKNOWN_OUTCOME : status);
+    }
+    return status == 0;
+}
+
 static void operation_route(struct core *core, struct operation *operation)
 {
     if (operation_needs_word(core, operation)) {
@@ -668,6 +685,9 @@ static void operation_route(struct core *core, struct operation *operation)
     if (core->reads_stale && operation->consistency == CAIRN_LINEARIZABLE &&
         (operation->verb == CAIRN_GET || operation->verb == CAIRN_GET_META)) {
         operation->consistency = CAIRN_STALE;
+    }
+    if (core->keep && operation->number && !operation_passes_cache(core, operation)) {
+        return;
     }
     size_t partition = topology_locate(core->topology, operation->key);
     struct link *link = operation_choose(core, operation, partition);

@@ -53,6 +53,14 @@ static void remove_file(struct node *node)
     mem_free(path);
 }
 
+void lease_grace_stop(struct node *node)
+{
+    if (node->lease_grace.is_written && !lease_grace_is_active(&node->lease_grace) &&
+        !cache_leases_has_holders(&node->cache_leases)) {
+        remove_file(node);
+    }
+}
+
 void lease_grace_tick(struct node *node)
 {
     struct lease_grace *lease_grace = &node->lease_grace;

@@ -6,8 +6,9 @@
  * takes no part in Raft and answers no requests for the duration of one lease.
  *
  * The file `vows` in the data directory records that leases may exist. It is written before the
- * first lease is granted, and removed when no client has held one for 30 s. A node that has just
- * joined also waits, so that lease holders that cannot reach it learn of it first.
+ * first lease is granted. It is removed when no client has held one for 30 s, and by a planned stop
+ * once all leases are handed back. A node that has just joined also waits, so that lease holders
+ * that cannot reach it learn of it first.
  *
  * The state is embedded in struct node. node_open.c calls lease_grace_begin and gives
  * lease_grace_write to the request layer; the node's timer calls lease_grace_tick. File errors
@@ -39,5 +40,7 @@ static inline bool lease_grace_is_active(const struct lease_grace *lease_grace)
  * or an error, in which case no lease may be granted. */
 int lease_grace_write(void *ctx);
 void lease_grace_tick(struct node *node);
+/* Ends a planned stop. If all leases were handed back, the next start needs no grace period. */
+void lease_grace_stop(struct node *node);
 
 #endif

@@ -31,6 +31,7 @@ static void node_stopped(struct node *node, int status, const char *text)
     }
     alarms_end(node);
     node->is_stopped = true;
+    node->cache_leases.is_handing_back = false; /* their holders are no longer served */
     env_timer_stop(node->env, &node->tick);
     read_index_stop(&node->reads);
     node->links.is_stopped = true;
@@ -71,9 +72,12 @@ static void continue_stop(struct node *node)
         }
         return;
     }
-    if (node->log && !is_late && (log_is_busy(node->log) || !list_is_empty(&node->requests.all))) {
+    if (node->log && !is_late &&
+        (log_is_busy(node->log) || !list_is_empty(&node->requests.all) ||
+         cache_leases_has_holders(&node->cache_leases))) {
         return;
     }
+    lease_grace_stop(node);
     LOG_INFO(node->logger, "stopped");
     node_stopped(node, 0, "stopped");
 }
@@ -84,6 +88,10 @@ void node_stop(struct node *node)
         LOG_INFO(node->logger, "stopping: handing primaries over");
         node->is_stopping = true;
         requests_admit(&node->requests, ERR_SHUTDOWN, NULL);
+        if (node->log) {
+            cache_leases_hand_back(&node->cache_leases);
+            node_wake(node);
+        }
         node->stop_deadline_us = env_now_us(node->env) + STOP_TIMEOUT_US;
     }
 }

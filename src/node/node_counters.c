@@ -52,7 +52,9 @@ void node_count(void *ctx, struct counters *out)
         out->tls_expiry_time_seconds = tls_expires_us(tls_env_current(node->config.tls)) / 1000000;
     }
     out->users_with_internal_grants = rights_count_internal_grants(node->requests.access.rights);
-    out->holders = node->cache_leases.holder_count;
+    out->holders = node->cache_leases.live_count;
+    out->leases_granted = node->cache_leases.granted;
+    out->lease_renewals = node->cache_leases.renewed;
     out->holders_asked = node->cache_leases.asked;
     out->holders_lapsed = node->cache_leases.lapsed;
     for (size_t i = 0; i < LATENCY_VERBS; i++) {

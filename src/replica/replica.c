@@ -468,8 +468,13 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
         return; /* clients do not cache the control group's keys */
     }
     for (uint32_t i = 0; i < count && cache_leases->directories.count > 0; i++) {
-        lease_gate_recall(&replica->gate, cache_leases, first + i, blob_span(payloads[i]));
+        lease_gate_recall(&replica->gate, cache_leases, first + i, payloads[i]);
     }
+}
+
+bool replica_would_stall(struct replica *replica, const struct blob *command)
+{
+    return lease_gate_would_stall(&replica->gate, replica->host->cache_leases, command);
 }
 
 /* Reports durable entries to the core, up to the first one that a cache lease holds back (I12). */

@@ -199,6 +199,9 @@ void replica_message(struct replica *replica, uint64_t node_id, const struct raf
 bool replica_beat(struct replica *replica, uint64_t node_id, const struct raft_beat *beat);
 void replica_beat_answered(struct replica *replica, uint64_t node_id, const struct raft_beat *answer, bool is_followed);
 void replica_durable(struct replica *replica, uint64_t index, uint64_t term);
+/* Whether the command would wait in the log for an overdue holder of a cache lease. Ask only while
+ * cache_leases->overdue_count is above 0. */
+bool replica_would_stall(struct replica *replica, const struct blob *command);
 /* Entries that had to wait for holders (cache_leases.h) may count now; the gate is the replica's. */
 void replica_opened(struct lease_gate *gate);
 void replica_state_durable(struct replica *replica, uint64_t term, uint64_t vote);

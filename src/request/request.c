@@ -381,6 +381,13 @@ struct request *request_begin_own(struct requests *requests, const struct reques
     return request;
 }
 
+/* A starting node reports its status, and a stopping one takes its cache leases back. */
+static bool is_always_served(const struct requests *requests, uint16_t verb)
+{
+    return (verb == VERB_STATUS && requests->refusal == ERR_UNAVAILABLE) ||
+           (verb == VERB_PROMISE && requests->host.cache_leases->is_handing_back);
+}
+
 /* There is not even memory for the request. */
 static void refuse_frame(const struct request_host *host, struct request_origin *origin,
                          const struct frame *asked)
@@ -425,8 +432,9 @@ static struct request *request_admit(struct requests *requests, struct request_o
     request->deadline_us = now_us + patience_us - ahead_us;
     requests->host.counters->requests++;
     const char *text = requests->refusal_text;
-    int refusal =
-        requests->refusal == ERR_UNAVAILABLE && frame->verb == VERB_STATUS ? 0 : requests->refusal;
+    int refusal = requests->refusal != 0 && is_always_served(requests, frame->verb)
+                      ? 0
+                      : requests->refusal;
     refusal = refusal ? refusal : request_judge_asker(request, &text);
     if (refusal == 0) {
         return request;

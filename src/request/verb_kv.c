@@ -219,7 +219,7 @@ static void start_read(struct operation *operation, struct replica *replica,
     begin(replica, &operation->read);
 }
 
-/* Stays new when there is no memory, or a transaction holds the key. */
+/* Stays new when there is no memory, or a transaction or an overdue cache holds the key. */
 static void start_here(struct operation *operation, struct replica *replica)
 {
     if (kv_is_read(operation)) {
@@ -231,6 +231,9 @@ static void start_here(struct operation *operation, struct replica *replica)
     } else if (store_is_due(replica_store(replica), operation->key,
                             env_now_us(operation->request->host->env))) {
         operation->text = ended_text;
+    } else if (operation->request->host->cache_leases->overdue_count > 0 &&
+               replica_would_stall(replica, operation->command)) {
+        operation->text = "a client that caches the key has not answered the recall of its lease";
     } else if (own_command(operation)) {
         operation->text = NULL;
         operation->replica = replica;

@@ -301,6 +301,10 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
         return ADMIT_NOW;
     }
     uint8_t stage = command.value.data[0];
+    if (step->request->host->cache_leases->overdue_count > 0 &&
+        replica_would_stall(replica, step->command)) {
+        return ADMIT_LATER;
+    }
     bool may_wait = step->is_patient || stage == TXN_ALONE;
     if (step->is_patient &&
         (is_queued(step, replica) || (stage == TXN_PREPARE && is_behind_overdue(step)))) {

@@ -237,6 +237,13 @@ void caller_tell_open(const struct caller *caller, struct logger *logger)
     }
 }
 
+size_t caller_swap_frame_bytes(struct caller *caller, size_t bytes)
+{
+    size_t before = caller->core->frame_bytes;
+    caller->core->frame_bytes = bytes;
+    return before;
+}
+
 bool caller_is_connected(const struct caller *caller)
 {
     bool is_connected = false;

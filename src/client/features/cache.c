@@ -1,996 +1,781 @@
-/* The client side of cache leases: tracks which of the caller's cached reads are still valid.
- * cairn.h has the interface (cairn_keep_…), replica/cache_leases.c the node side, and
- * docs/concepts/caching.md explains why a cached read is never stale.
+/* Decides which of the caller's cached reads are still valid, from the leases of lease.c and the
+ * changes that they report. cairn.h has the interface, docs/internals/cache-leases.md the argument.
  *
- * The client *holds* a directory at every node that answers. A node that holds it recalls a name in
- * that directory before a change to the name becomes visible. An *entry* (struct cairn_kept) is one
- * cached read. It records which nodes held the directory before the read began, and is valid while
- * all nodes of the cluster but `spare` are among those and have an unexpired lease. Every majority
- * that can commit a change then includes one of them, which recalls the entry first.
- *
- * One long-poll request (VERB_PROMISE) waits at each node. Its response renews the lease and lists
- * the recalled names, and the next request acknowledges them. A recalled name is *in doubt* at that
- * node until the node reports the write as settled. Directories are held and released with a
- * separate request (VERB_HOLD). Sets of nodes are bitmaps, indexed by slot in cache->nodes.
+ * The cache is a tree of names. Each name is also the directory below it; the root is only that. A
+ * name carries the caller's entries, the leases on its directory, and a *stamp* for each way in
+ * which it can change. A change is open from its recall until it is settled. An own write is open
+ * from before it is sent until its reply. All these events are ordered by one counter, the turn.
  *
  * Invariants
- * K1  A node counts for an entry only if it has held the directory without a break since before the
- *     read began.
- * K2  A node does not count for a read of a name that is in doubt at that node.
- * K3  A recall is acknowledged only after the caller has confirmed that it dropped the data.
- * K4  A lease is timed from when its request was sent, which is before any node received it.
- * K5  A directory is released at the nodes only after everything that the caller derived from its
- *     entries has expired. */
+ * K1  Data from a turn is valid only under a lease that has covered it since before that turn.
+ * K2  Data is cached only if no change that affects it was open at any time since its turn. A
+ *     change that opens later drops the entry.
+ * K3  In a complete directory, every name that exists is in the tree and has `exists` set.
+ * K4  Data that depends on the keys below a muted name is valid only under a tree lease.
+ * K5  An own write is sent only after the caller has confirmed the drops of its names.
+ * K6  Names are freed only from the timer, and leave their stamps to their directory. */
 #include "client/features/cache.h"
 
-#include "base/hashtab.h"
-#include "base/cache_lease.h"
-#include "client/core_private.h"
+#include <limits.h>
+
+#include "base/batch.h"
+#include "client/features/lease.h"
 
 enum {
-    DIRECTORIES_MAX = 8192,
-    MUTED_MAX = 16384,
-    DOUBTS_MAX = 65536, /* per node; beyond that, the node stops counting for all entries */
-    SLACK_US = 200 * 1000,
-    AGAIN_US = 50 * 1000,         /* retry delay when a node is unreachable */
-    REFUSED_US = 2 * 1000 * 1000, /* retry delay after a node has refused */
-    DROPPING_US = 30 * 1000,      /* renew the lease if the caller needs this long for a recall */
-    REVIEW_US = 1000 * 1000,
-    UNUSED_US = 10 * 1000 * 1000,   /* a directory that is unused this long is released */
-    BUSY_MIN_US = 1000 * 1000,      /* how long a busy directory is not held again */
-    BUSY_MAX_US = 10 * 1000 * 1000, /* that time doubles up to this while it stays busy */
-    LISTING_DOUBTS_MAX = 4096,      /* beyond that, nothing from the listing is cached */
-    /* A directory with this many recalls within REVIEW_US is *busy* and is released. That many
-     * round trips cost its writers a few percent of their time. */
-    DROPS_MAX = 128,
+    IDLE_MAX = 8192,
+    RECALLS_MAX = 16,   /* per second and lease */
+    RECALL_WEIGHT = 16, /* a recall that ends in a mute weighs 1, as it will not come again */
+    MUTE_MIN_US = 5 * 1000 * 1000,
+    ENTRY_IS_READING = 32, /* beside the CAIRN_KEEP_ flags: its data has not come yet */
 };
 
-struct keep_folder {
-    struct core_cache *cache;
-    struct list link; /* in cache->directories */
+/* Keys are added or removed below the name; its own keys change; anything below it changes. */
+enum { STAMP_ADDED, STAMP_REMOVED, STAMP_SELF, STAMP_ALL, STAMPS };
+_Static_assert(CAIRN_KEEP_NONE_BELOW == 1 << STAMP_ADDED && CACHE_LEASE_ADDS == 1 << STAMP_ADDED &&
+                   CAIRN_KEEP_SOME_BELOW == 1 << STAMP_REMOVED &&
+                   CACHE_LEASE_REMOVES == 1 << STAMP_REMOVED,
+               "an entry's flags, a change's kind and a set of stamps use the same bits");
+
+struct cache_name {
+    struct cache_name *parent;
+    struct list children, sibling;
+    struct list idle; /* in cache->idle while nothing but its stamps needs it */
     struct cairn_kept *entries;
+    struct lease *leases[CACHE_LEASE_KINDS];
     uint64_t hash;
-    uint64_t nodes, asked; /* nodes that hold it; nodes with a VERB_HOLD in flight for it */
-    uint64_t used_us;
-    uint64_t left_us;                        /* when its release began; 0 while it is in use */
-    /* The directory is not held again before barred_until_us. barred_for_us is the length of the
-     * last such ban. */
-    uint64_t barred_until_us, barred_for_us;
-    uint32_t drops;                          /* recalls since the last review */
-    uint64_t doubted_at; /* cache->asked when a name in it was last read while in doubt */
-    size_t size;
-    uint8_t bytes[];
+    uint64_t changed[STAMPS]; /* the turn at which the last change closed */
+    uint32_t open[STAMPS];
+    uint64_t written;    /* the same for the last own write, which changed[STAMP_SELF] omits */
+    uint64_t exists;     /* the last turn at which it was seen or may have appeared; 0: absent */
+    uint64_t ticket;     /* of its last drop */
+    uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
+    uint64_t incomplete; /* the latest `exists` of its freed children */
+    uint64_t pruned;     /* the latest stamp of its freed descendants */
+    uint16_t size;
+    uint8_t component[];
 };
 
-struct doubt {
-    uint64_t number, name;
-};
-
-struct cache_node {
-    struct core_cache *cache;
-    uint64_t id; /* 0 if the slot is free */
-    struct question question, hold;
-    struct timer timer;
-    uint64_t reign; /* identifies the node's current lease; 0 if there is none */
-    uint64_t sent_us, until_us;
-    uint64_t heard, dropped;
-    uint64_t retry_us; /* send no request before this time */
-    uint32_t spare;
-    struct hashtab doubted; /* K2: name → number of doubts; includes CACHE_LEASE_ALL */
-    struct doubt *doubts;   /* the same doubts in order of recall number, from first_doubt on */
-    size_t first_doubt, doubt_count, doubt_capacity;
-    struct buf muted; /* names to mute with the next request, a u64 each */
-};
-
-/* A directory listing in progress. Its names are not known in advance, so it records the names that
- * must not be cached. */
-struct cairn_listing {
-    struct core_cache *cache;
-    struct list link;           /* in cache->listings */
-    struct keep_folder *directory; /* NULL once nothing from the listing may be cached */
-    uint64_t nodes;             /* K1 */
-    struct hashtab
-        doubted; /* K2: name → nodes that do not count for it (all, if it was recalled) */
+struct own_write {
+    uint64_t ticket;
+    struct buf items;
 };
 
 struct core_cache {
-    struct core *core;
-    struct cairn_keep_events events;
-    void *arg;
-    uint64_t id;
-    uint64_t turns;
-    uint32_t drops_max;
-    uint64_t asked; /* number of recalled names received so far */
-    bool is_ending; /* requests now give up the leases */
-    uint64_t epoch; /* of the topology that `nodes` reflects */
-    struct cache_node nodes[LIMIT_NODES];
-    struct list directories, listings;
-    size_t directory_count;
-    struct hashtab by_directory, by_name; /* values: struct keep_folder; struct name_head */
-    struct hashtab muted;
-    struct timer timer;
+    struct leases leases;
+    struct hashtab names;  /* by hash; without the root */
+    struct hashtab writes; /* struct own_write, by session number */
+    struct list idle;      /* oldest first */
+    uint32_t idle_count, idle_max, recalls_max;
+    bool has_drops; /* in the current own write */
+    struct cache_name *root;
 };
 
-static void node_ask(struct cache_node *node);
-static void node_hold(struct cache_node *node);
+/* How a change reaches the names. */
+struct change {
+    int by;               /* 1: it opens; -1: it closes; 0: its names get `ticket` */
+    bool is_own, is_void; /* is_void: it closes without having taken effect */
+    uint64_t ticket;      /* the last drop of any of its names */
+};
+
+static uint64_t later(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static struct core_cache *cache_of(struct leases *leases)
+{
+    return container_of(leases, struct core_cache, leases);
+}
+
+static void set_now(struct core_cache *cache, uint64_t now_us)
+{
+    cache->leases.core->now_us = later(cache->leases.core->now_us, now_us);
+}
+
+/* --- The tree of names */
+
+static void update_idle(struct core_cache *cache, struct cache_name *name)
+{
+    bool is_idle = name->parent && !name->entries && list_is_empty(&name->children);
+    for (int i = 0; i < STAMPS; i++) {
+        is_idle = is_idle && name->open[i] == 0;
+    }
+    for (int i = 0; i < CACHE_LEASE_KINDS; i++) {
+        is_idle = is_idle && !name->leases[i];
+    }
+    cache->idle_count -= list_is_linked(&name->idle);
+    list_remove(&name->idle);
+    if (is_idle) {
+        list_append(&cache->idle, &name->idle);
+        cache->idle_count++;
+    }
+    if (cache->idle_count > cache->idle_max + cache->idle_max / 4) {
+        leases_wake(&cache->leases);
+    }
+}
+
+/* Returns NULL if the name is not in the tree and, with `makes`, cannot be added. */
+static struct cache_name *child_of(struct core_cache *cache, struct cache_name *parent,
+                                   struct span component, bool makes)
+{
+    struct mem_gate *gate = cache->leases.core->gate;
+    uint64_t hash = hash_key(parent->hash, component);
+    struct cache_name *name = hashtab_find(&cache->names, hash);
+    if (name) {
+        bool is_same = span_equal(span_of(name->component, name->size), component);
+        return is_same && name->parent == parent ? name : NULL;
+    }
+    if (!makes || !hashtab_try_reserve(&cache->names, gate) ||
+        !(name = mem_try_zalloc(gate, sizeof *name + component.size))) {
+        return NULL;
+    }
+    name->parent = parent;
+    name->hash = hash;
+    name->pruned = name->incomplete = parent->pruned; /* K6 */
+    for (int i = 0; i < STAMPS; i++) {
+        name->changed[i] = parent->pruned;
+    }
+    name->size = (uint16_t)component.size;
+    memcpy(name->component, component.data, component.size);
+    list_init(&name->children);
+    list_append(&parent->children, &name->sibling);
+    hashtab_put(&cache->names, hash, name);
+    update_idle(cache, parent);
+    update_idle(cache, name);
+    return name;
+}
+
+static struct cache_name *name_of(struct core_cache *cache, struct span path, bool makes)
+{
+    struct cache_name *name = path.size <= LIMIT_KEY_BYTES ? cache->root : NULL;
+    struct span directory, whole;
+    bool is_below;
+    for (size_t at = 0; name && cache_lease_next_name(path, &at, &directory, &whole, &is_below);) {
+        struct span component = span_of(whole.data + directory.size, whole.size - directory.size);
+        name = child_of(cache, name, component, makes);
+    }
+    return name;
+}
+
+static struct cache_name *directory_of(struct core_cache *cache, struct span path, bool makes)
+{
+    return path.size == 0 ? cache->root
+           : cache_lease_is_directory(path)
+               ? name_of(cache, span_of(path.data, path.size - 1), makes)
+               : NULL;
+}
+
+static void prune(struct leases *leases)
+{
+    struct core_cache *cache = cache_of(leases);
+    while (cache->idle_count > cache->idle_max) {
+        struct cache_name *name = container_of(cache->idle.next, struct cache_name, idle);
+        struct cache_name *parent = name->parent;
+        if (name->ticket > leases->confirmed) { /* K5 */
+            return;
+        }
+        parent->pruned = later(parent->pruned, later(name->pruned, name->written));
+        parent->pruned = later(parent->pruned, name->incomplete);
+        for (int i = 0; i < STAMPS; i++) {
+            parent->pruned = later(parent->pruned, name->changed[i]);
+        }
+        if (name->exists != 0) { /* K3 */
+            parent->complete = 0;
+            parent->incomplete = later(parent->incomplete, name->exists);
+        }
+        list_remove(&name->idle);
+        list_remove(&name->sibling);
+        cache->idle_count--;
+        mem_free(hashtab_take(&cache->names, name->hash));
+        update_idle(cache, parent);
+    }
+}
+
+/* --- Validity */
+
+static bool is_calm(const struct cache_name *name, unsigned stamps, uint64_t turn)
+{
+    for (int i = 0; i < STAMPS; i++) {
+        if (stamps >> i & 1 && (name->open[i] > 0 || name->changed[i] > turn)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns until when a lease covers the directory for data from this turn (K1), or 0 if none does
+ * now. Under a partial lease, what the user wrote may be unreadable and so never recalled. */
+static uint64_t covered_until(const struct core_cache *cache, const struct cache_name *directory,
+                              int scope, uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    struct lease *best = NULL;
+    uint64_t until_us = now_us;
+    for (const struct cache_name *name = directory; name; name = name->parent) {
+        if (!is_calm(name, 1 << STAMP_ALL, turn)) {
+            return 0;
+        }
+        for (int kind = name == directory ? scope : CACHE_LEASE_TREE; kind <= CACHE_LEASE_TREE;
+             kind++) {
+            struct lease *lease = name->leases[kind];
+            bool counts =
+                lease && lease->since < turn && !(lease->is_partial && flags & CAIRN_KEEP_WRITTEN);
+            uint64_t end_us = counts ? lease_end_us(&cache->leases, lease) : 0;
+            best = end_us >= until_us && end_us > now_us ? lease : best; /* prefer the widest */
+            until_us = later(until_us, end_us);
+        }
+    }
+    if (best) {
+        best->used_us = now_us;
+    }
+    return best ? until_us : 0;
+}
+
+static uint64_t valid_until(const struct core_cache *cache, const struct cache_name *name,
+                            uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    uint64_t until_us =
+        covered_until(cache, name->parent, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+    if (until_us == 0 && (flags & ~(unsigned)CAIRN_KEEP_WRITTEN) == CAIRN_KEEP_MARKER) {
+        until_us = covered_until(cache, name, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+    }
+    if ((flags & CAIRN_KEEP_NONE_BELOW && name->leases[CACHE_LEASE_MUTE_ADDS]) ||
+        (flags & CAIRN_KEEP_SOME_BELOW && name->leases[CACHE_LEASE_MUTE_REMOVES])) { /* K4 */
+        uint64_t tree_us = covered_until(cache, name, CACHE_LEASE_TREE, turn, flags, now_us);
+        until_us = tree_us < until_us ? tree_us : until_us;
+    }
+    return until_us;
+}
+
+uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry,
+                            uint64_t now_us)
+{
+    uint64_t until_us = entry->name && !(entry->flags & ENTRY_IS_READING)
+                            ? valid_until(cache, entry->name, entry->turn, entry->flags, now_us)
+                            : 0;
+    return until_us > now_us ? until_us - now_us : 0;
+}
 
 /* --- Entries */
 
-static void unlink_entry(struct core_cache *cache, struct cairn_kept *entry)
+void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
 {
-    if (!entry->folder) {
+    if (!entry->name) {
         return;
     }
     *entry->link = entry->next;
     if (entry->next) {
         entry->next->link = entry->link;
     }
-    *entry->folder_link = entry->folder_next;
-    if (entry->folder_next) {
-        entry->folder_next->folder_link = entry->folder_link;
-    }
+    update_idle(cache, entry->name);
     *entry = (struct cairn_kept){ 0 };
 }
 
-/* The head of the list of one name's entries. It stays in by_name while the name has entries,
- * because the first entry's `link` points into it. */
-struct name_head {
-    struct cairn_kept *first;
-};
-
-static void forget_name(struct core_cache *cache, uint64_t name)
+/* Drops the name's entries that one of these stamps affects, or that have one of these flags. */
+static void drop(struct core_cache *cache, struct cache_name *name, unsigned stamps, bool is_own)
 {
-    struct name_head *head = hashtab_find(&cache->by_name, name);
-    if (head && !head->first) {
-        mem_free(hashtab_take(&cache->by_name, name));
+    const struct cairn_keep_options *options = &cache->leases.options;
+    struct cairn_kept *entry = name->entries;
+    while (entry) {
+        if (!(stamps & (entry->flags | 1 << STAMP_SELF))) {
+            entry = entry->next;
+            continue;
+        }
+        core_cache_forget(cache, entry);
+        name->ticket = is_own ? name->ticket : cache->leases.issued + 1;
+        cache->has_drops = true;
+        (is_own ? options->drop_own : options->events.drop)(options->arg, entry);
+        entry = name->entries; /* the callback may have forgotten others */
     }
 }
 
-static bool link_entry(struct core_cache *cache, struct cairn_kept *entry,
-                       struct keep_folder *directory, uint64_t name)
+/* The depth of the recursion is bounded by the length of a key. */
+static void drop_children(struct core_cache *cache, struct cache_name *directory, bool is_deep)
 {
-    struct mem_gate *gate = cache->core->gate;
-    struct name_head *head = hashtab_find(&cache->by_name, name);
-    if (!head) {
-        head =
-            hashtab_try_reserve(&cache->by_name, gate) ? MEM_TRY_NEW(gate, struct name_head) : NULL;
-        if (!head) {
-            return false;
+    LIST_FOR(at, &directory->children)
+    {
+        struct cache_name *name = container_of(at, struct cache_name, sibling);
+        drop(cache, name, 1 << STAMP_SELF, false);
+        if (is_deep) {
+            drop_children(cache, name, true);
         }
-        hashtab_put(&cache->by_name, name, head);
     }
-    *entry = (struct cairn_kept){ .folder = directory, .name = name };
-    entry->next = head->first;
-    entry->link = &head->first;
+}
+
+/* Gives back the name's mutes of these stamps that are older than age_us. */
+static void unmute(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                   uint64_t age_us)
+{
+    for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
+        struct lease *mute = name->leases[CACHE_LEASE_MUTE_ADDS + i];
+        if (stamps >> i & 1 && mute && mute->is_wanted &&
+            cache->leases.core->now_us - mute->used_us >= age_us) {
+            lease_give_back(&cache->leases, mute, false);
+        }
+    }
+}
+
+static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cache_name *name,
+                 uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    flags |= flags & CAIRN_KEEP_ABSENT ? CAIRN_KEEP_NONE_BELOW : 0;
+    unsigned below = flags & (CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW);
+    bool is_current = is_calm(name, below | 1 << STAMP_SELF, turn) && /* K2 */
+                      (name->written < turn || flags & CAIRN_KEEP_WRITTEN);
+    bool is_valid = is_current && valid_until(cache, name, turn, flags, now_us) > 0;
+    if (!(flags & (CAIRN_KEEP_ABSENT | ENTRY_IS_READING))) {
+        name->exists = ++cache->leases.turns; /* K3 */
+    } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_MUTE_ADDS]) {
+        name->exists = 0;
+    }
+    if (!is_valid) {
+        unmute(cache, name, below, MUTE_MIN_US);
+        return false;
+    }
+    core_cache_forget(cache, entry);
+    *entry = (struct cairn_kept){
+        .next = name->entries, .link = &name->entries, .name = name, .turn = turn, .flags = flags
+    };
     if (entry->next) {
         entry->next->link = &entry->next;
     }
-    head->first = entry;
-    entry->folder_next = directory->entries;
-    entry->folder_link = &directory->entries;
-    if (entry->folder_next) {
-        entry->folder_next->folder_link = &entry->folder_next;
-    }
-    directory->entries = entry;
+    name->entries = entry;
+    update_idle(cache, name);
     return true;
 }
 
-void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
+bool core_cache_fill(struct core_cache *cache, struct cairn_kept *entry, struct span path,
+                     uint64_t turn, unsigned flags, uint64_t now_us)
 {
-    uint64_t name = entry->name;
-    if (entry->folder) {
-        unlink_entry(cache, entry);
-        forget_name(cache, name);
+    struct cache_name *name = name_of(cache, path, true);
+    if (!name && path.size <= LIMIT_KEY_BYTES) { /* K3 cannot be upheld for running listings */
+        leases_break(&cache->leases);
     }
+    return name && fill(cache, entry, name, turn, flags, now_us);
 }
 
-static void void_listing(struct cairn_listing *listing)
+uint64_t core_cache_turn(struct core_cache *cache)
 {
-    hashtab_fini(&listing->doubted);
-    listing->doubted = (struct hashtab){ 0 };
-    listing->directory = NULL;
+    return ++cache->leases.turns;
 }
 
-static void release_directory(struct keep_folder *directory)
+uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry, struct span path,
+                          uint64_t now_us)
 {
-    LIST_FOR(at, &directory->cache->listings)
-    {
-        struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
-        if (listing->directory == directory) {
-            void_listing(listing);
-        }
+    uint64_t turn = core_cache_turn(cache);
+    core_cache_acquire(cache, cache_lease_parent(path), CAIRN_KEEP_DIRECTORY, NULL, NULL, now_us);
+    if (!core_cache_fill(cache, entry, path, turn, ENTRY_IS_READING, now_us)) {
+        return 0;
     }
-    directory->left_us = directory->left_us ? directory->left_us : directory->cache->core->now_us;
+    /* What the caller derived from the entry's earlier data may still need any recall. */
+    entry->flags |= CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW;
+    return turn;
 }
 
-/* Releases a busy directory and bars it for a while. Caching names that change constantly costs the
- * writers more than it saves, and usually the writer is the caller itself. */
-static void release_busy(struct keep_folder *directory)
+bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn,
+                     unsigned flags, uint64_t now_us)
 {
-    uint64_t now_us = directory->cache->core->now_us, for_us = 2 * directory->barred_for_us;
-    bool is_calm = now_us - directory->barred_until_us > BUSY_MAX_US;
-    for_us = is_calm || for_us < BUSY_MIN_US ? BUSY_MIN_US : for_us;
-    directory->barred_for_us = for_us < BUSY_MAX_US ? for_us : BUSY_MAX_US;
-    directory->barred_until_us = now_us + directory->barred_for_us;
-    release_directory(directory);
+    return entry->name && entry->turn == turn &&
+           fill(cache, entry, entry->name, turn, flags, now_us);
 }
 
-static void count_drop(struct keep_folder *directory)
+struct cairn_kept *core_cache_find(struct core_cache *cache, struct span path)
 {
-    if (++directory->drops == directory->cache->drops_max) {
-        release_busy(directory);
-    }
+    const struct cache_name *name = name_of(cache, path, false);
+    return name ? name->entries : NULL;
 }
 
-static void drop_entry(struct core_cache *cache, struct cairn_kept *entry)
-{
-    count_drop(entry->folder);
-    core_cache_forget(cache, entry);
-    cache->events.drop(cache->arg, entry);
-}
+/* --- Complete directories */
 
-static void drop_name(struct core_cache *cache, uint64_t name)
+bool core_cache_complete(struct core_cache *cache, struct span path, uint64_t turn, uint64_t now_us)
 {
-    struct name_head *head;
-    while ((head = hashtab_find(&cache->by_name, name)) && head->first) {
-        drop_entry(cache, head->first);
-    }
-}
-
-/* Drops the entries of a name that depend on the keys below it, or whose read is in flight. */
-static void drop_below(struct core_cache *cache, uint64_t name)
-{
-    const struct name_head *head = hashtab_find(&cache->by_name, name);
-    struct cairn_kept *entry = head ? head->first : NULL;
-    while (entry) {
-        struct cairn_kept *next = entry->next;
-        if (!entry->has_come || entry->depends_below) {
-            drop_entry(cache, entry);
-        }
-        entry = next;
-    }
-}
-
-static void drop_all(struct core_cache *cache)
-{
-    LIST_FOR(at, &cache->directories)
-    {
-        struct keep_folder *directory = container_of(at, struct keep_folder, link);
-        while (directory->entries) {
-            drop_entry(cache, directory->entries);
-        }
-    }
-}
-
-/* --- Doubts */
-
-/* Records that `nodes` do not count for this name in the listing. */
-static void doubt_listed(struct cairn_listing *listing, uint64_t name, uint64_t nodes)
-{
-    uintptr_t before = (uintptr_t)hashtab_find(&listing->doubted, name);
-    if (listing->doubted.count >= LISTING_DOUBTS_MAX ||
-        !hashtab_try_reserve(&listing->doubted, listing->cache->core->gate)) {
-        void_listing(listing);
-    } else {
-        hashtab_put(&listing->doubted, name, (void *)(before | nodes));
-    }
-}
-
-/* Records in all running listings that the name, or CACHE_LEASE_ALL, was recalled. */
-static void doubt_listings(struct core_cache *cache, uint64_t name)
-{
-    LIST_FOR(at, &cache->listings)
-    {
-        struct cairn_listing *listing = container_of(at, struct cairn_listing, link);
-        if (name == CACHE_LEASE_ALL) {
-            void_listing(listing);
-        } else if (listing->directory) {
-            doubt_listed(listing, name, UINT64_MAX);
-        }
-    }
-}
-
-static void count_doubt(struct cache_node *node, uint64_t name, intptr_t by)
-{
-    uintptr_t count = (uintptr_t)hashtab_take(&node->doubted, name) + (uintptr_t)by;
-    if (count > 0) {
-        hashtab_put(&node->doubted, name, (void *)count);
-    }
-}
-
-static bool add_doubt(struct cache_node *node, uint64_t number, uint64_t name)
-{
-    struct mem_gate *gate = node->cache->core->gate;
-    if (node->first_doubt > node->doubt_count / 2) {
-        node->doubt_count -= node->first_doubt;
-        memmove(node->doubts, node->doubts + node->first_doubt,
-                node->doubt_count * sizeof *node->doubts);
-        node->first_doubt = 0;
-    }
-    size_t capacity = mem_try_grow(gate, &node->doubts, node->doubt_capacity, node->doubt_count + 1,
-                                   sizeof *node->doubts);
-    if (!capacity || node->doubt_count == DOUBTS_MAX ||
-        !hashtab_try_reserve(&node->doubted, gate)) {
+    struct cache_name *directory = directory_of(cache, path, true);
+    if (!directory || directory->incomplete > turn ||
+        covered_until(cache, directory, CACHE_LEASE_DIRECTORY, turn, 0, now_us) == 0) {
         return false;
     }
-    node->doubt_capacity = capacity;
-    node->doubts[node->doubt_count++] = (struct doubt){ number, name };
-    count_doubt(node, name, 1);
+    directory->complete = later(directory->complete, turn);
+    LIST_FOR(at, &directory->children)
+    {
+        struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->exists < turn && name->written < turn && !name->leases[CACHE_LEASE_MUTE_ADDS] &&
+            is_calm(name, 1 << STAMP_SELF | 1 << STAMP_ADDED, turn)) {
+            name->exists = 0;
+        }
+    }
     return true;
 }
 
-static void settle_doubts(struct cache_node *node, uint64_t number)
+static struct cache_name *find_complete(struct core_cache *cache, struct span path, uint64_t now_us)
 {
-    while (node->first_doubt < node->doubt_count &&
-           node->doubts[node->first_doubt].number <= number) {
-        count_doubt(node, node->doubts[node->first_doubt++].name, -1);
+    struct cache_name *directory = directory_of(cache, path, false);
+    bool is_complete = directory && covered_until(cache, directory, CACHE_LEASE_DIRECTORY,
+                                                  directory->complete, 0, now_us) > 0;
+    return is_complete ? directory : NULL;
+}
+
+bool core_cache_is_absent(struct core_cache *cache, struct span path, uint64_t now_us)
+{
+    struct span parent = cache_lease_parent(path);
+    struct cache_name *directory = find_complete(cache, parent, now_us);
+    if (!directory || parent.size == path.size) {
+        return false;
     }
+    struct span component = span_of(path.data + parent.size, path.size - parent.size);
+    const struct cache_name *name = child_of(cache, directory, component, false);
+    return !name || name->exists == 0;
 }
 
-/* Returns those of `nodes` at which the name is not in doubt. */
-static uint64_t without_doubts(const struct core_cache *cache, uint64_t nodes, uint64_t name)
+bool core_cache_names(struct core_cache *cache, struct span path, cairn_keep_visit visit, void *arg,
+                      uint64_t now_us)
 {
-    for (size_t i = 0; nodes >> i && i < LIMIT_NODES; i++) {
-        const struct hashtab *doubted = &cache->nodes[i].doubted;
-        bool is_doubtful = doubted->count > 0 &&
-                           (hashtab_find(doubted, name) || hashtab_find(doubted, CACHE_LEASE_ALL));
-        nodes &= ~((uint64_t)is_doubtful << i);
+    struct cache_name *directory = find_complete(cache, path, now_us);
+    if (!directory) {
+        return false;
     }
-    return nodes;
-}
-
-/* --- Nodes */
-
-static uint64_t bit_of(const struct cache_node *node)
-{
-    return 1ull << (node - node->cache->nodes);
-}
-
-/* Forgets the node's lease: it no longer counts for any directory, entry or listing (K1). */
-static void node_forget(struct cache_node *node)
-{
-    uint64_t bit = bit_of(node);
-    LIST_FOR(at, &node->cache->directories)
+    LIST_FOR(at, &directory->children)
     {
-        struct keep_folder *directory = container_of(at, struct keep_folder, link);
-        directory->nodes &= ~bit;
-        for (struct cairn_kept *entry = directory->entries; entry; entry = entry->folder_next) {
-            entry->nodes &= ~bit;
+        const struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->exists != 0) {
+            bool is_known = name->entries && core_cache_left_us(cache, name->entries, now_us) > 0;
+            visit(arg, name->component, name->size, is_known ? name->entries : NULL);
         }
     }
-    LIST_FOR(at, &node->cache->listings)
+    return true;
+}
+
+/* --- Leases */
+
+static struct lease *get_lease(struct core_cache *cache, struct cache_name *name, int kind,
+                               struct span path)
+{
+    if (!name->leases[kind]) {
+        struct cache_lease_item item = { (uint8_t)kind, path };
+        name->leases[kind] = lease_new(&cache->leases, item);
+    }
+    if (name->leases[kind]) {
+        name->leases[kind]->name = name;
+        update_idle(cache, name);
+    }
+    return name->leases[kind];
+}
+
+static bool is_wanted(const struct cache_name *name, int kind)
+{
+    return name->leases[kind] && name->leases[kind]->is_wanted;
+}
+
+/* Returns the widest wanted tree lease on the directory or above it, or NULL. */
+static struct lease *find_tree(const struct cache_name *directory)
+{
+    struct lease *tree = NULL;
+    for (; directory; directory = directory->parent) {
+        tree = is_wanted(directory, CACHE_LEASE_TREE) ? directory->leases[CACHE_LEASE_TREE] : tree;
+    }
+    return tree;
+}
+
+int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_keep_scope scope,
+                       void (*done)(void *arg), void *arg, uint64_t now_us)
+{
+    if (!cache_lease_is_directory(path) || (unsigned)scope > CAIRN_KEEP_TREE) {
+        return ERR_USAGE;
+    }
+    set_now(cache, now_us);
+    struct cache_name *directory = directory_of(cache, path, true);
+    for (int kind = (int)scope; directory && kind >= CACHE_LEASE_DIRECTORY; kind--) {
+        if (covered_until(cache, directory, kind, UINT64_MAX, 0, now_us) > 0) {
+            return CAIRN_KEEP_HELD;
+        }
+        struct lease *lease = find_tree(directory);
+        lease = lease ? lease : get_lease(cache, directory, kind, path);
+        if (lease && lease_want(&cache->leases, lease)) {
+            bool is_held = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
+            return is_held ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
+        }
+    }
+    return directory ? ERR_UNAVAILABLE : ERR_NO_MEMORY;
+}
+
+static void on_returning(struct leases *leases, struct lease *lease)
+{
+    struct core_cache *cache = cache_of(leases);
+    struct cache_name *directory = lease ? lease->name : cache->root;
+    bool is_tree = !lease || lease->kind == CACHE_LEASE_TREE;
+    /* Nothing that the caller still uses was derived from a lease that is unused for long. */
+    if (!lease || leases->core->now_us < lease->used_us + 10 * CACHE_LEASE_US) {
+        drop_children(cache, directory, is_tree);
+        unsigned below = is_tree ? CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW : 0; /* K4 */
+        drop(cache, directory, below | CAIRN_KEEP_MARKER, false);
+    }
+    LIST_FOR(at, &directory->children)
     {
-        container_of(at, struct cairn_listing, link)->nodes &= ~bit;
-    }
-    settle_doubts(node, UINT64_MAX);
-    node->reign = node->until_us = node->heard = node->dropped = 0;
-    buf_clear(&node->muted);
-}
-
-static void node_unhold(struct cache_node *node)
-{
-    question_withdraw(&node->hold);
-    LIST_FOR(at, &node->cache->directories)
-    {
-        container_of(at, struct keep_folder, link)->asked &= ~bit_of(node);
+        unmute(cache, container_of(at, struct cache_name, sibling), is_tree ? 0 : UINT_MAX, 0);
     }
 }
 
-static struct link *link_of(const struct cache_node *node)
+static void on_freeing(struct leases *leases, struct lease *lease)
 {
-    const struct core *core = node->cache->core;
-    const struct topology_node *found =
-        core->topology ? topology_find_node(core->topology, node->id) : NULL;
-    struct link *link = found ? core->node_links[found - core->topology->nodes] : NULL;
-    return link && link_is_usable(link) ? link : NULL;
-}
-
-static void node_end(struct cache_node *node)
-{
-    node_unhold(node);
-    question_withdraw(&node->question);
-    timer_clear(node->cache->core, &node->timer);
-    node_forget(node);
-    hashtab_fini(&node->doubted);
-    node->doubted = (struct hashtab){ 0 };
-    mem_free(node->doubts);
-    buf_fini(&node->muted);
-    node->doubts = NULL;
-    node->muted = (struct buf){ 0 };
-    node->doubt_capacity = node->first_doubt = node->doubt_count = 0;
-    node->id = 0;
-}
-
-static struct cache_node *find_node(struct core_cache *cache, uint64_t id)
-{
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (cache->nodes[i].id == id) {
-            return &cache->nodes[i];
-        }
+    if (lease->kind >= CACHE_LEASE_MUTE_ADDS) { /* changes may have gone unreported until now */
+        lease->name->changed[lease->kind - CACHE_LEASE_MUTE_ADDS] = ++leases->turns;
+        drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_MUTE_ADDS), false);
+        leases_end_drops(leases);
     }
-    return NULL;
+    lease->name->leases[lease->kind] = NULL;
+    update_idle(cache_of(leases), lease->name);
 }
 
-/* Updates the node slots after a change of the topology. */
-static void follow_topology(struct core_cache *cache)
+/* --- Changes */
+
+static void add_load(struct core_cache *cache, struct cache_name *name, int kind, uint32_t weight)
 {
-    const struct topology *topology = cache->core->topology;
-    if (!topology || cache->epoch == topology->epoch) {
+    struct lease *lease = is_wanted(name, kind) ? name->leases[kind] : NULL;
+    uint64_t nodes = lease ? later(1, (uint64_t)__builtin_popcountll(lease->nodes)) : 0;
+    if (lease && (lease->load += weight) > nodes * RECALL_WEIGHT * cache->recalls_max) {
+        cache->leases.stats.contended++;
+        lease_give_back(&cache->leases, lease, true);
+    }
+}
+
+/* Counts a recall against the leases of the name's directory. Asks the nodes not to report further
+ * changes below the name, unless a tree lease needs them anyway. */
+static void note_recall(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                        struct span below)
+{
+    add_load(cache, name->parent, CACHE_LEASE_TREE, RECALL_WEIGHT);
+    if (stamps & 1 << STAMP_SELF) {
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT);
+        add_load(cache, name, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT); /* it covers the marker */
+        add_load(cache, name, CACHE_LEASE_TREE, RECALL_WEIGHT);
         return;
     }
-    cache->epoch = topology->epoch;
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (cache->nodes[i].id != 0 && !topology_find_node(topology, cache->nodes[i].id)) {
-            node_end(&cache->nodes[i]);
+    for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
+        int kind = CACHE_LEASE_MUTE_ADDS + i;
+        if (!(stamps >> i & 1) || !is_wanted(name->parent, CACHE_LEASE_DIRECTORY) ||
+            is_wanted(name, kind) || find_tree(name)) {
+            continue;
+        }
+        struct lease *mute = get_lease(cache, name, kind, below);
+        if (mute) {
+            mute->ticket = cache->leases.issued + 1;
+            lease_want(&cache->leases, mute);
+        }
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, mute ? 1 : RECALL_WEIGHT);
+    }
+}
+
+static void stamp(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                  struct change *change)
+{
+    for (int i = 0; i < STAMPS; i++) {
+        if (!(stamps >> i & 1)) {
+            continue;
+        }
+        CHECK(change->by >= 0 || name->open[i] > 0);
+        name->open[i] += (uint32_t)change->by;
+        if (change->by > 0 || change->is_void) {
+            continue;
+        }
+        if (change->is_own && i == STAMP_SELF) {
+            name->changed[i] = later(name->changed[i], name->written);
+            name->written = ++cache->leases.turns;
+        } else {
+            name->changed[i] = ++cache->leases.turns;
         }
     }
-    for (size_t i = 0; i < topology->node_count; i++) {
-        if (!find_node(cache, topology->nodes[i].id)) {
-            struct cache_node *node = find_node(cache, 0);
-            node->id = topology->nodes[i].id;
-            node->retry_us = 0;
-            node_ask(node);
+    if (change->by > 0) {
+        drop(cache, name, stamps, change->is_own);
+    }
+    name->ticket = change->by == 0 ? change->ticket : name->ticket;
+    change->ticket = later(change->ticket, name->ticket);
+    update_idle(cache, name);
+}
+
+/* Opens or closes a change at all names along its path. Returns false if out of memory. */
+static bool apply(struct core_cache *cache, struct cache_lease_item item, struct change *change)
+{
+    /* A path that ends in a slash has a last, empty name, which stands for the marker alone. */
+    struct cache_name *name = name_of(cache, item.path, change->by > 0);
+    size_t end = item.path.size;
+    bool is_marker = cache_lease_is_directory(item.path);
+    bool is_found = name != NULL;
+    for (int up = 0; name && name->parent; end -= name->size + 1u, name = name->parent, up++) {
+        bool is_self = up <= is_marker && !(item.kind & CACHE_LEASE_BELOW);
+        unsigned stamps = is_self ? 1 << STAMP_SELF : item.kind & CACHE_LEASE_CHANGES;
+        if (up == 0 && is_marker) {
+            stamp(cache, name, is_self ? stamps : 0, change);
+            if (item.kind & CACHE_LEASE_PREFIX) {
+                stamp(cache, name->parent, 1 << STAMP_ALL, change);
+            }
+            if (item.kind & CACHE_LEASE_PREFIX && change->by > 0) {
+                drop_children(cache, name->parent, true);
+            }
+            continue;
+        }
+        stamp(cache, name, stamps, change);
+        if (change->by > 0 && stamps != 1 << STAMP_REMOVED) {
+            name->exists = ++cache->leases.turns; /* K3 */
+        }
+        if (change->by > 0 && !change->is_own) {
+            note_recall(cache, name, stamps, span_of(item.path.data, end + 1));
         }
     }
+    return is_found;
 }
 
-/* --- The lease request */
-
-static void lease_send(struct core *core, struct question *question, uint64_t request_id)
+static bool on_change(struct leases *leases, struct cache_lease_item item, int by)
 {
-    struct cache_node *node = container_of(question, struct cache_node, question);
-    Cairn__V1__PromiseRequest request = CAIRN__V1__PROMISE_REQUEST__INIT;
-    request.holder = node->cache->id;
-    request.reign = node->reign;
-    request.heard = node->heard;
-    request.dropped = node->dropped;
-    request.muted = (ProtobufCBinaryData){ node->muted.size, node->muted.data };
-    request.at_once = node->until_us <= core->now_us;
-    request.ends = node->cache->is_ending;
-    struct frame frame = {
-        .type = FRAME_REQUEST, .verb = VERB_PROMISE, .request_id = request_id, .deadline_ms = 1000
-    };
-    node->sent_us = core->now_us; /* K4 */
-    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
-    buf_clear(&node->muted);
-}
-
-static void node_retry(struct cache_node *node, uint64_t in_us)
-{
-    struct core *core = node->cache->core;
-    node->retry_us = core->now_us + in_us;
-    timer_set(core, &node->timer, node->retry_us);
-}
-
-static void node_ask(struct cache_node *node)
-{
-    struct core *core = node->cache->core;
-    struct link *link = link_of(node);
-    question_withdraw(&node->question);
-    if (node->cache->directory_count == 0) {
-        return; /* no lease is needed */
-    }
-    if (!link || core->now_us < node->retry_us) {
-        node_retry(node, link ? node->retry_us - core->now_us : AGAIN_US);
-        return;
-    }
-    timer_set(core, &node->timer, core->now_us + CACHE_LEASE_WAIT_US + SLACK_US);
-    question_ask(core, &node->question, link);
-}
-
-static void node_timer_fired(struct core *core, struct timer *timer)
-{
-    struct cache_node *node = container_of(timer, struct cache_node, timer);
-    node_ask(node); /* the response is overdue, or a retry is due */
-}
-
-/* Mutes a name: asks the node to stop recalling it for writes below it. From now on, no entry of
- * that name is cached if it depends on the keys below. */
-static void mute(struct cache_node *node, uint64_t name)
-{
-    struct core_cache *cache = node->cache;
-    struct mem_gate *gate = cache->core->gate;
-    if (cache->muted.count >= MUTED_MAX || !buf_try_reserve(&node->muted, gate, 8) ||
-        !hashtab_try_reserve(&cache->muted, gate)) {
-        return;
-    }
-    put_u64(buf_extend(&node->muted, 8), name);
-    hashtab_put(&cache->muted, name, cache);
-}
-
-/* Handles one recalled name. Returns false if the doubt could not be recorded. */
-static bool take_name(struct cache_node *node, uint64_t number, uint64_t name)
-{
-    struct core_cache *cache = node->cache;
-    doubt_listings(cache, name & ~CACHE_LEASE_BELOW);
-    if (name == CACHE_LEASE_ALL) {
-        drop_all(cache);
-    } else if (name & CACHE_LEASE_BELOW) {
-        name &= ~CACHE_LEASE_BELOW;
-        drop_below(cache, name);
-        mute(node, name);
-        if (hashtab_find(&cache->muted, name)) {
-            return true; /* K2 needs no doubt: entries that depend on keys below are not cached */
-        }
-    } else {
-        drop_name(cache, name);
-    }
-    return add_doubt(node, number, name);
-}
-
-static void take_lease(struct cache_node *node, const Cairn__V1__PromiseResponse *response)
-{
-    struct core_cache *cache = node->cache;
-    if (response->reign != node->reign) {
-        node_unhold(node);
-        node_forget(node);
-        node->reign = response->reign;
-    }
-    node->until_us = node->sent_us + CACHE_LEASE_TRUSTED_US;
-    node->spare = response->spare;
-    bool is_noted = true;
-    for (size_t at = 0; at + 8 <= response->names.len; at += 8) {
-        cache->asked++;
-        is_noted = take_name(node, response->asked, get_u64(response->names.data + at)) && is_noted;
-    }
-    settle_doubts(node, response->settled);
-    bool has_names = response->names.len > 0;
-    uint64_t ticket = response->asked << 6 | (uint64_t)(node - cache->nodes);
-    node->heard = response->asked;
-    if (!has_names) {
-        return;
-    }
-    if (cache->events.dropped(cache->arg, ticket)) {
-        node->dropped = response->asked;
-    }
-    if (!is_noted) { /* K2 cannot be upheld, so stop counting this node for existing entries */
-        uint64_t reign = node->reign, heard = node->heard, dropped = node->dropped;
-        node_forget(node);
-        node->reign = reign;
-        node->heard = heard;
-        node->dropped = dropped;
-    }
-}
-
-static int lease_answered(struct core *core, struct question *question, const struct frame *frame)
-{
-    struct cache_node *node = container_of(question, struct cache_node, question);
-    follow_topology(node->cache);
-    if (node->id == 0) {
-        return 0; /* the node has left the cluster */
-    }
-    if (node->cache->is_ending) {
-        return 0;
-    }
-    if (!frame || frame->status != 0) {
-        node_retry(node, frame ? REFUSED_US : AGAIN_US);
-        return 0;
-    }
-    const Cairn__V1__PromiseResponse *response =
-        message_unpack(&cairn__v1__promise_response__descriptor, &core->allocator, frame->message);
-    if (!response) {
-        return ERR_PROTOCOL;
-    }
-    take_lease(node, response);
-    node_hold(node);
-    if (node->dropped < node->heard) {
-        /* Wait for the caller to confirm the recall, but renew the lease if that takes long. */
-        timer_set(core, &node->timer, core->now_us + DROPPING_US);
-    } else {
-        node_ask(node);
-    }
-    return 0;
+    return apply(cache_of(leases), item, &(struct change){ .by = by });
 }
 
 void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us)
 {
-    struct cache_node *node = &cache->nodes[ticket % LIMIT_NODES];
-    uint64_t number = ticket >> 6;
-    cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
-    if (node->id != 0 && number > node->dropped && number <= node->heard) {
-        node->dropped = number;
-        node_ask(node);
+    set_now(cache, now_us);
+    leases_confirm(&cache->leases, ticket);
+    if (cache->writes.count > 0) {
+        call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
     }
 }
 
-/* --- Directories */
+/* --- Own writes */
 
-static bool is_missing(const struct keep_folder *directory, uint64_t bit)
+static bool add_key(struct core_cache *cache, struct own_write *write, struct span key,
+                    bool is_delete)
 {
-    bool is_held = directory->nodes & bit;
-    return !(directory->asked & bit) &&
-           (directory->left_us == 0 ? !is_held : is_held && !directory->entries);
+    struct cache_lease_item item = { is_delete ? CACHE_LEASE_REMOVES : CACHE_LEASE_ADDS, key };
+    bool has_room = name_of(cache, key, true) &&
+                    buf_try_reserve(&write->items, cache->leases.core->gate, 3 + key.size);
+    if (has_room) {
+        cache_lease_append_item(&write->items, item);
+    }
+    return has_room;
 }
 
-static void hold_send(struct core *core, struct question *question, uint64_t request_id)
+static bool add_keys(struct core_cache *cache, struct own_write *write,
+                     const struct operation *operation)
 {
-    struct cache_node *node = container_of(question, struct cache_node, hold);
-    Cairn__V1__HoldRequest request = CAIRN__V1__HOLD_REQUEST__INIT;
-    struct buf names[2] = { 0 }; /* directories to hold, and directories to release */
-    size_t count = 0;
-    request.holder = node->cache->id;
-    request.reign = node->reign;
-    LIST_FOR(at, &node->cache->directories)
-    {
-        struct keep_folder *directory = container_of(at, struct keep_folder, link);
-        struct buf *out = &names[directory->left_us != 0];
-        if (count == CACHE_LEASE_DIRECTORIES_MAX) {
-            break;
-        }
-        if (is_missing(directory, bit_of(node)) &&
-            buf_try_reserve(out, core->gate, 2 + directory->size)) {
-            put_u16(buf_extend(out, 2), (uint16_t)directory->size);
-            buf_append(out, directory->bytes, directory->size);
-            directory->asked |= bit_of(node);
-            count++;
+    if (operation->verb != CORE_TXN) {
+        return add_key(cache, write, operation->key, operation->verb == CAIRN_DELETE);
+    }
+    struct batch_item item;
+    for (struct span rest = operation->value; batch_next(&rest, &item);) {
+        if (batch_writes(&item) && !add_key(cache, write, item.key, item.kind == BATCH_DELETE)) {
+            return false;
         }
     }
-    request.folders = (ProtobufCBinaryData){ names[0].size, names[0].data };
-    request.left = (ProtobufCBinaryData){ names[1].size, names[1].data };
-    struct frame frame = {
-        .type = FRAME_REQUEST, .verb = VERB_HOLD, .request_id = request_id, .deadline_ms = 2000
-    };
-    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
-    buf_fini(&names[0]);
-    buf_fini(&names[1]);
-}
-
-static void free_directory(struct keep_folder *directory)
-{
-    hashtab_take(&directory->cache->by_directory, directory->hash);
-    list_remove(&directory->link);
-    directory->cache->directory_count--;
-    mem_free(directory);
-}
-
-static int hold_answered(struct core *core, struct question *question, const struct frame *frame)
-{
-    struct cache_node *node = container_of(question, struct cache_node, hold);
-    struct core_cache *cache = node->cache;
-    uint64_t bit = bit_of(node);
-    bool is_ok = frame && frame->status == 0;
-    LIST_FOR_SAFE(at, &cache->directories)
-    {
-        struct keep_folder *directory = container_of(at, struct keep_folder, link);
-        if (directory->asked & bit) {
-            directory->asked &= ~bit;
-            directory->nodes = is_ok && directory->left_us == 0 ? directory->nodes | bit
-                               : is_ok                          ? directory->nodes & ~bit
-                                                                : directory->nodes;
-        }
-    }
-    if (is_ok) {
-        node_hold(node);
-    } /* otherwise it is retried after the next lease response */
-    return 0;
-}
-
-/* Sends VERB_HOLD if the node has directories to hold or to release. */
-static void node_hold(struct cache_node *node)
-{
-    const struct core_cache *cache = node->cache;
-    struct link *link = link_of(node);
-    if (node->reign == 0 || node->hold.link || !link) {
-        return;
-    }
-    LIST_FOR(at, &cache->directories)
-    {
-        if (is_missing(container_of(at, struct keep_folder, link), bit_of(node))) {
-            question_ask(cache->core, &node->hold, link);
-            return;
-        }
-    }
-}
-
-static struct keep_folder *get_directory(struct core_cache *cache, struct span name)
-{
-    uint64_t hash = cache_lease_directory_hash(name);
-    struct mem_gate *gate = cache->core->gate;
-    struct keep_folder *directory = hashtab_find(&cache->by_directory, hash);
-    if (directory || cache->directory_count == DIRECTORIES_MAX ||
-        !hashtab_try_reserve(&cache->by_directory, gate)) {
-        return directory;
-    }
-    directory = mem_try_zalloc(gate, sizeof *directory + name.size);
-    if (!directory) {
-        return NULL;
-    }
-    directory->cache = cache;
-    directory->hash = hash;
-    directory->size = name.size;
-    memcpy(directory->bytes, name.data, name.size);
-    hashtab_put(&cache->by_directory, hash, directory);
-    list_append(&cache->directories, &directory->link);
-    if (cache->directory_count++ == 0) {
-        timer_set(cache->core, &cache->timer, cache->core->now_us + REVIEW_US);
-        for (size_t i = 0; i < LIMIT_NODES; i++) {
-            if (cache->nodes[i].id != 0) {
-                node_ask(&cache->nodes[i]);
-            }
-        }
-    }
-    return directory;
-}
-
-/* Releases an unused directory, and frees a released one once a lease period has passed. Until then
- * the nodes still recall its names, and entries are dropped as usual (K5). */
-static void review_directory(struct keep_folder *directory)
-{
-    struct core_cache *cache = directory->cache;
-    uint64_t now_us = cache->core->now_us;
-    directory->drops = 0;
-    if (directory->left_us == 0 && now_us - directory->used_us > UNUSED_US) {
-        release_directory(directory);
-    }
-    if (directory->left_us == 0 || now_us - directory->left_us <= CACHE_LEASE_US) {
-        return;
-    }
-    while (directory->entries) {
-        core_cache_forget(cache, directory->entries);
-    }
-    if (directory->nodes == 0 && directory->asked == 0 && now_us >= directory->barred_until_us) {
-        free_directory(directory);
-    }
-}
-
-static void cache_timer_fired(struct core *core, struct timer *timer)
-{
-    struct core_cache *cache = container_of(timer, struct core_cache, timer);
-    follow_topology(cache);
-    LIST_FOR_SAFE(at, &cache->directories)
-    {
-        review_directory(container_of(at, struct keep_folder, link));
-    }
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (cache->nodes[i].id != 0) {
-            node_hold(&cache->nodes[i]);
-        }
-    }
-    if (cache->directory_count > 0) {
-        timer_set(core, timer, core->now_us + REVIEW_US);
-    }
-}
-
-void core_cache_stand(struct core_cache *cache, uint32_t drops_max)
-{
-    cache->drops_max = drops_max;
-}
-
-void core_cache_leave(struct core_cache *cache, struct span name, uint64_t now_us)
-{
-    struct keep_folder *directory =
-        hashtab_find(&cache->by_directory, cache_lease_directory_hash(name));
-    cache->core->now_us = now_us > cache->core->now_us ? now_us : cache->core->now_us;
-    if (directory) {
-        directory->barred_until_us = cache->core->now_us + BUSY_MAX_US;
-        release_directory(directory);
-    }
-}
-
-/* --- Reads */
-
-/* Returns how many nodes must count for an entry to be valid. */
-static size_t count_needed(const struct core_cache *cache)
-{
-    size_t count = cache->core->topology ? cache->core->topology->node_count : 0;
-    size_t spare = count;
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        const struct cache_node *node = &cache->nodes[i];
-        if (node->id != 0 && node->reign != 0 && node->spare < spare) {
-            spare = node->spare;
-        }
-    }
-    return count - spare > 0 ? count - spare : 1;
-}
-
-/* Returns the time at which fewer than count_needed of these nodes will have a lease, or 0 if there
- * are too few already. */
-static uint64_t find_end(const struct core_cache *cache, uint64_t nodes)
-{
-    uint64_t ends[LIMIT_NODES];
-    size_t count = 0, needed = count_needed(cache);
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (!(nodes >> i & 1)) {
-            continue;
-        }
-        uint64_t end = cache->nodes[i].until_us;
-        size_t at = count++;
-        for (; at > 0 && ends[at - 1] < end; at--) { /* insertion sort, latest expiry first */
-            ends[at] = ends[at - 1];
-        }
-        ends[at] = end;
-    }
-    return count >= needed ? ends[needed - 1] : 0;
-}
-
-/* Returns the directory for a new entry, and asks the nodes that do not hold it yet to do so.
- * Returns NULL if it is released or cannot be added. */
-static struct keep_folder *use_directory(struct core_cache *cache, struct span name,
-                                         uint64_t now_us)
-{
-    struct core *core = cache->core;
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    follow_topology(cache);
-    struct keep_folder *directory = get_directory(cache, name);
-    if (!directory) {
-        return NULL;
-    }
-    directory->used_us = core->now_us;
-    if (directory->left_us != 0 && directory->nodes == 0 &&
-        core->now_us >= directory->barred_until_us &&
-        core->now_us - directory->left_us > CACHE_LEASE_US) {
-        directory->left_us = 0; /* hold it again */
-    }
-    if (directory->left_us != 0) {
-        return NULL;
-    }
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (cache->nodes[i].id != 0 && !(directory->nodes >> i & 1)) {
-            node_hold(&cache->nodes[i]);
-        }
-    }
-    return directory;
-}
-
-/* Attaches the entry to this directory and name. Returns false if out of memory. */
-static bool relink_entry(struct core_cache *cache, struct cairn_kept *entry,
-                         struct keep_folder *directory, uint64_t name)
-{
-    if (entry->folder == directory && entry->name == name) {
-        return true;
-    }
-    core_cache_forget(cache, entry);
-    return link_entry(cache, entry, directory, name);
-}
-
-uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry,
-                          struct span directory_name, struct span name, uint64_t now_us)
-{
-    struct core *core = cache->core;
-    struct keep_folder *directory = use_directory(cache, directory_name, now_us);
-    uint64_t hash = cache_lease_name_hash(name);
-    if (!directory) {
-        return 0;
-    }
-    uint64_t nodes = without_doubts(cache, directory->nodes, hash); /* K1, K2 */
-    /* A name that is in doubt at every read is never cached and so never dropped, yet it makes the
-     * directory busy. Count it as a drop, but only once between recalls, because such reads all see
-     * the same change. */
-    if (nodes != directory->nodes && directory->doubted_at != cache->asked) {
-        directory->doubted_at = cache->asked;
-        count_drop(directory);
-    }
-    if (find_end(cache, nodes) <= core->now_us || !relink_entry(cache, entry, directory, hash)) {
-        return 0;
-    }
-    entry->has_come = false;
-    entry->nodes = nodes;
-    return entry->turn = ++cache->turns;
-}
-
-bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn,
-                     bool depends_below)
-{
-    if (!entry->folder || entry->turn != turn) {
-        return false; /* it was recalled meanwhile, or a newer read has begun */
-    }
-    if (depends_below && hashtab_find(&cache->muted, entry->name)) {
-        core_cache_forget(cache, entry);
-        return false;
-    }
-    entry->has_come = true;
-    entry->depends_below = depends_below;
     return true;
 }
 
-struct cairn_listing *core_cache_list(struct core_cache *cache, struct span name, uint64_t now_us)
+static void apply_write(struct core_cache *cache, const struct own_write *write,
+                        struct change *change)
 {
-    struct keep_folder *directory = use_directory(cache, name, now_us);
-    struct cairn_listing *listing =
-        directory && find_end(cache, directory->nodes) > cache->core->now_us
-            ? MEM_TRY_NEW(cache->core->gate, struct cairn_listing)
-            : NULL;
-    if (!listing) {
-        return NULL;
-    }
-    listing->cache = cache;
-    listing->directory = directory;
-    listing->nodes = directory->nodes;
-    list_append(&cache->listings, &listing->link);
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        uint64_t doubted;
-        for (size_t at = 0;
-             listing->directory && hashtab_next(&cache->nodes[i].doubted, &at, &doubted);) {
-            if (doubted == CACHE_LEASE_ALL) {
-                listing->nodes &= ~(1ull << i);
-            } else {
-                doubt_listed(listing, doubted, 1ull << i);
-            }
-        }
-    }
-    return listing;
-}
-
-bool core_cache_listed(struct cairn_listing *listing, struct cairn_kept *entry, struct span name,
-                       bool depends_below, uint64_t now_us)
-{
-    struct core_cache *cache = listing->cache;
-    uint64_t hash = cache_lease_name_hash(name);
-    if (!listing->directory || (depends_below && hashtab_find(&cache->muted, hash))) {
-        return false;
-    }
-    uint64_t nodes = listing->nodes & ~(uint64_t)(uintptr_t)hashtab_find(&listing->doubted, hash);
-    if (find_end(cache, nodes) <= now_us || !relink_entry(cache, entry, listing->directory, hash)) {
-        return false;
-    }
-    entry->nodes = nodes;
-    entry->turn = ++cache->turns; /* a read still in flight must not replace this entry */
-    entry->has_come = true;
-    entry->depends_below = depends_below;
-    return true;
-}
-
-void core_cache_list_end(struct cairn_listing *listing)
-{
-    if (listing) {
-        list_remove(&listing->link);
-        hashtab_fini(&listing->doubted);
-        mem_free(listing);
+    struct cache_lease_item item;
+    for (struct span rest = buf_span(&write->items); cache_lease_next_item(&rest, &item);) {
+        CHECK(apply(cache, item, change));
     }
 }
 
-uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry,
-                            uint64_t now_us)
+static void free_write(struct own_write *write)
 {
-    if (!entry->folder || !entry->has_come || entry->folder->left_us != 0) {
+    if (write) {
+        buf_fini(&write->items);
+        mem_free(write);
+    }
+}
+
+int core_cache_begin_write(struct core_cache *cache, const struct operation *operation)
+{
+    struct leases *leases = &cache->leases;
+    if (!leases->options.drop_own || leases->is_ending || operation->is_staged ||
+        operation->space != CAIRN__V1__SPACE__KEYS) {
         return 0;
     }
-    entry->folder->used_us = now_us;
-    uint64_t end_us = find_end(cache, entry->nodes);
-    return end_us > now_us ? end_us - now_us : 0;
+    struct own_write *write = hashtab_find(&cache->writes, operation->number);
+    if (!write) {
+        write = MEM_TRY_NEW(leases->core->gate, struct own_write);
+        if (!write || !add_keys(cache, write, operation) ||
+            !hashtab_try_reserve(&cache->writes, leases->core->gate)) {
+            free_write(write);
+            return ERR_NO_MEMORY;
+        }
+        hashtab_put(&cache->writes, operation->number, write);
+        struct change change = { .by = 1, .is_own = true };
+        cache->has_drops = false;
+        apply_write(cache, write, &change);
+        write->ticket = change.ticket;
+        if (cache->has_drops && !leases_end_drops(leases)) {
+            write->ticket = leases->issued;
+            apply_write(cache, write, &(struct change){ .is_void = true, .ticket = write->ticket });
+        }
+    }
+    return write->ticket <= leases->confirmed ? 0 : ERR_BUSY; /* K5 */
+}
+
+void core_cache_end_write(struct core_cache *cache, const struct operation *operation, int status)
+{
+    struct own_write *write = hashtab_take(&cache->writes, operation->number);
+    if (!write) {
+        return;
+    }
+    bool is_open = operation->may_have_happened || operation->flight_count > 0;
+    bool is_unknown = status == ERR_UNKNOWN_OUTCOME ||
+                      (is_open && !err_is_answer(status) && status != ERR_ABORTED);
+    struct change change = { .by = -1, .is_own = true, .is_void = status != 0 && !is_unknown };
+    apply_write(cache, write, &change);
+    free_write(write);
+    if (is_unknown) { /* It may still land. The new grants wait for it, or the nodes recall it. */
+        cache->leases.exempt_from = later(cache->leases.exempt_from, operation->number + 1);
+        leases_break(&cache->leases);
+    }
 }
 
 /* --- Opening and closing */
 
-int core_cache_open(struct core *core, const struct cairn_keep_events *events, void *arg,
-                    uint64_t now_us, struct core_cache **out)
+int core_cache_open(struct core *core, const struct cairn_keep_options *options,
+                    struct core_cache **out)
 {
-    struct core_cache *cache = core->keep ? NULL : MEM_TRY_NEW(core->gate, struct core_cache);
-    if (!cache || !timers_reserve(core, LIMIT_NODES + 1)) {
+    static const struct lease_events events = { on_change, on_returning, on_freeing, prune };
+    if (core->keep || !options->events.drop || !options->events.dropped) {
+        return ERR_USAGE;
+    }
+    struct core_cache *cache = MEM_TRY_NEW(core->gate, struct core_cache);
+    struct cache_name *root = MEM_TRY_NEW(core->gate, struct cache_name);
+    if (!cache || !root || !leases_init(&cache->leases, core, &events, options)) {
         mem_free(cache);
-        return core->keep ? ERR_USAGE : ERR_NO_MEMORY;
+        mem_free(root);
+        return ERR_NO_MEMORY;
     }
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    cache->core = core;
-    cache->events = *events;
-    cache->arg = arg;
-    cache->drops_max = DROPS_MAX;
-    cache->id = core_random(core) | 1;
-    cache->timer.fire = cache_timer_fired;
-    list_init(&cache->directories);
-    list_init(&cache->listings);
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        struct cache_node *node = &cache->nodes[i];
-        node->cache = cache;
-        node->question.send = lease_send;
-        node->question.answered = lease_answered;
-        node->question.is_patient = node->hold.is_patient = true;
-        node->hold.send = hold_send;
-        node->hold.answered = hold_answered;
-        node->timer.fire = node_timer_fired;
-    }
+    cache->root = root;
+    root->hash = core_random(core); /* so that nobody can choose names that collide */
+    list_init(&root->children);
+    list_init(&cache->idle);
+    core_cache_tune(cache, RECALLS_MAX, IDLE_MAX);
     core->keep = *out = cache;
     return 0;
 }
 
-void core_cache_end(struct core_cache *cache)
+void core_cache_tune(struct core_cache *cache, uint32_t recalls_max, uint32_t idle_max)
 {
-    cache->is_ending = true;
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        if (cache->nodes[i].reign != 0) {
-            node_ask(&cache->nodes[i]);
-        }
+    cache->recalls_max = recalls_max;
+    cache->idle_max = idle_max;
+}
+
+void core_cache_stats(const struct core_cache *cache, struct cairn_keep_stats *out, uint64_t now_us)
+{
+    *out = cache->leases.stats;
+    LIST_FOR(at, &cache->leases.all)
+    {
+        const struct lease *lease = container_of(at, struct lease, link);
+        out->leases +=
+            lease->kind <= CACHE_LEASE_TREE && lease_end_us(&cache->leases, lease) > now_us;
     }
+}
+
+void core_cache_end(struct core_cache *cache, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    leases_end(&cache->leases);
+    call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
 }
 
 void core_cache_close(struct core_cache *cache)
@@ -998,26 +783,24 @@ void core_cache_close(struct core_cache *cache)
     if (!cache) {
         return;
     }
-    struct core *core = cache->core;
+    struct core *core = cache->leases.core;
+    struct cache_name *name;
+    struct own_write *write;
+    uint64_t key;
     core->keep = NULL;
-    while (!list_is_empty(&cache->listings)) {
-        core_cache_list_end(container_of(cache->listings.next, struct cairn_listing, link));
-    }
-    while (!list_is_empty(&cache->directories)) {
-        struct keep_folder *directory =
-            container_of(cache->directories.next, struct keep_folder, link);
-        while (directory->entries) {
-            core_cache_forget(cache, directory->entries);
+    call_wake(core, &core->window, UINT64_MAX);
+    leases_fini(&cache->leases);
+    for (size_t at = 0; (name = hashtab_next(&cache->names, &at, &key));) {
+        for (struct cairn_kept *entry = name->entries; entry; entry = entry->next) {
+            entry->name = NULL;
         }
-        free_directory(directory);
+        mem_free(name);
     }
-    for (size_t i = 0; i < LIMIT_NODES; i++) {
-        node_end(&cache->nodes[i]);
+    for (size_t at = 0; (write = hashtab_next(&cache->writes, &at, &key));) {
+        free_write(write);
     }
-    timer_clear(core, &cache->timer);
-    timers_release(core, LIMIT_NODES + 1);
-    hashtab_fini(&cache->by_directory);
-    hashtab_fini(&cache->by_name);
-    hashtab_fini(&cache->muted);
+    hashtab_fini(&cache->names);
+    hashtab_fini(&cache->writes);
+    mem_free(cache->root);
     mem_free(cache);
 }

@@ -1,0 +1,101 @@
+/* The cache leases of one handle: acquires, renews and returns them, and receives their recalls.
+ * cache.c embeds struct leases and decides what the leases make valid. lease.c has the protocol. */
+#ifndef CLIENT_LEASE_H
+#define CLIENT_LEASE_H
+
+#include "base/cache_lease.h"
+#include "client/core_private.h"
+
+/* A lease or a mute (enum cache_lease_kind). Sets of nodes are bitmaps of slots in `grantors`. */
+struct lease {
+    struct list link;        /* in leases->all, oldest first */
+    struct cache_name *name; /* the owner's */
+    uint8_t kind;
+    bool is_wanted;  /* false from when it is given back */
+    bool is_partial; /* the user may read only some keys in the directory */
+    /* Nodes that count for it; nodes that may have it; nodes with a request for it in flight. */
+    uint64_t nodes, sent, asked;
+    uint64_t since;  /* the turn since which every change was recalled */
+    uint64_t ticket; /* the nodes hear nothing about it before this ticket is confirmed */
+    uint64_t used_us;
+    uint64_t barred_until_us, barred_for_us; /* the current or last back-off */
+    uint32_t load;                           /* weighted recalls since the last review */
+    uint16_t size;
+    uint8_t path[];
+};
+
+/* This client's state at one node. */
+struct grantor {
+    struct leases *leases;
+    uint64_t id; /* 0 if the slot is free */
+    struct question renewal, hold;
+    struct timer timer;
+    uint64_t reign; /* identifies the current uninterrupted period; 0 if there is none */
+    uint64_t sent_us, until_us, retry_us;
+    uint64_t heard, dropped;  /* recall numbers */
+    uint64_t awaited, ticket; /* `dropped` becomes `awaited` when `ticket` is confirmed */
+    uint32_t spare;           /* how many nodes a lease can do without */
+    uint32_t probes;          /* round trips that were too long */
+    bool is_near;             /* one was short enough */
+    bool is_refusing, has_work;
+    struct buf doubts; /* unsettled recalls: a u64 number and an item each */
+    struct buf batch;  /* the struct hold_item of the request in flight */
+};
+
+struct lease_events {
+    /* A change begins (by = 1) or is settled (by = -1). Returns false if there is no memory to
+     * record its beginning. */
+    bool (*change)(struct leases *leases, struct cache_lease_item item, int by);
+    /* The entries that rely on this lease must be dropped; with NULL, all entries. */
+    void (*returning)(struct leases *leases, struct lease *lease);
+    void (*freeing)(struct leases *leases, struct lease *lease);
+    void (*reviewed)(struct leases *leases); /* called from a timer */
+};
+
+struct leases {
+    struct core *core;
+    const struct lease_events *events;
+    struct cairn_keep_options options;
+    struct cairn_keep_stats stats;
+    uint64_t id, sequence;
+    uint64_t turns; /* a logical clock that orders reads, changes and grants */
+    /* Tickets: the last one issued, the last that the caller deferred, the last confirmed. */
+    uint64_t issued, deferred, confirmed;
+    uint64_t exempt_from; /* own writes from this session number on are not recalled; 0: none */
+    uint64_t epoch;       /* of the topology that `grantors` reflects */
+    size_t node_count, needed;
+    uint64_t review_us, impatient_until_us;
+    bool is_ending;
+    struct list all, waiters;
+    size_t count;
+    struct timer timer;
+    struct grantor grantors[LIMIT_NODES];
+};
+
+/* Returns false if out of memory. */
+bool leases_init(struct leases *leases, struct core *core, const struct lease_events *events,
+                 const struct cairn_keep_options *options);
+void leases_fini(struct leases *leases);
+/* Gives up all leases at once. Nothing may depend on them any more. */
+void leases_end(struct leases *leases);
+/* Makes all leases invalid until they are granted again. */
+void leases_break(struct leases *leases);
+/* Ends a batch of dropped entries, whose ticket is issued + 1. Returns false if the caller will
+ * confirm it later. */
+bool leases_end_drops(struct leases *leases);
+void leases_confirm(struct leases *leases, uint64_t ticket);
+/* Runs the timer, and so events->reviewed, in the next step. */
+void leases_wake(struct leases *leases);
+
+/* Returns a lease that is not wanted yet, or NULL at the limit or without memory. */
+struct lease *lease_new(struct leases *leases, struct cache_lease_item item);
+/* Asks the nodes for the lease. Returns false during its back-off. */
+bool lease_want(struct leases *leases, struct lease *lease);
+/* Calls `done` when a wanted lease is decided. Returns as cairn_keep_acquire does. */
+int lease_wait(struct leases *leases, struct lease *lease, void (*done)(void *arg), void *arg);
+/* Stops relying on the lease, and returns it once the next ticket is confirmed. */
+void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off);
+/* Returns until when the lease is valid, which may be in the past. */
+uint64_t lease_end_us(const struct leases *leases, const struct lease *lease);
+
+#endif
