@@ -299,7 +299,7 @@ static void change_spool(struct visit *visit)
 {
     struct random *random = &visit->actor->random;
     bool is_direct = visit->top_name < 0;
-    bool has_clients = is_direct && visit->directory->has_clients;
+    bool has_clients = visit->directory && visit->directory->has_clients;
     uint64_t draw = random_below(random, 10);
     if (!has_clients && random_percent(random, visit->names->edit_percent)) {
         visit_edit(visit);
@@ -497,7 +497,7 @@ static void *names_prepare(struct actor *actor)
     for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
         actor_expect(actor, vfs_mkdir(&actor->process, paths[i]), "mkdir");
     }
-    for (uint16_t i = 0; i < NAMES_FIXED + names->moving_count; i++) {
+    for (uint32_t i = 0; i < NAMES_FIXED + names->moving_count; i++) {
         init_directory(&names->directories[i], i);
         if (i >= NAMES_FIXED) {
             make_moving(&visit, i);
