@@ -495,6 +495,9 @@ void core_stats(const struct core *core, struct cairn_stats *out)
 
 void core_read_stale(struct core *core, bool is_on)
 {
+    if (core->keep && core->reads_stale) {
+        core_cache_note_stale(core->keep);
+    }
     core->reads_stale = is_on;
 }
 

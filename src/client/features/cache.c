@@ -66,7 +66,8 @@ struct core_cache {
     struct hashtab writes; /* struct own_write, by session number */
     struct list idle;      /* oldest first */
     uint32_t idle_count, idle_max, recalls_max;
-    bool has_drops; /* in the current own write */
+    uint64_t stale_until; /* the last turn at which reads may have been stale */
+    bool has_drops;       /* in the current own write */
     struct cache_name *root;
 };
 
@@ -203,6 +204,16 @@ static bool is_calm(const struct cache_name *name, unsigned stamps, uint64_t tur
     return true;
 }
 
+static bool was_linearizable(const struct core_cache *cache, uint64_t turn)
+{
+    return !cache->leases.core->reads_stale && turn > cache->stale_until;
+}
+
+void core_cache_note_stale(struct core_cache *cache)
+{
+    cache->stale_until = ++cache->leases.turns;
+}
+
 /* Returns until when a lease covers the directory for data from this turn (K1), or 0 if none does
  * now. Under a partial lease, what the user wrote may be unreadable and so never recalled. */
 static uint64_t covered_until(const struct core_cache *cache, const struct cache_name *directory,
@@ -322,7 +333,8 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
     unsigned below = flags & (CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW);
     bool is_current = is_calm(name, below | 1 << STAMP_SELF, turn) && /* K2 */
                       (name->written < turn || flags & CAIRN_KEEP_WRITTEN);
-    bool is_valid = is_current && valid_until(cache, name, turn, flags, now_us) > 0;
+    bool is_valid = is_current && was_linearizable(cache, turn) &&
+                    valid_until(cache, name, turn, flags, now_us) > 0;
     if (!(flags & (CAIRN_KEEP_ABSENT | ENTRY_IS_READING))) {
         name->exists = ++cache->leases.turns; /* K3 */
     } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_MUTE_ADDS]) {
@@ -390,7 +402,7 @@ struct cairn_kept *core_cache_find(struct core_cache *cache, struct span path)
 bool core_cache_complete(struct core_cache *cache, struct span path, uint64_t turn, uint64_t now_us)
 {
     struct cache_name *directory = directory_of(cache, path, true);
-    if (!directory || directory->incomplete > turn ||
+    if (!directory || directory->incomplete > turn || !was_linearizable(cache, turn) ||
         covered_until(cache, directory, CACHE_LEASE_DIRECTORY, turn, 0, now_us) == 0) {
         return false;
     }

@@ -41,6 +41,8 @@ void core_cache_stats(const struct core_cache *cache, struct cairn_keep_stats *o
 /* For tests: sets the recalls per second that a lease tolerates, and the unknown names kept. */
 void core_cache_tune(struct core_cache *cache, uint32_t recalls_max, uint32_t idle_max);
 
+/* Reads until now may have been stale (core_read_stale), so their results are not cached. */
+void core_cache_note_stale(struct core_cache *cache);
 /* call.c calls this before each attempt of a write that has its session number. Returns 0 if it may
  * be sent, ERR_BUSY if it must wait in core->window, or ERR_NO_MEMORY. */
 int core_cache_begin_write(struct core_cache *cache, const struct operation *operation);

@@ -379,6 +379,16 @@ static void an_unknown_outcome_ends_the_exemption_of_that_write(void **state)
     assert_true(fill(&kept, "a/b", 0));
 }
 
+static void stale_reads_are_not_cached(void **state)
+{
+    uint64_t turn = core_cache_turn(cache);
+    core_read_stale(fake->core, true);
+    assert_false(fill(&kept, "a/b", 0));
+    core_read_stale(fake->core, false);
+    assert_false(fill_at(&kept, "a/b", turn, 0) || complete("a/", turn));
+    assert_true(fill(&kept, "a/b", 0));
+}
+
 static void distant_nodes_are_asked_for_no_lease(void **state)
 {
     core_cache_close(cache);
@@ -407,6 +417,7 @@ int main(void)
         TEST(a_refused_tree_falls_back_to_its_directory),
         TEST(an_own_write_waits_for_its_drops_and_refills),
         TEST(an_unknown_outcome_ends_the_exemption_of_that_write),
+        TEST(stale_reads_are_not_cached),
         TEST(distant_nodes_are_asked_for_no_lease),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
