@@ -80,7 +80,7 @@ struct keeper {
 };
 
 struct kept_part {
-    uint32_t names, read_percent, slow_percent, below_percent;
+    uint32_t names, read_percent, slow_percent, below_percent, pause_one_in;
     uint64_t next_value, looks, absent_looks, refills;
     uint32_t next_final;
     struct history histories[KEYS_MAX];
@@ -324,7 +324,7 @@ static void on_look(struct schedule_event *event)
     if (core_due_us(keeper->caller->core) <= caller_now_us(keeper->caller)) {
         caller_rouse(keeper->caller);
     }
-    if (!workload->calm_since_us && random_one_in(random, 15000)) {
+    if (!workload->calm_since_us && random_one_in(random, own->pause_one_in)) {
         env_sim_pause(keeper->caller->env,
                       workload->schedule->now_us + random_below(random, PAUSE_US));
     }
@@ -688,6 +688,22 @@ static void ask_write(struct session *session, uint32_t key)
     free_writes(&writes);
 }
 
+/* Sends a write and gives it up at once, so that it may land after the read that follows. */
+static void ask_abandoned_write(struct session *session, uint32_t key)
+{
+    struct core *core = session->caller->core;
+    uint64_t id, now_us = caller_now_us(session->caller);
+    struct writes writes = { 0 };
+    begin_writes(session);
+    int status = core_submit(core, add_write(session, &writes, key, true), NULL, NULL, now_us, &id);
+    CHECK(status == 0);
+    op_of(session, 0)->outcome = LINEAR_UNKNOWN;
+    free_writes(&writes);
+    core_step(core, now_us);
+    core_abandon(core, id);
+    ask_read(session, key, false);
+}
+
 static void hear_transaction(struct session *session, const struct cairn_outcome *outcome)
 {
     const struct kept_session *asking = session->own;
@@ -740,6 +756,8 @@ static void kept_ask(struct session *session)
         } else {
             ask_read(session, key + (key % 6 == 0 && random_percent(random, 40)), false);
         }
+    } else if (random_percent(random, 1) && !session->part->workload->calm_since_us) {
+        ask_abandoned_write(session, key);
     } else if (key != other && random_percent(random, 30)) {
         ask_transaction(session, key, other);
     } else {
@@ -802,6 +820,7 @@ static void kept_begin(struct part *part)
     own->names = (uint32_t)random_between(&part->random, 4, NAMES_MAX);
     own->read_percent = (uint32_t)random_between(&part->random, 75, 99);
     own->below_percent = (uint32_t)random_between(&part->random, 3, 40);
+    own->pause_one_in = random_percent(&part->random, 30) ? 1500 : 15000;
     own->slow_percent = (uint32_t)random_below(&part->random, 30);
 }
 
