@@ -187,9 +187,8 @@ void caller_init_process(struct caller *caller, const struct caller_config *conf
     caller->due.fire = caller_due;
 }
 
-void caller_init(struct caller *caller, const struct caller_config *config)
+static void open_core(struct caller *caller, const struct caller_config *config)
 {
-    caller_init_process(caller, config);
     struct core_options options = { .endpoints = config->endpoints,
                                     .program = "sim",
                                     .timeout_ms = config->timeout_ms,
@@ -266,6 +265,28 @@ void caller_break_links(struct caller *caller)
         }
     }
     caller_wake(caller);
+}
+
+void caller_init(struct caller *caller, const struct caller_config *config)
+{
+    caller_init_process(caller, config);
+    open_core(caller, config);
+}
+
+void caller_init_beside(struct caller *caller, const struct caller *first,
+                        const struct caller_config *config)
+{
+    *caller = (struct caller){ .env = first->env, .step.run = caller_step, .due.fire = caller_due };
+    list_init(&caller->links);
+    open_core(caller, config);
+}
+
+void caller_close(struct caller *caller)
+{
+    struct core *core = caller->core;
+    caller->core = NULL;
+    core_close(core);
+    env_timer_stop(&caller->env->env, &caller->due);
 }
 
 void caller_kill(struct caller *caller)

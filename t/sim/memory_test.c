@@ -8,21 +8,20 @@
  * And bounds: a client that asks and does not read must not fill the memory either. */
 #include "sim/memory_test.h"
 
-#include <ftw.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "node/node_private.h"
 #include "server/server.h"
 #include "sim/caller.h"
+#include "sim/small_cluster.h"
 #include "wire/message.h"
 
 enum {
-    NODES = 3,
+    NODES = SMALL_CLUSTER_NODES,
     CALLER = NODES,
     CLIENT = MEM_KINDS, /* one more kind: what the client library asks for */
     KINDS,
@@ -38,19 +37,7 @@ enum {
 };
 
 struct cluster {
-    struct schedule schedule;
-    struct network network;
-    struct random random;
-    char directory[96], bootstrap[256];
-    struct test_node {
-        char name[16], host[32], address[48], *data;
-        struct env_sim *env;
-        struct disk *disk;
-        struct server *server;
-        struct logger logger;
-        struct mem_gates gates;
-        bool has_stopped;
-    } nodes[NODES];
+    struct small_cluster base;
     struct caller caller;
     struct mem_gate client_gate;
     struct schedule_event poke; /* lets the client look at what was submitted */
@@ -70,146 +57,36 @@ struct cluster {
 
 /* --- The cluster */
 
-static void quiet(void *ctx, enum logger_level level, const char *text)
-{
-}
-
-static void on_stopped(void *ctx, int status, const char *text)
-{
-    ((struct test_node *)ctx)->has_stopped = true;
-    printf("# a node stopped: %s\n", text);
-}
-
-static void make_node(struct cluster *cluster, uint32_t number)
-{
-    struct test_node *node = &cluster->nodes[number];
-    node->data = mem_printf("%s/%s", cluster->directory, node->name);
-    node->disk = disk_new(number + 1, 1ull << 40);
-    disk_prepare(node->disk, node->data);
-    CHECK(mkdir(node->data, 0700) == 0);
-    node->env =
-        env_sim_new(&cluster->schedule, &cluster->network, node->disk, number, node->host, 7);
-    node->env->env.gates = &node->gates;
-    node->env->is_real_too = true;
-    node->logger = (struct logger){ .level = LOGGER_ERROR, .write = quiet };
-}
-
-static void boot_node(struct cluster *cluster, uint32_t number)
-{
-    struct test_node *node = &cluster->nodes[number];
-    env_sim_boot(node->env);
-    struct node_config config = {
-        .name = node->name,
-        .data = node->data,
-        .listen = node->address,
-        .bootstrap = cluster->bootstrap,
-        .insecure = true,
-        .cluster_name = "memory",
-        .partitions = 16,
-        .replicas = NODES,
-        .flush_bytes = 64 << 10,
-        .overlay_bytes = 64 << 20,
-        .flush_idle_ms = 200,
-        .log_bytes = 1 << 20,
-        .log_segment_bytes = 512 << 10,
-        .log_cache_bytes = 64 << 10,
-        .map_bytes = 256 << 20,
-        .scrub_interval_ms = 60000,
-        .image_chunk_bytes = 4 << 10,
-        .image_bytes_per_second = 64 << 20,
-        .store_no_sync = true,
-        .on_stopped = on_stopped,
-        .ctx = node,
-    };
-    struct err err = { 0 };
-    int status = server_start(&node->env->env, &node->logger, &config, &node->server, &err);
-    CHECK(status == 0);
-}
-
-static void run_for(struct cluster *cluster, uint64_t us)
-{
-    uint64_t until_us = cluster->schedule.now_us + us;
-    struct schedule_event *event;
-    while ((event = schedule_next(&cluster->schedule, until_us)) != NULL) {
-        env_sim_step(&cluster->schedule, event);
-    }
-}
-
 static void do_nothing(struct schedule_event *event)
 {
 }
 
 static void cluster_begin(struct cluster *cluster)
 {
-    char endpoints[256] = "", *bootstrap = cluster->bootstrap;
-    snprintf(cluster->directory, sizeof cluster->directory, "%s/cairn-memory-%d",
-             access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp", (int)getpid());
-    CHECK(mkdir(cluster->directory, 0700) == 0);
-    schedule_init(&cluster->schedule, SECOND_US);
-    network_init(&cluster->network, &cluster->schedule, 7);
-    cluster->network.cut_percent = 20;
-    cluster->network.window_bytes = 256 << 10;
-    cluster->random = random_stream(7, 1);
-    for (uint32_t i = 0; i <= NODES; i++) {
-        for (uint32_t j = 0; j <= NODES; j++) {
-            cluster->network.latency_us[i][j] = 100;
-        }
-    }
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct test_node *node = &cluster->nodes[i];
-        snprintf(node->name, sizeof node->name, "n%u", i + 1);
-        snprintf(node->host, sizeof node->host, "127.0.0.%u", i + 1);
-        snprintf(node->address, sizeof node->address, "%s:7400", node->host);
-        size_t used = strlen(bootstrap);
-        snprintf(bootstrap + used, sizeof cluster->bootstrap - used, "%s%s=%s", i ? "," : "",
-                 node->name, node->address);
-        used = strlen(endpoints);
-        snprintf(endpoints + used, sizeof endpoints - used, "%s%s", i ? "," : "", node->address);
-    }
-    for (uint32_t i = 0; i < NODES; i++) {
-        make_node(cluster, i);
-        boot_node(cluster, i);
-    }
-    struct caller_config config = { .schedule = &cluster->schedule,
-                                    .network = &cluster->network,
-                                    .random = &cluster->random,
+    small_cluster_begin(&cluster->base, "memory");
+    struct caller_config config = { .schedule = &cluster->base.schedule,
+                                    .network = &cluster->base.network,
+                                    .random = &cluster->base.random,
                                     .machine = CALLER,
                                     .seed = 7,
-                                    .endpoints = endpoints,
+                                    .endpoints = cluster->base.endpoints,
                                     .timeout_ms = 5000,
                                     .gate = &cluster->client_gate };
     caller_init(&cluster->caller, &config);
     cluster->poke = (struct schedule_event){ .run = do_nothing, .owner = cluster->caller.env };
     cluster->large = mem_alloc(LARGE_BYTES);
     memset(cluster->large, 'L', LARGE_BYTES);
-    run_for(cluster, 5 * SECOND_US);
-}
-
-static int remove_one(const char *path, const struct stat *stat, int type, struct FTW *ftw)
-{
-    return remove(path);
+    small_cluster_run(&cluster->base, 5 * SECOND_US);
 }
 
 static void cluster_end(struct cluster *cluster)
 {
     caller_kill(&cluster->caller);
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct test_node *node = &cluster->nodes[i];
-        env_sim_kill(node->env, ENV_SIM_CRASH);
-        server_abandon(node->server);
-        env_sim_reap(node->env);
-    }
-    network_fini(&cluster->network);
+    small_cluster_end(&cluster->base);
     caller_fini(&cluster->caller);
-    for (uint32_t i = 0; i < NODES; i++) {
-        env_sim_free(cluster->nodes[i].env);
-        disk_free(cluster->nodes[i].disk);
-        mem_free(cluster->nodes[i].data);
-    }
-    schedule_fini(&cluster->schedule);
+    schedule_fini(&cluster->base.schedule);
     buf_fini(&cluster->value);
     mem_free(cluster->large);
-    nftw(cluster->directory, remove_one, 16, FTW_DEPTH | FTW_PHYS);
 }
 
 /* --- Gates */
@@ -220,7 +97,7 @@ static struct mem_gate *gate_of(struct cluster *cluster, int kind, uint32_t n)
     if (kind == CLIENT) {
         return n == 0 ? &cluster->client_gate : NULL;
     }
-    return n < NODES ? &cluster->nodes[n].gates.of[kind] : NULL;
+    return n < NODES ? &cluster->base.nodes[n].gates.of[kind] : NULL;
 }
 
 static void arm(struct cluster *cluster, int kind, uint64_t n, uint64_t more)
@@ -262,13 +139,13 @@ static void on_done(void *arg, struct cairn_result *result)
 
 static int wait_for(struct cluster *cluster)
 {
-    uint64_t until_us = cluster->schedule.now_us + 20 * SECOND_US;
+    uint64_t until_us = cluster->base.schedule.now_us + 20 * SECOND_US;
     caller_wake(&cluster->caller);
-    schedule_add(&cluster->schedule, &cluster->poke, cluster->schedule.now_us);
+    schedule_add(&cluster->base.schedule, &cluster->poke, cluster->base.schedule.now_us);
     while (!cluster->is_answered) {
-        struct schedule_event *event = schedule_next(&cluster->schedule, until_us);
+        struct schedule_event *event = schedule_next(&cluster->base.schedule, until_us);
         CHECK(event); /* every request is answered in time */
-        env_sim_step(&cluster->schedule, event);
+        env_sim_step(&cluster->base.schedule, event);
     }
     return cluster->status;
 }
@@ -604,7 +481,7 @@ static int ask_topology(struct cluster *cluster)
 static void prepare_ask(struct cluster *cluster)
 {
     for (int i = 0; i < 20 && ask_status(cluster) != 0; i++) {
-        run_for(cluster, SECOND_US / 2);
+        small_cluster_run(&cluster->base, SECOND_US / 2);
     }
 }
 
@@ -707,7 +584,7 @@ static bool storm(struct cluster *cluster, const struct verb *verb)
     bool is_good = !is_fair(verb, status) || verb->look(cluster, status);
     is_good = is_good && (is_fair(verb, status) || status == ERR_UNAVAILABLE ||
                           status == ERR_TIMEOUT || status == ERR_UNKNOWN_OUTCOME);
-    run_for(cluster, 3 * SECOND_US);
+    small_cluster_run(&cluster->base, 3 * SECOND_US);
     if (verb->prepare) {
         verb->prepare(cluster);
     }
@@ -734,8 +611,8 @@ static bool fill(struct cluster *cluster)
 /* All partitions of the third node have applied what those of the first have. */
 static bool is_level(struct cluster *cluster)
 {
-    const struct node *first = server_node(cluster->nodes[0].server);
-    const struct node *last = server_node(cluster->nodes[NODES - 1].server);
+    const struct node *first = server_node(cluster->base.nodes[0].server);
+    const struct node *last = server_node(cluster->base.nodes[NODES - 1].server);
     for (size_t i = 0; i < first->groups.count; i++) {
         if (!last->groups.replicas || !last->groups.replicas[i] ||
             replica_is_damaged(last->groups.replicas[i]) ||
@@ -750,17 +627,17 @@ static bool is_level(struct cluster *cluster)
 /* Every few milliseconds an allocation for an image fails, sooner or later after the last. */
 static bool heals_by_images(struct cluster *cluster)
 {
-    struct test_node *last = &cluster->nodes[NODES - 1];
+    struct test_node *last = &cluster->base.nodes[NODES - 1];
     env_sim_kill(last->env, ENV_SIM_CRASH);
     server_abandon(last->server);
     env_sim_reap(last->env);
-    run_for(cluster, 2 * SECOND_US);
+    small_cluster_run(&cluster->base, 2 * SECOND_US);
     bool is_filled = fill(cluster);
-    run_for(cluster, 2 * SECOND_US);
-    boot_node(cluster, NODES - 1);
+    small_cluster_run(&cluster->base, 2 * SECOND_US);
+    small_cluster_boot(&cluster->base, NODES - 1);
     for (uint64_t round = 0; round < 1200 && !is_level(cluster); round++) {
         arm(cluster, MEM_IMAGE, 1 + round * 7 % IMAGE_STRIDE, 0);
-        run_for(cluster, SECOND_US / 10);
+        small_cluster_run(&cluster->base, SECOND_US / 10);
         disarm(cluster, MEM_IMAGE);
     }
     return is_filled && is_level(cluster) &&
@@ -830,18 +707,18 @@ static size_t greedy_run(struct cluster *cluster, struct greedy *greedy)
 {
     struct err err;
     size_t before = memory_used(), most = before;
-    int status = env_connect(greedy->env, cluster->nodes[0].address, &greedy_events, greedy,
+    int status = env_connect(greedy->env, cluster->base.nodes[0].address, &greedy_events, greedy,
                              &greedy->conn, &err);
     CHECK(status == 0);
     for (int i = 0; i < 300; i++) {
-        run_for(cluster, SECOND_US / 100);
+        small_cluster_run(&cluster->base, SECOND_US / 100);
         size_t used = memory_used();
         most = used > most ? used : most;
     }
     if (greedy->conn) {
         env_conn_close(greedy->env, greedy->conn);
     }
-    run_for(cluster, SECOND_US);
+    small_cluster_run(&cluster->base, SECOND_US);
     CHECK(!greedy->conn);
     buf_fini(&greedy->sending);
     printf("# the process grew by %zu MiB\n", (most - before) >> 20);
@@ -881,7 +758,7 @@ static bool nobody_stopped(const struct cluster *cluster)
 {
     bool has_stopped = false;
     for (int i = 0; i < NODES; i++) {
-        has_stopped = has_stopped || cluster->nodes[i].has_stopped;
+        has_stopped = has_stopped || cluster->base.nodes[i].has_stopped;
     }
     return !has_stopped;
 }
@@ -910,7 +787,7 @@ void memory_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx
     bool is_right = true;
     for (size_t i = 0; i < 5 * VERBS; i++) {
         is_right = storm(cluster, &verbs[i % VERBS]) && is_right;
-        run_for(cluster, SECOND_US / 10);
+        small_cluster_run(&cluster->base, SECOND_US / 10);
     }
     ok(ctx, is_right, "memory: each verb while all allocations fail for a while");
     ok(ctx, heals_by_images(cluster),
