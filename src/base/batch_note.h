@@ -15,7 +15,8 @@
  *        …    … tokens (file_id_token), 8 bytes each, of the directories that arrive at or below the
  *               new prefix; the notes that they once left there are removed
  *
- * Notes lock nothing and cannot fail. Unpacked spans point into the item. */
+ * The note of a file locks nothing, because its transaction writes both keys. The note of a
+ * directory locks both prefixes (store/store_notes.h). Unpacked spans point into the item. */
 #ifndef BASE_BATCH_NOTE_H
 #define BASE_BATCH_NOTE_H
 
@@ -26,6 +27,7 @@ enum {
     BATCH_FILE_NOTE_HEAD_BYTES = 8,
     BATCH_DIRECTORY_NOTE_HEAD_BYTES = 12,
     BATCH_NOTE_TOKEN_BYTES = 8,
+    BATCH_DIRECTORY_NOTES_MAX = 256, /* per transaction; bounds the range locks that it takes */
 };
 
 struct batch_note {

@@ -29,6 +29,14 @@ static inline bool key_is_directory(struct span key)
     return key.size > 0 && key.data[key.size - 1] == '/';
 }
 
+/* Returns the least key above all keys of a directory. It has the size of `prefix`, in `room`. */
+static inline struct span directory_end(struct span prefix, uint8_t *room)
+{
+    memcpy(room, prefix.data, prefix.size);
+    room[prefix.size - 1] = '/' + 1;
+    return span_of(room, prefix.size);
+}
+
 /* The *ancestors* of a key are the ids of the directories above it, 8 bytes each: the first belongs
  * to the prefix that ends with the key's first slash, and so on. The list may end early, and an id
  * of 0 is not checked. A key has room for no more directories with names than the limit. */

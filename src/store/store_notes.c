@@ -26,6 +26,7 @@
 #include "base/file_id.h"
 #include "base/hlc.h"
 #include "store/store_private.h"
+#include "store/store_range.h"
 
 enum { KIND_NOTES = 'N', BUCKET_KEY_BYTES = 3, NOTE_HEAD_BYTES = 20 };
 
@@ -142,6 +143,31 @@ int store_notes_judge(struct store_replica *replica, struct span key, struct spa
     int rc = store_notes_follow(replica, key, 0, ancestors, &note, err);
     *status = rc == 0 ? ERR_MOVED : 0;
     return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+/* --- Locking */
+
+static bool prefix_conflicts(const struct store_replica *replica, struct span prefix)
+{
+    LIST_FOR(link, &replica->txns->ranges)
+    {
+        const struct txn_range *lock = container_of(link, struct txn_range, link);
+        if (lock->is_renamed &&
+            (span_has_prefix(lock->from, prefix) || span_has_prefix(prefix, lock->from))) {
+            return true;
+        }
+    }
+    uint8_t room[LIMIT_KEY_BYTES];
+    struct batch_range range = { .from = prefix, .to = directory_end(prefix, room) };
+    return store_range_conflicts(replica, &range);
+}
+
+bool store_notes_conflict(const struct store_replica *replica, const struct batch_item *item)
+{
+    struct batch_note note;
+    bool is_sound = batch_note_unpack(item, &note);
+    CHECK(is_sound && item->kind == BATCH_DIRECTORY_NOTE);
+    return prefix_conflicts(replica, note.from) || prefix_conflicts(replica, note.to);
 }
 
 /* --- Writing */

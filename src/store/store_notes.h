@@ -6,6 +6,7 @@
 #ifndef STORE_STORE_NOTES_H
 #define STORE_STORE_NOTES_H
 
+#include "base/batch.h"
 #include "store/store.h"
 
 enum {
@@ -28,6 +29,12 @@ int store_notes_follow(struct store_replica *replica, struct span key, uint64_t 
 /* Sets *status to ERR_MOVED if one of the key's ancestors has left a note, and otherwise to 0. */
 int store_notes_judge(struct store_replica *replica, struct span key, struct span ancestors,
                       int *status, struct err *err);
+
+/* Whether a BATCH_DIRECTORY_NOTE must wait for a prepared transaction. A prepared note holds range
+ * locks on its old and new prefix, so that creates and reads of notes wait for its outcome. Unlike
+ * other range locks, those of two notes exclude each other. Otherwise a partition in which neither
+ * rename writes a key could settle two renames of one directory in the wrong order. */
+bool store_notes_conflict(const struct store_replica *replica, const struct batch_item *item);
 
 /* The changes that the notes of one transaction make. A zeroed struct has none. */
 struct note_plan {

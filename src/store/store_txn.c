@@ -25,6 +25,7 @@
  *       table ensures that it never will be. */
 #include "store/store_private.h"
 
+#include "base/batch_note.h"
 #include "base/check.h"
 #include "base/hlc.h"
 #include "base/internal_key.h"
@@ -166,13 +167,24 @@ static int judge(const struct store_planned *planned, const struct batch_item *i
     return is_other ? ERR_CONDITION_FAILED : planned->status;
 }
 
-/* Checks the range conditions among the items. Reports a failure like make_plan. */
+/* Checks the range conditions and the notes of directories among the items, both of which lock
+ * ranges. Reports a failure like make_plan. */
 static int check_ranges(struct store_replica *replica, struct span items,
                         struct store_result *result, struct err *err)
 {
     struct range_cost cost = { 0 };
     struct batch_item item;
-    for (size_t at = 0; batch_next(&items, &item); at++) {
+    for (size_t at = 0, notes = 0; batch_next(&items, &item); at++) {
+        if (item.kind == BATCH_DIRECTORY_NOTE) {
+            /* Only a client that ignores the limit exceeds it. */
+            result->status = ++notes > BATCH_DIRECTORY_NOTES_MAX  ? ERR_CONDITION_FAILED
+                             : store_notes_conflict(replica, &item) ? ERR_LOCKED
+                                                                    : 0;
+            if (result->status != 0) {
+                result->version = at;
+                return 0;
+            }
+        }
         if (item.kind != BATCH_RANGE) {
             continue;
         }
@@ -199,7 +211,7 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
     bool has_ranges = false, has_notes = false;
     for (struct span rest = items; batch_next(&rest, &item);) {
         count++;
-        has_ranges = has_ranges || item.kind == BATCH_RANGE;
+        has_ranges = has_ranges || batch_names_group(&item);
         has_notes = has_notes || batch_is_note(&item);
     }
     if (has_ranges && !settles) {
@@ -736,8 +748,8 @@ static bool meets_lock(void *ctx, const struct batch_item *item)
         struct batch_range range = batch_range_unpack(item);
         return store_range_conflicts(replica, &range);
     }
-    if (!batch_has_record(item)) {
-        return false;
+    if (batch_is_note(item)) {
+        return item->kind == BATCH_DIRECTORY_NOTE && store_notes_conflict(replica, item);
     }
     bool is_locked = store_is_locked(replica, item->key, batch_writes(item), UINT64_MAX);
     if (is_locked && batch_writes(item)) {

@@ -3,8 +3,10 @@
  * fails. */
 #include "store/txn_table.h"
 
+#include "base/batch_note.h"
 #include "base/batch_range.h"
 #include "base/check.h"
+#include "base/file_id.h"
 #include "base/hash.h"
 
 enum node_kind { NODE_LOCK, NODE_PREPARED, NODE_DECISION, NODE_STAGED, NODE_LARGE };
@@ -155,21 +157,43 @@ static void add_range_lock(struct txn_prepared *prepared, const struct batch_ite
     prepared->range_keys += range.summary.keys;
 }
 
+static struct batch_note note_of(const struct batch_item *item)
+{
+    struct batch_note note;
+    bool is_sound = batch_note_unpack(item, &note);
+    CHECK(is_sound); /* batch_next has checked it */
+    return note;
+}
+
+/* Locks a prefix of a directory's note. Its upper bound goes to `room`; returns the end of that. */
+static uint8_t *add_prefix_lock(struct txn_prepared *prepared, struct span prefix, uint8_t *room)
+{
+    prepared->ranges[prepared->range_count++] = (struct txn_range){
+        .owner = prepared, .from = prefix, .to = directory_end(prefix, room), .is_renamed = true
+    };
+    return room + prefix.size;
+}
+
 struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id *id,
                                       uint64_t index, struct blob *bytes, struct span value)
 {
     struct txn_part part;
     struct batch_item item;
-    size_t lock_count = 0, range_count = 0;
+    size_t lock_count = 0, range_count = 0, bound_bytes = 0;
     bool is_sound = txn_part_unpack(value, &part);
     CHECK(is_sound && part.stage == TXN_PREPARE);
     for (struct span rest = part.items; batch_next(&rest, &item);) {
         lock_count += batch_has_record(&item);
         range_count += item.kind == BATCH_RANGE;
+        if (item.kind == BATCH_DIRECTORY_NOTE) {
+            struct batch_note note = note_of(&item);
+            range_count += 2;
+            bound_bytes += note.from.size + note.to.size;
+        }
     }
     struct txn_prepared *prepared =
         mem_try_zalloc(gate, sizeof *prepared + lock_count * sizeof prepared->locks[0] +
-                                 range_count * sizeof *prepared->ranges);
+                                 range_count * sizeof *prepared->ranges + bound_bytes);
     if (!prepared) {
         return NULL;
     }
@@ -179,9 +203,14 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
     prepared->bytes = blob_ref(bytes);
     prepared->part = part;
     prepared->ranges = (struct txn_range *)&prepared->locks[lock_count];
+    uint8_t *bounds = (uint8_t *)&prepared->ranges[range_count];
     for (struct span rest = part.items; batch_next(&rest, &item);) {
         if (item.kind == BATCH_RANGE) {
             add_range_lock(prepared, &item);
+        } else if (item.kind == BATCH_DIRECTORY_NOTE) {
+            struct batch_note note = note_of(&item);
+            bounds = add_prefix_lock(prepared, note.from, bounds);
+            bounds = add_prefix_lock(prepared, note.to, bounds);
         } else if (batch_has_record(&item)) {
             add_key_lock(prepared, &item);
         }

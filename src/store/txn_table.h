@@ -39,6 +39,7 @@ struct txn_range {
     struct list link; /* in table->ranges */
     const struct txn_prepared *owner;
     struct span from, to; /* point into the owner's part; empty: unbounded */
+    bool is_renamed;      /* the old or new prefix of a directory's note; `to` is the owner's copy */
     bool has_waiter;      /* local: a write has waited for this lock (store_range.h) */
 };
 

@@ -19,13 +19,12 @@ static int pack_file(const struct batch_note *note, txn_moves_add *add, void *ct
 static const struct cairn_range *find_cover(const struct cairn_transaction *transaction,
                                             struct span prefix)
 {
-    uint8_t end[LIMIT_KEY_BYTES];
-    memcpy(end, prefix.data, prefix.size);
-    end[prefix.size - 1]++; /* the prefix ends in '/' */
+    uint8_t room[LIMIT_KEY_BYTES];
+    struct span end = directory_end(prefix, room);
     for (size_t i = 0; i < transaction->range_count; i++) {
         const struct cairn_range *range = transaction->ranges[i];
         if (span_compare(range->from, prefix) <= 0 &&
-            (range->to.size == 0 || span_compare(range->to, span_of(end, prefix.size)) >= 0)) {
+            (range->to.size == 0 || span_compare(range->to, end) >= 0)) {
             return range;
         }
     }
@@ -106,8 +105,14 @@ int txn_moves_pack(struct core *core, const struct cairn_transaction *transactio
 {
     const char *text = NULL;
     int status = 0;
-    for (size_t i = 0; i < transaction->move_count && status == 0; i++) {
-        status = pack_move(core, transaction, &transaction->moves[i], add, ctx, &text);
+    for (size_t i = 0, directories = 0; i < transaction->move_count && status == 0; i++) {
+        const struct cairn_move *move = &transaction->moves[i];
+        status = pack_move(core, transaction, move, add, ctx, &text);
+        directories += key_is_directory(span_of(move->from, move->from_size));
+        if (directories > BATCH_DIRECTORY_NOTES_MAX) {
+            text = "a transaction can move at most 256 directories";
+            status = ERR_LIMIT;
+        }
     }
     if (status != 0) {
         core_set_error(core, status, text);

@@ -10,7 +10,7 @@
 /* Adds an item, which is borrowed for the call. Returns 0 or an error. */
 typedef int txn_moves_add(void *ctx, const struct batch_item *item);
 
-/* Calls `add` for each item that the transaction's moves need. Returns 0, ERR_USAGE,
+/* Calls `add` for each item that the transaction's moves need. Returns 0, ERR_USAGE, ERR_LIMIT,
  * ERR_KEY_TOO_LONG, ERR_NO_MEMORY or the error of `add`, and sets the handle's error. */
 int txn_moves_pack(struct core *core, const struct cairn_transaction *transaction,
                    txn_moves_add *add, void *ctx);

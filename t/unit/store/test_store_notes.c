@@ -239,6 +239,29 @@ static void a_note_appears_when_its_transaction_commits(void **state)
     assert_int_equal(fixture_scrub(fixture, 1 << 20), 0);
 }
 
+static void renames_of_one_directory_exclude_each_other(void **state)
+{
+    struct fixture *fixture = *state;
+    static const struct {
+        const char *from, *to;
+        int status;
+    } others[] = { { "d/b/", "c/", ERR_LOCKED },
+                   { "c/", "a/", ERR_LOCKED },
+                   { "d/", "c/", ERR_LOCKED },
+                   { "d/b/x/", "c/", ERR_LOCKED },
+                   { "d/bb/", "aa/", 0 } };
+    struct buf items = { 0 };
+    add_note(&items, 7, "a/", "d/b/");
+    assert_int_equal(transact(fixture, TXN_PREPARE, &items), 0);
+    fixture_flush(fixture);
+    fixture_reopen(fixture);
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        add_note(&items, 8, others[i].from, others[i].to);
+        assert_int_equal(transact(fixture, TXN_ALONE, &items), others[i].status);
+    }
+    assert_int_equal(create_below(fixture, "d/b/f", 9), ERR_LOCKED);
+}
+
 /* Returns the next id after `id` whose note at "f" shares the bucket of the id 1. */
 static uint64_t next_neighbour(uint64_t id)
 {
@@ -324,6 +347,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_note_appears_when_its_transaction_commits, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_bucket_drops_its_oldest_and_expired_notes, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(renames_of_one_directory_exclude_each_other, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(renames_of_files_evict_no_directory, setup, teardown),
     };
