@@ -51,6 +51,7 @@ static const struct workload_module *const modules[WORKLOAD_COUNT] = {
     [WORKLOAD_KEPT] = &workload_kept,
     [WORKLOAD_LOOK] = &workload_look,
     [WORKLOAD_RANGES] = &workload_ranges,
+    [WORKLOAD_RENAMES] = &workload_renames,
 };
 
 const char *workload_name(enum workload_kind kind)
@@ -142,7 +143,7 @@ uint64_t session_place(struct session *session)
 
 enum linear_outcome session_outcome(enum cairn_verb verb, int status)
 {
-    bool is_read = verb == CAIRN_GET || verb == CAIRN_GET_META;
+    bool is_read = verb == CAIRN_GET || verb == CAIRN_GET_META || verb == CAIRN_FOLLOW;
     switch (status) {
     case 0:
         return LINEAR_OK;
@@ -151,6 +152,7 @@ enum linear_outcome session_outcome(enum cairn_verb verb, int status)
     case CAIRN_EXISTS:
     case CAIRN_CONDITION_FAILED:
     case CAIRN_FENCED:
+    case CAIRN_MOVED:
         return LINEAR_REFUSED;
     case CAIRN_UNSUPPORTED:
         return LINEAR_NOTHING;
@@ -171,7 +173,8 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
 {
     const struct workload *workload = session->part->workload;
     enum workload_kind kind = session->part->kind;
-    bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES;
+    bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES ||
+                         kind == WORKLOAD_RENAMES;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
 }
@@ -301,6 +304,12 @@ static bool was_held_by_flush(const struct session *session)
     return writes && session->flush_waits != session->part->workload->flush_waits;
 }
 
+/* Whether the call was refused because some node may still be an older build. */
+static bool is_too_new(const struct session *session, int status)
+{
+    return status == CAIRN_UNSUPPORTED && session->part->workload->config.has_older_builds;
+}
+
 static void on_answers(void *arg, struct cairn_result *results, size_t count)
 {
     struct session *session = arg;
@@ -312,7 +321,9 @@ static void on_answers(void *arg, struct cairn_result *results, size_t count)
     end_call(session, "a call", CALM_US);
     CHECK(count == session->count);
     for (size_t i = 0; i < count; i++) {
-        judge_status(session, session->verbs[i], results[i].status);
+        if (session->part->kind != WORKLOAD_RENAMES || !is_too_new(session, results[i].status)) {
+            judge_status(session, session->verbs[i], results[i].status);
+        }
         schedule_note(workload->schedule,
                       results[i].meta.version * 64 + (uint64_t)-results[i].status);
     }
@@ -416,12 +427,6 @@ void session_call(struct session *session, const struct cairn_request *asked, si
 }
 
 /* --- Transactions */
-
-/* Whether the call was refused because some node may still be an older build. */
-static bool is_too_new(const struct session *session, int status)
-{
-    return status == CAIRN_UNSUPPORTED && session->part->workload->config.has_older_builds;
-}
 
 static bool is_time_over(const struct session *session)
 {

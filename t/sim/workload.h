@@ -32,6 +32,7 @@ enum workload_kind {
     WORKLOAD_KEPT,   /* what clients keep of what they read, in runs that are made for it */
     WORKLOAD_LOOK,   /* looks at folders in which keys come and go, in some runs */
     WORKLOAD_RANGES, /* transactions with range conditions, amid other writers of the ranges */
+    WORKLOAD_RENAMES, /* creates amid renames of their directories; runs beside WORKLOAD_RANGES */
     WORKLOAD_COUNT
 };
 const char *workload_name(enum workload_kind kind);

@@ -125,6 +125,6 @@ bool value_read(struct span key, struct span bytes, struct value *out);
 extern const struct workload_module workload_register, workload_recreate, workload_multi,
     workload_large, workload_set, workload_counter, workload_append, workload_scan,
     workload_consistency, workload_txn, workload_bank, workload_expiry, workload_moves,
-    workload_locks, workload_kept, workload_look, workload_ranges;
+    workload_locks, workload_kept, workload_look, workload_ranges, workload_renames;
 
 #endif

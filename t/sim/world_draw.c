@@ -262,7 +262,7 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_RANGES:
         world->mix = random_percent(draw, 70) ? 0 : 1u << random_below(draw, WORKLOAD_DRAWN);
         world->mix &= ~(1u << WORKLOAD_LARGE); /* the log's segments may be too small for it */
-        world->mix |= 1u << WORKLOAD_RANGES;
+        world->mix |= 1u << WORKLOAD_RANGES | 1u << WORKLOAD_RENAMES;
         return;
     default:
         return;
@@ -444,7 +444,7 @@ static void init_workload(struct world *world)
     uint64_t like = world->options->like ? world->options->like : world->options->seed;
     if (world->bias == BIAS_NONE && like >= RANGES_SEED &&
         random_percent(&ranges, RANGES_PERCENT)) {
-        world->mix |= 1u << WORKLOAD_RANGES;
+        world->mix |= 1u << WORKLOAD_RANGES | 1u << WORKLOAD_RENAMES;
         may_stop = false;
     }
     struct random *draw = &world->draw;
