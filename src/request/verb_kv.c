@@ -24,7 +24,8 @@
  * Keys whose end has come (store.h) are waited for in the same way, until they are removed; stale reads, which wait for nobody, take them for removed.
  *
  * Here: what an operation goes through. verb_kv_take.c takes requests apart, verb_kv_forward.c asks other
- * nodes and hears them, verb_kv_answer.c reads what may be read, judges it and answers. */
+ * nodes and hears them, verb_kv_answer.c reads what may be read, judges it and answers, and
+ * verb_kv_follow.c reads forwarding notes. */
 #include <stdio.h>
 
 #include "base/check.h"

@@ -15,6 +15,7 @@
  *   store_large.c     bytes of large values, and who frees them
  *   store_txn.c       transactions: many keys in one entry, and what is prepared for later
  *   store_range.c     conditions of transactions on key ranges
+ *   store_notes.c     forwarding notes of renamed files and directories
  *   store_expiry.c    keys that end, and fences
  *   store_directories.c   which replicas may have keys below which folder
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
