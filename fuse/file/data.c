@@ -63,38 +63,6 @@ static void *must(void *memory)
     return memory;
 }
 
-/* Applications see only EPROTO, so the log says why. Every request fails alike: once is enough. */
-static void log_cluster_mismatch(void)
-{
-    host_log_once(LOG_ERR, "another cluster answers at the addresses of the mounted one "
-                           "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
-}
-
-int data_errno(int code)
-{
-    switch (code) {
-    case 0:
-        return 0;
-    case CAIRN_BUSY: /* EAGAIN would promise that poll tells when to come back */
-        return EIO;
-    case CAIRN_ABORTED:
-        return EBUSY;
-    case CAIRN_CLUSTER_MISMATCH:
-        log_cluster_mismatch();
-        return cairn_error(code)->errno_value;
-    default:
-        return cairn_error(code)->errno_value;
-    }
-}
-
-uint32_t meta_type(const struct cairn_meta *meta)
-{
-    uint32_t type = meta->attributes.mask & CAIRN_ATTR_MODE ? meta->attributes.mode & S_IFMT : 0;
-    bool is_known = type == S_IFLNK || type == S_IFIFO || type == S_IFSOCK || type == S_IFCHR ||
-                    type == S_IFBLK;
-    return is_known ? type : 0;
-}
-
 /* --- Memory */
 
 void data_drop_bytes(struct data *data)
@@ -626,17 +594,6 @@ void data_create(struct data *data, const struct cairn_attributes *attributes, b
     data->is_local = data->is_left = data->is_lost = data->has_mark = false;
     data->base_version = data->base_size = 0;
     data->meta = (struct cairn_meta){ .time_us = now_us, .attributes = *attributes };
-}
-
-void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from)
-{
-    to->mask |= from->mask;
-    to->mode = from->mask & CAIRN_ATTR_MODE ? from->mode : to->mode;
-    to->uid = from->mask & CAIRN_ATTR_UID ? from->uid : to->uid;
-    to->gid = from->mask & CAIRN_ATTR_GID ? from->gid : to->gid;
-    to->flags = from->mask & CAIRN_ATTR_FLAGS ? from->flags : to->flags;
-    to->mtime_us = from->mask & CAIRN_ATTR_MTIME ? from->mtime_us : to->mtime_us;
-    to->expires_at_us = from->mask & CAIRN_ATTR_EXPIRES ? from->expires_at_us : to->expires_at_us;
 }
 
 void data_set_attributes(struct data *data, const struct cairn_attributes *attributes)

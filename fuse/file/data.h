@@ -11,6 +11,8 @@
 #include "client/cairn.h"
 #include "creator.h"
 #include "fuse/inode/inode.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
 
 /* How the bytes differ from the value that was read; greater is harder to reconcile with another
  * client's change. */
@@ -271,13 +273,7 @@ uint32_t data_origin(const void *key, size_t key_size);
 void data_rename(struct data_pool *pool, const struct data_hold *hold, const void *key,
                  size_t key_size);
 
-/* Sets in `to` what `from` names. */
-void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from);
 
-/* The type of what is no regular file: S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK; else 0. */
-uint32_t meta_type(const struct cairn_meta *meta);
 
-/* The errno of a code of cairn.h. */
-int data_errno(int code);
 
 #endif

@@ -338,7 +338,7 @@ static bool guess_place(struct data *data)
 {
     static const struct cairn_meta nothing;
     const struct cairn_meta *seen =
-        data->inode->has_fresh_meta ? &data->inode->fresh_meta : &nothing;
+        data->inode->has_meta ? &data->inode->meta : &nothing;
     const struct cairn_meta *known = data->has_meta ? &data->meta : &nothing;
     known = seen->version > known->version ? seen : known;
     data->has_place = !data_is_moving(known);

@@ -1,232 +1,576 @@
-/* The table of nodes.
+/* The inode table.
  *
- * A node is one path as one kind: a path that was a file and has become a directory (because
- * another client stored a key below it) is another node, since the kernel doesn't let a node change
- * its kind. A node lives as long as the kernel may name it (lookups) or something here uses it
- * (references); its number is never given again, so generations aren't needed.
+ * An inode stands for a file id, and its name says only where that file was seen last. When a name
+ * is found to lead to a record, inode_match applies the first rule that fits:
+ *
+ * 1. The name's inode has the record's id, or has no id yet. It stays.
+ * 2. Another inode has that id, so the file was renamed. That inode moves to the name. A closed
+ *    file does not while the kernel caches its old name, which would then seem valid again.
+ * 3. The name's inode is a closed file with the record's type, mode and owner. It is rebound to the
+ *    new id. Only system calls that were given the name can be using it, and they would otherwise
+ *    fail whenever another host replaces the file twice in a row.
+ * 4. The name's inode is displaced. names/locate.c finds out where it went, if it is used again.
  *
  * Invariants:
- *   I1  every node is in by_number and by_shown; it is in by_path unless detached.
- *   I2  no two living nodes show the same number, though a rename may leave one with the hash of
- *       another's path.
- *   I3  the root is never freed, detached or moved.
+ * I1. Every inode is indexed by number and by id. It is indexed by name unless it is displaced or
+ *     detached, and no name has two inodes.
+ * I2. An inode's path is its parent's path and its name. A parent outlives its children.
+ * I3. The root never moves and has no id: it is a prefix, whichever directory has that name.
  */
 #include "inode.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
+#include "base/hash.h"
+#include "fuse/sys/host.h"
+#include "record.h"
+
 enum { BUCKETS_MIN = 256 };
 
-static void *must(void *memory)
+/* --- Indexes */
+
+static uint64_t hash_name(const struct inode *directory, const char *name, size_t size)
 {
-    if (memory == NULL) {
-        abort();
+    return hash_bytes(name, size) + directory->number * 0x9e3779b97f4a7c15;
+}
+
+static struct inode **bucket(const struct inode_table *table, enum inode_index index, uint64_t hash)
+{
+    return &table->buckets[index][(hash ^ hash >> 32) & (table->bucket_count - 1)];
+}
+
+/* NULL if the inode does not belong in that index. */
+static struct inode **bucket_of(const struct inode_table *table, enum inode_index index,
+                                const struct inode *inode)
+{
+    if (index == INODE_BY_NAME) {
+        bool has_name = inode->parent != NULL && !inode->is_displaced && !inode->is_detached;
+        return has_name ? bucket(table, index,
+                                 hash_name(inode->parent, inode->name, strlen(inode->name)))
+                        : NULL;
     }
-    return memory;
+    uint64_t hash = index == INODE_BY_ID ? inode->id : inode->number;
+    return hash != 0 ? bucket(table, index, hash) : NULL;
 }
 
-/* Mixes all bits of a number into all bits (the finaliser of splitmix64). */
-static uint64_t mix(uint64_t value)
+static void index_add(struct inode_table *table, enum inode_index index, struct inode *inode)
 {
-    value = (value ^ (value >> 30)) * 0xbf58476d1ce4e5b9;
-    value = (value ^ (value >> 27)) * 0x94d049bb133111eb;
-    return value ^ (value >> 31);
-}
-
-static uint64_t hash_path(const char *path, size_t path_size, bool is_directory)
-{
-    uint64_t hash = is_directory ? 0x84222325cbf29ce4 : 0xcbf29ce484222325;
-    for (size_t i = 0; i < path_size; i++) {
-        hash = (hash ^ (uint8_t)path[i]) * 0x100000001b3;
-    }
-    return mix(hash);
-}
-
-static struct inode **number_bucket(struct inode_table *table, uint64_t number)
-{
-    return &table->by_number[mix(number) & (table->bucket_count - 1)];
-}
-
-static struct inode **path_bucket(struct inode_table *table, const struct inode *inode)
-{
-    uint64_t hash = hash_path(inode->path, inode->path_size, inode->is_directory);
-    return &table->by_path[hash & (table->bucket_count - 1)];
-}
-
-static struct inode **shown_bucket(struct inode_table *table, uint64_t shown_number)
-{
-    return &table->by_shown[mix(shown_number) & (table->bucket_count - 1)];
-}
-
-static void link_path(struct inode_table *table, struct inode *inode)
-{
-    struct inode **bucket = path_bucket(table, inode);
-    inode->next_by_path = *bucket;
-    *bucket = inode;
-}
-
-static void link_all(struct inode_table *table, struct inode *inode)
-{
-    struct inode **bucket = number_bucket(table, inode->number);
-    inode->next_by_number = *bucket;
-    *bucket = inode;
-    bucket = shown_bucket(table, inode->shown_number);
-    inode->next_by_shown = *bucket;
-    *bucket = inode;
-    if (!inode->is_detached) {
-        link_path(table, inode);
+    struct inode **first = bucket_of(table, index, inode);
+    if (first != NULL) {
+        inode->next[index] = *first;
+        *first = inode;
     }
 }
 
-static void unlink_path(struct inode_table *table, struct inode *inode)
+static void index_remove(struct inode_table *table, enum inode_index index, struct inode *inode)
 {
-    struct inode **at = path_bucket(table, inode);
-    while (*at != inode) {
-        at = &(*at)->next_by_path;
-    }
-    *at = inode->next_by_path;
-}
-
-static void unlink_all(struct inode_table *table, struct inode *inode)
-{
-    struct inode **at = number_bucket(table, inode->number);
-    while (*at != inode) {
-        at = &(*at)->next_by_number;
-    }
-    *at = inode->next_by_number;
-    at = shown_bucket(table, inode->shown_number);
-    while (*at != inode) {
-        at = &(*at)->next_by_shown;
-    }
-    *at = inode->next_by_shown;
-    if (!inode->is_detached) {
-        unlink_path(table, inode);
+    struct inode **link = bucket_of(table, index, inode);
+    if (link != NULL) {
+        for (; *link != inode; link = &(*link)->next[index]) {
+            CHECK(*link != NULL); /* I1 */
+        }
+        *link = inode->next[index];
     }
 }
 
-static void allocate_buckets(struct inode_table *table, size_t count)
-{
-    table->bucket_count = count;
-    table->by_number = must(calloc(count, sizeof(struct inode *)));
-    table->by_path = must(calloc(count, sizeof(struct inode *)));
-    table->by_shown = must(calloc(count, sizeof(struct inode *)));
-}
-
-static void grow(struct inode_table *table)
+static void resize(struct inode_table *table, size_t bucket_count)
 {
     struct inode_table old = *table;
-    allocate_buckets(table, old.bucket_count * 2);
-    for (size_t i = 0; i < old.bucket_count; i++) {
-        for (struct inode *inode = old.by_number[i], *next; inode != NULL; inode = next) {
-            next = inode->next_by_number;
-            link_all(table, inode);
+    table->bucket_count = bucket_count;
+    for (int index = 0; index < INODE_INDEXES; index++) {
+        table->buckets[index] = calloc(bucket_count, sizeof(struct inode *));
+        CHECK(table->buckets[index] != NULL);
+        for (size_t i = 0; i < old.bucket_count; i++) {
+            for (struct inode *inode = old.buckets[index][i], *next; inode != NULL; inode = next) {
+                next = inode->next[index];
+                index_add(table, index, inode);
+            }
         }
+        free(old.buckets[index]);
     }
-    free(old.by_number);
-    free(old.by_path);
-    free(old.by_shown);
-}
-
-void inode_table_init(struct inode_table *table)
-{
-    *table = (struct inode_table){ 0 };
-    allocate_buckets(table, BUCKETS_MIN);
-    inode_ref(inode_at_path(table, "", 0, true));
-}
-
-static void inode_free(struct inode_table *table, struct inode *inode)
-{
-    unlink_all(table, inode);
-    table->count--;
-    free(inode->path);
-    free(inode);
-}
-
-void inode_table_fini(struct inode_table *table)
-{
-    for (size_t i = 0; i < table->bucket_count; i++) {
-        while (table->by_number[i] != NULL) {
-            inode_free(table, table->by_number[i]);
-        }
-    }
-    free(table->by_number);
-    free(table->by_path);
-    free(table->by_shown);
-    *table = (struct inode_table){ 0 };
 }
 
 struct inode *inode_find(struct inode_table *table, uint64_t number)
 {
-    struct inode *inode = *number_bucket(table, number);
+    struct inode *inode = *bucket(table, INODE_BY_NUMBER, number);
     while (inode != NULL && inode->number != number) {
-        inode = inode->next_by_number;
+        inode = inode->next[INODE_BY_NUMBER];
     }
     return inode;
+}
+
+static struct inode *find_name(const struct inode_table *table, const struct inode *directory,
+                               const char *name, size_t size)
+{
+    struct inode *inode = *bucket(table, INODE_BY_NAME, hash_name(directory, name, size));
+    while (inode != NULL && (inode->parent != directory || strncmp(inode->name, name, size) != 0 ||
+                             inode->name[size] != 0)) {
+        inode = inode->next[INODE_BY_NAME];
+    }
+    return inode;
+}
+
+struct inode *inode_child(struct inode_table *table, const struct inode *directory,
+                          const char *name)
+{
+    return find_name(table, directory, name, strlen(name));
 }
 
 struct inode *inode_find_path(struct inode_table *table, const char *path, size_t path_size,
                               bool is_directory)
 {
-    uint64_t hash = hash_path(path, path_size, is_directory);
-    struct inode *inode = table->by_path[hash & (table->bucket_count - 1)];
-    while (inode != NULL && (inode->is_directory != is_directory || inode->path_size != path_size ||
-                             memcmp(inode->path, path, path_size) != 0)) {
-        inode = inode->next_by_path;
+    bool is_linked = path_size > 2 && path[0] == '/';
+    struct inode *inode = is_linked ? table->linked : table->root;
+    for (size_t at = is_linked ? 2 : 0; inode != NULL && at < path_size;) {
+        const char *slash = memchr(path + at, '/', path_size - at);
+        size_t end = slash != NULL ? (size_t)(slash - path) : path_size;
+        inode = find_name(table, inode, path + at, end - at);
+        at = end + 1;
     }
+    return inode != NULL && inode->is_directory == is_directory ? inode : NULL;
+}
+
+/* Prefers an open file: rule 2 may have left several closed inodes with one id. */
+static struct inode *find_id(const struct inode_table *table, uint64_t id)
+{
+    struct inode *found = NULL;
+    for (struct inode *at = *bucket(table, INODE_BY_ID, id); at != NULL;
+         at = at->next[INODE_BY_ID]) {
+        if (at->id == id && !at->is_detached && (found == NULL || at->references > 0)) {
+            found = at;
+        }
+    }
+    return found;
+}
+
+/* --- Life cycle */
+
+/* I2: sets the path from the parent's, also for everything below. `name` may be the inode's own. */
+static void set_path(struct inode_table *table, struct inode *inode, const char *name)
+{
+    const struct inode *parent = inode->parent;
+    size_t start = parent != NULL && parent->path_size > 0 ? parent->path_size + 1 : 0;
+    size_t size = start + strlen(name);
+    char *path = malloc(size + 1);
+    CHECK(path != NULL);
+    if (start > 0) {
+        memcpy(path, parent->path, start - 1);
+        path[start - 1] = '/';
+    }
+    memcpy(path + start, name, size - start + 1);
+    free(inode->path);
+    inode->path = path;
+    inode->path_size = size;
+    inode->name = path + start;
+    inode->meta.version = 0; /* versions of different keys are unrelated */
+    LIST_FOR(link, &inode->children)
+    {
+        struct inode *child = container_of(link, struct inode, sibling);
+        set_path(table, child, child->name);
+    }
+    if (!inode->is_directory && inode->references > 0 && table->moved != NULL) {
+        table->moved(table, inode);
+    }
+}
+
+/* The new inode is detached. */
+static struct inode *make(struct inode_table *table, struct inode *parent, const char *name,
+                          bool is_directory)
+{
+    if (table->count >= table->bucket_count) {
+        resize(table, table->bucket_count * 2);
+    }
+    struct inode *inode = calloc(1, sizeof *inode);
+    CHECK(inode != NULL);
+    inode->number = ++table->last_number;
+    inode->turn = ++table->turn;
+    inode->is_directory = is_directory;
+    inode->is_detached = true;
+    inode->parent = parent;
+    list_init(&inode->children);
+    if (parent != NULL) {
+        list_append(&parent->children, &inode->sibling);
+    }
+    set_path(table, inode, name);
+    index_add(table, INODE_BY_NUMBER, inode);
+    table->count++;
     return inode;
 }
 
-static bool is_shown(struct inode_table *table, uint64_t shown_number)
+static void free_if_unused(struct inode_table *table, struct inode *inode)
 {
-    struct inode *inode = *shown_bucket(table, shown_number);
-    while (inode != NULL && inode->shown_number != shown_number) {
-        inode = inode->next_by_shown;
+    while (inode->references == 0 && inode->lookups == 0 && list_is_empty(&inode->children)) {
+        struct inode *parent = inode->parent;
+        CHECK(parent != NULL && inode->data == NULL); /* I3 */
+        for (int index = 0; index < INODE_INDEXES; index++) {
+            index_remove(table, index, inode);
+        }
+        list_remove(&inode->sibling);
+        table->count--;
+        free(inode->path);
+        free(inode);
+        inode = parent;
+    }
+}
+
+void inode_table_init(struct inode_table *table)
+{
+    static const struct mapping all_keys;
+    *table = (struct inode_table){ .mapping = &all_keys };
+    resize(table, BUCKETS_MIN);
+    table->root = inode_ref(make(table, NULL, "", true));
+    table->linked = inode_ref(make(table, NULL, "/", true));
+    table->root->is_detached = table->linked->is_detached = false;
+    table->root->shown_number = INODE_ROOT;
+    CHECK(table->root->number == INODE_ROOT);
+}
+
+void inode_table_fini(struct inode_table *table)
+{
+    for (size_t i = 0; i < table->bucket_count; i++) {
+        for (struct inode *at = table->buckets[INODE_BY_NUMBER][i], *next; at != NULL; at = next) {
+            next = at->next[INODE_BY_NUMBER];
+            free(at->dir_time);
+            free(at->path);
+            free(at);
+        }
+    }
+    for (int index = 0; index < INODE_INDEXES; index++) {
+        free(table->buckets[index]);
+    }
+    *table = (struct inode_table){ 0 };
+}
+
+struct inode *inode_ref(struct inode *inode)
+{
+    inode->references++;
+    return inode;
+}
+
+void inode_unref(struct inode_table *table, struct inode *inode)
+{
+    if (inode != NULL) {
+        CHECK(inode->references > 0);
+        inode->references--;
+        free_if_unused(table, inode);
+    }
+}
+
+void inode_forget(struct inode_table *table, struct inode *inode, uint64_t lookups)
+{
+    inode->lookups -= lookups < inode->lookups ? lookups : inode->lookups;
+    free_if_unused(table, inode);
+}
+
+/* --- Names */
+
+void inode_displace(struct inode_table *table, struct inode *inode)
+{
+    CHECK(inode->parent != NULL); /* I3 */
+    index_remove(table, INODE_BY_NAME, inode);
+    inode->is_displaced = true;
+}
+
+void inode_detach(struct inode_table *table, struct inode *inode)
+{
+    CHECK(inode->parent != NULL); /* I3 */
+    index_remove(table, INODE_BY_NAME, inode);
+    inode->is_detached = true;
+    inode->is_apart = false;
+}
+
+void inode_move(struct inode_table *table, struct inode *inode, struct inode *directory,
+                const char *name)
+{
+    CHECK(!inode_is_within(directory, inode)); /* I2 */
+    struct inode *former_parent = inode->parent, *occupant = inode_child(table, directory, name);
+    if (occupant != NULL) {
+        inode_displace(table, occupant);
+    }
+    inode_displace(table, inode);
+    inode->is_displaced = inode->is_lost = inode->is_detached = inode->is_apart = false;
+    inode->turn = ++table->turn;
+    if (directory != former_parent || strcmp(name, inode->name) != 0) {
+        list_remove(&inode->sibling);
+        list_append(&directory->children, &inode->sibling);
+        inode->parent = directory;
+        set_path(table, inode, name);
+    }
+    index_add(table, INODE_BY_NAME, inode);
+    free_if_unused(table, former_parent);
+}
+
+void inode_follow(struct inode_table *table, struct inode *inode, struct inode *directory,
+                  const char *name)
+{
+    if (directory != inode->parent || strcmp(name, inode->name) != 0) {
+        inode->stale_until_us = inode->told_until_us;
+    }
+    inode_move(table, inode, directory, name);
+}
+
+int inode_key(const struct inode_table *table, const struct inode *inode,
+              struct mapping_target *out)
+{
+    int status = mapping_path_to_key(table->mapping, inode->path, inode->path_size, out);
+    if (status == 0 && inode->is_directory) {
+        out->key_size = mapping_directory_prefix(out);
+    }
+    return -status;
+}
+
+size_t inode_ancestors(const struct inode_table *table, const struct inode *inode,
+                       uint64_t ids[INODE_DEPTH_MAX])
+{
+    /* Each directory adds one slash to the key, except the pieces of a long name. */
+    size_t count = 0;
+    for (; inode->parent != NULL && count < INODE_DEPTH_MAX; inode = inode->parent) {
+        if (inode->is_directory && !mapping_is_piece(inode->name)) {
+            ids[count++] = inode->id;
+        }
+    }
+    for (size_t i = 0; i < table->mapping->prefix_size && count < INODE_DEPTH_MAX; i++) {
+        if (table->mapping->prefix[i] == '/') {
+            ids[count++] = 0;
+        }
+    }
+    for (size_t i = 0; i < count / 2; i++) {
+        uint64_t id = ids[i];
+        ids[i] = ids[count - 1 - i];
+        ids[count - 1 - i] = id;
+    }
+    return inode == table->root ? count : 0;
+}
+
+int inode_path_error(const struct inode *inode)
+{
+    for (; inode != NULL; inode = inode->parent) {
+        if (inode->is_lost || (inode->is_detached && !inode->is_apart)) {
+            return ENOENT;
+        }
+        if (inode->is_displaced) {
+            return ESTALE;
+        }
+    }
+    return 0;
+}
+
+bool inode_is_within(const struct inode *inode, const struct inode *directory)
+{
+    while (inode != NULL && inode != directory) {
+        inode = inode->parent;
     }
     return inode != NULL;
 }
 
-uint64_t inode_shown_number(struct inode_table *table, const char *path, size_t path_size,
-                            bool is_directory)
+/* --- Identity */
+
+uint64_t inode_draw_id(void)
 {
-    struct inode *inode = inode_find_path(table, path, path_size, is_directory);
-    if (inode != NULL) {
-        return inode->shown_number;
+    /* Apart from derived ids, and positive for programs that keep st_ino in a signed type. */
+    return host_random() >> 3 | (uint64_t)1 << 61;
+}
+
+static uint64_t id_of(const struct inode_table *table, const struct inode *directory,
+                      const char *name, bool is_directory, const struct cairn_meta *meta)
+{
+    struct mapping_path path;
+    struct mapping_target target;
+    if (meta == NULL || meta->id != 0) {
+        return meta != NULL ? meta->id : 0;
     }
-    if (path_size == 0) {
-        return INODE_ROOT;
+    if (mapping_join(directory->path, directory->path_size, name, &path) != 0 ||
+        mapping_path_to_key(table->mapping, path.text, path.size, &target) != 0) {
+        return 0;
     }
-    uint64_t number = hash_path(path, path_size, is_directory);
-    /* 0 and 1 mean something to others; UINT32_MAX is libfuse's "unknown". */
-    while (number <= INODE_ROOT || number == UINT32_MAX || is_shown(table, number)) {
-        number = mix(number + 1);
+    size_t key_size = is_directory ? mapping_directory_prefix(&target) : target.key_size;
+    return cairn_file_id(target.key, key_size, meta);
+}
+
+/* st_ino is the id, unless a reader keeps an older version of the file under that number. */
+static uint64_t number_to_show(const struct inode_table *table, const struct inode *directory,
+                               const char *name, uint64_t id)
+{
+    if (id == 0) {
+        uint64_t place[2] = { directory->shown_number, hash_bytes(name, strlen(name)) };
+        return hash_bytes(place, sizeof place) >> 4 | (uint64_t)1 << 60;
+    }
+    uint64_t number = id;
+    for (const struct inode *at = *bucket(table, INODE_BY_ID, id); at != NULL;) {
+        bool is_taken =
+            at->is_detached && !at->is_apart && at->references > 0 && at->shown_number == number;
+        number += is_taken;
+        at = is_taken ? *bucket(table, INODE_BY_ID, id) : at->next[INODE_BY_ID];
     }
     return number;
 }
 
-static struct inode *make(struct inode_table *table, const char *path, size_t path_size,
-                          bool is_directory, bool is_apart)
+uint64_t inode_shown_number(struct inode_table *table, const struct inode *directory,
+                            const char *name, bool is_directory, const struct cairn_meta *meta)
 {
-    if (table->count >= table->bucket_count) {
-        grow(table);
+    const struct inode *inode = inode_child(table, directory, name);
+    uint64_t id = id_of(table, directory, name, is_directory, meta);
+    bool is_known = inode != NULL && inode->is_directory == is_directory &&
+                    (inode->id == id || inode->id == 0 || meta == NULL);
+    return is_known ? inode->shown_number : number_to_show(table, directory, name, id);
+}
+
+/* A key that only SQL or the command line has written has a new derived id after each write. */
+static bool is_plain(const struct cairn_meta *meta)
+{
+    uint32_t file_only = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
+    return meta->id == 0 && !(meta->attributes.mask & file_only);
+}
+
+bool inode_is_file(const struct inode_table *table, const struct inode *inode,
+                   const struct cairn_meta *meta)
+{
+    if (inode->id == 0 || meta == NULL) {
+        return inode->id == 0 && (meta == NULL || meta_type(meta) == inode->type);
     }
-    struct inode *inode = must(calloc(1, sizeof *inode));
-    inode->is_detached = inode->is_apart = is_apart;
-    inode->shown_number = inode_shown_number(table, path, path_size, is_directory);
-    inode->number = ++table->last_number;
-    inode->is_directory = is_directory;
-    inode->path_size = path_size;
-    inode->path = must(strndup(path, path_size));
-    table->count++;
-    link_all(table, inode);
+    return meta_type(meta) == inode->type &&
+           (inode->id == id_of(table, inode->parent, inode->name, inode->is_directory, meta) ||
+            (is_plain(meta) && is_plain(&inode->meta)));
+}
+
+bool inode_may_rebind(const struct inode *inode, const struct cairn_meta *meta)
+{
+    return !inode->is_directory && meta_has_same_rights(&inode->meta, meta);
+}
+
+void inode_rebind(struct inode_table *table, struct inode *inode, const struct cairn_meta *meta)
+{
+    if (inode != table->root) { /* I3 */
+        uint64_t id = id_of(table, inode->parent, inode->name, inode->is_directory, meta);
+        index_remove(table, INODE_BY_ID, inode);
+        inode->id = id;
+        index_add(table, INODE_BY_ID, inode);
+        /* Programs compare st_ino before and after they use a directory or an open file. */
+        if (inode->shown_number == 0 || (!inode->is_directory && inode->references == 0)) {
+            inode->shown_number = number_to_show(table, inode->parent, inode->name, id);
+        }
+    }
+    inode_note(inode, meta);
+}
+
+void inode_note(struct inode *inode, const struct cairn_meta *meta)
+{
+    inode->noted_us = clock_now_us();
+    if (meta != NULL && meta->version != 0 && meta->version < inode->meta.version) {
+        return;
+    }
+    if (meta != NULL && inode->modified_us != 0 && meta_sets_time(&inode->meta, meta)) {
+        inode->modified_us = 0;
+    }
+    inode->has_meta = meta != NULL;
+    inode->meta = meta != NULL ? *meta : (struct cairn_meta){ 0 };
+}
+
+struct inode *inode_match(struct inode_table *table, struct inode *directory, const char *name,
+                          bool is_directory, const struct cairn_meta *meta)
+{
+    struct inode *named = inode_child(table, directory, name);
+    uint64_t id = id_of(table, directory, name, is_directory, meta);
+    struct inode *same = id != 0 ? find_id(table, id) : NULL, *inode = NULL;
+    bool is_same_kind = named != NULL && named->is_directory == is_directory;
+    bool has_moved = same != NULL && same->is_directory == is_directory &&
+                     same->type == meta_type(meta) && !inode_is_within(directory, same) &&
+                     (is_directory || same->references > 0 || same->told_until_us < clock_now_us());
+    if (is_same_kind && inode_is_file(table, named, meta) && (named->id == id || !has_moved)) {
+        inode = named;
+    } else if (has_moved) {
+        inode = same;
+        inode_follow(table, inode, directory, name);
+    } else if (is_same_kind && named->references == 0 && meta != NULL &&
+               inode_may_rebind(named, meta)) {
+        inode = named;
+    } else if (named != NULL) {
+        inode_displace(table, named);
+    }
+    if (inode != NULL &&
+        (meta == NULL || meta->version == 0 || meta->version >= inode->meta.version)) {
+        inode_rebind(table, inode, meta);
+    }
     return inode;
+}
+
+struct inode *inode_get(struct inode_table *table, struct inode *directory, const char *name,
+                        bool is_directory, const struct cairn_meta *meta)
+{
+    struct inode *inode = inode_match(table, directory, name, is_directory, meta);
+    if (inode == NULL) {
+        inode = make(table, directory, name, is_directory);
+        inode->type = meta != NULL ? meta_type(meta) : 0;
+        inode_move(table, inode, directory, name);
+        inode_rebind(table, inode, meta);
+    }
+    return inode;
+}
+
+struct inode *inode_get_listed(struct inode_table *table, struct inode *directory, const char *name,
+                               bool is_directory, const struct cairn_meta *meta)
+{
+    const struct inode *named = inode_child(table, directory, name);
+    uint64_t id = id_of(table, directory, name, is_directory, meta);
+    bool agrees = named != NULL ? named->id == id && named->is_directory == is_directory
+                                : id == 0 || find_id(table, id) == NULL;
+    return agrees ? inode_get(table, directory, name, is_directory, meta) : NULL;
+}
+
+bool inode_is_newer(struct inode_table *table, const struct inode *directory, const char *name,
+                    const struct cairn_meta *meta, uint64_t since)
+{
+    if (table->turn == since) {
+        return false;
+    }
+    const struct inode *named = inode_child(table, directory, name);
+    uint64_t id = meta != NULL ? id_of(table, directory, name, key_is_marker(meta), meta) : 0;
+    const struct inode *same = id != 0 ? find_id(table, id) : NULL;
+    return named != same &&
+           ((named != NULL && named->turn > since) || (same != NULL && same->turn > since));
+}
+
+struct inode *inode_make_apart(struct inode_table *table, const struct inode *original)
+{
+    struct inode *inode = make(table, original->parent, original->name, false);
+    inode->is_apart = true;
+    inode->id = original->id;
+    inode->shown_number = original->shown_number;
+    inode->names = original->names;
+    index_add(table, INODE_BY_ID, inode);
+    inode_note(inode, original->has_meta ? &original->meta : NULL);
+    return inode;
+}
+
+struct inode *inode_make_nameless(struct inode_table *table, struct inode *directory,
+                                  const struct cairn_meta *meta)
+{
+    CHECK(meta->id != 0);
+    struct inode *inode = make(table, directory, "#", false);
+    inode_rebind(table, inode, meta);
+    return inode;
+}
+
+/*OLD*/
+static struct inode *parent_of(struct inode_table *table, const char *path, size_t size, char *name)
+{
+    size_t parent_size = mapping_parent_size(path, size), start = parent_size + (parent_size > 0);
+    memcpy(name, path + start, size - start);
+    name[size - start] = 0;
+    return path[0] == '/' ? table->linked : inode_at_path(table, path, parent_size, true);
 }
 
 struct inode *inode_at_path(struct inode_table *table, const char *path, size_t path_size,
                             bool is_directory)
 {
+    char name[MAPPING_PATH_MAX];
     struct inode *inode = inode_find_path(table, path, path_size, is_directory);
-    return inode != NULL ? inode : make(table, path, path_size, is_directory, false);
+    return inode != NULL ? inode
+                         : inode_get(table, parent_of(table, path, path_size, name), name,
+                                     is_directory, NULL);
 }
 
 struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
@@ -241,90 +585,8 @@ struct inode *inode_of_type(struct inode_table *table, const char *path, size_t 
     return inode;
 }
 
-struct inode *inode_make_apart(struct inode_table *table, const char *path, size_t path_size)
+void inode_move_path(struct inode_table *table, struct inode *inode, const char *path, size_t size)
 {
-    return make(table, path, path_size, false, true);
-}
-
-struct inode *inode_ref(struct inode *inode)
-{
-    inode->references++;
-    return inode;
-}
-
-static void free_if_unused(struct inode_table *table, struct inode *inode)
-{
-    if (inode->references == 0 && inode->lookups == 0) {
-        inode_free(table, inode);
-    }
-}
-
-void inode_unref(struct inode_table *table, struct inode *inode)
-{
-    if (inode != NULL) {
-        inode->references--;
-        free_if_unused(table, inode);
-    }
-}
-
-void inode_forget(struct inode_table *table, struct inode *inode, uint64_t lookups)
-{
-    inode->lookups -= lookups < inode->lookups ? lookups : inode->lookups;
-    free_if_unused(table, inode);
-}
-
-void inode_detach(struct inode_table *table, struct inode *inode)
-{
-    inode->is_apart = false;
-    if (!inode->is_detached) {
-        unlink_path(table, inode);
-        inode->is_detached = true;
-    }
-}
-
-void inode_move(struct inode_table *table, struct inode *inode, const char *path, size_t path_size)
-{
-    struct inode *there = inode_find_path(table, path, path_size, inode->is_directory);
-    if (there == inode) {
-        return;
-    }
-    if (there != NULL) {
-        inode_detach(table, there);
-    }
-    if (!inode->is_detached) {
-        unlink_path(table, inode);
-    }
-    inode->is_detached = inode->is_apart = false;
-    free(inode->path);
-    inode->path = must(strndup(path, path_size));
-    inode->path_size = path_size;
-    link_path(table, inode);
-}
-
-bool inode_is_within(const struct inode *inode, const char *folder, size_t folder_size)
-{
-    return inode->path_size >= folder_size && memcmp(inode->path, folder, folder_size) == 0 &&
-           (inode->path_size == folder_size || folder_size == 0 || inode->path[folder_size] == '/');
-}
-
-void inode_move_below(struct inode_table *table, const char *from, size_t from_size, const char *to,
-                      size_t to_size)
-{
-    for (size_t i = 0; i < table->bucket_count; i++) {
-        for (struct inode *inode = table->by_number[i]; inode != NULL;
-             inode = inode->next_by_number) {
-            if (inode->is_detached || inode->path_size == from_size ||
-                !inode_is_within(inode, from, from_size)) {
-                continue;
-            }
-            size_t rest_size = inode->path_size - from_size;
-            char *path = must(malloc(to_size + rest_size));
-            memcpy(path, to, to_size);
-            memcpy(path + to_size, inode->path + from_size, rest_size);
-            inode->fresh_until_us = 0;
-            inode->has_fresh_meta = false;
-            inode_move(table, inode, path, to_size + rest_size);
-            free(path);
-        }
-    }
+    char name[MAPPING_PATH_MAX];
+    inode_move(table, inode, parent_of(table, path, size, name), name);
 }

@@ -1,4 +1,4 @@
-/* The nodes that the kernel knows, by number and by path. */
+/* The files and directories that the kernel knows, as a tree and by file id. */
 #ifndef FUSE_INODE_H
 #define FUSE_INODE_H
 
@@ -6,87 +6,160 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/list.h"
 #include "client/cairn.h"
+#include "fsformat/mapping.h"
 
 struct data;
+struct dir_time;
 
-enum { INODE_ROOT = 1 };
+enum {
+    INODE_ROOT = 1,
+    INODE_DEPTH_MAX = CAIRN_KEY_BYTES_MAX + 1, /* slashes in a key */
+};
+
+enum inode_index { INODE_BY_NUMBER, INODE_BY_NAME, INODE_BY_ID, INODE_INDEXES };
 
 struct inode {
-    uint64_t number;       /* the kernel's node id; never used again while mounted */
-    uint64_t shown_number; /* st_ino: hash of the path at birth, so that it is the same after a
-                              remount */
-    uint64_t lookups;      /* what the kernel will forget */
-    uint32_t references;   /* of operations, open files, virtual directories */
+    uint64_t number;       /* the kernel's node id; never reused */
+    uint64_t id;           /* the file id; 0 for the root and for implicit directories */
+    uint64_t shown_number; /* st_ino */
+    uint64_t lookups;      /* held by the kernel */
+    uint32_t references;   /* held by the mount; a file with references counts as open */
+    uint32_t type;         /* S_IFLNK, S_IFIFO, ...; 0 for regular files and directories */
     bool is_directory;
-    uint32_t type; /* of what is neither directory nor regular file: S_IFLNK, S_IFIFO, …; else 0 */
-    uint64_t device; /* st_rdev of a device */
-    uint32_t names;  /* of a file that has several: hard_links.c; else 0 */
-    uint64_t read_us; /* st_atime, if somebody has set it here; 0: as st_mtime */
-    uint64_t lock_place[2];             /* lock_place.c: where its locks stand, or stood last */
-    uint32_t lock_number;               /* of the file that they are on; 0: it has none */
-    uint64_t lock_time_us;              /* of the record that had this number */
-    uint64_t moved_version, changed_us; /* folder_time.c: the folder's ctime, while its record is of that version */
-    bool is_detached;  /* found by number only: deleted, replaced, or apart */
-    bool is_apart;     /* a second node of the file that its path names */
-    bool is_virtual;   /* a directory for pieces that no key lies below yet; holds one reference */
-    struct data *data; /* while open, or while a change is under way; not a reference */
-    /* What a lookup or a listing has just read, good until fresh_until_us (monotonic). */
-    bool has_fresh_meta;
-    bool is_listed;  /* fresh from a listing: may answer one lookup */
-    bool is_awaited; /* listed, and not looked up since */
-    uint64_t fresh_until_us;
-    int32_t fresh_for; /* of a file: the thread that asked */
-    bool is_fresh_by_read; /* it was read since: then that answers only what the kernel asks for itself */
-    int32_t refused_for; /* nameless: a thread that was told to look the name up again */
-    struct cairn_meta fresh_meta;
-    uint64_t told_until_us; /* the kernel may go by what it was told until then (cache.c) */
-    uint64_t pages_version; /* of the file that the kernel's pages are of; 0: unknown (ops_file.c) */
+    bool is_displaced; /* the name belongs to another file now; this one may exist elsewhere */
+    bool is_lost;      /* displaced, and it has left no forwarding note */
+    bool is_detached;  /* final: deleted, an old version that readers keep, or apart */
+    bool is_apart;     /* a second inode of the file that has its name */
+    bool is_virtual;   /* an empty piece of a long name, known only here; holds a reference */
+    bool is_moving;    /* a directory that this mount is renaming */
+    /* Where the file was seen last. These follow renames, so do not keep copies across a wait. */
+    struct inode *parent;
+    char *path; /* NUL-terminated; "" is the root */
     size_t path_size;
-    char *path; /* ends in NUL; "" is the root */
-    struct inode *next_by_number, *next_by_path, *next_by_shown;
+    const char *name; /* the end of `path` */
+    uint64_t turn;    /* the table's turn when the inode got this name */
+    /* The record seen last: a guess for conditions. Its version is 0 after a rename. */
+    bool has_meta;
+    struct cairn_meta meta;
+    uint64_t noted_us;   /* when it was seen; monotonic */
+    uint64_t device;     /* st_rdev */
+    uint32_t names;      /* st_nlink, if it is known; else 0 */
+    uint64_t read_us;    /* st_atime, if it was set on this host; else 0 */
+    uint64_t changed_us; /* the least st_ctime, for changes that are not in the record */
+    /* A directory's last change of entries that its record lacks, by the host's clock; or 0. */
+    uint64_t modified_us;
+    struct dir_time *dir_time; /* names/dir_time.c */
+    uint64_t told_until_us;    /* the kernel may cache the name and attributes until then */
+    uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
+    struct data *data;         /* while open; not a reference */
+    struct data *drafts;
+    uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
+    uint64_t lock_place[2]; /* lock_place.c: where its locks stand, or stood last */
+    uint32_t lock_number;   /* of the file that they are on; 0: it has none */
+    uint64_t lock_time_us;  /* of the record that had this number */
+    bool is_listed, is_awaited, is_fresh_by_read; /*OLD*/
+    uint64_t fresh_until_us, moved_version;       /*OLD*/
+    int32_t fresh_for, refused_for;               /*OLD*/
+    /* Private. */
+    struct list children, sibling;
+    struct inode *next[INODE_INDEXES];
 };
 
 struct inode_table {
-    struct inode **by_number, **by_path, **by_shown;
+    const struct mapping *mapping;
+    struct inode *root;
+    struct inode *linked; /* the parent of all files with hard links, named by name_path */
+    /* Called after the path of an open file has changed. May be NULL. */
+    void (*moved)(struct inode_table *table, struct inode *inode);
+    uint64_t turn; /* counts the names that inodes were given */
+    /* Private. */
+    struct inode **buckets[INODE_INDEXES];
     size_t bucket_count; /* a power of two */
     size_t count;
     uint64_t last_number;
 };
 
-/* Makes a table with the root in it. */
+/* The new table has only the root, and maps all keys until `mapping` is set. */
 void inode_table_init(struct inode_table *table);
 void inode_table_fini(struct inode_table *table);
 
+/* These return NULL if there is no such inode. Only inode_find finds displaced or detached ones. */
 struct inode *inode_find(struct inode_table *table, uint64_t number);
+struct inode *inode_child(struct inode_table *table, const struct inode *directory,
+                          const char *name);
 struct inode *inode_find_path(struct inode_table *table, const char *path, size_t path_size,
                               bool is_directory);
-/* Finds or makes; a new one has neither lookups nor references: give it one before anything else
- * happens. */
-struct inode *inode_at_path(struct inode_table *table, const char *path, size_t path_size,
-                            bool is_directory);
-/* The same for what is no directory. A node of another type there is detached: the kernel takes a
- * node's type for unchanging. */
-struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
-                            uint32_t type);
-/* What st_ino is or would be. */
-uint64_t inode_shown_number(struct inode_table *table, const char *path, size_t path_size,
-                            bool is_directory);
+
+/* Takes in that `name` now leads to this record, and returns the record's inode if there is one.
+ * `meta` is NULL for an implicit directory. See inode.c for the rules. */
+struct inode *inode_match(struct inode_table *table, struct inode *directory, const char *name,
+                          bool is_directory, const struct cairn_meta *meta);
+/* Like inode_match, but creates the inode if necessary. Give a new inode a lookup or a reference
+ * at once. */
+struct inode *inode_get(struct inode_table *table, struct inode *directory, const char *name,
+                        bool is_directory, const struct cairn_meta *meta);
+/* Like inode_get for a record that may be outdated, as in a listing. Returns NULL rather than
+ * change the name or the id of an inode. */
+struct inode *inode_get_listed(struct inode_table *table, struct inode *directory, const char *name,
+                               bool is_directory, const struct cairn_meta *meta);
+/* Whether the name or the record's file got a new inode or name after the table's turn `since`.
+ * A record that was requested before then may be outdated. */
+bool inode_is_newer(struct inode_table *table, const struct inode *directory, const char *name,
+                    const struct cairn_meta *meta, uint64_t since);
+/* The st_ino that inode_get would give. */
+uint64_t inode_shown_number(struct inode_table *table, const struct inode *directory,
+                            const char *name, bool is_directory, const struct cairn_meta *meta);
+/* A second, detached inode for a file. */
+struct inode *inode_make_apart(struct inode_table *table, const struct inode *original);
+/* A detached file for O_TMPFILE; inode_move names it. */
+struct inode *inode_make_nameless(struct inode_table *table, struct inode *directory,
+                                  const struct cairn_meta *meta);
 
 struct inode *inode_ref(struct inode *inode);
+/* Accepts NULL. */
 void inode_unref(struct inode_table *table, struct inode *inode);
 void inode_forget(struct inode_table *table, struct inode *inode, uint64_t lookups);
 
-/* A node of its own for a file that may have another one. */
-struct inode *inode_make_apart(struct inode_table *table, const char *path, size_t path_size);
-/* The path is free for another node. */
+/* The id for a new file or directory. */
+uint64_t inode_draw_id(void);
+/* The inode's key, or a directory's prefix. Returns 0 or an errno. */
+int inode_key(const struct inode_table *table, const struct inode *inode,
+              struct mapping_target *out);
+/* Fills in cairn_request.ancestors for the inode's key, or for any key directly in a directory.
+ * Returns their number. */
+size_t inode_ancestors(const struct inode_table *table, const struct inode *inode,
+                       uint64_t ids[INODE_DEPTH_MAX]);
+/* 0 if the inode's path is believed to lead to it. ENOENT if it or a directory above it is gone,
+ * ESTALE if one of them has to be located first. */
+int inode_path_error(const struct inode *inode);
+bool inode_is_within(const struct inode *inode, const struct inode *directory);
+
+/* Whether a record under the inode's key is still the inode's file. */
+bool inode_is_file(const struct inode_table *table, const struct inode *inode,
+                   const struct cairn_meta *meta);
+/* Whether the kernel's checks of the inode's type and permissions also hold for this record. */
+bool inode_may_rebind(const struct inode *inode, const struct cairn_meta *meta);
+/* Makes the inode stand for the record that is under its key now. */
+void inode_rebind(struct inode_table *table, struct inode *inode, const struct cairn_meta *meta);
+/* Remembers a record of the inode's file, unless a newer one is known. NULL: it has no record. */
+void inode_note(struct inode *inode, const struct cairn_meta *meta);
+
+/* After a rename by this mount: gives the inode a name, and displaces the inode that had it. */
+void inode_move(struct inode_table *table, struct inode *inode, struct inode *directory,
+                const char *name);
+/* The same after a rename by another client, which the kernel knows nothing about. */
+void inode_follow(struct inode_table *table, struct inode *inode, struct inode *directory,
+                  const char *name);
+void inode_displace(struct inode_table *table, struct inode *inode);
 void inode_detach(struct inode_table *table, struct inode *inode);
-/* Gives a node another path; what was there is detached. */
-void inode_move(struct inode_table *table, struct inode *inode, const char *path, size_t path_size);
-/* The same for all that is below a folder: after it was moved itself. */
-void inode_move_below(struct inode_table *table, const char *from, size_t from_size, const char *to,
-                      size_t to_size);
-/* Whether the path is the folder's own, or lies below it. */
-bool inode_is_within(const struct inode *inode, const char *folder, size_t folder_size);
+
+struct inode *inode_at_path(struct inode_table *table, const char *path, size_t path_size,
+                            bool is_directory); /*OLD*/
+struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
+                            uint32_t type); /*OLD*/
+void inode_move_path(struct inode_table *table, struct inode *inode, const char *path,
+                     size_t path_size); /*OLD*/
 
 #endif

@@ -55,12 +55,6 @@ void mount_note_time(struct mount *mount, uint64_t time_us)
     }
 }
 
-bool key_is_marker(const struct cairn_meta *meta)
-{
-    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) &&
-           (meta->attributes.flags & CAIRN_FLAG_DIRECTORY);
-}
-
 static const uint64_t claim_bit = (uint64_t)1 << 62;
 enum { CLAIMANT_SHIFT = 58 };
 
@@ -90,13 +84,6 @@ bool meta_is_claimed_by(const struct cairn_meta *meta, unsigned claimant)
 bool meta_is_claimed(const struct cairn_meta *meta)
 {
     return (meta->attributes.mask & CAIRN_ATTR_MTIME) && is_claim(meta->attributes.mtime_us);
-}
-
-uint64_t meta_mtime_us(const struct cairn_meta *meta)
-{
-    uint64_t set = meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : 0;
-    set = is_claim(set) ? without_claim(set) : set;
-    return set != 0 ? set : meta->time_us;
 }
 
 static void wake_at(struct data_pool *pool, uint64_t us)
@@ -164,6 +151,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
         .timeout_ms = 5000,
     };
     inode_table_init(&mount->inodes);
+    mount->inodes.mapping = &mount->mapping;
     mount->cache = cache_new(mount);
     revoke_init(&mount->revocations, mount);
     mount->pool.cairn = cairn;
@@ -194,9 +182,9 @@ void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64
     inode->fresh_until_us = clock_now_us() + for_us;
     inode->is_listed = inode->is_fresh_by_read = false;
     inode->fresh_for = -1;
-    inode->has_fresh_meta = meta != NULL;
+    inode->has_meta = meta != NULL;
     if (meta != NULL) {
-        inode->fresh_meta = *meta;
+        inode->meta = *meta;
     }
 }
 
@@ -211,12 +199,12 @@ void mount_note_asked(const struct op *op, struct inode *inode, const struct cai
 bool mount_is_fresh(const struct inode *inode)
 {
     return inode->fresh_until_us > 0 && clock_now_us() < inode->fresh_until_us &&
-           (inode->has_fresh_meta || inode->is_directory);
+           (inode->has_meta || inode->is_directory);
 }
 
 const struct cairn_meta *mount_fresh_meta(const struct inode *inode)
 {
-    return inode->has_fresh_meta ? &inode->fresh_meta : NULL;
+    return inode->has_meta ? &inode->meta : NULL;
 }
 
 void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual)

@@ -37,9 +37,6 @@ bool mount_is_fresh(const struct inode *inode);
 /* What a new file's record says, or a new folder's with S_IFDIR in mode: the caller's, and in a
  * setgid folder its group. For a request with an operation, after op_path. */
 struct cairn_attributes mount_owner(fuse_req_t request, mode_t mode);
-bool key_is_marker(const struct cairn_meta *meta);
-/* When the value was changed last, µs since 1970; before that as a negative number's bits. */
-uint64_t meta_mtime_us(const struct cairn_meta *meta);
 /* A file that is being moved has a mark in its modification time: two bits that are equal in every
  * time people have (bit 62 is not bit 63), and four more that tell its movers apart, mostly.
  * meta_mtime_us sees through it. */

@@ -21,6 +21,7 @@
 #include "client/cairn.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
+#include "queue.h"
 
 /* For the shared fields. */
 #include "fsformat/xattr_list.h"

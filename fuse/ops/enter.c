@@ -17,7 +17,7 @@ enum { LOOK_US = 500 };
 static bool is_within(const struct inode *inode, const struct inode *folder)
 {
     return inode != NULL && folder != NULL && !inode->is_detached && !folder->is_detached &&
-           inode_is_within(inode, folder->path, folder->path_size);
+           inode_is_within(inode, folder);
 }
 
 /* The folder, or one above it. */

@@ -8,9 +8,6 @@
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file);
-/* The cluster keeps the modification time when only attributes change, except where the record says
- * "when it was changed" (touch leaves that): then the time is named. */
-bool setattr_keep_time(struct cairn_attributes *attributes, const struct cairn_meta *meta);
 
 /* ops_xattr.c */
 /* What the record of a file says as its flags when it gets another name than this key. */

@@ -27,23 +27,6 @@ enum {
 
 /* --- What a name's record says */
 
-bool meta_is_name(const struct cairn_meta *meta)
-{
-    return meta->attributes.form == CAIRN_NAME;
-}
-
-uint32_t name_type(const struct cairn_meta *name)
-{
-    return (name->attributes.mode & 017) << 12;
-}
-
-void name_path(const struct cairn_meta *name, struct mapping_path *out)
-{
-    char key[CAIRN_CONTENT_KEY_BYTES];
-    cairn_content_key(name, key);
-    out->size = (size_t)snprintf(out->text, sizeof out->text, "/%s", strrchr(key, '/'));
-}
-
 bool inode_is_content(const struct inode *inode)
 {
     return inode->path_size > 2 && inode->path[0] == '/';
@@ -167,7 +150,7 @@ static void move_to_content(struct mount *mount, struct inode *inode,
     }
     was.key_size = file.key_size;
     memcpy(was.key, file.key, file.key_size);
-    inode_move(&mount->inodes, inode, path->text, path->size);
+    inode_move_path(&mount->inodes, inode, path->text, path->size);
     data_rename(&mount->pool, &was, content.key, content.key_size);
 }
 
@@ -287,8 +270,8 @@ static void unlink_done(struct op *op, struct cairn_result *result)
     if (is_last && op->data != NULL && !op->data->is_local) {
         data_make_local(op->data);
     }
-    if (is_last && inode != NULL && inode->has_fresh_meta) {
-        xattr_drop_at_close(op->mount, &inode->fresh_meta, op->data);
+    if (is_last && inode != NULL && inode->has_meta) {
+        xattr_drop_at_close(op->mount, &inode->meta, op->data);
     }
     if (inode != NULL) {
         lose_names(op->mount, inode, (uint32_t)result->meta.size);

@@ -4,12 +4,6 @@
 
 #include "fuse/op/op.h"
 
-/* The record stands for another one: what it says of itself is of no interest to users. */
-bool meta_is_name(const struct cairn_meta *meta);
-/* What kind of file it names, as meta_type. */
-uint32_t name_type(const struct cairn_meta *name);
-/* The path of the node that all names of this content share. */
-void name_path(const struct cairn_meta *name, struct mapping_path *out);
 /* The node is such a one. */
 bool inode_is_content(const struct inode *inode);
 

@@ -69,9 +69,9 @@ bool folder_is_in_doubt(struct mount *mount, const struct resolve *found)
         return false;
     }
     struct inode *known = inode_find_path(&mount->inodes, path->text, path->size, true);
-    if (known != NULL && known->has_fresh_meta && key_is_marker(&known->fresh_meta)) {
+    if (known != NULL && known->has_meta && key_is_marker(&known->meta)) {
         folder_note_lost(mount, path->text, path->size);
-        known->has_fresh_meta = false;
+        known->has_meta = false;
         known->fresh_until_us = 0; /* else it would be there as one without a marker */
         return true;
     }

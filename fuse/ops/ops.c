@@ -69,7 +69,7 @@ static void lookup_file(struct op *op)
     struct inode *inode = inode_find_path(inodes, path->text, path->size, false);
     bool is_open = inode != NULL && mount_open_data(inode) != NULL;
     uint32_t type = is_open ? 0 : meta_type(&found->value_meta);
-    inode = is_apart && type == 0 ? inode_make_apart(inodes, path->text, path->size)
+    inode = is_apart && type == 0 ? inode_make_apart(inodes, inode_at_path(inodes, path->text, path->size, false))
                                   : inode_of_type(inodes, path->text, path->size, type);
     inode->names = op->names;
     inode->device = S_ISCHR(type) || S_ISBLK(type) ? read_device(found) : 0;

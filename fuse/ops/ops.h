@@ -11,6 +11,7 @@
 #include "fuse/names/folder_time.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
+#include "fuse/op/queue.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/names/outage.h"
 #include "fuse/op/op_queue.h"
@@ -51,6 +52,7 @@ struct mount {
     struct cairn_meta top;
     /* Operations not answered yet. */
     struct op *ops;
+    struct op_queue rename_waiters; /* names/name.c */
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
     bool is_read_only;

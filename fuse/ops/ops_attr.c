@@ -124,9 +124,9 @@ static void getattr_file(struct op *op, struct cairn_result *result)
         refuse_name(op);
         return;
     }
-    if (is_gone && !data_is_changed(data) && inode->has_fresh_meta) {
+    if (is_gone && !data_is_changed(data) && inode->has_meta) {
         /* Deleted between a lookup and this question; who creates files goes on and does. */
-        op_reply_attr(op, inode, &inode->fresh_meta);
+        op_reply_attr(op, inode, &inode->meta);
         return;
     }
     if (result->status != 0 && !(is_gone && data_is_changed(data))) {
@@ -158,8 +158,8 @@ static void reply_begun(struct op *op, const struct data *draft)
     struct cairn_meta meta = mount_data_meta(draft);
     if (inode->data != NULL && inode->data->is_loaded) {
         meta.size = inode->data->size;
-    } else if (inode->has_fresh_meta) {
-        meta.size = inode->fresh_meta.size;
+    } else if (inode->has_meta) {
+        meta.size = inode->meta.size;
     }
     op_reply_attr(op, op->inode, &meta);
 }
@@ -195,8 +195,8 @@ static bool getattr_local(struct op *op, bool is_seek)
     }
     if (data == NULL && op->inode->is_detached && !op->inode->is_apart) {
         /* Its name went between a lookup and this question. */
-        if (op->inode->has_fresh_meta && !cache_is_granted(op->inode)) {
-            op_reply_attr(op, op->inode, &op->inode->fresh_meta);
+        if (op->inode->has_meta && !cache_is_granted(op->inode)) {
+            op_reply_attr(op, op->inode, &op->inode->meta);
             return true;
         }
         refuse_name(op);
@@ -363,17 +363,6 @@ static void setattr_committed(struct op *op, int error)
     } else {
         setattr_reply(op);
     }
-}
-
-bool setattr_keep_time(struct cairn_attributes *attributes, const struct cairn_meta *meta)
-{
-    bool is_moving = !(attributes->mask & CAIRN_ATTR_MTIME) &&
-                     (meta->attributes.mask & CAIRN_ATTR_MTIME) && meta->attributes.mtime_us == 0;
-    if (is_moving) {
-        attributes->mask |= CAIRN_ATTR_MTIME;
-        attributes->mtime_us = meta->time_us;
-    }
-    return is_moving;
 }
 
 /* The top of the whole keyspace has no key: what is set holds for this mount, as on a tmpfs. */

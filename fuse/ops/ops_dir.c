@@ -76,9 +76,8 @@ static bool list_dots(struct listing *listing, const char *name, off_t next)
 {
     struct op *op = listing->op;
     struct fuse_entry_param entry = { .attr = { .st_mode = S_IFDIR } };
-    size_t parent_size = name[1] == 0 ? op->inode->path_size
-                                      : mapping_parent_size(op->inode->path, op->inode->path_size);
-    entry.attr.st_ino = inode_shown_number(&op->mount->inodes, op->inode->path, parent_size, true);
+    const struct inode *parent = op->inode->parent;
+    entry.attr.st_ino = (name[1] == 0 || parent == NULL ? op->inode : parent)->shown_number;
     size_t size =
         op->is_plus
             ? fuse_add_direntry_plus(op->request, listing->at, listing->left, name, &entry, next)
@@ -111,7 +110,7 @@ static bool list_plain(struct listing *listing, const struct mapping_path *path,
     uint32_t type = type_of(entry);
     struct stat stat = {
         .st_ino =
-            inode_shown_number(&op->mount->inodes, path->text, path->size, entry->is_directory),
+            inode_shown_number(&op->mount->inodes, op->inode, entry->name, entry->is_directory, NULL),
         .st_mode = entry->is_directory ? S_IFDIR
                    : type != 0         ? type
                                        : S_IFREG,
@@ -136,7 +135,7 @@ static bool list_bare(struct listing *listing, const struct mapping_path *path,
                                                       : type_of(entry) != 0 ? type_of(entry)
                                                                             : S_IFREG };
     param.attr.st_ino =
-        inode_shown_number(&op->mount->inodes, path->text, path->size, entry->is_directory);
+        inode_shown_number(&op->mount->inodes, op->inode, entry->name, entry->is_directory, NULL);
     size_t size =
         fuse_add_direntry_plus(op->request, listing->at, listing->left, entry->name, &param, next);
     listing->at += size;

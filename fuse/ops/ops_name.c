@@ -151,11 +151,11 @@ void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
     op->source.kind = RESOLVE_FILE;
     if (inode != NULL) {
         /* What the kernel has just looked up; if it has changed since, the deletion says so. */
-        op->version = inode->has_fresh_meta && !meta_is_claimed(&inode->fresh_meta)
-                          ? inode->fresh_meta.version
+        op->version = inode->has_meta && !meta_is_claimed(&inode->meta)
+                          ? inode->meta.version
                           : DATA_NO_VERSION;
         inode->fresh_until_us = 0;
-        op->stored = inode->fresh_meta;
+        op->stored = inode->meta;
     }
     if (inode != NULL && inode->data != NULL) {
         op->data = data_ref(inode->data);

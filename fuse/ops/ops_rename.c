@@ -66,10 +66,9 @@ void rename_finish(struct op *op, bool is_directory)
     }
     if (inode != NULL) {
         inode->fresh_until_us = 0;
-        inode_move(&op->mount->inodes, inode, to->text, to->size);
+        inode_move_path(&op->mount->inodes, inode, to->text, to->size);
     }
     if (is_directory) {
-        inode_move_below(&op->mount->inodes, from->text, from->size, to->text, to->size);
         folder_time_rename(op->mount, from->text, from->size, to->text, to->size);
         folder_note_lost(op->mount, from->text, from->size);
     }
@@ -91,11 +90,11 @@ static void finish_exchange(struct op *op)
         other->fresh_until_us = 0;
     }
     if (inode != NULL) {
-        inode_move(inodes, inode, op->target.path.text, op->target.path.size);
+        inode_move_path(inodes, inode, op->target.path.text, op->target.path.size);
         inode->fresh_until_us = 0;
     }
     if (other != NULL) {
-        inode_move(inodes, other, op->source.path.text, op->source.path.size);
+        inode_move_path(inodes, other, op->source.path.text, op->source.path.size);
     }
     data_rename(pool, &op->holds[0], between.key, between.key_size);
     data_rename(pool, &op->holds[1], op->holds[0].key, op->holds[0].key_size);
@@ -427,7 +426,7 @@ static bool take_looked_up(struct op *op)
     }
     op->target.has_value = target != NULL;
     op->target.kind = target != NULL ? RESOLVE_FILE : RESOLVE_NONE;
-    op->target.value_meta = target != NULL ? target->fresh_meta : (struct cairn_meta){ 0 };
+    op->target.value_meta = target != NULL ? target->meta : (struct cairn_meta){ 0 };
     return true;
 }
 

@@ -221,6 +221,11 @@ static bool ends_in_piece(const char *name, size_t size)
     return size > 2 && memcmp(name + size - 2, "%+", 2) == 0;
 }
 
+bool mapping_is_piece(const char *name)
+{
+    return ends_in_piece(name, strlen(name));
+}
+
 static int name_check(const char *name, size_t size)
 {
     if (size > MAPPING_NAME_MAX) {

@@ -60,6 +60,9 @@ int mapping_path_to_key(const struct mapping *mapping, const char *path, size_t 
 int mapping_join(const char *directory, size_t directory_size, const char *name,
                  struct mapping_path *out);
 
+/* Whether a name is a piece of a long name. */
+bool mapping_is_piece(const char *name);
+
 /* The size of the path's parent directory ("" for a name in the mountpoint). */
 size_t mapping_parent_size(const char *path, size_t path_size);
 

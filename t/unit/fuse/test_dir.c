@@ -430,9 +430,9 @@ static void test_nodes(void **state)
     struct inode *n1 = inode_find_path(&table, "n1", 2, false);
     struct inode *n2 = inode_find_path(&table, "n2", 2, false);
     uint64_t shown = n1->shown_number, number = n1->number;
-    inode_move(&table, n1, "n2", 2);
+    inode_move_path(&table, n1, "n2", 2);
     assert_ptr_equal(inode_find_path(&table, "n2", 2, false), n1);
-    assert_true(n2->is_detached);
+    assert_true(n2->is_displaced);
     assert_null(inode_find_path(&table, "n1", 2, false));
     struct inode *new = inode_at_path(&table, "n1", 2, false);
     new->lookups++;

@@ -1,0 +1,117 @@
+#include "record.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+
+enum {
+    CLAIM_SHIFT = 58,
+    /* A mount writes a directory's time at most so long after the change of its entries. */
+    WRITTEN_LATE_US = 5 * 1000 * 1000,
+};
+
+bool key_is_marker(const struct cairn_meta *meta)
+{
+    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) &&
+           (meta->attributes.flags & CAIRN_FLAG_DIRECTORY);
+}
+
+uint32_t meta_type(const struct cairn_meta *meta)
+{
+    uint32_t type = meta->attributes.mask & CAIRN_ATTR_MODE ? meta->attributes.mode & S_IFMT : 0;
+    bool is_known = type == S_IFLNK || type == S_IFIFO || type == S_IFSOCK || type == S_IFCHR ||
+                    type == S_IFBLK;
+    return is_known ? type : 0;
+}
+
+/* Older mounts claim a file that they are renaming by flipping bit 62 of its time, and put their
+ * own number into the four bits below. In a real time these bits are copies of the sign. */
+uint64_t meta_mtime_us(const struct cairn_meta *meta)
+{
+    uint64_t us = meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : 0;
+    if ((us >> 63) != ((us >> 62) & 1)) {
+        uint64_t claim = ~(uint64_t)0 << CLAIM_SHIFT;
+        us = us >> 63 ? us | claim : us & ~claim;
+    }
+    return us != 0 ? us : meta->time_us;
+}
+
+uint64_t meta_ctime_us(const struct cairn_meta *meta)
+{
+    return meta->ctime_us != 0 ? meta->ctime_us : meta->time_us;
+}
+
+bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b)
+{
+    const struct cairn_attributes *x = &a->attributes, *y = &b->attributes;
+    uint32_t mask = x->mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID);
+    return mask == (y->mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID)) &&
+           (!(mask & CAIRN_ATTR_MODE) || x->mode == y->mode) &&
+           (!(mask & CAIRN_ATTR_UID) || x->uid == y->uid) &&
+           (!(mask & CAIRN_ATTR_GID) || x->gid == y->gid);
+}
+
+bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *after)
+{
+    if (before->version == 0 || after->version <= before->version) {
+        return false;
+    }
+    if (meta_mtime_us(after) == meta_mtime_us(before)) {
+        /* Nothing else has changed, so it was set to the time that it had. */
+        return meta_has_same_rights(before, after) &&
+               before->attributes.flags == after->attributes.flags;
+    }
+    int64_t late_us = (int64_t)(after->time_us - meta_mtime_us(after));
+    return late_us > WRITTEN_LATE_US || late_us < -WRITTEN_LATE_US;
+}
+
+uint64_t meta_device(const void *value, size_t size)
+{
+    char text[32] = "";
+    unsigned major = 0, minor = 0;
+    if (value != NULL && size < sizeof text) {
+        memcpy(text, value, size);
+        sscanf(text, "%u:%u", &major, &minor);
+    }
+    return makedev(major, minor);
+}
+
+void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from)
+{
+    to->mask |= from->mask;
+    to->mode = from->mask & CAIRN_ATTR_MODE ? from->mode : to->mode;
+    to->uid = from->mask & CAIRN_ATTR_UID ? from->uid : to->uid;
+    to->gid = from->mask & CAIRN_ATTR_GID ? from->gid : to->gid;
+    to->flags = from->mask & CAIRN_ATTR_FLAGS ? from->flags : to->flags;
+    to->mtime_us = from->mask & CAIRN_ATTR_MTIME ? from->mtime_us : to->mtime_us;
+    to->expires_at_us = from->mask & CAIRN_ATTR_EXPIRES ? from->expires_at_us : to->expires_at_us;
+}
+
+bool setattr_keep_time(struct cairn_attributes *attributes, const struct cairn_meta *meta)
+{
+    bool would_move = !(attributes->mask & CAIRN_ATTR_MTIME) &&
+                      (meta->attributes.mask & CAIRN_ATTR_MTIME) && meta->attributes.mtime_us == 0;
+    if (would_move) {
+        attributes->mask |= CAIRN_ATTR_MTIME;
+        attributes->mtime_us = meta->time_us;
+    }
+    return would_move;
+}
+
+bool meta_is_name(const struct cairn_meta *meta)
+{
+    return meta->attributes.form == CAIRN_NAME;
+}
+
+uint32_t name_type(const struct cairn_meta *name)
+{
+    return (name->attributes.mode & 017) << 12;
+}
+
+void name_path(const struct cairn_meta *name, struct mapping_path *out)
+{
+    char key[CAIRN_CONTENT_KEY_BYTES];
+    cairn_content_key(name, key);
+    out->size = (size_t)snprintf(out->text, sizeof out->text, "/%s", strrchr(key, '/'));
+}

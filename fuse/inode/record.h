@@ -1,0 +1,38 @@
+/* What the metadata of a record means for a file. Pure functions. */
+#ifndef FUSE_RECORD_H
+#define FUSE_RECORD_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "client/cairn.h"
+#include "fsformat/mapping.h"
+
+/* Whether the record is a directory's marker. */
+bool key_is_marker(const struct cairn_meta *meta);
+/* S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK; 0 for anything else. */
+uint32_t meta_type(const struct cairn_meta *meta);
+/* Microseconds since 1970; earlier times are negative when read as int64_t. */
+uint64_t meta_mtime_us(const struct cairn_meta *meta);
+uint64_t meta_ctime_us(const struct cairn_meta *meta);
+/* Whether type, mode, owner and group are equal. */
+bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b);
+/* Whether a program set a directory's time between two versions of its marker, as tar does. */
+bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *after);
+/* The device number in the value of a device's record. */
+uint64_t meta_device(const void *value, size_t size);
+
+/* Copies the attributes that `from` sets. */
+void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from);
+/* Adds the modification time to a SETATTR if the write would otherwise move it, which happens when
+ * the record says "the time of the last write". Returns whether it did. */
+bool setattr_keep_time(struct cairn_attributes *attributes, const struct cairn_meta *meta);
+
+/* Whether this is a hard link's own record, which only points to the linked inode. */
+bool meta_is_name(const struct cairn_meta *meta);
+/* The linked inode's meta_type. */
+uint32_t name_type(const struct cairn_meta *name);
+/* The linked inode's path: "//" and its number, which no name leads to. */
+void name_path(const struct cairn_meta *name, struct mapping_path *out);
+
+#endif

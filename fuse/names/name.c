@@ -1,0 +1,211 @@
+/* The directory is verified after the name is resolved, not before and not in parallel. It was at
+ * its path earlier and is there still, so the record was read from this directory and not from one
+ * that took its name. Under a lease both answers come from the cache. */
+#include "name.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fuse/inode/record.h"
+
+enum { ATTEMPTS_MAX = 32 };
+
+static int set_path(struct name *name, struct mount *mount)
+{
+    struct resolve *found = &name->found;
+    int status =
+        mapping_join(name->directory->path, name->directory->path_size, name->text, &found->path);
+    return -(status != 0 ? status
+                         : mapping_path_to_key(&mount->mapping, found->path.text, found->path.size,
+                                               &found->target));
+}
+
+int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const char *text)
+{
+    size_t size = strlen(text);
+    name->directory = inode_find(&mount->inodes, parent);
+    if (name->directory == NULL || size > MAPPING_NAME_MAX) {
+        return name->directory == NULL ? ESTALE : ENAMETOOLONG;
+    }
+    memcpy(name->text, text, size + 1);
+    return set_path(name, mount);
+}
+
+void name_fini(struct name *name)
+{
+    free(name->found.value);
+}
+
+int name_update(struct name *name, struct mount *mount)
+{
+    int error = inode_path_error(name->directory);
+    return error != 0 ? error : set_path(name, mount);
+}
+
+int name_check_new(struct name *name, struct mount *mount, bool is_directory)
+{
+    const struct mapping_target *target = &name->found.target;
+    int error = inode_path_error(name->directory);
+    if (error != 0) {
+        return error;
+    }
+    error = set_path(name, mount);
+    if (error != 0) {
+        return error == ENOENT ? EINVAL : error;
+    }
+    if (is_directory) {
+        return target->kind == MAPPING_VALUE ? EINVAL : 0;
+    }
+    if (target->kind != MAPPING_PLAIN || target->key_size == 0) {
+        return EINVAL;
+    }
+    return cairn_may_write(mount->cairn, target->key, target->key_size) ? 0 : EACCES;
+}
+
+/* --- Finding */
+
+static void find(struct op *op, struct name *name);
+
+/* Each wait here is on a member of the name. */
+#define AWAITED(op, member) container_of((op)->awaited, struct name, member)
+
+static void linked_read(struct op *op, int error)
+{
+    struct name *name = AWAITED(op, locate);
+    if (error == ENOENT) {
+        find(op, name); /* its last link has just been removed or replaced */
+    } else {
+        name->step(op, error);
+    }
+}
+
+static void directory_located(struct op *op, int error)
+{
+    struct name *name = AWAITED(op, locate);
+    const struct inode *directory = name->directory;
+    const struct resolve *found = &name->found;
+    if (error != 0) {
+        bool is_gone = error == ESTALE && inode_path_error(directory) == ENOENT &&
+                       !cache_is_granted(directory);
+        name->step(op, is_gone ? ENOENT : error);
+        return;
+    }
+    bool has_moved = false;
+    for (const struct inode *at = directory; at != NULL; at = at->parent) {
+        has_moved |= at->turn > name->turn;
+    }
+    if (has_moved || (found->kind != RESOLVE_NONE && !name_is_link(name) &&
+                      inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name),
+                                     name->turn))) {
+        find(op, name);
+    } else if (name_is_link(name)) {
+        op_locate_linked(op, &name->locate, &found->value_meta, linked_read);
+    } else {
+        name->step(op, 0);
+    }
+}
+
+static void resolved(struct op *op, int error)
+{
+    struct name *name = AWAITED(op, found);
+    if (error != 0) {
+        name->step(op, error);
+    } else {
+        op_note_answer(op->mount);
+        op_locate(op, &name->locate, name->directory, directory_located);
+    }
+}
+
+static void wake(struct resolve *resolve, int error)
+{
+    op_wake(resolve->arg, error);
+}
+
+static void cancel(struct op *op)
+{
+    resolve_cancel(op->awaited);
+}
+
+static void find(struct op *op, struct name *name)
+{
+    int error = ++name->attempts > ATTEMPTS_MAX ? EBUSY : set_path(name, op->mount);
+    if (error != 0) {
+        name->step(op, error);
+        return;
+    }
+    name->turn = op->mount->inodes.turn;
+    name->found.wants_value = false;
+    op_wait(op, resolved, OP_UNTIL_DEADLINE, cancel, &name->found);
+    resolve_start(&name->found, op->mount->cache, wake, op);
+}
+
+void op_find_name(struct op *op, struct name *name, op_step step)
+{
+    name->step = step;
+    name->attempts = 0;
+    find(op, name);
+}
+
+bool name_is_link(const struct name *name)
+{
+    return name->found.kind == RESOLVE_FILE && meta_is_name(&name->found.value_meta);
+}
+
+const struct cairn_meta *name_record(const struct name *name)
+{
+    const struct resolve *found = &name->found;
+    if (found->kind == RESOLVE_FILE) {
+        return name_is_link(name) ? &name->locate.linked.meta : &found->value_meta;
+    }
+    return found->kind == RESOLVE_DIRECTORY && found->has_marker ? &found->marker_meta : NULL;
+}
+
+static struct inode *bind(struct name *name, struct inode_table *table,
+                          __typeof__(inode_get) *match_or_get)
+{
+    const struct resolve *found = &name->found;
+    struct inode *inode, *named = inode_child(table, name->directory, name->text);
+    if (found->kind == RESOLVE_NONE) {
+        return named != NULL && named->is_virtual ? named : NULL;
+    }
+    if (!name_is_link(name)) {
+        inode = match_or_get(table, name->directory, name->text, found->kind == RESOLVE_DIRECTORY,
+                             name_record(name));
+        if (inode != NULL && found->value != NULL) {
+            inode->device = meta_device(found->value, found->value_size);
+        }
+        return inode;
+    }
+    struct mapping_path path;
+    name_path(&found->value_meta, &path);
+    if (named != NULL) {
+        inode_displace(table, named);
+    }
+    inode = match_or_get(table, table->linked, path.text + 2, false, name_record(name));
+    if (inode != NULL) {
+        linked_note(&name->locate.linked, inode);
+    }
+    return inode;
+}
+
+struct inode *name_match(struct name *name, struct mount *mount)
+{
+    return bind(name, &mount->inodes, inode_match);
+}
+
+struct inode *name_get(struct name *name, struct mount *mount)
+{
+    return bind(name, &mount->inodes, inode_get);
+}
+
+bool op_await_rename(struct op *op, const struct inode *directory, op_step again)
+{
+    while (directory != NULL && !directory->is_moving) {
+        directory = directory->parent;
+    }
+    if (directory != NULL) {
+        op_queue_wait(op, &op->mount->rename_waiters, OP_UNTIL_KILLED, again);
+    }
+    return directory != NULL;
+}
