@@ -100,6 +100,23 @@ static int identify(const struct mount_options *options, struct cairn *cairn, ch
     return cairn_identify(cairn, &identity, text);
 }
 
+static void nodes_checked(void *arg, int status)
+{
+    *(int *)arg = status;
+}
+
+/* The mount needs file ids, so all nodes must be upgraded before it. */
+static int check_nodes(struct cairn *cairn)
+{
+    int result = 1, status = cairn_check_ids(cairn, nodes_checked, &result);
+    while (status == 0 && result > 0) {
+        struct pollfd fd = { .fd = cairn_fd(cairn), .events = POLLIN };
+        poll(&fd, 1, cairn_timeout_ms(cairn));
+        cairn_step(cairn);
+    }
+    return status != 0 ? status : result;
+}
+
 /* One linearizable read: a mount that can't be served is not made. Returns 0 or the exit code. */
 static int connect_cluster(struct daemon *daemon, struct cairn **out)
 {
@@ -138,6 +155,13 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         const char *detail = cairn_last_error(*out);
         fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown,
                 detail[0] != 0 ? detail : cairn_error(status)->text, cairn_error(status)->name);
+        cairn_close(*out);
+        return cairn_error(status)->exit_code;
+    }
+    status = check_nodes(*out);
+    if (status != 0) {
+        fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown, cairn_last_error(*out),
+                cairn_error(status)->name);
         cairn_close(*out);
         return cairn_error(status)->exit_code;
     }

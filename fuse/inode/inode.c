@@ -4,8 +4,9 @@
  * is found to lead to a record, inode_match applies the first rule that fits:
  *
  * 1. The name's inode has the record's id, or has no id yet. It stays.
- * 2. Another inode has that id, so the file was renamed. That inode moves to the name. A closed
- *    file does not while the kernel caches its old name, which would then seem valid again.
+ * 2. A directory or an open file has that id, so it was renamed. Its inode moves to the name. A
+ *    closed file gets a new inode: the kernel may have its old name, and would take the two names
+ *    for hard links.
  * 3. The name's inode is a closed file with the record's type, mode and owner. It is rebound to the
  *    new id. Only system calls that were given the name can be using it, and they would otherwise
  *    fail whenever another host replaces the file twice in a row.
@@ -165,7 +166,7 @@ static void set_path(struct inode_table *table, struct inode *inode, const char 
     inode->path = path;
     inode->path_size = size;
     inode->name = path + start;
-    inode->meta.version = 0; /* versions of different keys are unrelated */
+    inode->meta.version = inode->pages_version = 0; /* versions of different keys are unrelated */
     LIST_FOR(link, &inode->children)
     {
         struct inode *child = container_of(link, struct inode, sibling);
@@ -308,6 +309,7 @@ void inode_follow(struct inode_table *table, struct inode *inode, struct inode *
 {
     if (directory != inode->parent || strcmp(name, inode->name) != 0) {
         inode->stale_until_us = inode->told_until_us;
+        inode->is_renamed = true;
     }
     inode_move(table, inode, directory, name);
 }
@@ -418,13 +420,6 @@ uint64_t inode_shown_number(struct inode_table *table, const struct inode *direc
     return is_known ? inode->shown_number : number_to_show(table, directory, name, id);
 }
 
-/* A key that only SQL or the command line has written has a new derived id after each write. */
-static bool is_plain(const struct cairn_meta *meta)
-{
-    uint32_t file_only = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
-    return meta->id == 0 && !(meta->attributes.mask & file_only);
-}
-
 bool inode_is_file(const struct inode_table *table, const struct inode *inode,
                    const struct cairn_meta *meta)
 {
@@ -433,7 +428,7 @@ bool inode_is_file(const struct inode_table *table, const struct inode *inode,
     }
     return meta_type(meta) == inode->type &&
            (inode->id == id_of(table, inode->parent, inode->name, inode->is_directory, meta) ||
-            (is_plain(meta) && is_plain(&inode->meta)));
+            (meta_is_plain(meta) && meta_is_plain(&inode->meta)));
 }
 
 bool inode_may_rebind(const struct inode *inode, const struct cairn_meta *meta)
@@ -478,7 +473,8 @@ struct inode *inode_match(struct inode_table *table, struct inode *directory, co
     bool is_same_kind = named != NULL && named->is_directory == is_directory;
     bool has_moved = same != NULL && same->is_directory == is_directory &&
                      same->type == meta_type(meta) && !inode_is_within(directory, same) &&
-                     (is_directory || same->references > 0 || same->told_until_us < clock_now_us());
+                     (is_directory || same->references > 0 ||
+                      (directory == table->linked && same->told_until_us < clock_now_us()));
     if (is_same_kind && inode_is_file(table, named, meta) && (named->id == id || !has_moved)) {
         inode = named;
     } else if (has_moved) {
@@ -583,10 +579,4 @@ struct inode *inode_of_type(struct inode_table *table, const char *path, size_t 
     struct inode *inode = inode_at_path(table, path, path_size, false);
     inode->type = type;
     return inode;
-}
-
-void inode_move_path(struct inode_table *table, struct inode *inode, const char *path, size_t size)
-{
-    char name[MAPPING_PATH_MAX];
-    inode_move(table, inode, parent_of(table, path, size, name), name);
 }

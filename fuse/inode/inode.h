@@ -53,15 +53,17 @@ struct inode {
     struct dir_time *dir_time; /* names/dir_time.c */
     uint64_t told_until_us;    /* the kernel may cache the name and attributes until then */
     uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
+    bool is_renamed; /* by another client, since the last lookup */
+    int32_t seen_by; /* the thread of that lookup */
     struct data *data;         /* while open; not a reference */
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
     uint64_t lock_place[2]; /* lock_place.c: where its locks stand, or stood last */
     uint32_t lock_number;   /* of the file that they are on; 0: it has none */
     uint64_t lock_time_us;  /* of the record that had this number */
-    bool is_listed, is_awaited, is_fresh_by_read; /*OLD*/
-    uint64_t fresh_until_us, moved_version;       /*OLD*/
-    int32_t fresh_for, refused_for;               /*OLD*/
+    bool is_fresh_by_read; /*OLD*/
+    uint64_t fresh_until_us; /*OLD*/
+    int32_t fresh_for, refused_for; /*OLD*/
     /* Private. */
     struct list children, sibling;
     struct inode *next[INODE_INDEXES];
@@ -159,7 +161,5 @@ struct inode *inode_at_path(struct inode_table *table, const char *path, size_t 
                             bool is_directory); /*OLD*/
 struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
                             uint32_t type); /*OLD*/
-void inode_move_path(struct inode_table *table, struct inode *inode, const char *path,
-                     size_t path_size); /*OLD*/
 
 #endif

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { DIRTY_BYTES_MAX = 256 << 20 };
 
@@ -25,8 +26,6 @@ struct mount *mount_of_pool(struct data_pool *pool)
 enum {
     CLOCKS_AGREE_US = 1500 * 1000, /* the log's time may be a second ahead of the nodes' clocks */
     CLOCK_WAS_SET_US = 5 * 1000 * 1000,
-    SHIFT_LEAST_US =
-        1000 * 1000, /* folders that were dated before needn't be dated anew for less */
 };
 
 uint64_t clock_wall_us(const struct mount *mount)
@@ -47,43 +46,8 @@ void mount_note_time(struct mount *mount, uint64_t time_us)
         return;
     }
     ahead_us = llabs(ahead_us) < CLOCKS_AGREE_US ? 0 : ahead_us;
-    more_us = ahead_us - mount->nodes_ahead_us;
     mount->nodes_ahead_us = ahead_us;
     mount->knows_nodes_clock = true;
-    if (llabs(more_us) >= SHIFT_LEAST_US) {
-        folder_time_shift(mount, more_us);
-    }
-}
-
-static const uint64_t claim_bit = (uint64_t)1 << 62;
-enum { CLAIMANT_SHIFT = 58 };
-
-static bool is_claim(uint64_t mtime_us)
-{
-    return ((mtime_us >> 63) & 1) != ((mtime_us >> 62) & 1);
-}
-
-uint64_t meta_claim(uint64_t mtime_us, unsigned claimant)
-{
-    return mtime_us ^ claim_bit ^ (uint64_t)claimant << CLAIMANT_SHIFT;
-}
-
-/* In a time the bits from CLAIMANT_SHIFT on are copies of its sign. */
-static uint64_t without_claim(uint64_t mtime_us)
-{
-    uint64_t high = ~(uint64_t)0 << CLAIMANT_SHIFT;
-    return mtime_us >> 63 ? mtime_us | high : mtime_us & ~high;
-}
-
-bool meta_is_claimed_by(const struct cairn_meta *meta, unsigned claimant)
-{
-    uint64_t mtime_us = meta->attributes.mtime_us;
-    return meta_is_claimed(meta) && mtime_us == meta_claim(without_claim(mtime_us), claimant);
-}
-
-bool meta_is_claimed(const struct cairn_meta *meta)
-{
-    return (meta->attributes.mask & CAIRN_ATTR_MTIME) && is_claim(meta->attributes.mtime_us);
 }
 
 static void wake_at(struct data_pool *pool, uint64_t us)
@@ -152,6 +116,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     };
     inode_table_init(&mount->inodes);
     mount->inodes.mapping = &mount->mapping;
+    list_init(&mount->dir_times);
     mount->cache = cache_new(mount);
     revoke_init(&mount->revocations, mount);
     mount->pool.cairn = cairn;
@@ -180,11 +145,10 @@ struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
 void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64_t for_us)
 {
     inode->fresh_until_us = clock_now_us() + for_us;
-    inode->is_listed = inode->is_fresh_by_read = false;
+    inode->is_fresh_by_read = false;
     inode->fresh_for = -1;
-    inode->has_meta = meta != NULL;
-    if (meta != NULL) {
-        inode->meta = *meta;
+    if (meta != NULL && meta->version > 1 && !inode->is_directory && !inode->is_detached) {
+        inode_note(inode, meta);
     }
 }
 
@@ -222,20 +186,9 @@ void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual
     }
 }
 
-/* The folder in which the request makes a name. */
-static const struct inode *folder_of(fuse_req_t request)
-{
-    const struct op *op = mount_of(request)->ops;
-    while (op != NULL && op->request != request) {
-        op = op->next;
-    }
-    return op != NULL ? op->folder : NULL;
-}
-
-struct cairn_attributes mount_owner(fuse_req_t request, mode_t mode)
+struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *folder, mode_t mode)
 {
     const struct fuse_ctx *context = fuse_req_ctx(request);
-    const struct inode *folder = folder_of(request);
     struct cairn_attributes attributes = {
         .mask = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID,
         .mode = mode & 07777,
@@ -266,47 +219,65 @@ static struct timespec timespec_of(uint64_t us)
     return (struct timespec){ .tv_sec = (time_t)whole, .tv_nsec = (long)rest * 1000 };
 }
 
+uint64_t mount_mtime_us(const struct mount *mount, const struct inode *inode,
+                        const struct cairn_meta *meta)
+{
+    enum { AHEAD_MAX_US = 60 * 1000 * 1000 }; /* a time further ahead was set on purpose */
+    uint64_t recorded_us = meta != NULL ? meta_mtime_us(meta) : mount->started_us;
+    if (inode->modified_us == 0) {
+        return recorded_us;
+    }
+    /* The time must advance even if a faster clock made the recorded one. */
+    uint64_t modified_us = inode->modified_us + (uint64_t)mount->nodes_ahead_us;
+    bool is_ahead = recorded_us > modified_us && recorded_us < modified_us + AHEAD_MAX_US;
+    return is_ahead ? recorded_us + 1 : modified_us;
+}
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 void mount_stat(const struct mount *mount, const struct inode *inode, const struct cairn_meta *meta,
                 struct stat *out)
 {
-    static const struct cairn_meta nothing;
-    if (meta == NULL && inode->path_size == 0 && mount->top.attributes.mask != 0) {
-        meta = &mount->top;
-    }
-    const struct cairn_meta *known = meta != NULL ? meta : &nothing;
-    const struct cairn_attributes *a = &known->attributes;
-    bool is_directory = inode->is_directory;
-    bool has_size = !is_directory && (inode->type == 0 || inode->type == S_IFLNK);
-    mode_t permissions = is_directory ? mount->directory_mode : mount->file_mode;
-    uint64_t changed_us = meta != NULL ? folder_changed_us(inode, meta) : mount->started_us;
+    static const struct cairn_attributes unset;
+    const struct cairn_attributes *set = meta != NULL ? &meta->attributes : &unset;
+    mode_t type = inode->is_directory ? S_IFDIR : inode->type != 0 ? inode->type : S_IFREG;
+    mode_t permissions = inode->is_directory ? mount->directory_mode : mount->file_mode;
+    uint64_t size = meta != NULL && (S_ISREG(type) || S_ISLNK(type)) ? meta->size : 0;
+    uint64_t mtime_us = mount_mtime_us(mount, inode, meta);
+    uint64_t ctime_us = meta != NULL ? meta_ctime_us(meta) : mount->started_us;
+    ctime_us = larger(ctime_us, larger(inode->changed_us, inode->modified_us != 0 ? mtime_us : 0));
+    bool is_gone = inode->is_lost || (inode->is_detached && !inode->is_apart);
     *out = (struct stat){
         .st_ino = inode->shown_number,
-        .st_mode = (is_directory       ? S_IFDIR
-                    : inode->type != 0 ? inode->type
-                                       : S_IFREG) |
-                   (a->mask & CAIRN_ATTR_MODE ? a->mode & 07777 : permissions),
-        .st_nlink = inode->is_detached && !inode->is_apart ? 0
-                    : inode->names != 0                    ? inode->names
-                                                           : 1,
-        .st_uid = a->mask & CAIRN_ATTR_UID ? a->uid : mount->uid,
-        .st_gid = a->mask & CAIRN_ATTR_GID ? a->gid : mount->gid,
+        .st_mode = type | (set->mask & CAIRN_ATTR_MODE ? set->mode & 07777 : permissions),
+        .st_nlink = is_gone ? 0 : larger(inode->names, 1),
+        .st_uid = set->mask & CAIRN_ATTR_UID ? set->uid : mount->uid,
+        .st_gid = set->mask & CAIRN_ATTR_GID ? set->gid : mount->gid,
         .st_rdev = inode->device,
-        .st_size = has_size ? (off_t)known->size : 0,
-        .st_blksize = 65536, /* programs read in pieces of this size, each a question to us */
-        .st_blocks = has_size ? (blkcnt_t)((known->size + 511) / 512) : 0,
-        .st_ctim = timespec_of(changed_us),
-        .st_mtim = timespec_of(meta != NULL ? meta_mtime_us(meta) : changed_us),
+        .st_size = (off_t)size,
+        .st_blksize = 65536, /* programs read this much at a time, and each read is a request */
+        .st_blocks = (blkcnt_t)((size + 511) / 512),
+        .st_atim = timespec_of(inode->read_us != 0 ? inode->read_us : mtime_us),
+        .st_mtim = timespec_of(mtime_us),
+        .st_ctim = timespec_of(ctime_us),
     };
-    if (is_directory && !inode->is_detached) {
-        uint64_t record_us = meta != NULL ? meta_mtime_us(meta) : changed_us;
-        uint64_t moved_us =
-            folder_time_shown(mount, inode->path, inode->path_size, meta, record_us);
-        out->st_mtim = timespec_of(moved_us);
-        if (moved_us != record_us && moved_us > changed_us) {
-            out->st_ctim = out->st_mtim;
-        }
+}
+
+static void ignore(void *arg, struct cairn_result *result)
+{
+}
+
+void xattr_drop(struct mount *mount, const struct cairn_meta *meta)
+{
+    char key[XATTR_KEY_BYTES];
+    if (xattr_id(meta) != 0) {
+        xattr_key(xattr_id(meta), key);
+        struct cairn_request deletion = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
+        cairn_submit(mount->cairn, &deletion, ignore, NULL, NULL);
     }
-    out->st_atim = inode->read_us != 0 ? timespec_of(inode->read_us) : out->st_mtim;
 }
 
 bool data_is_changed(const struct data *data)

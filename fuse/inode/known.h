@@ -25,6 +25,7 @@ struct data *mount_open_data(const struct inode *inode);
 struct cairn_meta mount_data_meta(const struct data *data);
 /* A file that this mount has created and not committed yet. */
 struct inode *mount_created(struct mount *mount, const struct mapping_path *path);
+enum { VIRTUAL_MAX = 1024 }; /* empty pieces of long names; more: ENOSPC */
 void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual);
 /* Remembers what was just read of a node. */
 void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64_t for_us);
@@ -35,17 +36,12 @@ void mount_note_asked(const struct op *op, struct inode *inode, const struct cai
 const struct cairn_meta *mount_fresh_meta(const struct inode *inode);
 bool mount_is_fresh(const struct inode *inode);
 /* What a new file's record says, or a new folder's with S_IFDIR in mode: the caller's, and in a
- * setgid folder its group. For a request with an operation, after op_path. */
-struct cairn_attributes mount_owner(fuse_req_t request, mode_t mode);
-/* A file that is being moved has a mark in its modification time: two bits that are equal in every
- * time people have (bit 62 is not bit 63), and four more that tell its movers apart, mostly.
- * meta_mtime_us sees through it. */
-enum {
-    CLAIM_US = 3000 * 1000, /* without a change for so long its mover is taken for dead */
-    CLAIMANTS = 15,
-};
-uint64_t meta_claim(uint64_t mtime_us, unsigned claimant); /* 1 to CLAIMANTS */
-bool meta_is_claimed(const struct cairn_meta *meta);
-bool meta_is_claimed_by(const struct cairn_meta *meta, unsigned claimant);
+ * setgid folder its group. */
+struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *directory, mode_t mode);
+/* The modification time to show, with changes of a directory that its record lacks. */
+uint64_t mount_mtime_us(const struct mount *mount, const struct inode *inode,
+                        const struct cairn_meta *meta);
+/* Deletes the extended attributes of a file that is gone, without waiting. */
+void xattr_drop(struct mount *mount, const struct cairn_meta *meta);
 
 #endif

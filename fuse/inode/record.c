@@ -42,6 +42,12 @@ uint64_t meta_ctime_us(const struct cairn_meta *meta)
     return meta->ctime_us != 0 ? meta->ctime_us : meta->time_us;
 }
 
+bool meta_is_plain(const struct cairn_meta *meta)
+{
+    uint32_t file_only = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
+    return meta->id == 0 && !(meta->attributes.mask & file_only);
+}
+
 bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b)
 {
     const struct cairn_attributes *x = &a->attributes, *y = &b->attributes;

@@ -15,6 +15,8 @@ uint32_t meta_type(const struct cairn_meta *meta);
 /* Microseconds since 1970; earlier times are negative when read as int64_t. */
 uint64_t meta_mtime_us(const struct cairn_meta *meta);
 uint64_t meta_ctime_us(const struct cairn_meta *meta);
+/* Whether no mount has written the key. Such a key has a new derived id after each write. */
+bool meta_is_plain(const struct cairn_meta *meta);
 /* Whether type, mode, owner and group are equal. */
 bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b);
 /* Whether a program set a directory's time between two versions of its marker, as tar does. */

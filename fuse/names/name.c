@@ -9,13 +9,17 @@
 
 #include "fuse/inode/record.h"
 
-enum { ATTEMPTS_MAX = 32 };
+enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2 };
 
+/* An empty text stands for the root itself. */
 static int set_path(struct name *name, struct mount *mount)
 {
+    const struct inode *directory = name->directory;
     struct resolve *found = &name->found;
-    int status =
-        mapping_join(name->directory->path, name->directory->path_size, name->text, &found->path);
+    int status = name->text[0] == 0 ? 0
+                                    : mapping_join(directory->path, directory->path_size,
+                                                   name->text, &found->path);
+    name->turn = mount->inodes.turn;
     return -(status != 0 ? status
                          : mapping_path_to_key(&mount->mapping, found->path.text, found->path.size,
                                                &found->target));
@@ -32,15 +36,24 @@ int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const c
     return set_path(name, mount);
 }
 
+void name_init_of(struct name *name, struct inode *inode)
+{
+    name->directory = inode->parent != NULL ? inode->parent : inode;
+    memcpy(name->text, inode->name, strlen(inode->name) + 1);
+}
+
+bool name_has_moved(const struct name *name)
+{
+    const struct inode *at = name->directory;
+    while (at != NULL && at->turn <= name->turn) {
+        at = at->parent;
+    }
+    return at != NULL;
+}
+
 void name_fini(struct name *name)
 {
     free(name->found.value);
-}
-
-int name_update(struct name *name, struct mount *mount)
-{
-    int error = inode_path_error(name->directory);
-    return error != 0 ? error : set_path(name, mount);
 }
 
 int name_check_new(struct name *name, struct mount *mount, bool is_directory)
@@ -67,6 +80,12 @@ int name_check_new(struct name *name, struct mount *mount, bool is_directory)
 
 static void find(struct op *op, struct name *name);
 
+static void conclude(struct op *op, struct name *name, int error)
+{
+    op->awaited = name;
+    name->step(op, error);
+}
+
 /* Each wait here is on a member of the name. */
 #define AWAITED(op, member) container_of((op)->awaited, struct name, member)
 
@@ -76,8 +95,16 @@ static void linked_read(struct op *op, int error)
     if (error == ENOENT) {
         find(op, name); /* its last link has just been removed or replaced */
     } else {
-        name->step(op, error);
+        conclude(op, name, error);
     }
+}
+
+/* ESTALE makes the kernel walk the path again, in case it has come by a cached name. */
+static int directory_error(const struct name *name, int error)
+{
+    bool is_gone = error == ESTALE && inode_path_error(name->directory) == ENOENT &&
+                   !cache_is_granted(name->directory);
+    return is_gone ? ENOENT : error;
 }
 
 static void directory_located(struct op *op, int error)
@@ -86,23 +113,17 @@ static void directory_located(struct op *op, int error)
     const struct inode *directory = name->directory;
     const struct resolve *found = &name->found;
     if (error != 0) {
-        bool is_gone = error == ESTALE && inode_path_error(directory) == ENOENT &&
-                       !cache_is_granted(directory);
-        name->step(op, is_gone ? ENOENT : error);
+        conclude(op, name, directory_error(name, error));
         return;
     }
-    bool has_moved = false;
-    for (const struct inode *at = directory; at != NULL; at = at->parent) {
-        has_moved |= at->turn > name->turn;
-    }
-    if (has_moved || (found->kind != RESOLVE_NONE && !name_is_link(name) &&
-                      inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name),
-                                     name->turn))) {
+    if (name_has_moved(name) || (found->kind != RESOLVE_NONE && !name_is_link(name) &&
+                                 inode_is_newer(&op->mount->inodes, directory, name->text,
+                                                name_record(name), name->turn))) {
         find(op, name);
     } else if (name_is_link(name)) {
         op_locate_linked(op, &name->locate, &found->value_meta, linked_read);
     } else {
-        name->step(op, 0);
+        conclude(op, name, 0);
     }
 }
 
@@ -110,7 +131,7 @@ static void resolved(struct op *op, int error)
 {
     struct name *name = AWAITED(op, found);
     if (error != 0) {
-        name->step(op, error);
+        conclude(op, name, error);
     } else {
         op_note_answer(op->mount);
         op_locate(op, &name->locate, name->directory, directory_located);
@@ -131,10 +152,9 @@ static void find(struct op *op, struct name *name)
 {
     int error = ++name->attempts > ATTEMPTS_MAX ? EBUSY : set_path(name, op->mount);
     if (error != 0) {
-        name->step(op, error);
+        conclude(op, name, error);
         return;
     }
-    name->turn = op->mount->inodes.turn;
     name->found.wants_value = false;
     op_wait(op, resolved, OP_UNTIL_DEADLINE, cancel, &name->found);
     resolve_start(&name->found, op->mount->cache, wake, op);
@@ -145,6 +165,30 @@ void op_find_name(struct op *op, struct name *name, op_step step)
     name->step = step;
     name->attempts = 0;
     find(op, name);
+}
+
+bool name_guess(struct name *name, struct mount *mount)
+{
+    struct resolve *found = &name->found;
+    const struct mapping_target *target = &found->target;
+    const struct inode *inode = inode_child(&mount->inodes, name->directory, name->text);
+    if (inode_path_error(name->directory) != 0 || set_path(name, mount) != 0 ||
+        target->kind != MAPPING_PLAIN || target->key_size == 0 ||
+        target->key[target->key_size - 1] == '/' ||
+        (inode != NULL && (inode->is_directory || inode->meta.version == 0))) {
+        return false;
+    }
+    const struct cairn_meta *cached = cache_record(mount->cache, target->key, target->key_size);
+    if (cached != NULL && (inode == NULL || cached->version != inode->meta.version)) {
+        return false;
+    }
+    found->has_value = inode != NULL;
+    found->has_below = found->has_more = found->has_marker = false;
+    found->kind = inode != NULL ? RESOLVE_FILE : RESOLVE_NONE;
+    if (inode != NULL) {
+        found->value_meta = cached != NULL ? *cached : inode->meta;
+    }
+    return true;
 }
 
 bool name_is_link(const struct name *name)
@@ -197,6 +241,38 @@ struct inode *name_match(struct name *name, struct mount *mount)
 struct inode *name_get(struct name *name, struct mount *mount)
 {
     return bind(name, &mount->inodes, inode_get);
+}
+
+size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX])
+{
+    /* A note is outdated if its directory has come back to its path by a rename further up. */
+    return name->refusals < REFUSED_MAX ? inode_ancestors(&mount->inodes, name->directory, ids) : 0;
+}
+
+static void directory_followed(struct op *op, int error)
+{
+    struct name *name = AWAITED(op, locate);
+    name->refusals += !name_has_moved(name);
+    conclude(op, name, directory_error(name, error));
+}
+
+void op_follow_directory(struct op *op, struct name *name, op_step step)
+{
+    name->step = step;
+    op_locate(op, &name->locate, name->directory, directory_followed);
+}
+
+size_t name_check_directory(const struct name *name, struct mount *mount, struct cairn_check *check,
+                            struct mapping_target *marker)
+{
+    if (name->directory->id == 0 || inode_key(&mount->inodes, name->directory, marker) != 0) {
+        return 0;
+    }
+    *check = (struct cairn_check){ .key = marker->key,
+                                   .key_size = marker->key_size,
+                                   .condition = CAIRN_IF_ID,
+                                   .id = name->directory->id };
+    return 1;
 }
 
 bool op_await_rename(struct op *op, const struct inode *directory, op_step again)

@@ -249,9 +249,15 @@ uint32_t op_left_ms(const struct op *op)
 
 void op_request(struct op *op, const struct cairn_request *request, op_answer answer)
 {
+    op_request_for(op, NULL, request, answer);
+}
+
+void op_request_for(struct op *op, void *state, const struct cairn_request *request,
+                    op_answer answer)
+{
     struct cairn_request copy = *request;
     copy.timeout_ms = op_left_ms(op);
-    op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, NULL);
+    op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, state);
     op->answer = answer;
     op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
     int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);

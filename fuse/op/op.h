@@ -21,7 +21,6 @@
 #include "client/cairn.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
-#include "queue.h"
 
 /* For the shared fields. */
 #include "fsformat/xattr_list.h"
@@ -30,7 +29,6 @@
 #include "fuse/names/cache.h"
 #include "fuse/names/resolve.h"
 #include "fuse/ops/ops.h"
-#include "fuse/ops/tree.h"
 
 enum {
     /* How long what was just read answers further questions: see ops.c. */
@@ -130,8 +128,6 @@ struct op {
     struct seen_claim {
         uint64_t version, since_us;
     } seen_claims[2];
-    struct tree tree;
-    const struct tree_item *changing; /* of the tree: a file that somebody writes to all the time */
     size_t check_count;
     bool is_moved; /* but for what came into the folder meanwhile */
     unsigned sweeps;
@@ -171,6 +167,9 @@ void op_wake(void *op, int error);
 void op_end_wait(struct op *op);
 
 void op_request(struct op *op, const struct cairn_request *request, op_answer answer);
+/* The same for a step that is shared by several operations: it finds `state` in op->awaited. */
+void op_request_for(struct op *op, void *state, const struct cairn_request *request,
+                    op_answer answer);
 /* Cannot be cancelled: a transaction ends by its own timeout. */
 void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome);
 /* For real delays only. To wait for an event, use a queue. */

@@ -4,18 +4,20 @@
 
 #include "fuse/op/op.h"
 
-/* ops_attr.c */
+/* lookup.c */
+void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
+void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
+void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
+
+/* attr.c */
+/* Handles a SETATTR by changing the stored record. */
+void attr_set(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set);
+void ops_readlink(fuse_req_t request, fuse_ino_t number);
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file);
 
-/* ops_xattr.c */
-/* What the record of a file says as its flags when it gets another name than this key. */
-uint32_t xattr_moved_flags(const struct cairn_meta *meta, const void *key, size_t key_size);
-/* The file with this record is gone. */
-void xattr_drop(struct mount *mount, const struct cairn_meta *meta);
-/* The same, but who has it open as `data` (NULL: nobody) goes on to read them. */
-void xattr_drop_at_close(struct mount *mount, const struct cairn_meta *meta, struct data *data);
+/* xattr.c */
 void ops_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size);
 void ops_listxattr(fuse_req_t request, fuse_ino_t number, size_t size);
 void ops_setxattr(fuse_req_t request, fuse_ino_t number, const char *name, const char *value,
@@ -37,11 +39,14 @@ void ops_readdirplus(fuse_req_t request, fuse_ino_t number, size_t size, off_t o
 /* statfs.c */
 void ops_statfs(fuse_req_t request, fuse_ino_t number);
 
-/* ops_special.c */
+/* make.c */
+void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode);
 void ops_symlink(fuse_req_t request, const char *target, fuse_ino_t parent, const char *name);
-void ops_readlink(fuse_req_t request, fuse_ino_t number);
-/* mknod of what is no regular file. */
-void special_make(struct op *op, fuse_ino_t parent, const char *name, dev_t device);
+/* MKNOD of anything but a regular file. */
+void make_special(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode, dev_t device);
+
+/* link.c */
+void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name);
 
 /* ops_file.c */
 void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
@@ -69,12 +74,11 @@ void ops_flock(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 /* What was written under a lock that is lost isn't to be stored. */
 void mount_note_lost_locks(struct mount *mount);
 
-/* ops_name.c */
+/* remove.c */
 void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name);
-void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode);
 void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name);
 
-/* ops_rename.c */
+/* rename.c */
 void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
                 const char *new_name, unsigned flags);
 

@@ -8,10 +8,9 @@
 
 #include "client/cairn.h"
 #include "fuse/file/data.h"
-#include "fuse/names/folder_time.h"
+#include "fuse/names/dir_time.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
-#include "fuse/op/queue.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/names/outage.h"
 #include "fuse/op/op_queue.h"
@@ -22,7 +21,7 @@ struct description;
 struct dir;
 struct op;
 
-enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, LOST_MAX = 64 };
+enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, REFUSALS_MAX = 64 };
 
 /* One mount. Everything happens on one thread. */
 struct mount {
@@ -47,9 +46,6 @@ struct mount {
     uint64_t started_us;
     int64_t nodes_ahead_us; /* how far the nodes' wall clocks are ahead of this host's */
     bool knows_nodes_clock;
-    /* Of the top of the whole keyspace, which has no key to hold them; mask 0: not set. As long as
-     * the mount stands. */
-    struct cairn_meta top;
     /* Operations not answered yet. */
     struct op *ops;
     struct op_queue rename_waiters; /* names/name.c */
@@ -65,14 +61,8 @@ struct mount {
     unsigned in_vain_next;
     uint64_t silent_us, failed_us; /* when the cluster fell silent (0: it answers), and the last
                                       operation that it failed */
-    uint64_t without_transactions_until_us; /* some node doesn't know them yet */
+    struct list dir_times; /* names/dir_time.c */
     struct outage outage;
-    /* statfs.c */
-    struct client_capacity capacity;
-    uint64_t capacity_until_us;
-    bool is_fetching_capacity;
-    struct op_queue capacity_waiters;
-    struct folder_times folder_times;
     struct description *opened; /* the last one first */
     /* Threads whose open was refused, so that the kernel repeats it (drafts.c). */
     struct repeat {
@@ -80,11 +70,12 @@ struct mount {
         uint64_t refused_us;
     } repeats[REPEATS_MAX];
     unsigned repeat_next;
-    /* Folders that were renamed or removed lately (landed.c). */
-    struct lost_folder {
-        uint64_t path_hash, until_us;
-    } lost[LOST_MAX];
-    unsigned lost_next;
+    /* Threads that were told to look a name up again (names/refresh.c). */
+    struct refusal {
+        pid_t thread;
+        uint64_t number;
+    } refusals[REFUSALS_MAX];
+    unsigned refusal_next;
     unsigned virtual_count;
     /* Commits of files whose last handle is closed. */
     unsigned background_count;

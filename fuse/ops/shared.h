@@ -17,17 +17,7 @@ double op_told_s(const struct mount *mount, struct inode *inode, const struct ca
 /* Counts a lookup. */
 void op_reply_entry(struct op *op, struct inode *inode, const struct cairn_meta *meta);
 
-/* folder_links.c. True: the folder's links are being counted first, then `reply` is called with the same. False: there is nothing to count. */
-bool op_count_links(struct op *op, struct inode *inode, const struct cairn_meta *meta,
-                    op_description reply);
 
-/* Each waits for one thing, then takes the step. */
-void op_resolve(struct op *op, struct resolve *resolve, op_step step);
-/* op->source and op->target at once. */
-void op_resolve_both(struct op *op, op_step step);
-void op_probe(struct op *op, const void *prefix, size_t prefix_size, size_t wanted, op_step step);
-/* Reads all below a key into op->tree. */
-void op_read_tree(struct op *op, const void *prefix, size_t prefix_size, op_step step);
 void op_load(struct op *op, struct data *data, op_step step);
 void op_refresh(struct op *op, struct data *data, op_step step);
 void op_commit(struct op *op, struct data *data, op_step step);
@@ -47,8 +37,6 @@ bool op_path(struct op *op, struct resolve *resolve, fuse_ino_t parent, const ch
  * answered, whatever this mount renames meanwhile; so are paths in op->leaves, if that is set before. */
 void op_enter(struct op *op, struct resolve *resolve, fuse_ino_t folder, const char *name,
               op_step after);
-/* Waits for the names that are being made in a folder; none comes until the operation is answered. */
-void op_rename_folder(struct op *op, const struct inode *folder, op_step after);
 
 /* What the path of op->inode means, in op->source; false after the operation failed. */
 bool op_inode_target(struct op *op);
@@ -70,21 +58,5 @@ bool folder_is_in_doubt(struct mount *mount, const struct resolve *found);
 /* In the place of the step behind a resolve that found such a one: resolves again, until it is known. */
 void op_settle_doubt(struct op *op, const struct resolve *found);
 void folder_note_lost(struct mount *mount, const char *path, size_t path_size);
-
-/* parent.c: the folder that a name leaves */
-enum { VIRTUAL_MAX = 1024 }; /* directories for pieces without keys; more: ENOSPC */
-/* Before the key of op->source goes: sees to it that the nearest directory above it, other than the
- * root, keeps a key. Directories of pieces can't have markers; this mount remembers them. */
-void op_keep_parent(struct op *op, op_step after);
-/* After a name went: its parent, if it stands for a piece, stays as an empty directory. */
-void op_keep_piece(struct op *op);
-/* Deletes the key of op->source, or turns it into its directory's marker. After op_keep_parent. */
-void op_delete_source(struct op *op, enum cairn_condition condition, uint64_t version,
-                      op_answer answer);
-/* The same as a part of a transaction. */
-struct cairn_request op_deletion(const struct op *op, enum cairn_condition condition,
-                                 uint64_t version);
-/* A file being created below counts: its directory must not go. */
-bool mount_has_created_below(const struct mount *mount, const struct mapping_path *path);
 
 #endif

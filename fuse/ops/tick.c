@@ -18,7 +18,7 @@ void mount_tick(struct mount *mount)
     op_tick(mount, now_us);
     outage_tick(mount, mount->ops != NULL); /* again, because op_tick resets the next tick */
     revoke_tick(&mount->revocations, now_us);
-    mount_tick_at(mount, folder_time_tick(mount, now_us));
+    mount_tick_at(mount, dir_time_tick(mount, now_us));
     if (mount->locks != NULL) {
         mount_tick_at(mount, locks_tick(mount->locks, now_us));
         mount_note_lost_locks(mount);
@@ -74,7 +74,7 @@ void mount_commit_in_background(struct mount *mount, struct data *data)
 
 bool mount_commit_all(struct mount *mount)
 {
-    bool is_writing = folder_time_finish(mount);
+    bool is_writing = dir_time_finish(mount);
     if (mount->background_count > 0) {
         return true;
     }

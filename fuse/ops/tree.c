@@ -1,37 +1,48 @@
+/* A file is a tree of one record. A directory is its marker, all keys below it, and the value of its
+ * own key ("%V") if it has one. The plan pairs the records of two trees by what follows the base in
+ * their keys, so one procedure renames and exchanges both files and directories. */
 #include "tree.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "fuse/file/data.h"
+#include "base/check.h"
+#include "base/hash.h"
+#include "fsformat/xattr_list.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
 
-static void finish(struct tree *tree, int error)
-{
-    if (tree->scan != NULL) {
-        cairn_scan_close(tree->scan);
-        tree->scan = NULL;
-    }
-    tree->done(tree->arg, error);
-}
+/* Other hosts know no id of an implicit directory, so each of its records gets a note. */
+enum { IMPLICIT_NOTES_MAX = 1024 };
+
+struct tree_item {
+    struct cairn_meta meta; /* version 0: a marker that does not exist yet */
+    size_t key_size, value_size;
+    uint8_t bytes[]; /* the key, then the value or the reference of a large one */
+};
 
 void tree_fini(struct tree *tree)
 {
-    if (tree->scan != NULL) {
-        cairn_scan_close(tree->scan);
-    }
+    CHECK(tree->scan == NULL);
     for (size_t i = 0; i < tree->count; i++) {
         free(tree->items[i]);
     }
     free(tree->items);
-    *tree = (struct tree){ 0 };
+    cairn_range_free(tree->range);
 }
 
-int tree_add(struct tree *tree, const struct cairn_entry *entry)
+void tree_reset(struct tree *tree, const struct mapping_target *base)
+{
+    tree_fini(tree);
+    *tree = (struct tree){ .base = *base };
+    tree->base.key[base->key_size] = '/';
+}
+
+static int add(struct tree *tree, const struct cairn_entry *entry)
 {
     size_t size = entry->key_size + entry->value_size;
-    if (tree->count == TREE_KEYS_MAX || entry->value_size > TREE_VALUE_MAX ||
-        size > TREE_BYTES_MAX - tree->size) {
+    if (tree->count == TREE_KEYS_MAX || size > TREE_BYTES_MAX - tree->size) {
         return EXDEV;
     }
     if (tree->count == tree->capacity) {
@@ -47,9 +58,7 @@ int tree_add(struct tree *tree, const struct cairn_entry *entry)
     if (item == NULL) {
         return ENOMEM;
     }
-    item->meta = entry->meta;
-    item->key_size = entry->key_size;
-    item->value_size = entry->value_size;
+    *item = (struct tree_item){ entry->meta, entry->key_size, entry->value_size };
     memcpy(item->bytes, entry->key, entry->key_size);
     if (entry->value_size > 0) {
         memcpy(item->bytes + entry->key_size, entry->value, entry->value_size);
@@ -59,60 +68,284 @@ int tree_add(struct tree *tree, const struct cairn_entry *entry)
     return 0;
 }
 
-static void fetched(void *arg, int status);
-
-static void read_on(struct tree *tree)
+int tree_add_value(struct tree *tree, const struct cairn_meta *meta, const void *value, size_t size)
 {
+    CHECK(tree->count == 0);
+    return add(tree, &(struct cairn_entry){ .key = tree->base.key,
+                                            .key_size = tree->base.key_size,
+                                            .value = value,
+                                            .value_size = size,
+                                            .meta = *meta });
+}
+
+/* --- Reading */
+
+static int add_scanned(struct tree *tree, struct cairn *cairn, const struct cairn_entry *entry)
+{
+    size_t marker_size = tree->base.key_size + 1;
+    bool is_first = tree->count == 0 || tree->items[tree->count - 1]->key_size < marker_size;
+    int status = cairn_range_add(cairn, tree->range, entry);
+    int error = status == CAIRN_LIMIT ? EXDEV : data_errno(status);
+    if (error == 0 && is_first && entry->key_size > marker_size) {
+        struct cairn_entry marker = {
+            .key = tree->base.key,
+            .key_size = marker_size,
+            .meta.attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
+            .meta.id = inode_draw_id(),
+        };
+        tree->is_implicit = true;
+        error = add(tree, &marker);
+    }
+    return error != 0 ? error : add(tree, entry);
+}
+
+static void end_scan(struct op *op, int error)
+{
+    struct tree *tree = op->awaited;
+    if (tree->scan != NULL) {
+        cairn_scan_close(tree->scan);
+        tree->scan = NULL;
+    }
+    op_wake(op, error);
+}
+
+static void cancel_scan(struct op *op)
+{
+    end_scan(op, EINTR);
+}
+
+static void scan_fetched(void *arg, int status)
+{
+    struct op *op = arg;
+    struct tree *tree = op->awaited;
     struct cairn_entry entry;
-    int status, error = 0;
+    int error = data_errno(status);
     while (error == 0 && (status = cairn_scan_try(tree->scan, &entry)) > 0) {
-        error = tree_add(tree, &entry);
+        error = add_scanned(tree, op->mount->cairn, &entry);
     }
     if (error == 0 && status == CAIRN_BUSY) {
-        status = cairn_scan_fetch(tree->scan, fetched, tree);
+        status = cairn_scan_fetch(tree->scan, scan_fetched, op);
         if (status == 0) {
             return;
         }
     }
-    finish(tree, error != 0 ? error : data_errno(status));
+    end_scan(op, error != 0 ? error : data_errno(status));
 }
 
-static void fetched(void *arg, int status)
+void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step)
 {
-    struct tree *tree = arg;
-    if (status != 0) {
-        finish(tree, data_errno(status));
-    } else {
-        read_on(tree);
-    }
-}
-
-void tree_read(struct tree *tree, struct cairn *cairn, const void *prefix, size_t prefix_size,
-               void (*done)(void *arg, int error), void *arg)
-{
-    struct cairn_scan_options options = { .prefix = prefix,
-                                          .prefix_size = prefix_size,
+    struct cairn_scan_options options = { .prefix = tree->base.key,
+                                          .prefix_size = tree->base.key_size + 1,
                                           .references = true };
-    tree_scan(tree, cairn, &options, done, arg);
+    int status =
+        cairn_range_open(op->mount->cairn, options.prefix, options.prefix_size, &tree->range);
+    if (status == 0 && !is_absent) {
+        status = cairn_scan_open(op->mount->cairn, &options, &tree->scan);
+    }
+    if (status != 0 || is_absent) {
+        step(op, data_errno(status));
+        return;
+    }
+    op_wait(op, step, OP_UNTIL_KILLED, cancel_scan, tree);
+    scan_fetched(op, 0);
 }
 
-void tree_scan(struct tree *tree, struct cairn *cairn, const struct cairn_scan_options *options,
-               void (*done)(void *arg, int error), void *arg)
+/* --- Planning */
+
+/* Mounts of 0.1.0 find a file's locks and extended attributes by the number in its flags. Without
+ * one, they recognize a renamed log by a hash of its former key there. */
+static uint32_t moved_flags(const struct tree_item *item)
 {
-    tree_fini(tree);
-    tree->done = done;
-    tree->arg = arg;
-    int status = cairn_scan_open(cairn, options, &tree->scan);
-    if (status != 0) {
-        finish(tree, data_errno(status));
-    } else {
-        read_on(tree);
+    uint32_t number = xattr_id(&item->meta);
+    if (key_is_marker(&item->meta)) {
+        return CAIRN_FLAG_DIRECTORY | number;
+    }
+    uint32_t origin = (uint32_t)hash_bytes(item->bytes, item->key_size);
+    return number != 0 ? number
+                       : (origin & ~(uint32_t)CAIRN_FLAG_DIRECTORY) | CAIRN_FLAG_DIRECTORY << 1;
+}
+
+static struct cairn_attributes moved_attributes(const struct mount *mount,
+                                                const struct tree_item *item, bool replaces)
+{
+    /* A put keeps what it does not set, and the replaced record's owner must not stay. */
+    struct cairn_attributes attributes = item->meta.attributes;
+    struct cairn_attributes defaults = {
+        .mask =
+            replaces ? (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID) & ~attributes.mask : 0,
+        .mode = key_is_marker(&item->meta) ? mount->directory_mode : mount->file_mode,
+        .uid = mount->uid,
+        .gid = mount->gid,
+    };
+    data_merge_attributes(&attributes, &defaults);
+    attributes.mask |= CAIRN_ATTR_FLAGS | CAIRN_ATTR_MTIME;
+    attributes.flags = moved_flags(item);
+    attributes.mtime_us = meta_mtime_us(&item->meta);
+    return attributes;
+}
+
+static bool is_stored(const struct tree_item *item)
+{
+    return item != NULL && item->meta.version != 0;
+}
+
+static bool is_large(const struct tree_item *item)
+{
+    return item->meta.attributes.form == CAIRN_LARGE;
+}
+
+/* Puts the item at its place in `to`, where `there` stands now (or NULL). */
+static struct cairn_request *plan_put(struct plan *plan, const struct tree *from,
+                                      const struct tree_item *item, const struct tree *to,
+                                      const struct tree_item *there)
+{
+    size_t rest_size = item->key_size - from->base.key_size;
+    uint8_t *key = plan->next_key;
+    struct cairn_request *put = &plan->writes[plan->write_count++];
+    *put = (struct cairn_request){
+        .verb = CAIRN_PUT,
+        .key = key,
+        .key_size = to->base.key_size + rest_size,
+        .value = item->bytes + item->key_size,
+        .value_size = item->value_size,
+        .condition = is_stored(there) ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+        .version = there != NULL ? there->meta.version : 0,
+        .attributes = moved_attributes(plan->mount, item, is_stored(there)),
+        .id = cairn_file_id(item->bytes, item->key_size, &item->meta),
+        .ctime_us = rest_size > 1 ? meta_ctime_us(&item->meta) : 0,
+    };
+    memcpy(key, to->base.key, to->base.key_size);
+    memcpy(key + to->base.key_size, item->bytes + from->base.key_size, rest_size);
+    plan->next_key += put->key_size;
+
+    /* Keys that end in a slash make a directory's note, so a file "%E" gets none. */
+    bool is_marker = key_is_marker(&item->meta);
+    bool has_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
+    if (has_note && is_stored(item) && !meta_is_name(&item->meta) &&
+        is_marker == (item->bytes[item->key_size - 1] == '/') &&
+        is_marker == (key[put->key_size - 1] == '/')) {
+        plan->moves[plan->move_count++] = (struct cairn_move){
+            .id = put->id,
+            .from = item->bytes,
+            .from_size = item->key_size,
+            .to = key,
+            .to_size = put->key_size,
+        };
+    }
+    return put;
+}
+
+static void plan_move(struct plan *plan, const struct tree *from, const struct tree_item *item,
+                      const struct tree *to, const struct tree_item *there)
+{
+    plan_put(plan, from, item, to, there);
+    if (is_stored(item)) {
+        plan->writes[plan->write_count++] = (struct cairn_request){
+            .verb = CAIRN_DELETE,
+            .key = item->bytes,
+            .key_size = item->key_size,
+            .condition = CAIRN_IF_VERSION,
+            .version = item->meta.version,
+            .value = is_large(item) ? item->bytes + item->key_size : NULL,
+            .value_size = is_large(item) ? item->value_size : 0,
+            .attributes.form = is_large(item) ? CAIRN_LARGE : 0,
+        };
     }
 }
 
-void tree_cancel(struct tree *tree)
+/* A put over a large value names that value, so that its chunks move and are not freed. */
+static void plan_take_large(struct plan *plan, struct cairn_request *put,
+                            const struct tree_item *there)
 {
-    if (tree->scan != NULL) {
-        finish(tree, EINTR);
+    if (is_large(there)) {
+        struct cairn_result *replaced = &plan->replaced[put - plan->writes];
+        *replaced = (struct cairn_result){ .value = there->bytes + there->key_size,
+                                           .value_size = there->value_size,
+                                           .meta = there->meta };
+        put->condition = CAIRN_IF_VALUE;
+        put->version = 0;
+        put->replaced = replaced;
     }
+}
+
+/* If only one of the two is large, it has to be `a`. */
+static void plan_swap(struct plan *plan, const struct tree *from, const struct tree_item *a,
+                      const struct tree *to, const struct tree_item *b)
+{
+    plan_take_large(plan, plan_put(plan, from, a, to, b), b);
+    plan_take_large(plan, plan_put(plan, to, b, from, a), a);
+}
+
+/* Compares what follows the bases. NULL comes last. */
+static int compare(const struct tree *from, const struct tree_item *a, const struct tree *to,
+                   const struct tree_item *b)
+{
+    if (a == NULL || b == NULL) {
+        return a == NULL ? 1 : -1;
+    }
+    size_t a_size = a->key_size - from->base.key_size, b_size = b->key_size - to->base.key_size;
+    int order = memcmp(a->bytes + from->base.key_size, b->bytes + to->base.key_size,
+                       a_size < b_size ? a_size : b_size);
+    return order != 0 ? order : (a_size > b_size) - (a_size < b_size);
+}
+
+/* The length of the longest key once the tree has moved. */
+static size_t longest_key(const struct tree *from, const struct tree *to)
+{
+    size_t longest = from->base.key_size;
+    for (size_t i = 0; i < from->count; i++) {
+        longest = from->items[i]->key_size > longest ? from->items[i]->key_size : longest;
+    }
+    return longest - from->base.key_size + to->base.key_size;
+}
+
+int plan_init(struct plan *plan, const struct mount *mount, const struct tree *from,
+              const struct tree *to, bool is_exchange)
+{
+    size_t count = from->count + to->count;
+    size_t from_longest = longest_key(from, to), to_longest = longest_key(to, from);
+    *plan = (struct plan){
+        .mount = mount,
+        .writes = calloc(2 * count + PLAN_SPARE_WRITES, sizeof *plan->writes),
+        .moves = calloc(count + 1, sizeof *plan->moves),
+        .replaced = calloc(is_exchange ? 2 * count : 1, sizeof *plan->replaced),
+        .keys = malloc(from->count * from_longest + to->count * to_longest + 1),
+    };
+    plan->next_key = plan->keys;
+    if (from_longest > CAIRN_KEY_BYTES_MAX || (is_exchange && to_longest > CAIRN_KEY_BYTES_MAX)) {
+        return ENAMETOOLONG;
+    }
+    if (plan->writes == NULL || plan->moves == NULL || plan->replaced == NULL ||
+        plan->keys == NULL) {
+        return ENOMEM;
+    }
+    for (size_t i = 0, j = 0; i < from->count || j < to->count;) {
+        const struct tree_item *a = i < from->count ? from->items[i] : NULL;
+        const struct tree_item *b = j < to->count ? to->items[j] : NULL;
+        int order = compare(from, a, to, b);
+        i += order <= 0;
+        j += order >= 0;
+        if (order < 0) {
+            plan_move(plan, from, a, to, NULL);
+        } else if (!is_exchange && (order > 0 || (to->range != NULL && !key_is_marker(&b->meta)))) {
+            return ENOTEMPTY;
+        } else if (!is_exchange) {
+            plan_move(plan, from, a, to, b);
+        } else if (order > 0) {
+            plan_move(plan, to, b, from, NULL);
+        } else if (is_large(a)) {
+            plan_swap(plan, from, a, to, b);
+        } else {
+            plan_swap(plan, to, b, from, a);
+        }
+    }
+    return 0;
+}
+
+void plan_fini(struct plan *plan)
+{
+    free(plan->writes);
+    free(plan->moves);
+    free(plan->replaced);
+    free(plan->keys);
 }

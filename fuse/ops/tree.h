@@ -1,46 +1,49 @@
-/* All that stands below a key, read into memory: what a folder takes along to its new name. */
+/* The records that a name stands for, in memory, and the writes that move them to another name. */
 #ifndef FUSE_TREE_H
 #define FUSE_TREE_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include "client/cairn.h"
+#include "fsformat/mapping.h"
+#include "fuse/op/op.h"
 
 enum {
     TREE_KEYS_MAX = 32768,
     TREE_BYTES_MAX = 64 << 20, /* of keys and values */
-    /* Of a value in a transaction: what is packed around it has to fit, too. */
-    TREE_VALUE_MAX = CAIRN_VALUE_BYTES_MAX - 1024,
-};
-
-struct tree_item {
-    struct cairn_meta meta;
-    size_t key_size, value_size;
-    uint8_t bytes[]; /* the key, then the value */
+    PLAN_SPARE_WRITES = 2,
 };
 
 /* Zeroed: empty. */
 struct tree {
-    struct tree_item **items; /* in the order of keys */
+    struct mapping_target base; /* the name's key, with which all keys begin */
+    struct tree_item **items;   /* in key order */
     size_t count, capacity, size;
+    bool is_implicit;          /* a directory whose marker was made up */
+    struct cairn_range *range; /* of a directory: the condition that nothing below it changed */
     struct cairn_scan *scan;
-    void (*done)(void *arg, int error);
-    void *arg;
 };
 
-/* Drops what was there. done may be called before it returns; error: EXDEV when it is too much, or another errno. Without an
- * answer for as long as the handle waits: EIO. */
-void tree_read(struct tree *tree, struct cairn *cairn, const void *prefix, size_t prefix_size,
-               void (*done)(void *arg, int error), void *arg);
-/* The same for any scan. */
-void tree_scan(struct tree *tree, struct cairn *cairn, const struct cairn_scan_options *options,
-               void (*done)(void *arg, int error), void *arg);
-/* Copies one more entry. 0, EXDEV, ENOMEM. */
-int tree_add(struct tree *tree, const struct cairn_entry *entry);
-/* Ends it: done comes at once, with EINTR. Nothing happens when it isn't running. */
-void tree_cancel(struct tree *tree);
+void tree_reset(struct tree *tree, const struct mapping_target *base);
 void tree_fini(struct tree *tree);
+/* Adds the record of the name's own key. Call it first. Returns 0 or an errno. */
+int tree_add_value(struct tree *tree, const struct cairn_meta *meta, const void *value,
+                   size_t size);
+/* Adds everything below the name, and sets `range`. The error is EXDEV if that is too much. With
+ * `is_absent`, nothing is read and the range requires that there are no keys. */
+void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step);
+
+struct plan {
+    struct cairn_request *writes; /* with room for PLAN_SPARE_WRITES more */
+    struct cairn_move *moves;
+    size_t write_count, move_count;
+    /* Private. */
+    const struct mount *mount;
+    struct cairn_result *replaced;
+    uint8_t *keys, *next_key;
+};
+
+/* Plans a rename or an exchange. The first two writes are for the first record. The plan points
+ * into both trees. Returns 0 or an errno; call plan_fini in either case. */
+int plan_init(struct plan *plan, const struct mount *mount, const struct tree *from,
+              const struct tree *to, bool is_exchange);
+void plan_fini(struct plan *plan);
 
 #endif

@@ -1,0 +1,20 @@
+/* The modification times of directories, which change when entries are added or removed. */
+#ifndef FUSE_DIR_TIME_H
+#define FUSE_DIR_TIME_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct inode;
+struct mount;
+
+/* An entry was added or removed just now. The cluster learns of it within a second. */
+void dir_time_touch(struct mount *mount, struct inode *directory);
+/* The directory was created just now, so its next write is due only in a second. */
+void dir_time_created(struct mount *mount, struct inode *directory);
+/* Starts the writes that are due, and returns when the next one is (monotonic) or UINT64_MAX. */
+uint64_t dir_time_tick(struct mount *mount, uint64_t now_us);
+/* Starts all remaining writes. Returns whether any is under way. */
+bool dir_time_finish(struct mount *mount);
+
+#endif

@@ -1,0 +1,240 @@
+/* A recall invalidates an inode's attributes but not its dentry. So a path walk may still reach a
+ * renamed directory by its old name, and asks for the attributes next. That request gets ESTALE,
+ * and the kernel walks the path again without its cache. A thread that comes back to the same inode
+ * has not come by the name, but from its working directory. It waits until the dentry has expired,
+ * because the kernel retries a system call only once. */
+#include "refresh.h"
+
+#include <errno.h>
+
+#include "cache.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
+
+enum {
+    BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
+    ATTEMPTS_MAX = 32,
+};
+
+void refresh_fini(struct refresh *refresh)
+{
+    name_fini(&refresh->name);
+}
+
+/* The root of the whole keyspace has no key. Its attributes last as long as the mount. */
+static bool is_keyless(const struct mount *mount, const struct inode *inode)
+{
+    return inode->parent == NULL && mount->mapping.prefix_size == 0;
+}
+
+/* --- Reading */
+
+bool refresh_was_refused(struct op *op, const struct inode *inode)
+{
+    struct mount *mount = op->mount;
+    pid_t thread = fuse_req_ctx(op->request)->pid;
+    uint64_t number = inode->number;
+    for (size_t i = 0; i < REFUSALS_MAX; i++) {
+        if (mount->refusals[i].thread == thread && mount->refusals[i].number == number) {
+            mount->refusals[i].number = 0;
+            return true;
+        }
+    }
+    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] = (struct refusal){ thread, number };
+    return false;
+}
+
+static void dentry_expired(struct op *op, int error)
+{
+    struct refresh *self = op->awaited;
+    if (error != 0) {
+        self->refreshed(op, error);
+    } else {
+        op_refresh_inode(op, self, self->refreshed);
+    }
+}
+
+static void conclude(struct op *op, struct refresh *self, int error)
+{
+    struct inode *inode = self->inode;
+    uint64_t now_us = clock_now_us();
+    bool is_missing = error == ENOENT || error == ESTALE;
+    if (is_missing) {
+        inode->stale_until_us = inode->told_until_us;
+    }
+    bool is_stale = now_us < inode->stale_until_us && (inode->is_directory || is_missing);
+    if ((error == 0 || is_missing) && is_stale) {
+        if (inode->is_directory && refresh_was_refused(op, inode)) {
+            op_sleep(op, inode->stale_until_us - now_us, dentry_expired);
+            op->awaited = self;
+            return;
+        }
+        self->is_refused = true;
+        error = ESTALE;
+    }
+    op->awaited = self;
+    self->refreshed(op, error);
+}
+
+static void located(struct op *op, int error)
+{
+    struct refresh *self = container_of(op->awaited, struct refresh, name.locate);
+    bool is_gone = error == ESTALE && inode_path_error(self->inode) == ENOENT;
+    conclude(op, self, is_gone ? ENOENT : error);
+}
+
+static void name_found(struct op *op, int error)
+{
+    struct refresh *self = container_of(op->awaited, struct refresh, name);
+    struct inode *inode = self->inode;
+    if (error == 0 && inode->parent == NULL) {
+        inode_note(inode, name_record(&self->name));
+    } else if (error == 0 && (inode->turn > self->name.turn || inode->is_detached)) {
+        op_refresh_inode(op, self, self->refreshed); /* renamed or removed meanwhile */
+        return;
+    } else if (error == 0 && name_match(&self->name, op->mount) != inode) {
+        error = self->name.found.kind == RESOLVE_NONE ? ENOENT : ESTALE;
+    }
+    conclude(op, self, error);
+}
+
+void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step)
+{
+    struct mount *mount = op->mount;
+    struct inode *inode = refresh->inode;
+    bool is_followed = inode->id != 0 && (inode->is_directory || inode->references > 0 ||
+                                          inode->is_apart || inode->parent == mount->inodes.linked);
+    refresh->refreshed = step;
+    op->awaited = refresh;
+    if (is_keyless(mount, inode) || (inode->is_detached && !inode->is_apart)) {
+        step(op, inode->is_detached ? ENOENT : 0);
+    } else if (is_followed) {
+        op_locate(op, &refresh->name.locate, inode, located);
+    } else if (inode->is_displaced) {
+        conclude(op, refresh, ESTALE);
+    } else {
+        name_init_of(&refresh->name, inode);
+        refresh->name.found.expects_directory = inode->is_directory;
+        op_find_name(op, &refresh->name, name_found);
+    }
+}
+
+/* --- Changing */
+
+static void change(struct op *op, int error);
+
+static void change_answered(struct op *op, struct cairn_result *result)
+{
+    struct refresh *self = op->awaited;
+    struct inode *inode = self->inode;
+    int status = result->status;
+    bool is_outdated = status == CAIRN_CONDITION_FAILED || status == CAIRN_NOT_FOUND ||
+                       status == CAIRN_EXISTS || status == CAIRN_MOVED;
+    if (is_outdated && self->is_strict) {
+        self->changed(op, EAGAIN);
+    } else if (is_outdated && self->attempts < ATTEMPTS_MAX) {
+        op_refresh_inode(op, self, change);
+    } else if (status != 0) {
+        self->changed(op, is_outdated ? EBUSY : data_errno(status));
+    } else if (inode->is_detached && !inode->is_apart) {
+        self->changed(op, 0);
+    } else {
+        self->result.version = inode->turn > self->name.turn ? 0 : result->meta.version;
+        self->result.time_us = result->meta.time_us;
+        if (self->attempts > BY_VERSION_MAX) {
+            self->result.version = 0; /* the rest of the record is not known for certain */
+        }
+        inode->modified_us = inode->modified_us <= self->modified_us ? 0 : inode->modified_us;
+        inode_rebind(&op->mount->inodes, inode, &self->result);
+        self->changed(op, 0);
+    }
+}
+
+static void change_keyless(struct op *op, struct refresh *self)
+{
+    struct inode *root = self->inode;
+    struct cairn_meta meta = root->meta;
+    meta.attributes.mask |= CAIRN_ATTR_MTIME;
+    meta.attributes.mtime_us = mount_mtime_us(op->mount, root, root->has_meta ? &root->meta : NULL);
+    meta.time_us = clock_wall_us(op->mount);
+    data_merge_attributes(&meta.attributes, &self->set);
+    root->modified_us = 0;
+    inode_note(root, &meta);
+    self->changed(op, 0);
+}
+
+static void change(struct op *op, int error)
+{
+    struct refresh *self = op->awaited;
+    struct inode *inode = self->inode;
+    struct mapping_target target;
+    uint64_t ancestors[INODE_DEPTH_MAX];
+    bool has_record = inode->has_meta;
+    error = error != 0 ? error : inode_key(&op->mount->inodes, inode, &target);
+    /* A piece of a long name has no marker, and the file "%E" may have the marker's key. */
+    if (error == 0 && !has_record &&
+        (target.kind == MAPPING_PIECE || target.key_size > CAIRN_KEY_BYTES_MAX ||
+         self->attempts >= BY_VERSION_MAX)) {
+        error = EPERM;
+    }
+    if (error != 0) {
+        self->changed(op, error);
+        return;
+    }
+    bool is_by_version = ++self->attempts <= BY_VERSION_MAX || inode->id == 0;
+    struct cairn_request write = {
+        .verb = CAIRN_SETATTR,
+        .key = target.key,
+        .key_size = target.key_size,
+        /* A closed plain key has a new id after each write, and is meant by its name. */
+        .condition = is_by_version                 ? CAIRN_IF_VERSION
+                     : meta_is_plain(&inode->meta) ? CAIRN_IF_PRESENT
+                                                   : CAIRN_IF_ID,
+        .version = is_by_version ? inode->meta.version : 0,
+        .attributes = self->set,
+        .id = inode->id,
+    };
+    if (!has_record) {
+        write.verb = CAIRN_PUT;
+        write.condition = CAIRN_IF_ABSENT;
+        write.id = inode_draw_id();
+        write.attributes.mask |= CAIRN_ATTR_FLAGS;
+        write.attributes.flags |= CAIRN_FLAG_DIRECTORY;
+        write.ancestors = ancestors;
+        write.ancestor_count = inode_ancestors(&op->mount->inodes, inode, ancestors);
+    }
+    self->modified_us = inode->modified_us;
+    if (inode->modified_us != 0 && !(write.attributes.mask & CAIRN_ATTR_MTIME)) {
+        write.attributes.mask |= CAIRN_ATTR_MTIME; /* saves dir_time.c its write */
+        write.attributes.mtime_us = mount_mtime_us(op->mount, inode, &inode->meta);
+    }
+    setattr_keep_time(&write.attributes, &inode->meta);
+    self->result = inode->meta;
+    self->result.id = write.id;
+    self->result.ctime_us = 0;
+    self->result.attributes.mask |= CAIRN_ATTR_MTIME;
+    self->result.attributes.mtime_us = meta_mtime_us(&inode->meta);
+    data_merge_attributes(&self->result.attributes, &write.attributes);
+    self->name.turn = op->mount->inodes.turn;
+    op_request_for(op, self, &write, change_answered);
+}
+
+void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_attributes *set,
+                     bool is_strict, op_step step)
+{
+    const struct inode *inode = refresh->inode;
+    refresh->set = *set;
+    refresh->is_strict = is_strict;
+    refresh->changed = step;
+    refresh->attempts = 0;
+    op->awaited = refresh;
+    if (is_keyless(op->mount, inode)) {
+        change_keyless(op, refresh);
+    } else if (is_strict || (inode->meta.version != 0 && inode_path_error(inode) == 0 &&
+                             clock_now_us() >= inode->stale_until_us)) {
+        change(op, 0);
+    } else {
+        op_refresh_inode(op, refresh, change);
+    }
+}

@@ -1,0 +1,145 @@
+/* LINK.
+ *
+ * In the cluster, the record of each hard link points to a linked inode (cairn.h, "Hard links").
+ * In the mount all links lead to one inode, whose path stands for the linked inode's key. So only
+ * operations on names deal with links. The first link keeps the file's id, and the inode of an open
+ * file moves to the new path as after a rename. */
+#include <errno.h>
+
+#include "fuse/inode/known.h"
+#include "fuse/inode/revoke.h"
+#include "fuse/names/cache.h"
+#include "fuse/names/dir_time.h"
+#include "fuse/names/refresh.h"
+#include "fuse/op/errors.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "reply.h"
+
+struct link {
+    struct op op;
+    struct refresh file;
+    struct file_pause pause;
+    struct name name;
+};
+
+static void link_finish(struct op *op)
+{
+    struct link *self = OP_STATE(struct link, op);
+    file_resume(op->mount, &self->pause);
+    refresh_fini(&self->file);
+    name_fini(&self->name);
+}
+
+static void link_read(struct op *op, int error)
+{
+    struct link *self = OP_STATE(struct link, op);
+    const struct inode *file = self->file.inode;
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct inode *inode = name_get(&self->name, op->mount);
+    struct cairn_meta meta = inode->meta;
+    if (inode != file && cache_is_granted(file)) {
+        revoke_attributes(&op->mount->revocations, file->number, file->told_until_us);
+    }
+    file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &meta);
+    reply_entry(op, inode, &meta);
+}
+
+static int link_errno(int status)
+{
+    switch (status) {
+    case CAIRN_UNSUPPORTED:
+    case CAIRN_LINKED:
+        return EPERM;
+    case CAIRN_LIMIT:
+        return EMLINK;
+    case CAIRN_CONDITION_FAILED: /* the directory has moved: the kernel tries again */
+        return ESTALE;
+    default:
+        return data_errno(status);
+    }
+}
+
+static void link_answered(void *arg, struct cairn_result *result)
+{
+    struct link *self = arg;
+    op_end_wait(&self->op);
+    if (result->status != 0) {
+        op_fail(&self->op, link_errno(result->status));
+        return;
+    }
+    dir_time_touch(self->op.mount, self->name.directory);
+    self->name.found.kind = RESOLVE_FILE;
+    self->name.found.value_meta = result->meta;
+    self->name.found.value_meta.attributes.form = CAIRN_NAME;
+    self->op.must_finish = true;
+    op_locate_linked(&self->op, &self->name.locate, &result->meta, link_read);
+}
+
+static void link_send(struct op *op, int error)
+{
+    struct link *self = OP_STATE(struct link, op);
+    const struct mapping_target *name = &self->name.found.target;
+    struct mapping_target file, marker;
+    struct cairn_check check;
+    error = error != 0 ? error : name_check_new(&self->name, op->mount, false);
+    error = error != 0 ? error : inode_key(&op->mount->inodes, self->file.inode, &file);
+    if (error == 0 && name->key[name->key_size - 1] == '/') {
+        error = EPERM; /* a directory may need this key for its marker */
+    } else if (error == 0 && file_is_unstored(inode_child(&op->mount->inodes, self->name.directory,
+                                                          self->name.text))) {
+        error = EEXIST;
+    }
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct cairn_linking linking = {
+        .key = file.key,
+        .key_size = file.key_size,
+        .name = name->key,
+        .name_size = name->key_size,
+        .checks = &check,
+        .check_count = name_check_directory(&self->name, op->mount, &check, &marker),
+        .timeout_ms = op_left_ms(op),
+    };
+    op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
+    int status = cairn_submit_link(op->mount->cairn, &linking, link_answered, self);
+    if (status != 0) {
+        link_answered(self, &(struct cairn_result){ .status = status });
+    }
+}
+
+static void link_paused(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        op_refresh_inode(op, &OP_STATE(struct link, op)->file, link_send);
+    }
+}
+
+static void link_enter(struct op *op, int error)
+{
+    struct link *self = OP_STATE(struct link, op);
+    if (error != 0) {
+        op_fail(op, error);
+    } else if (!op_await_rename(op, self->name.directory, link_enter)) {
+        file_pause(op, &self->pause, self->file.inode, link_paused);
+    }
+}
+
+void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name)
+{
+    struct inode *inode = mount_inode(request, number);
+    if (inode == NULL) {
+        return;
+    }
+    struct link *self = OP_START(struct link, request, link_finish);
+    self->file.inode = inode;
+    int error = name_init(&self->name, self->op.mount, parent, name);
+    link_enter(&self->op, error == ENOENT ? EINVAL : error);
+}

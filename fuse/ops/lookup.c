@@ -1,0 +1,129 @@
+/* LOOKUP and FORGET. */
+#include <errno.h>
+
+#include "fuse/file/drafts.h"
+#include "fuse/inode/known.h"
+#include "fuse/names/refresh.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "reply.h"
+
+struct lookup {
+    struct op op;
+    struct name name;
+    uint64_t known_number; /* of the inode that had the name, or 0 */
+};
+
+static void lookup_finish(struct op *op)
+{
+    name_fini(&OP_STATE(struct lookup, op)->name);
+}
+
+static void lookup_reply(struct op *op, struct inode *inode)
+{
+    struct cairn_meta meta = inode->meta;
+    bool has_view = file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &meta);
+    reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);
+}
+
+/* Replies with a file that exists only on this host so far, if there is one. */
+static bool lookup_local(struct lookup *self)
+{
+    struct inode *inode = file_find_local(self->op.mount, self->name.directory, self->name.text,
+                                          fuse_req_ctx(self->op.request)->pid);
+    if (inode != NULL) {
+        lookup_reply(&self->op, inode);
+    }
+    return inode != NULL;
+}
+
+/* The caller may be in rename(2) and hold the inode by its old name, although another host has just
+ * done that same rename. The kernel would see one inode under both names and report success too. So
+ * it has to start the call again. An error that only ends the revalidation of another inode under
+ * this name does not make it do so, and does not count. */
+static bool is_refused(struct lookup *self, const struct inode *inode)
+{
+    bool may_be_held = inode->seen_by == fuse_req_ctx(self->op.request)->pid ||
+                       clock_now_us() < inode->stale_until_us;
+    return inode->is_renamed && may_be_held && !name_is_link(&self->name) &&
+           ((self->known_number != 0 && self->known_number != inode->number) ||
+            !refresh_was_refused(&self->op, inode));
+}
+
+static void lookup_bind(struct op *op, int error)
+{
+    struct lookup *self = OP_STATE(struct lookup, op);
+    struct inode *inode = error == 0 ? name_get(&self->name, op->mount) : NULL;
+    if (inode == NULL) {
+        op_fail(op, error != 0 ? error : ENOENT);
+        return;
+    }
+    if (is_refused(self, inode)) {
+        op_fail(op, ESTALE);
+        return;
+    }
+    inode->is_renamed = false;
+    inode->seen_by = fuse_req_ctx(op->request)->pid;
+    if (inode->is_directory) {
+        inode->stale_until_us = 0; /* a directory has one dentry, which moves to this name */
+        if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
+            mount_set_virtual(op->mount, inode, false);
+        }
+    } else if (inode->type == 0 && repeat_is_due(op->mount, fuse_req_ctx(op->request)->pid)) {
+        struct inode *original = inode_ref(inode);
+        inode = inode_make_apart(&op->mount->inodes, original);
+        inode_unref(&op->mount->inodes, original);
+    }
+    lookup_reply(op, inode);
+}
+
+static void lookup_found(struct op *op, int error)
+{
+    struct lookup *self = OP_STATE(struct lookup, op);
+    if (error == 0 && lookup_local(self)) {
+        return;
+    }
+    struct inode *inode = error == 0 ? name_match(&self->name, op->mount) : NULL;
+    if (inode != NULL && file_is_open(inode)) {
+        file_looked_up(op, inode, lookup_bind);
+    } else {
+        lookup_bind(op, error);
+    }
+}
+
+void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
+{
+    struct lookup *self = OP_START(struct lookup, request, lookup_finish);
+    struct mount *mount = self->op.mount;
+    int error = name_init(&self->name, mount, parent, text);
+    if (error != 0) {
+        op_fail(&self->op, error);
+    } else if (!lookup_local(self)) {
+        const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
+        self->known_number = known != NULL && known->lookups > 0 ? known->number : 0;
+        self->name.found.expects_directory = known != NULL && known->is_directory;
+        op_find_name(&self->op, &self->name, lookup_found);
+    }
+}
+
+static void forget(struct mount *mount, uint64_t number, uint64_t lookups)
+{
+    struct inode *inode = inode_find(&mount->inodes, number);
+    if (inode != NULL) {
+        inode_forget(&mount->inodes, inode, lookups);
+    }
+}
+
+void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups)
+{
+    forget(mount_of(request), number, lookups);
+    fuse_reply_none(request);
+}
+
+void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets)
+{
+    for (size_t i = 0; i < count; i++) {
+        forget(mount_of(request), forgets[i].ino, forgets[i].nlookup);
+    }
+    fuse_reply_none(request);
+}

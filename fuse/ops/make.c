@@ -1,0 +1,162 @@
+/* MKDIR, SYMLINK, and MKNOD of anything but a regular file: one put, if the key is absent.
+ *
+ * The record's mode has the type. The value of a symbolic link is its target, and that of a device
+ * is "MAJOR:MINOR". The put carries the ids of the directories above it, so the nodes refuse it if
+ * one of them has been renamed. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysmacros.h>
+
+#include "base/check.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/names/dir_time.h"
+#include "fuse/names/name.h"
+#include "fuse/op/errors.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "reply.h"
+
+struct make {
+    struct op op;
+    struct name name;
+    mode_t mode;
+    struct cairn_meta meta;
+    char value[];
+};
+
+static void make_finish(struct op *op)
+{
+    name_fini(&OP_STATE(struct make, op)->name);
+}
+
+static void make_reply(struct make *self, const struct cairn_meta *meta)
+{
+    struct mount *mount = self->op.mount;
+    struct inode *inode =
+        inode_get(&mount->inodes, self->name.directory, self->name.text, S_ISDIR(self->mode), meta);
+    if (meta == NULL) {
+        mount_set_virtual(mount, inode, true);
+    } else if (inode->is_directory) {
+        dir_time_created(mount, inode);
+    } else if (S_ISCHR(self->mode) || S_ISBLK(self->mode)) {
+        inode->device = meta_device(self->value, meta->size);
+    }
+    dir_time_touch(mount, self->name.directory);
+    reply_entry(&self->op, inode, meta);
+}
+
+static void make_send(struct op *op, int error);
+
+static void make_answered(struct op *op, struct cairn_result *result)
+{
+    struct make *self = OP_STATE(struct make, op);
+    if (result->status == CAIRN_MOVED) {
+        op_follow_directory(op, &self->name, make_send);
+    } else if (result->status != 0) {
+        op_fail(op, data_errno(result->status));
+    } else {
+        self->meta.version = name_has_moved(&self->name) ? 0 : result->meta.version;
+        self->meta.time_us = result->meta.time_us;
+        make_reply(self, &self->meta);
+    }
+}
+
+/* A piece of a long name has no key, so it exists only in this mount until it has entries. */
+static void piece_found(struct op *op, int error)
+{
+    struct make *self = OP_STATE(struct make, op);
+    if (error != 0 || name_match(&self->name, op->mount) != NULL ||
+        self->name.found.kind != RESOLVE_NONE) {
+        op_fail(op, error != 0 ? error : EEXIST);
+    } else if (op->mount->virtual_count >= VIRTUAL_MAX) {
+        op_fail(op, ENOSPC);
+    } else {
+        make_reply(self, NULL);
+    }
+}
+
+static void make_send(struct op *op, int error)
+{
+    struct make *self = OP_STATE(struct make, op);
+    struct name *name = &self->name;
+    bool is_directory = S_ISDIR(self->mode);
+    if (error == 0 && op_await_rename(op, name->directory, make_send)) {
+        return;
+    }
+    error = error != 0 ? error : name_check_new(name, op->mount, is_directory);
+    if (error == 0 &&
+        file_is_unstored(inode_child(&op->mount->inodes, name->directory, name->text))) {
+        error = EEXIST;
+    }
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct mapping_target target = name->found.target;
+    if (target.kind == MAPPING_PIECE) {
+        op_find_name(op, name, piece_found);
+        return;
+    }
+    self->meta = (struct cairn_meta){
+        .id = inode_draw_id(),
+        .size = strlen(self->value),
+        .attributes = mount_owner(op->request, name->directory, self->mode),
+    };
+    if (is_directory) {
+        target.key_size = mapping_directory_prefix(&target);
+        self->meta.attributes.mask |= CAIRN_ATTR_FLAGS;
+        self->meta.attributes.flags = CAIRN_FLAG_DIRECTORY;
+    } else {
+        self->meta.attributes.mode |= self->mode & S_IFMT;
+    }
+    uint64_t ancestors[INODE_DEPTH_MAX];
+    struct cairn_request put = {
+        .verb = CAIRN_PUT,
+        .key = target.key,
+        .key_size = target.key_size,
+        .value = self->value,
+        .value_size = self->meta.size,
+        .condition = CAIRN_IF_ABSENT,
+        .attributes = self->meta.attributes,
+        .id = self->meta.id,
+        .ancestors = ancestors,
+        .ancestor_count = name_ancestors(name, op->mount, ancestors),
+    };
+    op_request(op, &put, make_answered);
+}
+
+static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t mode,
+                 const char *value)
+{
+    size_t size = strlen(value) + 1;
+    struct op *op = op_start(request, sizeof(struct make) + size, make_finish);
+    struct make *self = OP_STATE(struct make, op);
+    self->mode = mode;
+    memcpy(self->value, value, size);
+    int error = name_init(&self->name, op->mount, parent, text);
+    make_send(op, error == ENOENT ? EINVAL : error);
+}
+
+void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode)
+{
+    make(request, parent, name, S_IFDIR | (mode & 07777), "");
+}
+
+void ops_symlink(fuse_req_t request, const char *target, fuse_ino_t parent, const char *name)
+{
+    make(request, parent, name, S_IFLNK | 0777, target);
+}
+
+void make_special(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,
+                  dev_t device)
+{
+    char value[24] = "";
+    CHECK(!S_ISREG(mode));
+    if (S_ISCHR(mode) || S_ISBLK(mode)) {
+        snprintf(value, sizeof value, "%u:%u", major(device), minor(device));
+    }
+    make(request, parent, name, mode, value);
+}

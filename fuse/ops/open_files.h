@@ -1,0 +1,58 @@
+/* What operations on names and attributes need from open files. */
+#ifndef FUSE_OPEN_FILES_H
+#define FUSE_OPEN_FILES_H
+
+#include "fuse/op/op.h"
+
+/* Handle the whole request, for an open regular file (file_is_open) or a change of size. */
+void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info *file);
+void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set,
+                  const off_t *size, struct fuse_file_info *file);
+
+bool file_is_open(const struct inode *inode);
+/* Whether the file was created on this host and is not in the cluster yet. Accepts NULL. */
+bool file_is_unstored(const struct inode *inode);
+bool file_has_unstored_below(const struct mount *mount, const struct inode *directory);
+/* Whether the caller sees the open file instead of the record; *meta describes it then. */
+bool file_view(struct mount *mount, const struct inode *inode, pid_t caller,
+               struct cairn_meta *meta);
+/* Whether the file has unstored changes, with which these attributes will now be stored. */
+bool file_defer_attributes(struct mount *mount, struct inode *inode, pid_t caller,
+                           const struct cairn_attributes *attributes);
+
+/* For a lookup: the inode of a new file or a draft that the caller sees under the name, or NULL. */
+struct inode *file_find_local(struct mount *mount, struct inode *directory, const char *name,
+                              pid_t caller);
+/* A lookup has found inode->meta for an open file. Detaches the inode if its readers keep an older
+ * version. */
+void file_looked_up(struct op *op, struct inode *inode, op_step step);
+
+/* Zeroed: nothing is paused. */
+struct file_pause {
+    struct data_hold hold;
+    struct data *data;
+    struct inode *inode;
+    op_step step;
+};
+/* Stores what the caller has written to the file. Then waits until no request for the file, or for
+ * any file below the directory, is in flight, and holds new ones back until file_resume. */
+void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step);
+void file_resume(struct mount *mount, struct file_pause *pause);
+
+/* Zeroed: nothing is kept. */
+struct file_keep {
+    struct data *data;
+    bool made_local;
+    op_step step;
+};
+/* Before a file loses its last name: if it is open, loads its contents and stops its commits.
+ * `inode` may be NULL. */
+void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_step step);
+/* The file still has a name: its commits go on. Harmless if nothing is kept. */
+void file_keep_end(struct file_keep *keep);
+/* The file with this record is gone. Detaches its inode, which may be NULL, and deletes its
+ * extended attributes, at the last close if it is open. */
+void file_removed(struct mount *mount, struct file_keep *keep, struct inode *inode,
+                  const struct cairn_meta *meta);
+
+#endif

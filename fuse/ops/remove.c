@@ -1,0 +1,257 @@
+/* UNLINK and RMDIR: one conditional delete.
+ *
+ * The condition names what was last seen under the name. If it fails, the name is looked up again.
+ * A removal never follows a file that was renamed, or `mv` and `rm` on two hosts would both succeed.
+ */
+#include <errno.h>
+
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "parent.h"
+
+enum {
+    BY_VERSION_MAX = 2, /* attempts; the version also vouches for the extended attributes' number */
+    BY_ID_MAX = 16,     /* then a name that keeps being replaced goes with whatever it has */
+};
+
+struct removal {
+    struct op op;
+    struct name name;
+    struct parent parent;
+    struct file_keep keep;
+    struct inode *inode; /* a reference, or NULL */
+    unsigned attempts;
+};
+
+static void release(struct removal *self)
+{
+    file_keep_end(&self->keep);
+    inode_unref(&self->op.mount->inodes, self->inode);
+    self->inode = NULL;
+}
+
+static void removal_finish(struct op *op)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    release(self);
+    name_fini(&self->name);
+}
+
+static void removal_reply(struct removal *self)
+{
+    parent_left(self->op.mount, &self->name);
+    op_fail(&self->op, 0);
+}
+
+static bool is_outdated(const struct cairn_result *result)
+{
+    return result->status == CAIRN_CONDITION_FAILED || result->status == CAIRN_NOT_FOUND;
+}
+
+/* --- Unlink */
+
+static void unlink_found(struct op *op, int error);
+
+static void unlink_deleted(struct op *op, struct cairn_result *result)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (is_outdated(result) ||
+        (result->status == 0 && !result->existed && !self->parent.needs_marker)) {
+        release(self);
+        op_find_name(op, &self->name, unlink_found);
+        return;
+    }
+    if (result->status != 0) {
+        op_fail(op, data_errno(result->status));
+        return;
+    }
+    uint32_t links_left = self->parent.needs_marker ? 0 : (uint32_t)result->meta.size;
+    if (!name_is_link(&self->name) || links_left == 0) {
+        file_removed(op->mount, &self->keep, self->inode, name_record(&self->name));
+    } else if (self->inode != NULL) {
+        self->inode->names = links_left;
+    }
+    removal_reply(self);
+}
+
+static void unlink_send(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    const struct mapping_target *target = &self->name.found.target;
+    const struct cairn_meta *meta = name_record(&self->name);
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct cairn_request deletion = {
+        .verb = CAIRN_DELETE,
+        .key = target->key,
+        .key_size = target->key_size,
+        .attributes.form = name_is_link(&self->name) ? CAIRN_NAME : 0,
+    };
+    if (++self->attempts <= BY_VERSION_MAX) {
+        deletion.condition = CAIRN_IF_VERSION;
+        deletion.version = meta->version;
+    } else if (self->attempts <= BY_ID_MAX && meta->id != 0) {
+        deletion.condition = CAIRN_IF_ID;
+        deletion.id = meta->id;
+    }
+    parent_adjust(&self->parent, op->mount, &deletion);
+    op_request(op, &deletion, unlink_deleted);
+}
+
+static void unlink_kept(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        op_keep_parent(op, &self->parent, &self->name, unlink_send);
+    }
+}
+
+static void unlink_found(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    struct name *name = &self->name;
+    if (error != 0 || name->found.kind != RESOLVE_FILE) {
+        op_fail(op, error != 0 ? error : name->found.kind == RESOLVE_NONE ? ENOENT : EISDIR);
+        return;
+    }
+    struct inode *inode = name_match(name, op->mount);
+    self->inode = inode != NULL ? inode_ref(inode) : NULL;
+    bool is_last = !name_is_link(name) || name->locate.linked.count <= 1;
+    file_keep(op, &self->keep, is_last ? inode : NULL, unlink_kept);
+}
+
+static void unlink_begin(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (error != 0) {
+        op_fail(op, error);
+    } else if (name_guess(&self->name, op->mount) && self->name.found.kind == RESOLVE_FILE) {
+        unlink_found(op, 0);
+    } else {
+        op_find_name(op, &self->name, unlink_found);
+    }
+}
+
+/* A commit that was in flight has ended by now, and may have stored the file. */
+static void unlink_unstored(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (error == 0 && file_is_unstored(self->inode)) {
+        file_removed(op->mount, &self->keep, self->inode, &self->inode->meta);
+        removal_reply(self);
+    } else {
+        release(self);
+        unlink_begin(op, error);
+    }
+}
+
+static void unlink_enter(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    struct name *name = &self->name;
+    if (error == 0 && op_await_rename(op, name->directory, unlink_enter)) {
+        return;
+    }
+    struct inode *inode =
+        error == 0 ? inode_child(&op->mount->inodes, name->directory, name->text) : NULL;
+    if (file_is_unstored(inode)) {
+        self->inode = inode_ref(inode);
+        file_keep(op, &self->keep, inode, unlink_unstored);
+    } else {
+        unlink_begin(op, error);
+    }
+}
+
+void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+    struct removal *self = OP_START(struct removal, request, removal_finish);
+    unlink_enter(&self->op, name_init(&self->name, self->op.mount, parent, name));
+}
+
+/* --- Rmdir */
+
+static void rmdir_gone(struct removal *self)
+{
+    struct mount *mount = self->op.mount;
+    if (self->inode != NULL) {
+        mount_set_virtual(mount, self->inode, false);
+        inode_detach(&mount->inodes, self->inode);
+    }
+    removal_reply(self);
+}
+
+static void rmdir_found(struct op *op, int error);
+
+static void rmdir_deleted(struct op *op, struct cairn_result *result)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (is_outdated(result) && ++self->attempts < BY_ID_MAX) {
+        release(self);
+        op_find_name(op, &self->name, rmdir_found);
+    } else if (result->status != 0) {
+        op_fail(op, is_outdated(result) ? EBUSY : data_errno(result->status));
+    } else {
+        xattr_drop(op->mount, &self->name.found.marker_meta);
+        rmdir_gone(self);
+    }
+}
+
+/* By id, because the directory's time may be written at this moment. */
+static void rmdir_send(struct op *op, int error)
+{
+    const struct resolve *found = &OP_STATE(struct removal, op)->name.found;
+    struct mapping_target marker = found->target;
+    size_t size = mapping_directory_prefix(&marker);
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct cairn_request deletion = {
+        .verb = CAIRN_DELETE,
+        .key = marker.key,
+        .key_size = size,
+        .condition = CAIRN_IF_ID,
+        .id = cairn_file_id(marker.key, size, &found->marker_meta),
+    };
+    op_request(op, &deletion, rmdir_deleted);
+}
+
+static void rmdir_found(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    const struct resolve *found = &self->name.found;
+    if (error != 0 || found->kind == RESOLVE_FILE) {
+        op_fail(op, error != 0 ? error : ENOTDIR);
+        return;
+    }
+    struct inode *inode = name_match(&self->name, op->mount);
+    self->inode = inode != NULL ? inode_ref(inode) : NULL;
+    if (found->has_more || (found->has_value && found->has_below) ||
+        (inode != NULL && file_has_unstored_below(op->mount, inode))) {
+        op_fail(op, ENOTEMPTY);
+    } else if (found->has_marker) {
+        op_keep_parent(op, &self->parent, &self->name, rmdir_send);
+    } else if (inode != NULL) {
+        rmdir_gone(self); /* an empty piece of a long name */
+    } else {
+        op_fail(op, ENOENT);
+    }
+}
+
+void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+    struct removal *self = OP_START(struct removal, request, removal_finish);
+    int error = name_init(&self->name, self->op.mount, parent, name);
+    if (error != 0) {
+        op_fail(&self->op, error);
+    } else {
+        op_find_name(&self->op, &self->name, rmdir_found);
+    }
+}

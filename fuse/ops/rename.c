@@ -1,0 +1,495 @@
+/* RENAME: one transaction, for files and directories alike.
+ *
+ *   pause   store what is open under the source, and hold its further requests back
+ *   find    both names; the first attempt goes by what the kernel has just looked up
+ *   read    the records that move (tree.c)
+ *   send    put them under the new name and delete them under the old one
+ *
+ * Every write is conditional on what was read, and a directory's keys are covered by a range
+ * condition. So of several hosts that move a file one succeeds, and no entry stays behind in a
+ * renamed directory. After a failed condition the operation starts again at "find". The transaction
+ * also leaves forwarding notes, which other hosts follow and which refuse their late creates. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/inode/revoke.h"
+#include "fuse/names/cache.h"
+#include "fuse/names/dir_time.h"
+#include "fuse/op/errors.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "parent.h"
+#include "tree.h"
+
+/* After so many attempts, a target that keeps changing is replaced whatever it is. The rename fails
+ * with EBUSY once it has also lasted for the mount's timeout. */
+enum { ATTEMPTS_MIN = 8 };
+
+struct side {
+    struct name name;
+    struct tree tree;
+    struct file_pause pause;
+    struct inode *moving; /* the directory that was marked is_moving; a reference, or NULL */
+    struct inode *inode;  /* of what was found; a reference, or NULL */
+};
+
+struct rename {
+    struct op op;
+    struct side from, to;
+    struct side *reading;
+    unsigned flags, attempts;
+    bool replaces_any;
+    struct parent parent;
+    struct file_keep keep; /* the replaced file */
+};
+
+static void attempt(struct op *op, int error);
+
+static bool is_exchange(const struct rename *self)
+{
+    return self->flags & RENAME_EXCHANGE;
+}
+
+static void release_found(struct rename *self)
+{
+    file_keep_end(&self->keep);
+    inode_unref(&self->op.mount->inodes, self->from.inode);
+    inode_unref(&self->op.mount->inodes, self->to.inode);
+    self->from.inode = self->to.inode = NULL;
+}
+
+static void side_fini(struct side *side, struct mount *mount)
+{
+    file_resume(mount, &side->pause);
+    if (side->moving != NULL) {
+        side->moving->is_moving = false;
+        inode_unref(&mount->inodes, side->moving);
+        op_queue_wake(&mount->rename_waiters);
+    }
+    tree_fini(&side->tree);
+    name_fini(&side->name);
+}
+
+static void rename_finish(struct op *op)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    release_found(self);
+    side_fini(&self->from, op->mount);
+    side_fini(&self->to, op->mount);
+}
+
+static bool has_failed(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    }
+    return error != 0;
+}
+
+static void again(struct rename *self)
+{
+    struct op *op = &self->op;
+    uint64_t now_us = clock_now_us(), timeout_us = (uint64_t)op->mount->timeout_ms * 1000;
+    bool is_hopeless = ++self->attempts > ATTEMPTS_MIN && now_us > op->started_us + timeout_us;
+    op->ends_us = now_us + timeout_us; /* the cluster does answer */
+    release_found(self);
+    attempt(op, is_hopeless ? EBUSY : 0);
+}
+
+/* --- Done */
+
+static void move_inode(struct mount *mount, const struct side *from, const struct side *to)
+{
+    struct inode *inode = from->inode;
+    if (inode == NULL || inode->is_detached || name_is_link(&from->name) ||
+        inode_is_within(to->name.directory, inode)) {
+        return;
+    }
+    inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
+    inode->stale_until_us = 0;
+    if (cache_is_granted(inode)) { /* under the lease of its old name */
+        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
+    }
+}
+
+static void drop_replaced(struct rename *self)
+{
+    struct mount *mount = self->op.mount;
+    const struct name *name = &self->to.name;
+    const struct cairn_meta *meta = name_record(name);
+    struct inode *inode = self->to.inode;
+    if (name_is_link(name) && name->locate.linked.count > 1) {
+        if (inode != NULL) {
+            inode->names = name->locate.linked.count - 1;
+        }
+        return;
+    }
+    /* If the record was not the condition, its extended attributes may be another file's by now. */
+    bool is_known = meta != NULL && !self->replaces_any;
+    file_removed(mount, &self->keep, inode, is_known ? meta : &(struct cairn_meta){ 0 });
+}
+
+static void sent(struct op *op, const struct cairn_outcome *outcome)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    int status = outcome->status;
+    /* If the source has just become a link to the target, the link count is written twice. */
+    bool is_linked = status == CAIRN_LINKED ||
+                     (status != 0 && data_errno(status) == EINVAL && name_is_link(&self->to.name));
+    self->to.name.refusals += status == CAIRN_MOVED && self->attempts > ATTEMPTS_MIN / 2;
+    op->must_finish = false;
+    if (status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND || status == CAIRN_CONDITION_FAILED ||
+        status == CAIRN_MOVED || status == CAIRN_ABORTED || is_linked) {
+        again(self);
+        return;
+    }
+    if (has_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {
+        return;
+    }
+    if (is_exchange(self)) {
+        move_inode(op->mount, &self->to, &self->from);
+    } else {
+        drop_replaced(self);
+    }
+    move_inode(op->mount, &self->from, &self->to);
+    parent_left(op->mount, &self->from.name);
+    if (self->to.name.directory != self->from.name.directory) {
+        dir_time_touch(op->mount, self->to.name.directory);
+    }
+    op_fail(op, 0);
+}
+
+/* --- Send */
+
+/* Completes the plan of a rename for what it replaces and for the directory that it leaves. */
+static void plan_replacement(struct rename *self, struct plan *plan,
+                             struct cairn_link_writes *links)
+{
+    const struct name *target = &self->to.name;
+    const struct linked *linked = &target->locate.linked;
+    self->replaces_any = self->attempts > ATTEMPTS_MIN && target->found.kind == RESOLVE_FILE &&
+                         !name_is_link(target);
+    if (self->replaces_any) {
+        plan->writes[0].condition = CAIRN_ALWAYS;
+        plan->writes[0].version = 0;
+    }
+    if (self->from.name.found.kind == RESOLVE_FILE) {
+        parent_adjust(&self->parent, self->op.mount, &plan->writes[1]);
+    }
+    if (name_is_link(target)) {
+        cairn_link_writes(&target->found.value_meta, linked->count > 0 ? linked->count - 1 : 0,
+                          linked->count_version, links);
+        CHECK(links->write_count <= PLAN_SPARE_WRITES);
+        for (size_t i = 0; i < links->write_count; i++) {
+            plan->writes[plan->write_count++] = links->writes[i];
+        }
+    }
+}
+
+static void send_plan(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    struct side *from = &self->from, *to = &self->to;
+    if (has_failed(op, error)) {
+        return;
+    }
+    if (from->tree.count == 0 || (is_exchange(self) && to->tree.count == 0) ||
+        name_has_moved(&from->name) || name_has_moved(&to->name)) {
+        again(self);
+        return;
+    }
+    struct plan plan;
+    struct cairn_link_writes links;
+    struct cairn_check check;
+    struct mapping_target marker;
+    uint64_t ancestors[INODE_DEPTH_MAX];
+    const struct cairn_range *ranges[2];
+    error = plan_init(&plan, op->mount, &from->tree, &to->tree, is_exchange(self));
+    if (!has_failed(op, error)) {
+        struct cairn_transaction transaction = { .checks = &check, .ranges = ranges };
+        if (!is_exchange(self)) {
+            plan_replacement(self, &plan, &links);
+        }
+        /* Otherwise a record of the same directory is a condition already. */
+        if (!is_exchange(self) && from->name.directory != to->name.directory) {
+            transaction.check_count = name_check_directory(&to->name, op->mount, &check, &marker);
+            plan.writes[0].ancestors = ancestors;
+            plan.writes[0].ancestor_count = name_ancestors(&to->name, op->mount, ancestors);
+        }
+        for (const struct side *side = from; side != NULL; side = side == from ? to : NULL) {
+            if (side->tree.range != NULL) {
+                ranges[transaction.range_count++] = side->tree.range;
+            }
+        }
+        transaction.writes = plan.writes;
+        transaction.write_count = plan.write_count;
+        transaction.moves = plan.moves;
+        transaction.move_count = plan.move_count;
+        op->must_finish = transaction.range_count > 0; /* however long the reading took */
+        op_transact(op, &transaction, sent);
+    }
+    plan_fini(&plan);
+}
+
+/* --- Read */
+
+static void read_side(struct rename *self, struct side *side);
+
+static void side_read(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (error == 0 && self->reading == &self->to) {
+        read_side(self, &self->from); /* last, since it is more likely to change */
+    } else {
+        send_plan(op, error);
+    }
+}
+
+static void read_below(struct rename *self, int error)
+{
+    struct side *side = self->reading;
+    const struct side *mover = is_exchange(self) ? side : &self->from;
+    if (error == 0 && mover->name.found.kind == RESOLVE_DIRECTORY) {
+        op_read_tree(&self->op, &side->tree, side->name.found.kind == RESOLVE_NONE, side_read);
+    } else {
+        side_read(&self->op, error);
+    }
+}
+
+static void value_read(struct op *op, struct cairn_result *result)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    const struct resolve *found = &self->reading->name.found;
+    const struct cairn_meta *meta = &result->meta;
+    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
+        op_fail(op, data_errno(result->status));
+    } else if (result->status == 0 && meta_is_name(meta) == meta_is_name(&found->value_meta) &&
+               (meta->version == found->value_meta.version || meta->id == found->value_meta.id)) {
+        read_below(self,
+                   tree_add_value(&self->reading->tree, meta, result->value, result->value_size));
+    } else {
+        again(self);
+    }
+}
+
+static void read_side(struct rename *self, struct side *side)
+{
+    const struct resolve *found = &side->name.found;
+    const struct mapping_target *target = &found->target;
+    struct cache *cache = self->op.mount->cache;
+    self->reading = side;
+    tree_reset(&side->tree, target);
+    if (found->kind == RESOLVE_NONE || !found->has_value) {
+        read_below(self, 0);
+        return;
+    }
+    if (side == &self->to && !is_exchange(self)) {
+        read_below(self, tree_add_value(&side->tree, &found->value_meta, NULL, 0));
+        return;
+    }
+    const struct cairn_meta *cached = cache_record(cache, target->key, target->key_size);
+    if (cached != NULL && cached->version == found->value_meta.version &&
+        cached->attributes.form == 0) {
+        struct cairn_meta meta = *cached;
+        const void *value = cache_value(cache, target->key, target->key_size, meta.version);
+        if (value != NULL || meta.size == 0) {
+            read_below(self, tree_add_value(&side->tree, &meta, value, meta.size));
+            return;
+        }
+    }
+    struct cairn_request get = { .verb = CAIRN_GET,
+                                 .key = target->key,
+                                 .key_size = target->key_size,
+                                 .attributes.form = CAIRN_NAME };
+    op_request(&self->op, &get, value_read);
+}
+
+static void parent_kept(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (!has_failed(op, error)) {
+        read_side(self, &self->to);
+    }
+}
+
+static void replaced_kept(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (error != 0 || is_exchange(self) || self->from.name.directory == self->to.name.directory) {
+        parent_kept(op, error);
+    } else {
+        op_keep_parent(op, &self->parent, &self->from.name, parent_kept);
+    }
+}
+
+/* --- Find */
+
+/* Whether the directory `from` can be stored at `to`. EXDEV makes mv(1) copy. */
+static int check_place(const struct resolve *from, const struct resolve *to)
+{
+    const struct mapping_target *source = &from->target, *target = &to->target;
+    if (target->key_size > source->key_size && target->key[source->key_size] == '/' &&
+        memcmp(target->key, source->key, source->key_size) == 0) {
+        return EINVAL;
+    }
+    /* Its value cannot stand where another directory has its marker ("a/%E"). */
+    if (target->kind != MAPPING_PLAIN ||
+        (from->has_value && target->key[target->key_size - 1] == '/')) {
+        return EXDEV;
+    }
+    return target->key_size >= CAIRN_KEY_BYTES_MAX ? ENAMETOOLONG : 0;
+}
+
+static int check_names(const struct rename *self)
+{
+    const struct resolve *from = &self->from.name.found, *to = &self->to.name.found;
+    const struct inode *replaced = self->to.inode;
+    enum resolve_kind kind = file_is_unstored(replaced) ? RESOLVE_FILE : to->kind;
+    if (from->kind == RESOLVE_NONE || (is_exchange(self) && to->kind == RESOLVE_NONE)) {
+        return ENOENT;
+    }
+    if (from->target.kind == MAPPING_PIECE) {
+        return EXDEV;
+    }
+    if (kind != RESOLVE_NONE && (self->flags & RENAME_NOREPLACE)) {
+        return EEXIST;
+    }
+    if (is_exchange(self)) {
+        int error = to->kind == RESOLVE_DIRECTORY ? check_place(to, from) : 0;
+        return error == 0 && from->kind == RESOLVE_DIRECTORY ? check_place(from, to) : error;
+    }
+    if (from->kind == RESOLVE_FILE) {
+        bool is_no_name = to->target.kind == MAPPING_VALUE && to->kind == RESOLVE_NONE;
+        return kind == RESOLVE_DIRECTORY ? EISDIR : is_no_name ? EINVAL : 0;
+    }
+    if (kind == RESOLVE_FILE) {
+        return ENOTDIR;
+    }
+    bool is_full = to->has_more || (kind == RESOLVE_DIRECTORY && to->has_value) ||
+                   (replaced != NULL && file_has_unstored_below(self->op.mount, replaced));
+    return is_full ? ENOTEMPTY : check_place(from, to);
+}
+
+static bool is_same_file(const struct name *a, const struct name *b)
+{
+    struct mapping_path a_path = a->found.path, b_path = b->found.path;
+    if (name_is_link(a) && name_is_link(b)) {
+        name_path(&a->found.value_meta, &a_path);
+        name_path(&b->found.value_meta, &b_path);
+    }
+    return a_path.size == b_path.size && memcmp(a_path.text, b_path.text, a_path.size) == 0;
+}
+
+static void take_inode(struct side *side, struct mount *mount)
+{
+    struct inode *inode = inode_child(&mount->inodes, side->name.directory, side->name.text);
+    if (!file_is_unstored(inode)) {
+        inode = name_match(&side->name, mount);
+    }
+    side->inode = inode != NULL ? inode_ref(inode) : NULL;
+}
+
+static void target_found(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    const struct name *target = &self->to.name;
+    if (has_failed(op, error)) {
+        return;
+    }
+    take_inode(&self->to, op->mount);
+    if (self->from.name.found.kind != RESOLVE_NONE && !(self->flags & RENAME_NOREPLACE) &&
+        is_same_file(&self->from.name, target)) {
+        op_fail(op, 0); /* POSIX leaves both links in place */
+    } else if (!has_failed(op, check_names(self))) {
+        bool is_last = !name_is_link(target) || target->locate.linked.count <= 1;
+        file_keep(op, &self->keep, !is_exchange(self) && is_last ? self->to.inode : NULL,
+                  replaced_kept);
+    }
+}
+
+static void source_found(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (has_failed(op, error)) {
+        return;
+    }
+    take_inode(&self->from, op->mount);
+    struct name *target = &self->to.name;
+    if (self->attempts == 0 && self->from.name.found.kind == RESOLVE_FILE &&
+        name_guess(target, op->mount) &&
+        (self->flags == 0 ||
+         (self->flags == RENAME_NOREPLACE && target->found.kind == RESOLVE_NONE))) {
+        target_found(op, 0);
+    } else {
+        op_find_name(op, target, target_found);
+    }
+}
+
+static void attempt(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    struct name *source = &self->from.name;
+    if (has_failed(op, error)) {
+        return;
+    }
+    if (self->attempts == 0 && name_guess(source, op->mount) &&
+        source->found.kind == RESOLVE_FILE) {
+        source_found(op, 0);
+    } else {
+        op_find_name(op, source, source_found);
+    }
+}
+
+/* --- Pause */
+
+static void pause_side(struct op *op, struct side *side, op_step step)
+{
+    struct inode *inode = inode_child(&op->mount->inodes, side->name.directory, side->name.text);
+    if (inode == NULL) {
+        step(op, 0);
+        return;
+    }
+    if (inode->is_directory && !inode->is_moving) {
+        side->moving = inode_ref(inode);
+        inode->is_moving = true;
+    }
+    file_pause(op, &side->pause, inode, step);
+}
+
+static void source_paused(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (error == 0 && is_exchange(self)) {
+        pause_side(op, &self->to, attempt);
+    } else {
+        attempt(op, error);
+    }
+}
+
+static void enter(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (!has_failed(op, error) && !op_await_rename(op, self->from.name.directory, enter) &&
+        !op_await_rename(op, self->to.name.directory, enter)) {
+        pause_side(op, &self->from, source_paused);
+    }
+}
+
+void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
+                const char *new_name, unsigned flags)
+{
+    struct rename *self = OP_START(struct rename, request, rename_finish);
+    const struct mapping_target *target = &self->to.name.found.target;
+    self->flags = flags;
+    int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
+    if (error == ENOENT || (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE)) ||
+        (error == 0 && (target->kind == MAPPING_PIECE || target->key_size == 0))) {
+        error = EINVAL;
+    }
+    enter(&self->op,
+          error != 0 ? error : name_init(&self->from.name, self->op.mount, parent, name));
+}

@@ -1,0 +1,121 @@
+/* A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
+ * kept by mounts would miss what other clients create. With `-o nlink`, each reply that describes a
+ * directory first lists it. */
+#include "reply.h"
+
+#include <errno.h>
+
+#include "fuse/inode/known.h"
+#include "fuse/names/cache.h"
+#include "fuse/names/dir.h"
+#include "handlers.h"
+
+enum { AS_ENTRY = 1, CACHEABLE = 2 };
+
+static void send_reply(struct op *op, struct inode *inode, const struct cairn_meta *meta,
+                       unsigned how)
+{
+    struct mount *mount = op->mount;
+    struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
+    bool is_stale = inode->is_displaced || clock_now_us() < inode->stale_until_us;
+    mount_stat(mount, inode, meta, &entry.attr);
+    entry.entry_timeout = how & CACHEABLE && !is_stale ? cache_grant(mount->cache, inode, meta) : 0;
+    entry.attr_timeout = inode->is_directory && mount->counts_links ? 0 : entry.entry_timeout;
+    if (how & AS_ENTRY) {
+        inode->lookups++;
+        if (fuse_reply_entry(op->request, &entry) != 0) {
+            inode_forget(&mount->inodes, inode, 1);
+        }
+    } else {
+        fuse_reply_attr(op->request, &entry.attr, entry.attr_timeout);
+    }
+    op_free(op);
+}
+
+struct count {
+    struct op op;
+    struct inode *inode; /* a reference */
+    unsigned how;
+    struct dir *dir;
+    uint64_t offset;
+    uint32_t directories;
+};
+
+static void count_finish(struct op *op)
+{
+    struct count *self = OP_STATE(struct count, op);
+    dir_close(self->dir);
+    inode_unref(&op->mount->inodes, self->inode);
+}
+
+static void count_cancel(struct op *op)
+{
+    dir_cancel(op->awaited);
+}
+
+static void count_read(struct op *op, int error);
+
+static void count_seek(struct count *self)
+{
+    op_wait(&self->op, count_read, OP_UNTIL_KILLED, count_cancel, self->dir);
+    dir_seek(self->dir, self->offset, op_wake, &self->op);
+}
+
+static void count_read(struct op *op, int error)
+{
+    struct count *self = OP_STATE(struct count, op);
+    struct inode *inode = self->inode;
+    const struct dir_entry *entry;
+    int status;
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    for (; (status = dir_peek(self->dir, &self->offset, &entry)) == 1; self->offset++) {
+        self->directories += entry->is_directory && !mount_hides(op->mount, inode, entry->name);
+    }
+    if (status == -EAGAIN) {
+        count_seek(self);
+    } else {
+        inode->names = self->directories + 2;
+        send_reply(op, inode, inode->has_meta ? &inode->meta : NULL, self->how);
+    }
+}
+
+static void reply(struct op *op, struct inode *inode, const struct cairn_meta *meta, unsigned how)
+{
+    struct mount *mount = op->mount;
+    struct mapping_target target;
+    fuse_req_t request = op->request;
+    if (!mount->counts_links || !inode->is_directory || inode_path_error(inode) != 0 ||
+        mapping_path_to_key(&mount->mapping, inode->path, inode->path_size, &target) != 0) {
+        send_reply(op, inode, meta, how);
+        return;
+    }
+    struct count *self = OP_START(struct count, request, count_finish);
+    self->inode = inode_ref(inode);
+    self->how = how;
+    self->dir = dir_open(mount->cairn, &mount->mapping, inode->path, inode->path_size, &target);
+    op_free(op);
+    count_seek(self);
+}
+
+void reply_entry(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+{
+    reply(op, inode, meta, AS_ENTRY);
+}
+
+void reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+{
+    reply(op, inode, meta, 0);
+}
+
+void reply_lookup(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+{
+    reply(op, inode, meta, AS_ENTRY | CACHEABLE);
+}
+
+void reply_getattr(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+{
+    reply(op, inode, meta, CACHEABLE);
+}

@@ -1,0 +1,296 @@
+/* Extended attributes ("user.*") of files and directories.
+ *
+ * They are in a record of their own, which the file's record names by a 30-bit number in its flags.
+ * So they survive renames and overwrites, other interfaces do not show them, and files without any
+ * cost nothing. That record is deleted with the file only if a mount deletes the file.
+ *
+ * "user.cairn.version", ".size" and ".expires" can be read but are not listed, because programs
+ * that copy all listed attributes could not set them. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/xattr.h>
+
+#include "fsformat/xattr_list.h"
+#include "fuse/inode/known.h"
+#include "fuse/names/refresh.h"
+#include "fuse/op/errors.h"
+#include "handlers.h"
+#include "open_files.h"
+
+#define BUILT_IN "user.cairn."
+
+enum { NAME_BYTES_MAX = 256, LIST_BYTES_MAX = 256 * 1024, ATTEMPTS_MAX = 32 };
+
+enum xattr_verb { XATTR_GET, XATTR_LIST, XATTR_SET, XATTR_REMOVE };
+
+struct xattr {
+    struct op op;
+    struct refresh file;
+    enum xattr_verb verb;
+    int flags; /* XATTR_CREATE, XATTR_REPLACE */
+    unsigned attempts;
+    uint32_t number;
+    bool is_new; /* the file's record does not have the number yet */
+    char name[NAME_BYTES_MAX], key[XATTR_KEY_BYTES];
+    size_t size; /* of `value`, or of the caller's buffer */
+    uint8_t value[];
+};
+
+static void begin(struct xattr *self);
+
+static bool is_built_in(const char *name)
+{
+    return strncmp(name, BUILT_IN, strlen(BUILT_IN)) == 0;
+}
+
+static void xattr_finish(struct op *op)
+{
+    refresh_fini(&OP_STATE(struct xattr, op)->file);
+}
+
+static void again(struct xattr *self)
+{
+    if (++self->attempts < ATTEMPTS_MAX) {
+        begin(self);
+    } else {
+        op_fail(&self->op, EBUSY);
+    }
+}
+
+/* --- Reading */
+
+static void reply(struct xattr *self, const void *bytes, size_t size)
+{
+    if (self->size == 0) {
+        fuse_reply_xattr(self->op.request, size);
+    } else if (self->size < size) {
+        fuse_reply_err(self->op.request, ERANGE);
+    } else {
+        fuse_reply_buf(self->op.request, bytes, size);
+    }
+    op_free(&self->op);
+}
+
+static void reply_built_in(struct xattr *self, const struct cairn_meta *meta)
+{
+    const char *name = self->name + strlen(BUILT_IN);
+    uint64_t expires_us =
+        meta->attributes.mask & CAIRN_ATTR_EXPIRES ? meta->attributes.expires_at_us : 0;
+    uint64_t number;
+    if (strcmp(name, "version") == 0) {
+        number = meta->version;
+    } else if (strcmp(name, "size") == 0) {
+        number = meta->size;
+    } else if (strcmp(name, "expires") == 0 && expires_us != 0) {
+        number = expires_us;
+    } else {
+        op_fail(&self->op, ENODATA);
+        return;
+    }
+    char text[32];
+    reply(self, text, (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)number));
+}
+
+static void reply_from(struct xattr *self, const uint8_t *list, size_t size)
+{
+    const uint8_t *value;
+    size_t value_size;
+    if (self->verb == XATTR_LIST) {
+        char *names = xattr_list_names(list, size, &value_size);
+        reply(self, names, value_size);
+        free(names);
+    } else if (xattr_list_find(list, size, self->name, &value, &value_size)) {
+        reply(self, value, value_size);
+    } else {
+        op_fail(&self->op, ENODATA);
+    }
+}
+
+/* --- Writing */
+
+static struct cairn_attributes number_attribute(const struct xattr *self)
+{
+    uint32_t kind = self->file.inode->is_directory ? CAIRN_FLAG_DIRECTORY : 0;
+    return (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number | kind };
+}
+
+static void attached(struct op *op, int error)
+{
+    struct xattr *self = OP_STATE(struct xattr, op);
+    if (error != 0 && error != EIO) { /* after EIO the file may have the number */
+        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number_attribute(self) });
+    }
+    if (error == EAGAIN) {
+        again(self);
+    } else {
+        op_fail(op, error);
+    }
+}
+
+static void list_written(struct op *op, struct cairn_result *result)
+{
+    struct xattr *self = OP_STATE(struct xattr, op);
+    struct cairn_attributes number = number_attribute(self);
+    int status = result->status;
+    if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
+        again(self);
+    } else if (status != 0 || !self->is_new ||
+               file_defer_attributes(op->mount, self->file.inode, fuse_req_ctx(op->request)->pid,
+                                     &number)) {
+        op_fail(op, data_errno(status));
+    } else {
+        op_change_inode(op, &self->file, &number, true, attached);
+    }
+}
+
+/* `version` is 0 if there is no list yet. */
+static void write_list(struct xattr *self, const uint8_t *list, size_t size, uint64_t version)
+{
+    const uint8_t *old;
+    size_t old_size, new_size;
+    bool is_set = self->verb == XATTR_SET;
+    bool exists = xattr_list_find(list, size, self->name, &old, &old_size);
+    if (exists ? self->flags & XATTR_CREATE : !is_set || self->flags & XATTR_REPLACE) {
+        op_fail(&self->op, exists ? EEXIST : ENODATA);
+        return;
+    }
+    uint8_t *bytes =
+        xattr_list_set(list, size, self->name, is_set ? self->value : NULL, self->size, &new_size);
+    struct cairn_request put = {
+        .verb = CAIRN_PUT,
+        .key = self->key,
+        .key_size = strlen(self->key),
+        .value = bytes,
+        .value_size = new_size,
+        .condition = version != 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+        .version = version,
+        .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
+    };
+    if (new_size > LIST_BYTES_MAX) {
+        op_fail(&self->op, ENOSPC);
+    } else {
+        op_request(&self->op, &put, list_written);
+    }
+    free(bytes);
+}
+
+/* --- Finding the list */
+
+static void list_read(struct op *op, struct cairn_result *result)
+{
+    struct xattr *self = OP_STATE(struct xattr, op);
+    bool exists = result->status == 0;
+    const uint8_t *list = exists ? result->value : (const uint8_t *)"";
+    size_t size = exists ? result->value_size : 0;
+    if (!exists && result->status != CAIRN_NOT_FOUND) {
+        op_fail(op, data_errno(result->status));
+    } else if (!xattr_list_is_sound(list, size)) {
+        op_fail(op, EIO);
+    } else if (self->verb == XATTR_GET || self->verb == XATTR_LIST) {
+        reply_from(self, list, size);
+    } else {
+        write_list(self, list, size, exists ? result->meta.version : 0);
+    }
+}
+
+static void read_list(struct xattr *self, const struct cairn_meta *meta)
+{
+    if (is_built_in(self->name)) {
+        reply_built_in(self, meta);
+        return;
+    }
+    self->is_new = xattr_id(meta) == 0;
+    self->number = self->is_new ? xattr_id_from_random((uint32_t)host_random()) : xattr_id(meta);
+    xattr_key(self->number, self->key);
+    struct cairn_request get = { .verb = CAIRN_GET,
+                                 .key = self->key,
+                                 .key_size = strlen(self->key) };
+    if (self->is_new) {
+        list_read(&self->op, &(struct cairn_result){ .status = CAIRN_NOT_FOUND });
+    } else {
+        op_request(&self->op, &get, list_read);
+    }
+}
+
+static void refreshed(struct op *op, int error)
+{
+    struct xattr *self = OP_STATE(struct xattr, op);
+    const struct inode *inode = self->file.inode;
+    struct mapping_target target;
+    bool is_reading = self->verb == XATTR_GET || self->verb == XATTR_LIST;
+    bool is_gone = (error == ENOENT || error == ESTALE) && !self->file.is_refused;
+    if (error != 0 && !(is_gone && is_reading)) {
+        op_fail(op, error);
+    } else if (!is_reading && (inode_key(&op->mount->inodes, inode, &target) != 0 ||
+                               target.kind == MAPPING_PIECE || target.key_size == 0 ||
+                               target.key_size > CAIRN_KEY_BYTES_MAX)) {
+        op_fail(op, EOPNOTSUPP);
+    } else if (self->verb == XATTR_SET && !inode->has_meta && self->attempts > 1) {
+        op_fail(op, EPERM); /* the file "%E" has the marker's key */
+    } else {
+        read_list(self, &inode->meta);
+    }
+}
+
+static void begin(struct xattr *self)
+{
+    struct op *op = &self->op;
+    const struct inode *inode = self->file.inode;
+    struct cairn_meta view;
+    if (file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &view) &&
+        (file_is_unstored(inode) || (inode->is_detached && !inode->is_apart) ||
+         (xattr_id(&view) != 0 && !is_built_in(self->name)))) {
+        read_list(self, &view);
+    } else {
+        op_refresh_inode(op, &self->file, refreshed);
+    }
+}
+
+static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, const char *name,
+                  const char *value, size_t size, int flags)
+{
+    bool is_users = verb == XATTR_LIST || strncmp(name, "user.", strlen("user.")) == 0;
+    if (!is_users || (is_built_in(name) && verb != XATTR_GET) || strlen(name) >= NAME_BYTES_MAX) {
+        fuse_reply_err(request, EOPNOTSUPP);
+        return;
+    }
+    struct inode *inode = mount_inode(request, number);
+    if (inode == NULL) {
+        return;
+    }
+    struct op *op =
+        op_start(request, sizeof(struct xattr) + (value != NULL ? size : 0), xattr_finish);
+    struct xattr *self = OP_STATE(struct xattr, op);
+    self->file.inode = inode;
+    self->verb = verb;
+    self->size = size;
+    self->flags = flags;
+    memcpy(self->name, name, strlen(name) + 1);
+    if (value != NULL) {
+        memcpy(self->value, value, size);
+    }
+    begin(self);
+}
+
+void ops_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size)
+{
+    start(request, number, XATTR_GET, name, NULL, size, 0);
+}
+
+void ops_listxattr(fuse_req_t request, fuse_ino_t number, size_t size)
+{
+    start(request, number, XATTR_LIST, "", NULL, size, 0);
+}
+
+void ops_setxattr(fuse_req_t request, fuse_ino_t number, const char *name, const char *value,
+                  size_t size, int flags)
+{
+    start(request, number, XATTR_SET, name, value, size, flags);
+}
+
+void ops_removexattr(fuse_req_t request, fuse_ino_t number, const char *name)
+{
+    start(request, number, XATTR_REMOVE, name, NULL, 0, 0);
+}
