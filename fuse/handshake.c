@@ -7,6 +7,9 @@
  * versions of a file may be open at once: that which readers keep, and those that are being written
  * anew (drafts.c). So reads must not depend on that size: they all come to this process (direct_io).
  * Since Linux 6.6 such files can still be mapped with MAP_SHARED, if the handshake says so.
+ *
+ * libfuse 3.14 has no callback for O_TMPFILE. FUSE_TMPFILE has the layout of FUSE_CREATE, with the name
+ * "/", so it is passed on as that.
  */
 #include "handshake.h"
 
@@ -21,16 +24,21 @@
 /* FUSE_DIRECT_IO_ALLOW_MMAP, bit 36, in the second word of flags. */
 static const uint32_t allow_mmap = 1U << (36 - 32);
 
+enum { OPCODE_TMPFILE = 51 }; /* not in older kernel headers */
+
 static ssize_t receive(int fd, void *bytes, size_t capacity, void *arg)
 {
     struct mount *mount = arg;
     ssize_t size = read(fd, bytes, capacity);
-    const struct fuse_in_header *header = bytes;
+    struct fuse_in_header *header = bytes;
     const struct fuse_init_in *init = (const struct fuse_init_in *)(header + 1);
     if (size >= (ssize_t)(sizeof *header + sizeof *init) && header->opcode == FUSE_INIT) {
         mount->maps_direct = (init->flags & FUSE_INIT_EXT) && (init->flags2 & allow_mmap);
         mount->offers_parallel = init->flags & FUSE_PARALLEL_DIROPS;
         mount->init_unique = header->unique;
+    }
+    if (size >= (ssize_t)sizeof *header && header->opcode == OPCODE_TMPFILE) {
+        header->opcode = FUSE_CREATE;
     }
     return size;
 }

@@ -26,6 +26,7 @@
 #include "handshake.h"
 #include "helper_options.h"
 #include "fuse/sys/holders.h"
+#include "fuse/sys/spill.h"
 #include "fuse/names/cache.h"
 #include "mount_options.h"
 #include "mountpoint.h"
@@ -253,11 +254,12 @@ static int start(struct daemon *daemon)
         return code;
     }
     mount_init(&daemon->mount, cairn, &daemon->options.mapping);
-    daemon->mount.timeout_ms = daemon->mount.pool.timeout_ms = daemon->options.timeout_ms;
+    daemon->mount.timeout_ms = daemon->options.timeout_ms;
     daemon->mount.is_read_only = daemon->options.is_read_only;
     daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
     set_defaults(&daemon->mount, &daemon->options);
+    spill_open();
     daemon->signal_fd = open_signals();
     if (!open_session(daemon) || fuse_session_mount(daemon->session, daemon->mountpoint) != 0) {
         fprintf(stderr, "cairn-fuse: cannot mount on %s\n", daemon->mountpoint);

@@ -109,7 +109,7 @@ for my $case ([$m, 'this'], [$n, 'another']) {
     rename "$m/own/new", "$m/own/f" or die "rename: $!";
     flock $holder, LOCK_UN;
     sysread $said, my $got, 3;
-    is(can_lock("$m/own/f"), 'locked', 'who waited while another host replaced the file has the lock of the one that he reads and writes now');
+    is(can_lock("$m/own/f"), 'free', 'a waiter gets the lock of its own file, as on a disk, and not that of a replacement');
     kill KILL => $pid;
     waitpid $pid, 0;
 }

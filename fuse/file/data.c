@@ -1,288 +1,114 @@
-/* The bytes of open files.
+/* The contents of open files.
  *
- * A value is read whole and written whole: the cluster never holds half of a change, whatever
- * crashes. Between, the bytes live here, shared by all handles of a file in this mount; data_read.c
- * says which version they are, data_commit.c how they get into the cluster.
- *
- * Only one request per file is under way. Those who want something stand in a queue (first in,
- * first out); pump() looks whether the first has what it wants, or starts the next request for it.
- *
- *            load                      commit
- *   LOADING <----- IDLE --------> COMMITTING ----> RECONCILING --+ the tail is put behind the new value,
- *      |            ^ ^  refresh       |  ^   condition failed   | or what is there is ours
- *      +------------+ +---- CHECKING   |  +----------------------+
- *                   ^------------------+            WAITING (while another client moves the file) --> RECONCILING
- *
- * Memory has one bound for all files. Over it, clean bytes go first, since they can be read again;
- * then those of files that were replaced elsewhere while somebody here reads them: reading on gets
- * ESTALE.
+ * A file is read whole and stored whole (large ones by reference), so the cluster never holds half
+ * of a change. In between, its bytes are in a buffer. Loads, refreshes and commits wait in a queue,
+ * and the first one is the file's *task*. Reads and writes do not queue. They wait only for chunks
+ * of large files, and while a commit copies the changes to another version.
  *
  * Invariants:
- *   I1  state is IDLE exactly when no request is under way; then the queue is empty or being
- *       pumped.
- *   I2  what changes during a commit counts against the value being written: it is never marked
- *       clean by that commit.
- *   I3  a put whose outcome is unknown is remembered; a failed condition after it is first compared
- *       with what was sent, so our own put is never taken for another client's.
- *   I4  bytes that handles for reading only have seen are followed by bytes of the same file, or by
- *       ESTALE.
+ * I1. At most one task runs. It belongs to the first waiter, and holds a reference.
+ * I2. A change made while a put is in flight is also recorded in task->recent, so that put never
+ *     marks it as stored.
+ * I3. Data with changed bytes is loaded, and no refresh replaces its buffer.
+ * I4. Versions are compared only with versions of data->key.
  */
-#include "data_core.h"
+#include "task.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
-#include "fuse/sys/host.h"
-
-#define XXH_INLINE_ALL
-#include <xxhash.h>
+#include "base/check.h"
+#include "description.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/names/cache.h"
+#include "fuse/op/errors.h"
+#include "writeback.h"
 
 enum {
-    CAPACITY_MIN = 4096,
-    /* What a busy cluster moves at the least, to disk on a majority. A large value has so much more
-     * time: sent again from its beginning it would only take longer. */
-    BYTES_PER_MS = 2048,
+    BUDGET_BYTES = 256 << 20,
+    BYTES_PER_MS = 2048, /* a request's timeout grows with its value at this rate */
+    WHOLE_LOG_BYTES_MAX =
+        1 << 20, /* a longer log becomes large, so that appends send only their bytes */
+    FILE_BYTES_MAX_BITS = 40,
 };
 
-enum want { WANT_LOADED, WANT_NEWEST, WANT_COMMITTED };
-
-struct data_waiter {
-    struct data_waiter *next;
-    enum want want;
-    data_done done;
+struct waiter {
+    struct list link;
+    enum data_goal goal;
+    data_done done; /* NULL: cancelled while its task runs */
     void *arg;
 };
 
-static void *must(void *memory)
+void data_pool_init(struct data_pool *pool)
 {
-    if (memory == NULL) {
-        abort();
-    }
-    return memory;
+    *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES, .due_us = UINT64_MAX };
+    list_init(&pool->all);
+    list_init(&pool->pauses);
 }
 
-/* --- Memory */
-
-void data_drop_bytes(struct data *data)
+uint64_t data_bytes_max(const struct mount *mount)
 {
-    data->pool->bytes_total -= data->capacity;
-    free(data->bytes);
-    cairn_content_close(data->content);
-    data->content = NULL;
-    data->bytes = NULL;
-    data->size = data->capacity = 0;
-    data->is_loaded = data->is_outdated = false;
+    uint64_t limit = cairn_value_bytes_max(mount->cairn), most = 1ull << FILE_BYTES_MAX_BITS;
+    return limit != 0 && limit < most ? limit : most;
 }
 
-/* The file is known again by its mark. */
-static void drop_clean(struct data *data)
-{
-    data->has_mark = (data->readers > 0 || data->writers > 0) && data->content == NULL;
-    if (data->has_mark) {
-        data->mark_size = data->size;
-        data->mark_hash = XXH3_64bits(data->bytes, data->size);
-    }
-    data_drop_bytes(data);
-}
+/* --- Life cycle */
 
-bool data_is_continued(const struct data *data, const struct cairn_result *result)
+static void on_progress(void *owner)
 {
-    if (data->content != NULL) {
-        return data_compare_large(data, result) >= CAIRN_CONTENT_GROWN;
-    }
-    if (data->is_loaded) {
-        return result->value_size >= data->base_size &&
-               memcmp(result->value, data->bytes, data->base_size) == 0;
-    }
-    return !data->has_mark || (result->value_size >= data->mark_size &&
-                               XXH3_64bits(result->value, data->mark_size) == data->mark_hash);
-}
-
-bool data_is_base(const struct data *data, const struct cairn_result *result)
-{
-    if (data->content != NULL || result->meta.attributes.form == CAIRN_LARGE) {
-        return data_compare_large(data, result) >= CAIRN_CONTENT_SAME;
-    }
-    if (!data->is_loaded || result->value_size != data->base_size) {
-        return false;
-    }
-    return data->base_hash.is_known
-               ? XXH3_64bits(result->value, result->value_size) == data->base_hash.value
-               : memcmp(result->value, data->bytes, result->value_size) == 0;
-}
-
-static void keep_hash(const struct data *data, struct data_hash *hash, size_t size, size_t offset)
-{
-    if (!hash->is_known && offset < size && size <= data->size && data->content == NULL) {
-        *hash = (struct data_hash){ true, XXH3_64bits(data->bytes, size) };
+    struct data *data = container_of(owner, struct data, owner);
+    op_queue_wake(&data->progress);
+    if (data->task != NULL && data->task->resume != NULL) {
+        data->task->resume(data);
     }
 }
 
-/* Bytes from `offset` on are about to change. */
-static void keep_base(struct data *data, size_t offset)
+static struct data *make(struct mount *mount, struct inode *inode)
 {
-    if (data->state == DATA_COMMITTING) {
-        keep_hash(data, &data->sent_base_hash, data->base_size, offset);
-        keep_hash(data, &data->base_hash, data->sent_size, offset);
-    } else if (data->change != DATA_REPLACED) {
-        keep_hash(data, &data->base_hash, data->base_size, offset);
-    }
-}
-
-static bool is_droppable(const struct data *data)
-{
-    return data->state == DATA_IDLE && data->is_loaded && !data->is_local && !data_is_dirty(data) &&
-           !data->is_conflicted;
-}
-
-/* Another file stands under its name, and nobody writes to this one. */
-static bool is_losable(const struct data *data)
-{
-    return data->is_left && data->is_loaded && data->writers == 0 && data->change == DATA_CLEAN;
-}
-
-bool data_make_room(struct data *wanted, size_t more)
-{
-    struct data_pool *pool = wanted->pool;
-    for (int is_last = 0; is_last < 2; is_last++) {
-        for (struct data *data = pool->all; data != NULL; data = data->next) {
-            if (pool->bytes_total + more <= pool->bytes_max) {
-                return true;
-            }
-            if (data != wanted && is_droppable(data) && data->content == NULL) {
-                drop_clean(data);
-            } else if (data != wanted && is_last && is_losable(data)) {
-                data_drop_bytes(data);
-            }
-        }
-    }
-    return pool->bytes_total + more <= pool->bytes_max;
-}
-
-int data_reserve(struct data *data, size_t size)
-{
-    if (size <= data->capacity) {
-        return 0;
-    }
-    if (size > CAIRN_VALUE_BYTES_MAX) {
-        return EFBIG;
-    }
-    size_t capacity = data->capacity < CAPACITY_MIN ? CAPACITY_MIN : data->capacity;
-    while (capacity < size) {
-        capacity *= 2;
-    }
-    if (!data_make_room(data, capacity - data->capacity)) {
-        return ENOSPC;
-    }
-    uint8_t *bytes = realloc(data->bytes, capacity);
-    if (bytes == NULL) {
-        return ENOMEM;
-    }
-    data->pool->bytes_total += capacity - data->capacity;
-    data->bytes = bytes;
-    data->capacity = capacity;
-    return 0;
-}
-
-static void tell_changed(struct data *data, bool is_replaced)
-{
-    if (data->pool->changed != NULL) {
-        data->pool->changed(data->pool, data, is_replaced);
-    }
-}
-
-int data_adopt(struct data *data, struct cairn_result *result)
-{
-    int error = 0;
-    bool is_other = data->base_version != 0 && data->base_version != result->meta.version;
-    data_drop_bytes(data);
-    if (result->meta.attributes.form == CAIRN_LARGE) {
-        error = data_adopt_large(data, result);
-        if (error != 0) {
-            return error;
-        }
-    } else {
-        data->size = data->capacity = result->value_size;
-        data->bytes = cairn_result_take_value(result);
-        data->pool->bytes_total += data->capacity;
-    }
-    data->is_loaded = true;
-    data->has_mark = false;
-    data->meta = result->meta;
-    data->has_meta = true;
-    data->base_version = result->meta.version;
-    data->base_size = data->size;
-    data->base_hash.is_known = false;
-    data->changed_us = 0;
-    data->unknown_count = 0;
-    if (is_other) {
-        tell_changed(data, data->writers > 0);
-    }
-    return 0;
-}
-
-bool data_restore(struct data *data, const struct cairn_meta *meta, uint8_t *bytes, size_t size)
-{
-    bool is_new = data->state == DATA_IDLE && !data->is_loaded && !data->has_mark &&
-                  !data->is_local && !data_is_dirty(data) && data->readers + data->writers == 0;
-    struct cairn_result result = { .meta = *meta, .value = bytes, .value_size = size };
-    return is_new && data_make_room(data, size) && data_adopt(data, &result) == 0;
-}
-
-/* --- Life */
-
-static struct data *make(struct data_pool *pool, struct inode *inode, const void *key,
-                         size_t key_size)
-{
-    struct data *data = must(calloc(1, sizeof *data));
-    data->pool = pool;
+    struct data *data = calloc(1, sizeof *data);
+    CHECK(data != NULL && !inode->is_directory);
+    data->mount = mount;
     data->inode = inode_ref(inode);
-    data->key_size = key_size;
-    memcpy(data->key, key, key_size);
     data->references = 1;
-    data->last = &data->first;
-    data->next = pool->all;
-    data->link = &pool->all;
-    if (pool->all != NULL) {
-        pool->all->link = &data->next;
-    }
-    pool->all = data;
+    data->owner = (struct buffer_owner){ mount->cairn, &mount->pool.budget, on_progress, data->key,
+                                         &data->key_size };
+    data->buffer.owner = &data->owner;
+    list_init(&data->descriptions);
+    list_init(&data->waiters);
+    list_append(&mount->pool.all, &data->link);
+    data_follow_inode(data);
+    data->meta = inode->meta;
+    writeback_note_open(mount);
     return data;
 }
 
-struct data *data_open(struct data_pool *pool, struct inode *inode, const void *key,
-                       size_t key_size)
+struct data *data_open(struct mount *mount, struct inode *inode)
 {
     if (inode->data != NULL) {
         return data_ref(inode->data);
     }
-    inode->data = make(pool, inode, key, key_size);
+    inode->data = make(mount, inode);
     return inode->data;
 }
 
-struct data *data_open_draft(struct data_pool *pool, struct inode *inode, const void *key,
-                             size_t key_size, pid_t author)
+struct data *data_open_draft(struct data *original, pid_t author)
 {
-    struct data *data = make(pool, inode, key, key_size);
-    data->is_draft = true;
-    data->author = author;
-    pool->drafts++;
-    return data;
-}
-
-void data_become_draft(struct data *data)
-{
-    data->inode->data = NULL;
-    data->is_draft = true;
-    data->pool->drafts++;
-}
-
-void data_end_draft(struct data *data)
-{
-    data->pool->drafts -= data->is_draft;
-    data->is_draft = false;
+    struct inode *inode = original->inode;
+    struct data *draft = make(original->mount, inode);
+    draft->next_draft = inode->drafts;
+    inode->drafts = draft;
+    draft->mount->pool.draft_count++;
+    draft->author = author;
+    draft->is_local = original->is_local;
+    if (original->is_created) {
+        draft->is_created = true;
+        draft->creator = original->creator;
+        draft->meta = original->meta;
+    }
+    return draft;
 }
 
 struct data *data_ref(struct data *data)
@@ -291,12 +117,37 @@ struct data *data_ref(struct data *data)
     return data;
 }
 
-/* What it shows is what the cluster has, or had. */
-static bool is_stored(const struct data *data)
+struct data *data_next(const struct inode *inode, const struct data *previous)
 {
-    return is_droppable(data) && data->content == NULL && !data->is_outdated && data->has_meta &&
-           data->base_version > DATA_NO_VERSION && data->meta.version == data->base_version &&
-           data->size == data->base_size;
+    if (previous == NULL && inode->data != NULL) {
+        return inode->data;
+    }
+    return previous == NULL || previous == inode->data ? inode->drafts : previous->next_draft;
+}
+
+void data_visit_all(struct mount *mount, void (*visit)(struct data *data, uint64_t now_us),
+                    uint64_t now_us)
+{
+    struct list *all = &mount->pool.all;
+    struct data *previous = NULL;
+    for (struct list *link = all->next; link != all; link = link->next) {
+        struct data *data = data_ref(container_of(link, struct data, link));
+        data_close(previous);
+        visit(data, now_us);
+        previous = data;
+    }
+    data_close(previous);
+}
+
+static void leave_inode(struct data *data)
+{
+    struct data **link = data->inode->data == data ? &data->inode->data : &data->inode->drafts;
+    data->mount->pool.draft_count -= data->inode->data != data;
+    while (*link != data) {
+        link = &(*link)->next_draft;
+    }
+    *link = data->next_draft;
+    data->next_draft = NULL;
 }
 
 void data_close(struct data *data)
@@ -304,362 +155,471 @@ void data_close(struct data *data)
     if (data == NULL || --data->references > 0) {
         return;
     }
-    if (data->pool->closed != NULL && is_stored(data) && data->pool->closed(data->pool, data)) {
-        data->pool->bytes_total -= data->capacity;
-        data->bytes = NULL;
-        data->capacity = 0;
-    }
+    CHECK(data->task == NULL && list_is_empty(&data->waiters)); /* I1 */
+    CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
     if (data->owns_xattrs) {
-        data->pool->drop_xattrs(data->pool, data);
+        xattr_drop(data->mount, &data->meta);
     }
-    *data->link = data->next;
-    if (data->next != NULL) {
-        data->next->link = data->link;
-    }
-    data_end_draft(data);
-    data_drop_bytes(data);
-    if (data->inode->data == data) {
-        data->inode->data = NULL;
-    }
-    inode_unref(data->pool->inodes, data->inode);
+    list_remove(&data->link);
+    leave_inode(data);
+    buffer_clear(&data->buffer);
+    changes_clear(&data->changes);
+    inode_unref(&data->mount->inodes, data->inode);
     free(data);
+}
+
+/* --- Identity and versions */
+
+bool data_follow_inode(struct data *data)
+{
+    struct mapping_target target;
+    /* A key that has become too long stays as it was, and the file is not found there. */
+    if (inode_key(&data->mount->inodes, data->inode, &target) != 0 ||
+        (target.key_size == data->key_size && memcmp(target.key, data->key, data->key_size) == 0)) {
+        return false;
+    }
+    data->key_size = target.key_size;
+    memcpy(data->key, target.key, target.key_size);
+    data->base_version = data->meta.version = 0; /* I4 */
+    data->is_outdated = !data->is_created;
+    return true;
+}
+
+bool data_is_found(const struct data *data, const struct cairn_result *result)
+{
+    return result->status == 0 && !key_is_marker(&result->meta) &&
+           inode_is_file(&data->mount->inodes, data->inode, &result->meta);
+}
+
+bool data_is_current(struct data *data)
+{
+    if (data->task != NULL || data_follow_inode(data) || !data->is_loaded) {
+        return false;
+    }
+    const struct cairn_meta *record = cache_record(data->mount->cache, data->key, data->key_size);
+    return record != NULL && !meta_is_name(record) && record->version == data->base_version;
+}
+
+void data_note_version(struct data *data)
+{
+    if (data->task == NULL) {
+        data_follow_inode(data);
+    }
+    data->is_outdated |= !data_is_changed(data) && data->inode->meta.version != data->base_version;
+}
+
+struct cairn_meta data_show(struct data *data)
+{
+    struct cairn_meta meta = data->meta;
+    if (data->changed_us != 0) {
+        meta.time_us = meta.ctime_us = data->changed_us;
+        meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
+        data->is_time_shown = true;
+    }
+    data_merge_attributes(&meta.attributes, &data->changes.attributes);
+    meta.size = data->is_loaded ? data_size(data) : meta.size;
+    return meta;
+}
+
+void data_adopt(struct data *data, uint64_t base_size)
+{
+    struct task *task = data->task;
+    bool had_bytes = data->is_loaded;
+    buffer_clear(&data->buffer);
+    data->buffer = task->other;
+    task->other = (struct buffer){ .owner = &data->owner };
+    data->meta = task->other_meta;
+    data->base_version = data->meta.version;
+    data->base = (struct fingerprint){ .size = base_size };
+    data->is_loaded = true;
+    data->is_outdated = data->is_created = data->is_new = false;
+    data->unknown_count = 0;
+    if (had_bytes) {
+        description_note_changed(data->inode, data->writers > 0);
+    }
+}
+
+void data_succeed(struct data *data, const struct cairn_meta *meta)
+{
+    struct inode_table *table = &data->mount->inodes;
+    struct inode *inode = data->inode;
+    if (!inode->is_apart && inode_child(table, inode->parent, inode->name) == NULL) {
+        inode_move(table, inode, inode->parent, inode->name);
+    }
+    inode_rebind(table, inode, meta);
+    data->meta = *meta;
+    for (struct data *at = NULL; !data->is_created && (at = data_next(inode, at)) != NULL;) {
+        description_note_succession(at);
+        at->is_conflicted |= at->changes.kind == DATA_PATCHED || at->changes.kind == DATA_EDITED;
+    }
+}
+
+void data_lose_name(struct data *data)
+{
+    data->is_local |= data_is_held(data);
+    data->is_outdated = false;
+    inode_detach(&data->mount->inodes, data->inode);
+}
+
+/* --- New files */
+
+void data_create(struct data *data, const struct creator *creator)
+{
+    data_replace(data);
+    data->changes.kind = creator->flags & O_TRUNC ? DATA_REPLACED : DATA_CLEAN;
+    data->creator = *creator;
+    data->is_created = data->is_new = true;
+    data->is_exclusive = creator->flags & O_EXCL;
+}
+
+void data_take_name(struct data *data)
+{
+    CHECK(data->is_created);
+    data->is_local = false;
+    data_follow_inode(data);
+    if (data->key[data->key_size - 1] == '/') {
+        data->meta.attributes.mask |= CAIRN_ATTR_FLAGS; /* it may replace a directory's marker */
+    }
+}
+
+bool data_is_blank(const struct data *data)
+{
+    return data->is_created && !data->is_local && data_size(data) == 0;
+}
+
+bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
+{
+    struct stat file;
+    mount_stat(data->mount, data->inode, theirs, &file);
+    return theirs->id == data->inode->id || creator_may_adopt(&data->creator, &file);
+}
+
+void data_yield(struct data *data, const struct cairn_meta *theirs)
+{
+    CHECK(data_is_blank(data));
+    data->is_created = data->is_new = data->is_loaded = false;
+    data->is_late = true;
+    data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
+    data->changed_us = 0;
+    data->meta = *theirs;
+    inode_rebind(&data->mount->inodes, data->inode, theirs);
+}
+
+void data_refuse_creator(struct data *data, int error)
+{
+    data->is_local = true;
+    data->lost_error = error;
+    inode_detach(&data->mount->inodes, data->inode);
 }
 
 /* --- The queue */
 
-static void pump(struct data *data);
-
-static void enqueue(struct data *data, enum want want, data_done done, void *arg)
+static void answer(struct waiter *waiter, int error)
 {
-    struct data_waiter *waiter = must(calloc(1, sizeof *waiter));
-    *waiter = (struct data_waiter){ .want = want, .done = done, .arg = arg };
-    *data->last = waiter;
-    data->last = &waiter->next;
-    pump(data);
-}
-
-void data_load(struct data *data, data_done done, void *arg)
-{
-    enqueue(data, WANT_LOADED, done, arg);
-}
-
-void data_refresh(struct data *data, data_done done, void *arg)
-{
-    enqueue(data, WANT_NEWEST, done, arg);
-}
-
-void data_commit(struct data *data, data_done done, void *arg)
-{
-    enqueue(data, WANT_COMMITTED, done, arg);
-}
-
-static void finish(struct data *data, struct data_waiter **at, int error)
-{
-    struct data_waiter *waiter = *at;
-    *at = waiter->next;
-    if (*at == NULL) {
-        data->last = at;
+    list_remove(&waiter->link);
+    if (waiter->done != NULL) {
+        waiter->done(waiter->arg, error);
     }
-    waiter->done(waiter->arg, error);
     free(waiter);
 }
 
-void data_finish_first(struct data *data, int error)
+/* Returns the answer if it needs no request, else -1. */
+static int known_answer(struct data *data, enum data_goal goal)
 {
-    if (data->first != NULL) {
-        finish(data, &data->first, error);
+    if (goal == DATA_COMMIT) {
+        return !data_is_dirty(data)    ? data->lost_error
+               : data->torn_error != 0 ? data->torn_error
+               : data->is_conflicted   ? ESTALE
+                                       : -1;
     }
+    if (data->is_local) {
+        return data->is_loaded ? 0 : ESTALE;
+    }
+    if (goal == DATA_LOAD) {
+        return data_is_ready(data) ? 0 : -1;
+    }
+    /* A blank file must not hide one that another host has stored. */
+    return data->changes.kind != DATA_CLEAN && !data_is_blank(data) ? 0 : -1;
 }
 
-void data_cancel(struct data *data, void *arg)
+void data_pump(struct data *data)
 {
-    for (struct data_waiter **at = &data->first; *at != NULL; at = &(*at)->next) {
-        if ((*at)->arg != arg) {
+    if (data->is_pumping) {
+        return;
+    }
+    data_ref(data)->is_pumping = true;
+    while (data->task == NULL && !list_is_empty(&data->waiters)) {
+        struct waiter *first = container_of(data->waiters.next, struct waiter, link);
+        int error = known_answer(data, first->goal);
+        if (error >= 0) {
+            answer(first, error);
             continue;
         }
-        if (at == &data->first && data->state == DATA_WAITING) {
-            data->state = DATA_IDLE;
-            finish(data, at, EINTR);
-            data_end_request(data);
-        } else if (at == &data->first && data->state != DATA_IDLE) {
-            cairn_cancel(data->pool->cairn, data->request_id);
-        } else {
-            finish(data, at, EINTR);
+        if (pause_covers(data) || data->blocked_appends > 0) {
+            break; /* other hosts' lines must not get into the middle of an append */
         }
-        return;
+        data_follow_inode(data);
+        data_ref(data)->task = calloc(1, sizeof *data->task);
+        CHECK(data->task != NULL);
+        data->task->other.owner = data->task->retired.owner = &data->owner;
+        (first->goal == DATA_COMMIT ? commit_start : load_start)(data);
     }
-}
-
-/* Gives the first in the queue what it wants, or starts what it takes. */
-static void pump(struct data *data)
-{
-    data_ref(data);
-    while (data->state == DATA_IDLE && data->first != NULL) {
-        enum want want = data->first->want;
-        bool is_ours_alone = data->is_local || data->is_created || data->change != DATA_CLEAN;
-        if (want == WANT_COMMITTED) {
-            if (data->is_local || !data_is_dirty(data)) {
-                data_finish_first(data, data->is_lost ? ESTALE : 0);
-            } else if (data->torn_error != 0) {
-                data_finish_first(data, data->torn_error);
-            } else if (data->is_conflicted && data->change != DATA_REPLACED) {
-                data_finish_first(data, ESTALE);
-            } else if (!data_hold_back(data)) {
-                data->attempts = 0;
-                data->has_searched = data->has_place = false;
-                data_start_commit(data);
-            }
-        } else if (data->is_loaded &&
-                   ((want == WANT_LOADED && !data->is_outdated) || is_ours_alone)) {
-            data_finish_first(data, 0);
-        } else if (data->is_local) {
-            data_finish_first(data, ESTALE);
-        } else if (data_hold_back(data)) {
-            break;
-        } else if (data->is_loaded) {
-            data_start_check(data);
-        } else {
-            data_start_load(data);
-        }
-    }
+    data->is_pumping = false;
     data_close(data);
 }
 
-static uint32_t timeout_ms(const struct data *data, const struct cairn_request *request)
+void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
 {
-    uint64_t bytes = request->verb == CAIRN_PUT   ? request->value_size
-                     : request->verb == CAIRN_GET ? data->meta.size
-                                                  : 0;
-    uint32_t least = data->pool->timeout_ms;
-    return least > 0 ? least + (uint32_t)(bytes / BYTES_PER_MS) : 0;
+    struct waiter *waiter = malloc(sizeof *waiter);
+    CHECK(waiter != NULL);
+    *waiter = (struct waiter){ .goal = goal, .done = done, .arg = arg };
+    list_append(&data->waiters, &waiter->link);
+    data_pump(data);
 }
 
-void data_submit(struct data *data, const struct cairn_request *request, enum data_state state,
-                 cairn_done done)
+static void cancel(struct op *op)
 {
-    struct cairn_request copy = *request;
-    copy.key = data->key;
-    copy.key_size = data->key_size;
-    copy.timeout_ms = timeout_ms(data, request);
-    uint32_t least = data->pool->timeout_ms;
-    int status;
-    if (request->verb == CAIRN_PUT && data->content != NULL) {
-        data->request_id =
-            0; /* it can't be given up: nobody would know what became of its chunks */
-        copy.value = NULL;
-        copy.value_size = 0;
-        copy.timeout_ms = least;
-        status = cairn_content_rename(data->content, data->key, data->key_size);
-        status = status == 0 ? cairn_content_submit(data->content, &copy, done, data) : status;
+    struct data *data = op->awaited;
+    struct list *link = data->waiters.next;
+    for (; container_of(link, struct waiter, link)->arg != op; link = link->next) {
+        CHECK(link->next != &data->waiters);
+    }
+    struct waiter *waiter = container_of(link, struct waiter, link);
+    if (data->task != NULL && link == data->waiters.next) {
+        *waiter = (struct waiter){ .link = waiter->link }; /* I1 */
+        op_wake(op, EINTR);
     } else {
-        status = cairn_submit(data->pool->cairn, &copy, done, data, &data->request_id);
+        answer(waiter, EINTR);
     }
-    if (status != 0) {
-        data_finish_first(data, data_errno(status));
-        return;
-    }
-    data->state = state;
-    data_ref(data);
 }
 
-/* The end of every request: the next one in the queue gets its turn. */
-void data_end_request(struct data *data)
+void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step)
 {
-    pump(data);
+    op_wait(op, step, OP_UNTIL_KILLED, cancel, data);
+    data_request(data, goal, op_wake, op);
+}
+
+void op_data_progress(struct op *op, struct data *data, op_step step)
+{
+    op_queue_wait(op, &data->progress, OP_UNTIL_KILLED, step);
+}
+
+/* --- Tasks */
+
+void task_end(struct data *data, int error)
+{
+    struct task *task = data->task;
+    CHECK(task != NULL && !list_is_empty(&data->waiters) && error != EAGAIN); /* I1 */
+    buffer_clear(&task->other);
+    buffer_clear(&task->retired);
+    changes_clear(&task->recent);
+    free(task->locate);
+    free(task);
+    data->task = NULL;
+    if (data->inode->data == NULL && !data_is_changed(data)) {
+        leave_inode(data); /* a stored draft is the file itself */
+        data->inode->data = data;
+    }
+    op_queue_wake(&data->progress);
+    pause_note_idle(data->mount);
+    answer(container_of(data->waiters.next, struct waiter, link), error);
+    data_pump(data);
     data_close(data);
+}
+
+void task_submit(struct data *data, struct cairn_request request, cairn_done done)
+{
+    uint64_t bytes = request.verb == CAIRN_GET ? data->meta.size : request.value_size;
+    bytes = bytes < CAIRN_VALUE_BYTES_MAX ? bytes : CAIRN_VALUE_BYTES_MAX;
+    request.key = data->key;
+    request.key_size = data->key_size;
+    request.timeout_ms = data->mount->timeout_ms + (uint32_t)(bytes / BYTES_PER_MS);
+    if (request.verb == CAIRN_GET) {
+        request.attributes.form = CAIRN_LARGE;
+    }
+    int status = request.verb == CAIRN_PUT && data->buffer.content != NULL
+                     ? cairn_content_submit(data->buffer.content, &request, done, data)
+                     : cache_submit(data->mount->cache, &request, done, data, NULL);
+    if (status != 0) {
+        done(data, &(struct cairn_result){ .status = status });
+    }
+}
+
+static void task_located(void *arg, int error)
+{
+    struct data *data = arg;
+    if (error != 0 && error != ESTALE) {
+        task_end(data, error);
+        return;
+    }
+    data->task->is_gone = error == ESTALE;
+    data->task->has_moved |= data_follow_inode(data);
+    data->task->located(data);
+}
+
+void task_locate(struct data *data, struct inode *inode, task_step located)
+{
+    struct task *task = data->task;
+    task->locate = task->locate != NULL ? task->locate : calloc(1, sizeof *task->locate);
+    CHECK(task->locate != NULL);
+    task->located = located;
+    locate_start(task->locate, data->mount, inode, task_located, data);
 }
 
 /* --- Changes */
 
-static enum data_change merge_change(enum data_change older, enum data_change newer)
+void changes_clear(struct changes *changes)
 {
-    return older > newer ? older : newer;
+    ranges_clear(&changes->ranges);
+    *changes = (struct changes){ 0 };
 }
 
-static void changed(struct data *data, enum data_change change, uint64_t now_us)
+static void changes_add(struct changes *changes, enum data_change kind, uint64_t start,
+                        uint64_t end)
 {
-    data->change = merge_change(data->change, change);
-    data->is_unwritten = false;
-    data->changed_us = now_us;
-    data->change_count++;
-    tell_changed(data, false);
-    /* A written file is of now, whatever time was asked for before. */
-    data->attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
-}
-
-/* What fails to be written to a replacement leaves it torn, until the same place is written. */
-int data_refuse_write(struct data *data, size_t offset, size_t size, int error)
-{
-    if (data->change == DATA_REPLACED && !data->is_local && size > 0) {
-        data->torn_error = error;
-        data->torn_offset = offset;
+    if (changes->kind == DATA_CLEAN || kind == DATA_REPLACED) {
+        changes->kind = kind;
+    } else if (changes->kind != kind && changes->kind != DATA_REPLACED) {
+        changes->kind = DATA_EDITED;
     }
-    return error;
+    if (changes->kind == DATA_PATCHED) {
+        ranges_add(&changes->ranges, start, end);
+    }
+    changes->attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME; /* a write overrides a set time */
 }
 
-int data_write(struct data *data, size_t offset, const void *bytes, size_t size, uint64_t now_us)
+static void note_change(struct data *data, enum data_change kind, uint64_t start, uint64_t end)
 {
-    if (data->is_conflicted || data->is_overtaken) {
+    CHECK(data->is_loaded && kind != DATA_CLEAN); /* I3 */
+    changes_add(&data->changes, kind, start, end);
+    if (data->task != NULL && data->task->is_sending) {
+        changes_add(&data->task->recent, kind, start, end); /* I2 */
+    }
+    data->changed_us = clock_wall_us(data->mount);
+    data->is_time_shown = false;
+    description_note_changed(data->inode, false);
+    writeback_note_change(data);
+}
+
+/* Returns why the file cannot be changed up to this size now, or 0. */
+static int prepare_change(struct data *data, uint64_t size)
+{
+    CHECK(data->is_loaded); /* I3 */
+    if (data->is_conflicted) {
         return ESTALE;
     }
-    uint64_t most = data_bytes_max(data->pool->cairn);
-    if (offset > most || size > most - offset) {
-        return data_refuse_write(data, offset, size, EFBIG);
+    if (size > data_bytes_max(data->mount)) {
+        return EFBIG;
     }
-    if (data_is_large(data, offset + size)) {
-        int status = data->content == NULL ? data_make_large(data) : 0;
-        if (status != 0) {
-            return data_refuse_write(data, offset, size, status);
-        }
-        data->size = offset + size > data->size ? offset + size : data->size;
-        changed(data, DATA_CHANGED, now_us);
-        return 0; /* the caller writes: data_write_large */
+    if (data->task != NULL && data->task->resume != NULL) {
+        return EAGAIN;
     }
-    int error = data_reserve(data, offset + size);
-    if (error != 0) {
-        return data_refuse_write(data, offset, size, error);
+    if (data->changes.kind == DATA_CLEAN && !data->base.is_known) {
+        data->base = buffer_fingerprint(&data->buffer);
     }
-    keep_base(data, offset);
-    if (offset > data->size) {
-        memset(data->bytes + data->size, 0, offset - data->size);
+    if (data->task == NULL && data->buffer.content == NULL && size > CAIRN_VALUE_BYTES_MAX) {
+        data_follow_inode(data); /* chunks are uploaded for a key */
     }
-    if (size > 0) {
-        memcpy(data->bytes + offset, bytes, size);
-    }
-    if (offset + size > data->size) {
-        data->size = offset + size;
-    }
-    if (offset <= data->torn_offset && data->torn_offset < offset + size) {
-        data->torn_error = 0;
-    }
-    changed(data, DATA_CHANGED, now_us);
     return 0;
 }
 
-int data_append(struct data *data, const void *bytes, size_t size, uint64_t now_us)
+int data_write(struct data *data, struct data_write *write)
 {
-    enum data_change before = data->change;
-    int error = data_write(data, data->size, bytes, size, now_us);
+    struct buffer *buffer = &data->buffer;
+    bool is_append = write->kind == DATA_APPENDED;
+    if (is_append && !data_is_changed(data) && data->task == NULL && buffer->content == NULL &&
+        buffer->size > WHOLE_LOG_BYTES_MAX) {
+        buffer_make_large(buffer); /* if that fails, the log is stored whole as before */
+    }
+    size_t size = write->size - write->done, done = 0;
+    uint64_t offset = is_append ? buffer->size : write->offset + write->done;
+    int error = offset > UINT64_MAX - size ? EFBIG : prepare_change(data, offset + size);
+    if (error == 0 && is_append && data->blocked_appends > 0 && !write->is_blocked) {
+        return EAGAIN;
+    }
     if (error == 0) {
-        data->change = merge_change(before, DATA_APPENDED);
+        uint64_t size_before = buffer->size;
+        error =
+            buffer_write(buffer, offset, (const uint8_t *)write->bytes + write->done, size, &done);
+        if (done > 0 || buffer->size != size_before) {
+            note_change(data, write->kind, offset, offset + done);
+        }
+        write->done += done;
+    }
+    if (error == EAGAIN) {
+        data->blocked_appends += is_append && !write->is_blocked;
+        write->is_blocked = is_append;
+        return EAGAIN;
+    }
+    if (error != 0 && data->changes.kind == DATA_REPLACED && !data->is_local) {
+        data->torn_error = error;
+        data->torn_offset = offset + done;
+    } else if (offset <= data->torn_offset && data->torn_offset < offset + done) {
+        data->torn_error = 0;
+    }
+    data_end_write(data, write);
+    return error;
+}
+
+void data_end_write(struct data *data, struct data_write *write)
+{
+    if (write->is_blocked) {
+        write->is_blocked = false;
+        data->blocked_appends--;
+        op_queue_wake(&data->progress);
+        data_pump(data);
+    }
+}
+
+int data_resize(struct data *data, uint64_t size, enum data_change kind)
+{
+    uint64_t size_before = data_size(data);
+    int error = prepare_change(data, size);
+    error = error != 0 ? error : buffer_resize(&data->buffer, size);
+    if (error == 0 || data_size(data) != size_before) {
+        note_change(data, size < size_before ? DATA_EDITED : kind, size, size);
     }
     return error;
 }
 
-int data_truncate(struct data *data, size_t size, uint64_t now_us)
+void data_replace(struct data *data)
 {
-    if (size == 0) {
-        data_replace(data, now_us);
-        return 0;
+    struct task *task = data->task;
+    if (task != NULL && !task->was_replaced) {
+        task->was_replaced = true;
+        task->retired = data->buffer; /* closing its content would drop the task's callback */
+        data->buffer = (struct buffer){ .owner = &data->owner };
     }
-    if (data_is_large(data, size)) {
-        int status = data->content == NULL ? data_make_large(data) : 0;
-        status = status != 0 ? status : cairn_content_try_resize(data->content, size);
-        if (status == CAIRN_BUSY) {
-            return EAGAIN;
-        }
-        if (status == 0) {
-            data->size = size;
-            changed(data, DATA_CHANGED, now_us);
-        }
-        return status < 0 ? data_errno(status) : status;
-    }
-    if (size > data->size) {
-        return data_write(data, size, NULL, 0, now_us);
-    }
-    keep_base(data, size);
-    data->size = size;
-    changed(data, DATA_CHANGED, now_us);
-    return 0;
-}
-
-void data_replace(struct data *data, uint64_t now_us)
-{
-    cairn_content_close(data->content);
-    data->content = NULL;
-    data->size = 0;
+    buffer_clear(&data->buffer);
+    op_queue_wake(&data->progress);
     data->is_loaded = true;
-    data->base_hash.is_known = false;
-    data->is_outdated = data->is_conflicted = data->is_overtaken = false;
+    data->is_outdated = data->is_conflicted = false;
     data->torn_error = 0;
-    changed(data, DATA_REPLACED, now_us);
-}
-
-void data_create(struct data *data, const struct cairn_attributes *attributes, bool truncates,
-                 uint64_t now_us)
-{
-    data_replace(data, now_us);
-    data->change = truncates ? DATA_REPLACED : DATA_CLEAN;
-    data->is_created = data->is_new = data->has_meta = true;
-    data->is_local = data->is_left = data->is_lost = data->has_mark = false;
-    data->base_version = data->base_size = 0;
-    data->meta = (struct cairn_meta){ .time_us = now_us, .attributes = *attributes };
+    note_change(data, DATA_REPLACED, 0, 0);
 }
 
 void data_set_attributes(struct data *data, const struct cairn_attributes *attributes)
 {
-    data_merge_attributes(&data->attributes, attributes);
-}
-
-void data_make_local(struct data *data)
-{
-    data_end_draft(data);
-    data->is_local = true;
-    data->is_outdated = false;
-    /* Who is about to read it hears that it is gone, not that it is empty. */
-    if (!data->is_loaded && data->writers > 0) {
-        data->is_loaded = true;
-        data->size = 0;
+    data_merge_attributes(&data->changes.attributes, attributes);
+    if (data->task != NULL && data->task->is_sending) {
+        data_merge_attributes(&data->task->recent.attributes, attributes); /* I2 */
     }
-}
-
-void data_take_created(struct data *data, const struct cairn_meta *meta)
-{
-    data_replace(data, 0);
-    data->change = DATA_CLEAN;
-    data->attributes = (struct cairn_attributes){ 0 };
-    data->is_new = data->has_meta = true;
-    data->is_created = data->is_local = data->is_left = data->is_lost = data->has_mark = false;
-    data->is_unwritten = true;
-    data->base_size = 0;
-    data->base_version = meta->version;
-    data->meta = *meta;
-}
-
-void data_leave(struct data *data)
-{
-    data->is_local = data->is_left = true;
-    data->is_outdated = false;
-    inode_detach(data->pool->inodes, data->inode);
+    writeback_note_change(data);
 }
 
 void data_abandon(struct data *data)
 {
-    if (data->state != DATA_IDLE || data->is_local) {
+    if (data->task != NULL || data->is_local) {
         return;
     }
-    bool was_created = data->is_created;
-    data_end_draft(data);
-    data->change = DATA_CLEAN;
-    data->attributes = (struct cairn_attributes){ 0 };
-    data->is_created = data->is_conflicted = data->has_mark = false;
+    if (data->is_created) {
+        data_refuse_creator(data, 0);
+        return;
+    }
+    description_note_abandoned(data);
+    changes_clear(&data->changes);
+    buffer_clear(&data->buffer);
+    data->is_loaded = data->is_conflicted = false;
     data->torn_error = 0;
     data->changed_us = data->unknown_count = 0;
-    if (was_created) {
-        data_leave(data);
-    } else {
-        data_drop_bytes(data);
-    }
-}
-
-void data_note_version(struct data *data, uint64_t version)
-{
-    if (!is_droppable(data) || data_is_held(data) || version == data->base_version) {
-        return;
-    }
-    if (data->readers > 0) {
-        data->is_outdated = true;
-    } else {
-        drop_clean(data);
-    }
 }

@@ -549,34 +549,3 @@ struct inode *inode_make_nameless(struct inode_table *table, struct inode *direc
     inode_rebind(table, inode, meta);
     return inode;
 }
-
-/*OLD*/
-static struct inode *parent_of(struct inode_table *table, const char *path, size_t size, char *name)
-{
-    size_t parent_size = mapping_parent_size(path, size), start = parent_size + (parent_size > 0);
-    memcpy(name, path + start, size - start);
-    name[size - start] = 0;
-    return path[0] == '/' ? table->linked : inode_at_path(table, path, parent_size, true);
-}
-
-struct inode *inode_at_path(struct inode_table *table, const char *path, size_t path_size,
-                            bool is_directory)
-{
-    char name[MAPPING_PATH_MAX];
-    struct inode *inode = inode_find_path(table, path, path_size, is_directory);
-    return inode != NULL ? inode
-                         : inode_get(table, parent_of(table, path, path_size, name), name,
-                                     is_directory, NULL);
-}
-
-struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
-                            uint32_t type)
-{
-    struct inode *there = inode_find_path(table, path, path_size, false);
-    if (there != NULL && there->type != type) {
-        inode_detach(table, there);
-    }
-    struct inode *inode = inode_at_path(table, path, path_size, false);
-    inode->type = type;
-    return inode;
-}

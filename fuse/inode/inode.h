@@ -58,12 +58,7 @@ struct inode {
     struct data *data;         /* while open; not a reference */
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
-    uint64_t lock_place[2]; /* lock_place.c: where its locks stand, or stood last */
-    uint32_t lock_number;   /* of the file that they are on; 0: it has none */
-    uint64_t lock_time_us;  /* of the record that had this number */
-    bool is_fresh_by_read; /*OLD*/
-    uint64_t fresh_until_us; /*OLD*/
-    int32_t fresh_for, refused_for; /*OLD*/
+    uint64_t lock_place[2]; /* where this mount has locked it last (ops/lock.c) */
     /* Private. */
     struct list children, sibling;
     struct inode *next[INODE_INDEXES];
@@ -156,10 +151,5 @@ void inode_follow(struct inode_table *table, struct inode *inode, struct inode *
                   const char *name);
 void inode_displace(struct inode_table *table, struct inode *inode);
 void inode_detach(struct inode_table *table, struct inode *inode);
-
-struct inode *inode_at_path(struct inode_table *table, const char *path, size_t path_size,
-                            bool is_directory); /*OLD*/
-struct inode *inode_of_type(struct inode_table *table, const char *path, size_t path_size,
-                            uint32_t type); /*OLD*/
 
 #endif

@@ -1,23 +1,18 @@
 /* What the mount knows of nodes by itself, and how a record is shown as attributes. */
-#include "fuse/sys/notifier.h"
-#include "fuse/ops/ops_file.h"
+#include "known.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { DIRTY_BYTES_MAX = 256 << 20 };
+#include "fsformat/xattr_list.h"
+#include "record.h"
 
 /* --- Small things */
 
 struct mount *mount_of(fuse_req_t request)
 {
     return fuse_req_userdata(request);
-}
-
-struct mount *mount_of_pool(struct data_pool *pool)
-{
-    return (struct mount *)((char *)pool - offsetof(struct mount, pool));
 }
 
 /* How far the nodes' clocks are ahead of this host's. What a node says when it has written something is as old as the way of its answer, so the greatest
@@ -50,89 +45,6 @@ void mount_note_time(struct mount *mount, uint64_t time_us)
     mount->knows_nodes_clock = true;
 }
 
-static void wake_at(struct data_pool *pool, uint64_t us)
-{
-    mount_tick_at(mount_of_pool(pool), us);
-}
-
-static void note_time(struct data_pool *pool, uint64_t time_us)
-{
-    mount_note_time(mount_of_pool(pool), time_us);
-}
-
-/* Where readers and writers share a file, its pages don't show what came from elsewhere. Readers alone go on with what they have; if that has grown, the kernel hears
- * it by the size. */
-static void drop_shared_pages(struct mount *mount, const struct inode *inode)
-{
-    if (description_has_pages(mount, inode)) {
-        notifier_drop_pages(mount->notifier, inode->number, NULL, NULL);
-    }
-}
-
-/* What was appended may stand behind another client's lines now. */
-static void note_committed(struct data_pool *pool, const struct inode *inode)
-{
-    drop_shared_pages(mount_of_pool(pool), inode);
-}
-
-static void note_changed(struct data_pool *pool, struct data *data, bool is_replaced)
-{
-    data->inode->pages_version = 0;
-    if (is_replaced) {
-        drop_shared_pages(mount_of_pool(pool), data->inode);
-    }
-}
-
-static bool keep_value(struct data_pool *pool, const struct data *data)
-{
-    cache_store_value(mount_of_pool(pool)->cache, data->key, data->key_size, data->base_version,
-                      data->bytes, data->size);
-    return false;
-}
-
-static void drop_xattrs(struct data_pool *pool, const struct data *data)
-{
-    xattr_drop(mount_of_pool(pool), &data->meta);
-}
-
-static bool may_adopt(struct data_pool *pool, const struct data *data,
-                      const struct cairn_meta *theirs)
-{
-    struct stat file;
-    mount_stat(mount_of_pool(pool), data->inode, theirs, &file);
-    return creator_may_adopt(&data->creator, &file);
-}
-
-void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
-{
-    *mount = (struct mount){
-        .cairn = cairn,
-        .mapping = *mapping,
-        .file_mode = 0644,
-        .directory_mode = 0755,
-        .started_us = clock_host_us(),
-        .tick_us = UINT64_MAX,
-        .timeout_ms = 5000,
-    };
-    inode_table_init(&mount->inodes);
-    mount->inodes.mapping = &mount->mapping;
-    list_init(&mount->dir_times);
-    mount->cache = cache_new(mount);
-    revoke_init(&mount->revocations, mount);
-    mount->pool.cairn = cairn;
-    mount->pool.inodes = &mount->inodes;
-    mount->pool.due_us = UINT64_MAX;
-    mount->pool.prefix_size = mapping->prefix_size;
-    mount->pool.wake_at = wake_at;
-    mount->pool.note_time = note_time;
-    mount->pool.committed = note_committed;
-    mount->pool.changed = note_changed;
-    mount->pool.closed = keep_value;
-    mount->pool.may_adopt = may_adopt;
-    mount->pool.drop_xattrs = drop_xattrs;
-    mount->pool.bytes_max = DIRTY_BYTES_MAX;
-}
-
 struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
 {
     struct inode *inode = inode_find(&mount_of(request)->inodes, number);
@@ -140,35 +52,6 @@ struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
         fuse_reply_err(request, ESTALE);
     }
     return inode;
-}
-
-void mount_note_fresh(struct inode *inode, const struct cairn_meta *meta, uint64_t for_us)
-{
-    inode->fresh_until_us = clock_now_us() + for_us;
-    inode->is_fresh_by_read = false;
-    inode->fresh_for = -1;
-    if (meta != NULL && meta->version > 1 && !inode->is_directory && !inode->is_detached) {
-        inode_note(inode, meta);
-    }
-}
-
-void mount_note_asked(const struct op *op, struct inode *inode, const struct cairn_meta *meta)
-{
-    mount_note_fresh(inode, meta, FRESH_SHORT_US);
-    /* Where names are kept only a lookup's own getattr is answered by it: an open or a read may be followed by one much later. */
-    bool may_answer = !cache_is_enabled(op->mount->cache) || op->is_question;
-    inode->fresh_for = may_answer ? fuse_req_ctx(op->request)->pid : -1;
-}
-
-bool mount_is_fresh(const struct inode *inode)
-{
-    return inode->fresh_until_us > 0 && clock_now_us() < inode->fresh_until_us &&
-           (inode->has_meta || inode->is_directory);
-}
-
-const struct cairn_meta *mount_fresh_meta(const struct inode *inode)
-{
-    return inode->has_meta ? &inode->meta : NULL;
 }
 
 void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual)
@@ -199,7 +82,7 @@ struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *fold
      * there. */
     if (folder != NULL) {
         struct stat shown;
-        mount_stat(mount_of(request), folder, mount_fresh_meta(folder), &shown);
+        mount_stat(mount_of(request), folder, folder->has_meta ? &folder->meta : NULL, &shown);
         if (shown.st_mode & S_ISGID) {
             attributes.gid = shown.st_gid;
             attributes.mode |= S_ISDIR(mode) ? S_ISGID : 0;
@@ -278,43 +161,4 @@ void xattr_drop(struct mount *mount, const struct cairn_meta *meta)
         struct cairn_request deletion = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
         cairn_submit(mount->cairn, &deletion, ignore, NULL, NULL);
     }
-}
-
-bool data_is_changed(const struct data *data)
-{
-    return data != NULL &&
-           (data_is_dirty(data) || data->is_local || data->state == DATA_COMMITTING);
-}
-
-struct data *mount_changed_data(const struct inode *inode)
-{
-    return data_is_changed(inode->data) ? inode->data : NULL;
-}
-
-struct data *mount_open_data(const struct inode *inode)
-{
-    return data_is_held(inode->data) ? inode->data : mount_changed_data(inode);
-}
-
-struct cairn_meta mount_data_meta(const struct data *data)
-{
-    struct cairn_meta meta = data->meta;
-    data_merge_attributes(&meta.attributes, &data->sent_attributes);
-    if (data->changed_us != 0) {
-        meta.time_us = data->changed_us;
-        meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
-    }
-    data_merge_attributes(&meta.attributes, &data->attributes);
-    if (data->is_loaded) {
-        meta.size = data->size;
-    }
-    return meta;
-}
-
-struct inode *mount_created(struct mount *mount, const struct mapping_path *path)
-{
-    struct inode *inode = inode_find_path(&mount->inodes, path->text, path->size, false);
-    bool is_created =
-        inode != NULL && inode->data != NULL && inode->data->is_created && !inode->data->is_local;
-    return is_created ? inode : NULL;
 }

@@ -34,7 +34,7 @@
 #include <xxhash.h>
 
 #include "client/file_access.h"
-#include "fuse/file/data.h"
+#include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
 
 enum {

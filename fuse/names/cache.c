@@ -17,7 +17,7 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/list.h"
-#include "fuse/file/drafts.h"
+#include "fuse/inode/record.h"
 #include "fuse/sys/notifier.h"
 #include "fuse/op/op.h"
 #include "values.h"
@@ -346,7 +346,7 @@ double cache_grant(struct cache *names, struct inode *inode, const struct cairn_
     if (names->keep == NULL || inode->is_detached || inode->is_apart || inode->is_virtual ||
         inode->data != NULL ||
         inode->type != 0 || /* a link is followed without a look at its attributes */
-        drafts_are_of(names->mount, inode) || /* who writes it anew sees something else */
+        inode->drafts != NULL || /* who writes it anew sees something else */
         mapping_path_to_key(&names->mount->mapping, inode->path, inode->path_size, &target) != 0) {
         return 0;
     }

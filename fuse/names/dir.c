@@ -28,7 +28,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fuse/file/data.h"
+#include "fuse/op/errors.h"
 
 enum {
     WINDOW_KEPT = 1024, /* entries kept before the one that is asked for */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cache.h"
 #include "fuse/inode/record.h"
 
 enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2 };

@@ -17,7 +17,8 @@
 #include <sys/stat.h>
 
 #include "cache.h"
-#include "fuse/file/data.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
 
 /* --- Probe */
 

@@ -23,6 +23,8 @@
 
 #include "base/check.h"
 #include "client/trouble.h"
+#include "fuse/inode/known.h"
+#include "fuse/names/cache.h"
 #include "fuse/sys/caller.h"
 
 enum {

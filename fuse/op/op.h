@@ -21,20 +21,7 @@
 #include "client/cairn.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
-
-/* For the shared fields. */
-#include "fsformat/xattr_list.h"
-#include "fuse/lock/locks.h"
-#include "fuse/names/dir.h"
-#include "fuse/names/cache.h"
-#include "fuse/names/resolve.h"
 #include "fuse/ops/ops.h"
-
-enum {
-    /* How long what was just read answers further questions: see ops.c. */
-    FRESH_SHORT_US = 10 * 1000,
-    FRESH_LONG_US = 100 * 1000,
-};
 
 struct mount;
 struct op;
@@ -77,76 +64,6 @@ struct op {
     op_answer answer;
     op_outcome outcome;
     uint64_t request_id;
-
-    /* Shared fields (ops/shared.h), for operations that have no state struct yet. */
-    bool is_question; /* a lookup, or for attributes */
-    bool changes_source, changes_target; /* the name at source.path, target.path comes or goes */
-    const struct inode *folder;          /* of the last op_path; the kernel holds it */
-    struct resolve *resolving, *resolving_also; /* the second one may be NULL */
-    int resolve_error;
-    struct probe probe;
-    struct dir *dir;
-
-    struct inode *inode;          /* a reference */
-    struct data *data, *replaced; /* references */
-    bool made_local;
-    struct resolve source, target;
-    /* enter.c */
-    const struct inode *enters, *leaves; /* the folders in which a name comes or goes */
-    const struct inode *renames;         /* the folder that gets another name */
-    struct resolve *entering;
-    op_step after_enter;
-    /* Of the operation at hand. */
-    struct fuse_file_info file;
-    mode_t mode;
-    uint64_t device;     /* of ops_special.c, as the next one */
-    char *special_value;
-    struct cairn_attributes attributes;
-    struct mapping_path parent; /* the directory that must not vanish */
-    uint8_t parent_key[CAIRN_KEY_BYTES_MAX + 1];
-    size_t parent_key_size;
-    op_step after_parent, after_landed, after_doubt;
-    const struct resolve *doubted; /* landed.c: source or target */
-    size_t landed_size;
-    struct cairn_meta stored;
-    bool becomes_marker; /* the key to delete is to be its directory's marker */
-    uint64_t version;
-    unsigned attempts, flags;
-    int error;
-    struct lock_wish lock; /* ops_lock.c */
-    uint32_t lock_generation; /* in which it was taken */
-    op_step after_place;      /* lock_place.c */
-    struct xattr_call *xattr; /* ops_xattr.c */
-    /* hard_links.c: of the content that was asked for last */
-    uint32_t names;
-    uint64_t names_version;
-    op_step after_named;
-    /* Of a rename: see ops_rename.c. */
-    char *source_name; /* in `leaves` */
-    struct data_hold
-        holds[2]; /* on the source's open data; on those of a destination that moves, too */
-    struct seen_claim {
-        uint64_t version, since_us;
-    } seen_claims[2];
-    size_t check_count;
-    bool is_moved; /* but for what came into the folder meanwhile */
-    unsigned sweeps;
-    uint64_t mtime_us, put_version, claimed_us, seen_version, seen_us, look_after_us;
-    uint64_t target_version;
-    bool was_absent, target_is_claimed, has_claim;
-    unsigned claimant;  /* 0: not drawn yet */
-    bool has_condition; /* setattr: if the record is still the one that was read */
-    size_t size;
-    off_t offset;
-    uint8_t *bytes;
-    size_t done; /* of them, of a large file */
-    uint64_t zeros_end, grows_to; /* ops_allocate.c */
-    bool is_plus;
-    bool has_pages; /* ops_file.c: of `version` */
-    struct counting *counting; /* folder_links.c */
-    /* They are counted. The cluster promises nothing of their number, so the kernel is to ask each time. */
-    bool has_links;
-    char name[64];
 };
 
 /* Allocates a zeroed `type`, whose first member is `struct op op`. It lives until the reply. */
@@ -189,10 +106,5 @@ void op_tick(struct mount *mount, uint64_t now_us);
 /* Asks for a call of mount_tick at this monotonic time; UINT64_MAX is never. */
 void mount_tick_at(struct mount *mount, uint64_t us);
 struct mount *mount_of(fuse_req_t request);
-
-/* For the files that still include only this header. */
-#include "fuse/inode/known.h"
-#include "fuse/ops/shared.h"
-#include "fuse/ops/handlers.h"
 
 #endif

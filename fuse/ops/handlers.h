@@ -48,31 +48,33 @@ void make_special(fuse_req_t request, fuse_ino_t parent, const char *name, mode_
 /* link.c */
 void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name);
 
-/* ops_file.c */
+/* open.c */
 void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
+
+/* create.c */
 void ops_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,
                 struct fuse_file_info *file);
 void ops_mknod(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode, dev_t device);
+
+/* io.c */
 void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
               struct fuse_file_info *file);
 void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
                struct fuse_file_info *file);
+void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
+                   struct fuse_file_info *file);
+
+/* close.c */
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file);
 void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 
-/* ops_allocate.c */
-void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
-                   struct fuse_file_info *file);
-
-/* ops_lock.c */
+/* lock.c */
 void ops_setlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
                struct flock *flock, int waits);
 void ops_getlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
                struct flock *flock);
 void ops_flock(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file, int verb);
-/* What was written under a lock that is lost isn't to be stored. */
-void mount_note_lost_locks(struct mount *mount);
 
 /* remove.c */
 void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name);

@@ -135,7 +135,7 @@ static void link_enter(struct op *op, int error)
 void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name)
 {
     struct inode *inode = mount_inode(request, number);
-    if (inode == NULL) {
+    if (inode == NULL || tmpfile_link(request, inode, parent, name)) {
         return;
     }
     struct link *self = OP_START(struct link, request, link_finish);

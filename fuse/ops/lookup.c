@@ -1,7 +1,6 @@
 /* LOOKUP and FORGET. */
 #include <errno.h>
 
-#include "fuse/file/drafts.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/refresh.h"
 #include "handlers.h"

@@ -2,12 +2,29 @@
 #ifndef FUSE_OPEN_FILES_H
 #define FUSE_OPEN_FILES_H
 
+#include "fuse/file/pause.h"
 #include "fuse/op/op.h"
 
-/* Handle the whole request, for an open regular file (file_is_open) or a change of size. */
+/* --- attr_open.c. Both handle the whole request, for an open regular file or a change of size. */
+
 void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info *file);
 void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set,
                   const off_t *size, struct fuse_file_info *file);
+
+/* --- create.c */
+
+/* Handles a link to a file of O_TMPFILE that has no name yet. Returns false for any other inode. */
+bool tmpfile_link(fuse_req_t request, struct inode *inode, fuse_ino_t parent, const char *name);
+
+/* --- open.c */
+
+/* Answers ESTALE, so that the kernel looks the name up again and repeats the open. */
+void repeat_open(fuse_req_t request);
+/* Whether the thread is repeating an open. Its lookup then gets an apart inode, which nobody else
+ * has, so that the open cannot fail twice. */
+bool repeat_is_due(const struct mount *mount, pid_t thread);
+
+/* --- open_files.c */
 
 bool file_is_open(const struct inode *inode);
 /* Whether the file was created on this host and is not in the cluster yet. Accepts NULL. */
@@ -27,23 +44,11 @@ struct inode *file_find_local(struct mount *mount, struct inode *directory, cons
  * version. */
 void file_looked_up(struct op *op, struct inode *inode, op_step step);
 
-/* Zeroed: nothing is paused. */
-struct file_pause {
-    struct data_hold hold;
-    struct data *data;
-    struct inode *inode;
-    op_step step;
-};
-/* Stores what the caller has written to the file. Then waits until no request for the file, or for
- * any file below the directory, is in flight, and holds new ones back until file_resume. */
-void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step);
-void file_resume(struct mount *mount, struct file_pause *pause);
-
 /* Zeroed: nothing is kept. */
 struct file_keep {
-    struct data *data;
+    struct op *op;
+    struct data *data; /* a reference */
     bool made_local;
-    op_step step;
 };
 /* Before a file loses its last name: if it is open, loads its contents and stops its commits.
  * `inode` may be NULL. */

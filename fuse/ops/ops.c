@@ -19,8 +19,7 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 
-#include "fuse/file/drafts.h"
-#include "lock_place.h"
+#include "handlers.h"
 
 /* Before 6.6 a write past the page cache (to a file opened for appending) left the pages that others
  * had read as they were: `tail -f` showed zeros behind its place. */

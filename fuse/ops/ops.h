@@ -7,7 +7,7 @@
 #include <sys/types.h>
 
 #include "client/cairn.h"
-#include "fuse/file/data.h"
+#include "fuse/file/pool.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
@@ -17,7 +17,6 @@
 #include "client/capacity.h"
 
 struct fuse_lowlevel_ops;
-struct description;
 struct dir;
 struct op;
 
@@ -63,8 +62,12 @@ struct mount {
                                       operation that it failed */
     struct list dir_times; /* names/dir_time.c */
     struct outage outage;
-    struct description *opened; /* the last one first */
-    /* Threads whose open was refused, so that the kernel repeats it (drafts.c). */
+    /* statfs.c */
+    struct client_capacity capacity;
+    uint64_t capacity_until_us;
+    bool is_fetching_capacity;
+    struct op_queue capacity_waiters;
+    /* Threads whose open was refused, so that the kernel repeats it (open.c). */
     struct repeat {
         pid_t thread;
         uint64_t refused_us;
@@ -77,8 +80,6 @@ struct mount {
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     unsigned virtual_count;
-    /* Commits of files whose last handle is closed. */
-    unsigned background_count;
 };
 
 /* Begins with a handle (borrowed) and a mapping; the other settings are the caller's to fill after
@@ -94,8 +95,6 @@ void mount_tick(struct mount *mount);
 /* Keeps the tickets of open files (client/file_access.h). Call it whenever the mount wakes up. */
 void mount_keep_access(struct mount *mount);
 int mount_timeout_ms(const struct mount *mount);
-/* Stores what was appended some seconds ago to files that are still open (ops_close.c). */
-void mount_commit_due(struct mount *mount, uint64_t now_us);
 /* Starts to commit everything that isn't; true when something is still under way. */
 bool mount_commit_all(struct mount *mount);
 

@@ -5,13 +5,30 @@
  */
 #include "fuse/op/op.h"
 
-#include "fuse/file/drafts.h"
-#include "hard_links.h"
+#include "fsformat/xattr_list.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/lock/locks.h"
+#include "fuse/names/cache.h"
+#include "handlers.h"
+#include "open_files.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+
+struct readdir {
+    struct op op;
+    struct inode *inode;
+    struct dir *dir;
+    size_t size;
+    off_t offset;
+    bool is_plus;
+    char *bytes;
+};
+
+#define READDIR(op_) OP_STATE(struct readdir, op_)
 
 /* --- Listings */
 
@@ -19,13 +36,11 @@
 static void add_created(struct mount *mount, struct dir *dir, const struct inode *directory,
                         pid_t caller)
 {
-    for (const struct data *data = mount->pool.all; data != NULL; data = data->next) {
-        const struct inode *inode = data->inode;
-        size_t parent_size = mapping_parent_size(inode->path, inode->path_size);
-        if (data->is_created && !data->is_local && parent_size == directory->path_size &&
-            memcmp(inode->path, directory->path, parent_size) == 0 &&
-            !drafts_is_hidden(data, caller)) {
-            dir_add_local(dir, inode->path + parent_size + (parent_size > 0 ? 1 : 0));
+    LIST_FOR(link, &directory->children)
+    {
+        const struct inode *inode = container_of(link, struct inode, sibling);
+        if (file_is_unstored(inode) && !inode->is_displaced) {
+            dir_add_local(dir, inode->name);
         }
     }
 }
@@ -76,10 +91,10 @@ static bool list_dots(struct listing *listing, const char *name, off_t next)
 {
     struct op *op = listing->op;
     struct fuse_entry_param entry = { .attr = { .st_mode = S_IFDIR } };
-    const struct inode *parent = op->inode->parent;
-    entry.attr.st_ino = (name[1] == 0 || parent == NULL ? op->inode : parent)->shown_number;
+    const struct inode *parent = READDIR(op)->inode->parent;
+    entry.attr.st_ino = (name[1] == 0 || parent == NULL ? READDIR(op)->inode : parent)->shown_number;
     size_t size =
-        op->is_plus
+        READDIR(op)->is_plus
             ? fuse_add_direntry_plus(op->request, listing->at, listing->left, name, &entry, next)
             : fuse_add_direntry(op->request, listing->at, listing->left, name, &entry.attr, next);
     if (size > listing->left) {
@@ -110,7 +125,7 @@ static bool list_plain(struct listing *listing, const struct mapping_path *path,
     uint32_t type = type_of(entry);
     struct stat stat = {
         .st_ino =
-            inode_shown_number(&op->mount->inodes, op->inode, entry->name, entry->is_directory, NULL),
+            inode_shown_number(&op->mount->inodes, READDIR(op)->inode, entry->name, entry->is_directory, entry->has_meta ? &entry->meta : NULL),
         .st_mode = entry->is_directory ? S_IFDIR
                    : type != 0         ? type
                                        : S_IFREG,
@@ -135,7 +150,7 @@ static bool list_bare(struct listing *listing, const struct mapping_path *path,
                                                       : type_of(entry) != 0 ? type_of(entry)
                                                                             : S_IFREG };
     param.attr.st_ino =
-        inode_shown_number(&op->mount->inodes, op->inode, entry->name, entry->is_directory, NULL);
+        inode_shown_number(&op->mount->inodes, READDIR(op)->inode, entry->name, entry->is_directory, entry->has_meta ? &entry->meta : NULL);
     size_t size =
         fuse_add_direntry_plus(op->request, listing->at, listing->left, entry->name, &param, next);
     listing->at += size;
@@ -144,20 +159,16 @@ static bool list_bare(struct listing *listing, const struct mapping_path *path,
 }
 
 /* NULL for a device, for a name, and for a folder whose links are to be counted. */
-static struct inode *inode_of_entry(struct mount *mount, const struct mapping_path *path,
-                                    const struct dir_entry *entry)
+static struct inode *inode_of_entry(struct op *op, const struct dir_entry *entry)
 {
     uint32_t type = type_of(entry);
-    if (is_name(entry) || (entry->is_directory && mount->counts_links)) {
+    if (is_name(entry) || (entry->is_directory ? op->mount->counts_links : !entry->has_meta) ||
+        S_ISCHR(type) || S_ISBLK(type)) {
         return NULL;
     }
-    struct inode *inode =
-        inode_find_path(&mount->inodes, path->text, path->size, entry->is_directory);
-    if (entry->is_directory || (inode != NULL && mount_open_data(inode) != NULL)) {
-        return inode_at_path(&mount->inodes, path->text, path->size, entry->is_directory);
-    }
-    bool is_device = S_ISCHR(type) || S_ISBLK(type);
-    return is_device ? NULL : inode_of_type(&mount->inodes, path->text, path->size, type);
+    struct inode *inode = inode_get_listed(&op->mount->inodes, READDIR(op)->inode, entry->name,
+                                           entry->is_directory, entry->has_meta ? &entry->meta : NULL);
+    return inode != NULL && !file_is_open(inode) ? inode : NULL;
 }
 
 /* With attributes: counts a lookup for what fits. */
@@ -168,24 +179,16 @@ static bool list_plus(struct listing *listing, const struct mapping_path *path,
     if (fuse_add_direntry_plus(op->request, NULL, 0, entry->name, NULL, 0) > listing->left) {
         return false;
     }
-    struct inode *inode = inode_of_entry(op->mount, path, entry);
+    struct inode *inode = inode_of_entry(op, entry);
     if (inode == NULL) {
         return list_bare(listing, path, entry, next);
     }
-    struct data *data = mount_open_data(inode);
     const struct cairn_meta *meta = entry->has_meta ? &entry->meta : NULL;
-    struct cairn_meta changed;
     inode->lookups++;
-    if (data != NULL) {
-        changed = mount_data_meta(data);
-        meta = &changed;
-    } else {
-        mount_note_fresh(inode, meta, 0);
-    }
     struct fuse_entry_param param = { .ino = inode->number, .generation = 1 };
-    cache_listed(op->mount->cache, dir_listing(op->dir), path, entry);
+    cache_listed(op->mount->cache, dir_listing(READDIR(op)->dir), path, entry);
     mount_stat(op->mount, inode, meta, &param.attr);
-    param.entry_timeout = param.attr_timeout = op_told_s(op->mount, inode, meta);
+    param.entry_timeout = param.attr_timeout = cache_grant(op->mount->cache, inode, meta);
     size_t size =
         fuse_add_direntry_plus(op->request, listing->at, listing->left, entry->name, &param, next);
     listing->at += size;
@@ -202,7 +205,7 @@ bool mount_hides(const struct mount *mount, const struct inode *directory, const
 
 static bool list_entry(struct listing *listing, const struct dir_entry *entry, off_t next)
 {
-    const struct inode *directory = listing->op->inode;
+    const struct inode *directory = READDIR(listing->op)->inode;
     struct mapping_path path;
     if (mount_hides(listing->op->mount, directory, entry->name)) {
         return true;
@@ -213,7 +216,7 @@ static bool list_entry(struct listing *listing, const struct dir_entry *entry, o
     if (is_name(entry)) {
         name_path(&entry->meta, &path);
     }
-    return listing->op->is_plus ? list_plus(listing, &path, entry, next)
+    return READDIR(listing->op)->is_plus ? list_plus(listing, &path, entry, next)
                                 : list_plain(listing, &path, entry, next);
 }
 
@@ -226,32 +229,48 @@ static void readdir_ready(struct op *op, int error)
         return;
     }
     const struct dir_entry *entry;
-    struct listing listing = { .op = op, .at = (char *)op->bytes, .left = op->size };
-    off_t offset = op->offset;
+    struct listing listing = { .op = op, .at = (char *)READDIR(op)->bytes, .left = READDIR(op)->size };
+    off_t offset = READDIR(op)->offset;
     bool fits = true;
     for (; fits && offset < 2; offset += fits ? 1 : 0) {
         fits = list_dots(&listing, offset == 0 ? "." : "..", offset + 1);
     }
     uint64_t at = (uint64_t)offset - 2;
-    while (fits && dir_peek(op->dir, &at, &entry) == 1) {
+    while (fits && dir_peek(READDIR(op)->dir, &at, &entry) == 1) {
         at++;
         fits = list_entry(&listing, entry, (off_t)at + 2);
     }
-    fuse_reply_buf(op->request, (char *)op->bytes, op->size - listing.left);
+    fuse_reply_buf(op->request, (char *)READDIR(op)->bytes, READDIR(op)->size - listing.left);
     op_free(op);
 }
 
 static struct cairn_listing *begin_keeping(const struct op *op)
 {
-    struct mapping_path folder = { .size = op->inode->path_size };
-    memcpy(folder.text, op->inode->path, op->inode->path_size);
+    struct mapping_path folder = { .size = READDIR(op)->inode->path_size };
+    memcpy(folder.text, READDIR(op)->inode->path, READDIR(op)->inode->path_size);
     return cache_list(op->mount->cache, &folder);
+}
+
+static void readdir_finish(struct op *op)
+{
+    free(READDIR(op)->bytes);
+}
+
+static void cancel_seek(struct op *op)
+{
+    dir_cancel(op->awaited);
+}
+
+static void op_seek(struct op *op, struct dir *dir, uint64_t offset, op_step step)
+{
+    op_wait(op, step, OP_UNTIL_KILLED, cancel_seek, dir);
+    dir_seek(dir, offset, op_wake, op);
 }
 
 static void readdir_begin(struct op *op, int error)
 {
-    dir_set_listing(op->dir, begin_keeping(op));
-    op_seek(op, op->dir, 0, readdir_ready);
+    dir_set_listing(READDIR(op)->dir, begin_keeping(op));
+    op_seek(op, READDIR(op)->dir, 0, readdir_ready);
 }
 
 static void readdir_start(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
@@ -262,22 +281,22 @@ static void readdir_start(fuse_req_t request, fuse_ino_t number, size_t size, of
     if (inode == NULL) {
         return;
     }
-    struct op *op = op_new(request);
-    op->inode = inode_ref(inode);
-    op->size = size;
-    op->offset = offset < 0 ? 0 : offset;
-    op->is_plus = is_plus;
-    op->dir = (struct dir *)(uintptr_t)file->fh;
-    op->bytes = malloc(size);
-    if (op->bytes == NULL) {
+    struct op *op = &OP_START(struct readdir, request, readdir_finish)->op;
+    READDIR(op)->inode = inode;
+    READDIR(op)->size = size;
+    READDIR(op)->offset = offset < 0 ? 0 : offset;
+    READDIR(op)->is_plus = is_plus;
+    READDIR(op)->dir = (struct dir *)(uintptr_t)file->fh;
+    READDIR(op)->bytes = malloc(size);
+    if (READDIR(op)->bytes == NULL) {
         op_fail(op, ENOMEM);
         return;
     }
-    uint64_t sought = op->offset < 2 ? 0 : (uint64_t)op->offset - 2, found = sought;
-    if (op->offset == 0) {
+    uint64_t sought = READDIR(op)->offset < 2 ? 0 : (uint64_t)READDIR(op)->offset - 2, found = sought;
+    if (READDIR(op)->offset == 0) {
         readdir_begin(op, 0);
-    } else if (dir_peek(op->dir, &found, &entry) == -EAGAIN) {
-        op_seek(op, op->dir, sought, readdir_ready);
+    } else if (dir_peek(READDIR(op)->dir, &found, &entry) == -EAGAIN) {
+        op_seek(op, READDIR(op)->dir, sought, readdir_ready);
     } else {
         readdir_ready(op, 0);
     }

@@ -2,7 +2,7 @@
  * reused for a second. It never fails, because tools that walk all mounts would stop: if no node
  * answers in time, it repeats the last figures, or zeroes. */
 #include "client/capacity.h"
-#include "fuse/op/op.h"
+#include "handlers.h"
 
 enum {
     BLOCK_BYTES = 4096,

@@ -1,9 +1,34 @@
-/* What the mount does by time, and before it ends. */
+/* How the mount begins, what it does by time, and what it does before it ends. */
 #include "fuse/op/op.h"
 
 #include <string.h>
 
 #include "client/file_access.h"
+#include "fsformat/xattr_list.h"
+#include "fuse/file/writeback.h"
+#include "fuse/lock/locks.h"
+#include "fuse/names/cache.h"
+#include "fuse/names/dir_time.h"
+#include "lock.h"
+
+void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
+{
+    *mount = (struct mount){
+        .cairn = cairn,
+        .mapping = *mapping,
+        .file_mode = 0644,
+        .directory_mode = 0755,
+        .started_us = clock_host_us(),
+        .tick_us = UINT64_MAX,
+        .timeout_ms = 5000,
+    };
+    inode_table_init(&mount->inodes);
+    mount->inodes.mapping = &mount->mapping;
+    list_init(&mount->dir_times);
+    mount->cache = cache_new(mount);
+    revoke_init(&mount->revocations, mount);
+    data_pool_init(&mount->pool);
+}
 
 void mount_tick(struct mount *mount)
 {
@@ -19,13 +44,8 @@ void mount_tick(struct mount *mount)
     outage_tick(mount, mount->ops != NULL); /* again, because op_tick resets the next tick */
     revoke_tick(&mount->revocations, now_us);
     mount_tick_at(mount, dir_time_tick(mount, now_us));
-    if (mount->locks != NULL) {
-        mount_tick_at(mount, locks_tick(mount->locks, now_us));
-        mount_note_lost_locks(mount);
-    }
-    mount_commit_due(mount, now_us);
-    mount_tick_at(mount, mount->pool.due_us);
-    mount_tick_at(mount, data_tick(&mount->pool, now_us));
+    lock_tick(mount, now_us);
+    writeback_tick(mount, now_us);
 }
 
 void mount_keep_access(struct mount *mount)
@@ -35,7 +55,9 @@ void mount_keep_access(struct mount *mount)
         return;
     }
     mount->access_kept_us = now_us;
-    for (const struct data *data = mount->pool.all; data != NULL; data = data->next) {
+    LIST_FOR(link, &mount->pool.all)
+    {
+        const struct data *data = container_of(link, struct data, link);
         char list[XATTR_KEY_BYTES];
         xattr_key(xattr_id(&data->meta), list);
         file_access_keep(mount->cairn, list, strlen(list));
@@ -55,35 +77,9 @@ int mount_timeout_ms(const struct mount *mount)
     return mount->tick_us <= now_us ? 0 : (int)((mount->tick_us - now_us) / 1000 + 1);
 }
 
-static void commit_all_done(void *arg, int error)
-{
-    struct data *data = arg;
-    struct mount *mount = (struct mount *)((char *)data->pool - offsetof(struct mount, pool));
-    if (error != 0) {
-        host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
-    }
-    mount->background_count--;
-    data_close(data);
-}
-
-void mount_commit_in_background(struct mount *mount, struct data *data)
-{
-    mount->background_count++;
-    data_commit(data_ref(data), commit_all_done, data);
-}
-
 bool mount_commit_all(struct mount *mount)
 {
     bool is_writing = dir_time_finish(mount);
-    if (mount->background_count > 0) {
-        return true;
-    }
-    for (struct data *data = mount->pool.all, *next; data != NULL; data = next) {
-        next = data->next;
-        if (data_is_dirty(data) && !data->is_local && !data->is_conflicted) {
-            mount_commit_in_background(mount, data);
-        }
-    }
-    return is_writing || mount->background_count > 0 ||
+    return writeback_finish(mount) || is_writing ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }

@@ -198,24 +198,34 @@ static bool is_there(pid_t pid)
     return access(path, F_OK) == 0;
 }
 
+bool holders_are_visible(pid_t thread)
+{
+    char path[40], own[16] = "";
+    /* The kernel gives pids of our namespace, which need not be that of /proc. */
+    if (thread <= 0 || readlink("/proc/self", own, sizeof own - 1) <= 0 ||
+        strtol(own, NULL, 10) != getpid()) {
+        return false;
+    }
+    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    return fd >= 0 && close(fd) == 0;
+}
+
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
-    bool is_opener = holders->opener == closing;
-    uint32_t first = holders->last_pid, last = read_last_pid();
-    bool is_alone = is_opener && first == last && first != 0;
-    /* The descriptor that came is the one that goes. Before anything is written it may be another:
-     * for `>` a shell puts a copy in the place of its output, and closes the first. */
-    if (is_alone && file->position > 0 && holders->descriptors > 0 &&
-        count_descriptors(closing) + 1 == holders->descriptors) {
+    if (holders->opener <= 0 || closing <= 0) {
         return false;
     }
-    if (pid_holds((uint32_t)closing, file) ||
-        (!is_opener && pid_holds((uint32_t)holders->opener, file))) {
+    bool is_opener = holders->opener == closing;
+    /* If the opener has one descriptor fewer than after the open, it has no copy. That does not hold
+     * before the first write: for `>`, a shell replaces its output by a copy and closes the original. */
+    bool has_no_copy = is_opener && file->position > 0 && holders->descriptors > 0 &&
+                       count_descriptors(closing) + 1 == holders->descriptors;
+    if (!has_no_copy && (pid_holds((uint32_t)closing, file) ||
+                         (!is_opener && pid_holds((uint32_t)holders->opener, file)))) {
         return true;
     }
-    if (is_alone) {
-        return false;
-    }
+    uint32_t first = holders->last_pid, last = read_last_pid();
     /* A thread that opened the file and ended leaves a process behind whose number isn't known. */
     if ((!is_opener && !is_there(holders->opener)) || first == 0 || last < first ||
         last - first > YOUNGER_MAX) {

@@ -28,6 +28,10 @@ struct holders {
 
 void holders_note(struct holders *holders, pid_t opener);
 
+/* Whether /proc shows this thread's descriptors. It does not across PID namespaces, or without the
+ * right to trace the thread. */
+bool holders_are_visible(pid_t thread);
+
 /* True when another descriptor that can write refers to the file: in the process that is closing
  * one, in the one that opened it, or in one that was forked since. What we may not look into counts
  * as none. Takes a few µs when nothing was forked since the file was opened. */

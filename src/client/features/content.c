@@ -578,6 +578,11 @@ static void sent(void *arg, struct cairn_result *result)
             put_u32(cell->key + REFERENCE_UPLOAD_BYTES, transfer->number);
             cell->stored = transfer->size;
             cell->checksum = transfer->checksum;
+            /* A new value that is only being written does not need its full cells again. */
+            if (!content->has_base && content->next_read == 0 &&
+                !is_last(content, transfer->cell)) {
+                evict_cell(content, place_of(content, transfer->cell));
+            }
         }
     }
     end_transfer(transfer);

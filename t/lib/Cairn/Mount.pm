@@ -36,7 +36,7 @@ sub new {
 sub mount {
     my ($self) = @_;
     my $options = join ',', grep { length } $ENV{MOUNT_OPTIONS} // '', $self->{options} // '';
-    my @command = (bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
+    my @command = (@{ $self->{launcher} // [] }, bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
         open STDIN, '<', '/dev/null';

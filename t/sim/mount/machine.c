@@ -132,7 +132,7 @@ void machine_mount(struct machine *machine)
     env->schedule->running = env;
     struct mount *mount = &daemon->mount;
     mount_init(mount, open_client(machine, &daemon->options), &daemon->options.mapping);
-    mount->timeout_ms = mount->pool.timeout_ms = daemon->options.timeout_ms;
+    mount->timeout_ms = daemon->options.timeout_ms;
     mount->maps_direct = true;
     mount->notifier = notifier_new(NULL);
     if (daemon->options.keeps_names) {
@@ -161,7 +161,7 @@ const char *machine_find_leak(const struct machine *machine)
     const struct mount *mount = &machine->daemon->mount;
     return mount->ops                ? "an operation"
            : mount->opened           ? "an open file"
-           : mount->pool.all         ? "a file's data"
+           : !list_is_empty(&mount->pool.all) ? "a file's data"
            : mount->inodes.count > 1 ? "an inode"
                                      : NULL;
 }

@@ -9,6 +9,7 @@
 #include "fuse/sys/holders.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
+#include "fuse/sys/spill.h"
 
 /* syslog.h and base/logger.h both define these. */
 #undef LOG_INFO
@@ -69,6 +70,18 @@ bool host_kernel_is_before(unsigned major, unsigned minor)
     return major > 6 || (major == 6 && minor > 8);
 }
 
+/* --- spill.h. A simulated host has no disk. */
+
+void *spill_map(size_t size)
+{
+    return NULL;
+}
+
+void spill_unmap(void *bytes, size_t size)
+{
+    CHECK(!"nothing was mapped");
+}
+
 /* --- caller.h and holders.h. Processes are unrelated, and none gets a signal. */
 
 bool caller_is_dying(pid_t thread)
@@ -95,6 +108,11 @@ enum caller_gave caller_gave(pid_t thread)
 void holders_note(struct holders *holders, pid_t opener)
 {
     *holders = (struct holders){ .opener = opener };
+}
+
+bool holders_are_visible(pid_t thread)
+{
+    return true;
 }
 
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,13 +13,15 @@
 
 #include "fake_cairn.h"
 #include "fuse/file/data.h"
+#include "fuse/file/ranges.h"
+#include "fuse/ops/ops.h"
+#include "fuse/sys/spill.h"
 
 enum { UNANSWERED = -1 };
 
 struct world {
     struct cairn *cairn, *other;
-    struct inode_table inodes;
-    struct data_pool pool;
+    struct mount mount;
     struct data *data;
 };
 
@@ -28,10 +31,8 @@ static int set_up(void **state)
     assert_int_equal(cairn_open(&(struct cairn_options){ .timeout_ms = 100 }, &world->cairn, NULL),
                      0);
     world->other = fake_cairn_share(world->cairn);
-    inode_table_init(&world->inodes);
-    world->pool = (struct data_pool){ .cairn = world->cairn,
-                                      .inodes = &world->inodes,
-                                      .bytes_max = 16 << 20 };
+    mount_init(&world->mount, world->cairn, &(struct mapping){ 0 });
+    world->mount.timeout_ms = 100;
     *state = world;
     return 0;
 }
@@ -42,8 +43,8 @@ static int tear_down(void **state)
     data_close(world->data);
     cairn_close(world->cairn);
     cairn_close(world->other);
-    assert_int_equal(world->pool.bytes_total, 0);
-    inode_table_fini(&world->inodes);
+    assert_int_equal(world->mount.pool.budget.bytes, 0);
+    inode_table_fini(&world->mount.inodes);
     free(world);
     return 0;
 }
@@ -66,17 +67,23 @@ static void settle(struct world *world, const int *answer)
     assert_int_not_equal(*answer, UNANSWERED);
 }
 
+/* Looks the key up, as the kernel would before an open. */
 static struct data *open_key(struct world *world, const char *key)
 {
-    struct inode *inode = inode_at_path(&world->inodes, key, strlen(key), false);
-    world->data = data_open(&world->pool, inode, key, strlen(key));
+    struct inode_table *table = &world->mount.inodes;
+    struct cairn_request request = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+    struct cairn_result found;
+    if (cairn_call(world->other, &request, &found) != 0) {
+        found.meta = (struct cairn_meta){ .id = inode_draw_id() };
+    }
+    world->data = data_open(&world->mount, inode_get(table, table->root, key, false, &found.meta));
     return world->data;
 }
 
 static int refresh(struct world *world)
 {
     int answer = UNANSWERED;
-    data_refresh(world->data, answered, &answer);
+    data_request(world->data, DATA_REFRESH, answered, &answer);
     settle(world, &answer);
     return answer;
 }
@@ -84,21 +91,22 @@ static int refresh(struct world *world)
 static int commit(struct world *world)
 {
     int answer = UNANSWERED;
-    data_commit(world->data, answered, &answer);
+    data_request(world->data, DATA_COMMIT, answered, &answer);
     settle(world, &answer);
     return answer;
 }
 
-static uint64_t put(struct cairn *cairn, const char *key, const char *value)
+/* Writes in place, as another mount does. */
+static void put(struct cairn *cairn, const char *key, const char *value)
 {
     struct cairn_request request = { .verb = CAIRN_PUT,
                                      .key = key,
                                      .key_size = strlen(key),
                                      .value = value,
-                                     .value_size = strlen(value) };
+                                     .value_size = strlen(value),
+                                     .attributes = { .mask = CAIRN_ATTR_UID } };
     struct cairn_result result;
     assert_int_equal(cairn_call(cairn, &request, &result), 0);
-    return result.meta.version;
 }
 
 static void delete (struct cairn *cairn, const char *key)
@@ -126,18 +134,26 @@ static void assert_stored(struct world *world, const char *key, const char *valu
 static void assert_bytes(const struct data *data, const char *text)
 {
     assert_true(data->is_loaded);
-    assert_int_equal(data->size, strlen(text));
-    assert_memory_equal(data->bytes, text, strlen(text));
+    assert_int_equal(data->buffer.size, strlen(text));
+    assert_memory_equal(data->buffer.bytes, text, strlen(text));
 }
 
-static int write_text(struct world *world, size_t offset, const char *text)
+static int write_as(struct world *world, enum data_change kind, uint64_t offset, const char *text)
 {
-    return data_write(world->data, offset, text, strlen(text), 1);
+    struct data_write write = {
+        .kind = kind, .offset = offset, .bytes = text, .size = strlen(text)
+    };
+    return data_write(world->data, &write);
+}
+
+static int write_text(struct world *world, uint64_t offset, const char *text)
+{
+    return write_as(world, DATA_EDITED, offset, text);
 }
 
 static int append_text(struct world *world, const char *text)
 {
-    return data_append(world->data, text, strlen(text), 1);
+    return write_as(world, DATA_APPENDED, 0, text);
 }
 
 /* --- One writer */
@@ -172,7 +188,7 @@ static void test_a_replaced_file_is_one_put(void **state)
     struct fake_cairn_counts counts;
     put(world->other, "k", "old");
     open_key(world, "k");
-    data_replace(world->data, 1);
+    data_replace(world->data);
     assert_int_equal(write_text(world, 0, "new "), 0);
     assert_int_equal(write_text(world, 4, "value"), 0);
     assert_stored(world, "k", "old");
@@ -188,13 +204,12 @@ static void test_holes_are_zero(void **state)
 {
     struct world *world = *state;
     open_key(world, "k");
-    data_replace(world->data, 1);
+    data_replace(world->data);
     assert_int_equal(write_text(world, 4, "x"), 0);
-    assert_memory_equal(world->data->bytes, "\0\0\0\0x", 5);
-    assert_int_equal(data_truncate(world->data, 2, 1), 0);
-    assert_int_equal(data_truncate(world->data, 5, 1), 0);
-    assert_memory_equal(world->data->bytes, "\0\0\0\0\0", 5);
-    world->data->change = DATA_CLEAN;
+    assert_memory_equal(world->data->buffer.bytes, "\0\0\0\0x", 5);
+    assert_int_equal(data_resize(world->data, 2, DATA_EDITED), 0);
+    assert_int_equal(data_resize(world->data, 5, DATA_EDITED), 0);
+    assert_memory_equal(world->data->buffer.bytes, "\0\0\0\0\0", 5);
 }
 
 static void test_a_file_has_a_greatest_size(void **state)
@@ -204,10 +219,11 @@ static void test_a_file_has_a_greatest_size(void **state)
     open_key(world, "k");
     assert_int_equal(refresh(world), 0);
     assert_int_equal(write_text(world, CAIRN_VALUE_BYTES_MAX - 1, "x"), 0);
-    assert_int_equal(write_text(world, DATA_BYTES_MAX, "y"), EFBIG);
+    assert_int_equal(write_text(world, data_bytes_max(&world->mount), "y"), EFBIG);
     assert_int_equal(write_text(world, SIZE_MAX - 1, "xyz"), EFBIG);
-    assert_int_equal(data_truncate(world->data, DATA_BYTES_MAX, 1), EFBIG);
-    assert_int_equal(world->data->size, CAIRN_VALUE_BYTES_MAX);
+    assert_int_equal(data_resize(world->data, data_bytes_max(&world->mount) + 1, DATA_EDITED),
+                     EFBIG);
+    assert_int_equal(world->data->buffer.size, CAIRN_VALUE_BYTES_MAX);
     assert_int_equal(commit(world), 0);
 }
 
@@ -216,9 +232,9 @@ static void test_a_replacement_that_does_not_fit_replaces_nothing(void **state)
     struct world *world = *state;
     put(world->other, "k", "old");
     open_key(world, "k");
-    data_replace(world->data, 1);
+    data_replace(world->data);
     assert_int_equal(write_text(world, 0, "new"), 0);
-    assert_int_equal(write_text(world, DATA_BYTES_MAX, "x"), EFBIG);
+    assert_int_equal(write_text(world, data_bytes_max(&world->mount), "x"), EFBIG);
     assert_int_equal(commit(world), EFBIG);
     data_abandon(world->data);
     assert_stored(world, "k", "old");
@@ -226,35 +242,26 @@ static void test_a_replacement_that_does_not_fit_replaces_nothing(void **state)
     assert_bytes(world->data, "old");
 }
 
-/* No room just now: who writes the same bytes again has a whole file. */
-static void test_a_failed_write_can_be_repeated(void **state)
+static void test_files_beyond_the_budget_are_spilled(void **state)
 {
     struct world *world = *state;
+    spill_open();
+    world->mount.pool.budget.bytes_max = 8192;
+    put(world->other, "k", "old");
     open_key(world, "k");
-    data_replace(world->data, 1);
-    assert_int_equal(write_text(world, 0, "new "), 0);
-    world->pool.bytes_max = 0;
-    assert_int_equal(write_text(world, 4096, "value"), ENOSPC);
-    assert_int_equal(commit(world), ENOSPC);
-    world->pool.bytes_max = 16 << 20;
-    assert_int_equal(write_text(world, 4096, "value"), 0);
+    data_replace(world->data);
+    assert_int_equal(write_text(world, 0, "first"), 0);
+    assert_int_equal(write_text(world, 100000, "second"), 0);
+    assert_int_equal(write_text(world, 1000000, "third"), 0);
+    assert_int_equal(world->mount.pool.budget.bytes, 0);
     assert_int_equal(commit(world), 0);
-}
-
-static void test_all_files_share_a_bound(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "clean", "clean");
-    world->pool.bytes_max = 8192;
-    open_key(world, "clean");
-    struct data *clean = world->data;
+    data_close(world->data);
+    const struct data *data = open_key(world, "k");
     assert_int_equal(refresh(world), 0);
-    open_key(world, "k");
-    data_replace(world->data, 1);
-    assert_int_equal(write_text(world, 8000, "x"), 0);
-    assert_false(clean->is_loaded); /* dropped for it */
-    assert_int_equal(write_text(world, 9000, "x"), ENOSPC);
-    data_close(clean);
+    assert_int_equal(world->mount.pool.budget.bytes, 0);
+    assert_memory_equal(data->buffer.bytes, "first\0", 6);
+    assert_memory_equal(data->buffer.bytes + 100000, "second\0", 7);
+    assert_memory_equal(data->buffer.bytes + 1000000, "third", 5);
 }
 
 /* --- Two writers */
@@ -279,9 +286,10 @@ static void test_appends_of_two_writers_both_stay(void **state)
 
 static struct data *create(struct world *world, const char *key, bool truncates)
 {
-    static const struct cairn_attributes mode = { .mask = CAIRN_ATTR_MODE, .mode = 0600 };
     open_key(world, key);
-    data_create(world->data, &mode, truncates, 1);
+    world->data->meta.attributes =
+        (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = 0600 };
+    data_create(world->data, &(struct creator){ .flags = truncates ? O_TRUNC : 0, .mode = 0644 });
     return world->data;
 }
 
@@ -305,6 +313,7 @@ static void test_an_untouched_created_file_erases_nothing(void **state)
         put(world->other, key, "theirs");
         assert_int_equal(commit(world), 0);
         assert_stored(world, key, "theirs");
+        assert_int_equal(refresh(world), 0);
         assert_bytes(world->data, "theirs");
         assert_false(world->data->is_created);
         data_close(world->data);
@@ -350,7 +359,7 @@ static void test_truncating_makes_no_file(void **state)
     struct world *world = *state;
     put(world->other, "k", "abc");
     open_key(world, "k");
-    data_replace(world->data, 1);
+    data_replace(world->data);
     delete (world->other, "k");
     assert_int_equal(commit(world), 0);
     assert_stored(world, "k", NULL);
@@ -417,10 +426,7 @@ static void test_readers_keep_what_was_replaced(void **state)
 {
     struct world *world = *state;
     hold(world, "k", "one");
-    assert_false(data_must_follow(world->data, world->data->base_version));
-    uint64_t version = put(world->other, "k", "two!");
-    assert_true(data_must_follow(world->data, version));
-    data_note_version(world->data, version);
+    put(world->other, "k", "two!");
     assert_int_equal(refresh(world), ESTALE);
     assert_bytes(world->data, "one");
     assert_true(world->data->inode->is_detached);
@@ -447,37 +453,8 @@ static void test_readers_keep_what_was_deleted(void **state)
     struct world *world = *state;
     hold(world, "k", "one");
     delete (world->other, "k");
-    assert_true(data_must_follow(world->data, 0));
     assert_int_equal(refresh(world), ESTALE);
     assert_bytes(world->data, "one");
-}
-
-/* Memory is short: the bytes go, and come back only if they are of the same file. */
-static void test_readers_never_get_other_bytes(void **state)
-{
-    struct world *world = *state;
-    hold(world, "log", "1\n");
-    struct data *log = world->data;
-    hold(world, "k", "one");
-    struct data *other = world->data;
-    world->pool.bytes_max = 0;
-    open_key(world, "third");
-    data_replace(world->data, 1);
-    assert_int_equal(write_text(world, 0, "x"), ENOSPC);
-    assert_false(log->is_loaded);
-    assert_false(other->is_loaded);
-    world->pool.bytes_max = 16 << 20;
-    data_close(world->data);
-    put(world->other, "log", "1\n2\n");
-    put(world->other, "k", "two");
-    world->data = log;
-    assert_int_equal(refresh(world), 0);
-    assert_bytes(log, "1\n2\n");
-    world->data = other;
-    assert_int_equal(refresh(world), ESTALE);
-    assert_int_equal(refresh(world), ESTALE);
-    assert_false(other->is_loaded);
-    data_close(log);
 }
 
 /* Who may write shares the file with other clients. */
@@ -486,29 +463,46 @@ static void test_writers_see_other_versions(void **state)
     struct world *world = *state;
     hold(world, "k", "one");
     world->data->writers++;
-    uint64_t version = put(world->other, "k", "two!");
-    assert_false(data_must_follow(world->data, version));
+    put(world->other, "k", "two!");
     assert_int_equal(refresh(world), 0);
     assert_bytes(world->data, "two!");
 }
 
 /* --- Logs that are rotated */
 
-static void rename_theirs(struct world *world, const char *from, const char *to, bool keeps_time)
+static void transacted(void *arg, struct cairn_outcome *outcome)
+{
+    answered(arg, -outcome->status);
+}
+
+/* Without a note, this is a copy that keeps the time, followed by a deletion. */
+static void rename_theirs(struct world *world, const char *from, const char *to, bool leaves_note)
 {
     struct cairn_request get = { .verb = CAIRN_GET, .key = from, .key_size = strlen(from) };
-    struct cairn_result read, written;
+    struct cairn_result read;
+    int answer = UNANSWERED;
     assert_int_equal(cairn_call(world->other, &get, &read), 0);
-    struct cairn_request request = { .verb = CAIRN_PUT,
-                                     .key = to,
-                                     .key_size = strlen(to),
-                                     .value = read.value,
-                                     .value_size = read.value_size };
-    request.attributes.mask = keeps_time ? CAIRN_ATTR_MTIME : 0;
-    request.attributes.mtime_us = read.meta.time_us;
-    assert_int_equal(cairn_call(world->other, &request, &written), 0);
+    struct cairn_move move = { cairn_file_id(from, strlen(from), &read.meta), from, to,
+                               strlen(from), strlen(to) };
+    struct cairn_request writes[] = {
+        { .verb = CAIRN_PUT,
+          .key = to,
+          .key_size = strlen(to),
+          .value = read.value,
+          .value_size = read.value_size,
+          .id = leaves_note ? move.id : inode_draw_id(),
+          .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = read.meta.time_us } },
+        { .verb = CAIRN_DELETE, .key = from, .key_size = strlen(from) },
+    };
+    struct cairn_transaction transaction = {
+        .writes = writes, .write_count = 2, .moves = &move, .move_count = leaves_note
+    };
+    assert_int_equal(cairn_submit_transaction(world->other, &transaction, transacted, &answer), 0);
+    while (answer == UNANSWERED) {
+        cairn_step(world->other);
+    }
+    assert_int_equal(answer, 0);
     cairn_result_free(&read);
-    delete (world->other, from);
 }
 
 static void test_lines_follow_a_renamed_log(void **state)
@@ -538,45 +532,7 @@ static void test_a_copy_gets_no_lines(void **state)
     assert_stored(world, "log.copy", "1\n");
 }
 
-/* Another client's last line comes before the rename, or behind it; the newest of dated names comes last. */
-static void test_lines_follow_a_log_that_grew(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "log-20260101", "oldest\n");
-    put(world->other, "log-20260102", "older\n");
-    put(world->other, "log-20260103", "old\n");
-    put(world->other, "log", "1\n");
-    open_key(world, "log");
-    assert_int_equal(refresh(world), 0);
-    put(world->other, "log", "1\n2\n");
-    rename_theirs(world, "log", "log-20260104", true);
-    put(world->other, "log", "new\n");
-    assert_int_equal(append_text(world, "3\n"), 0);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log-20260104", "1\n2\n3\n");
-    assert_stored(world, "log", "new\n");
-    rename_theirs(world, "log-20260104", "log-20260104.1", true);
-    put(world->other, "log-20260104.1", "1\n2\n3\n4\n");
-    assert_int_equal(append_text(world, "5\n"), 0);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log-20260104.1", "1\n2\n3\n4\n5\n");
-}
-
-static void test_a_grown_copy_gets_no_lines(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "log", "1\n");
-    open_key(world, "log");
-    assert_int_equal(refresh(world), 0);
-    put(world->other, "log.1", "1\n2\n");
-    put(world->other, "log", "");
-    assert_int_equal(append_text(world, "3\n"), 0);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log.1", "1\n2\n");
-    assert_stored(world, "log", "3\n");
-}
-
-static void test_a_search_that_fails_loses_no_lines(void **state)
+static void test_a_failed_attempt_to_follow_loses_no_lines(void **state)
 {
     struct world *world = *state;
     put(world->other, "log", "1\n");
@@ -584,7 +540,7 @@ static void test_a_search_that_fails_loses_no_lines(void **state)
     assert_int_equal(refresh(world), 0);
     rename_theirs(world, "log", "log.1", true);
     assert_int_equal(append_text(world, "2\n"), 0);
-    fake_cairn_fail(world->cairn, 2, 1, CAIRN_UNAVAILABLE, false); /* put, get, scan */
+    fake_cairn_fail(world->cairn, 2, 1, CAIRN_UNAVAILABLE, false); /* put, get, lookup */
     assert_int_equal(commit(world), EIO);
     assert_int_equal(commit(world), 0);
     assert_stored(world, "log.1", "1\n2\n");
@@ -599,7 +555,7 @@ static void test_readers_follow_a_renamed_log(void **state)
     put(world->other, "log", "new\n");
     assert_int_equal(refresh(world), 0);
     assert_bytes(world->data, "1\n2\n");
-    assert_true(world->data->inode->is_detached);
+    assert_string_equal(world->data->inode->path, "log.1");
     put(world->other, "log.1", "1\n2\n3\n");
     assert_int_equal(refresh(world), 0);
     assert_bytes(world->data, "1\n2\n3\n");
@@ -640,7 +596,7 @@ static void test_a_changed_file_that_another_changed_is_stale(void **state)
     assert_int_equal(commit(world), ESTALE);
     assert_stored(world, "k", "theirs");
     assert_int_equal(commit(world), ESTALE);
-    data_replace(world->data, 1); /* starting anew is allowed */
+    data_replace(world->data); /* starting anew is allowed */
     assert_int_equal(write_text(world, 0, "mine"), 0);
     assert_int_equal(commit(world), 0);
     assert_stored(world, "k", "mine");
@@ -666,7 +622,7 @@ static void test_a_changed_file_whose_mode_another_set(void **state)
     assert_int_equal(commit(world), 0);
     assert_stored(world, "k", "abXXef");
     set_mode(world->other, "k");
-    assert_int_equal(data_truncate(world->data, 3, 1), 0);
+    assert_int_equal(data_resize(world->data, 3, DATA_EDITED), 0);
     assert_int_equal(write_text(world, 5, "YY"), 0);
     assert_int_equal(commit(world), 0);
     assert_int_equal(world->data->meta.attributes.mode, 0600);
@@ -723,7 +679,7 @@ static void test_a_change_in_the_middle_gets_into_no_copy(void **state)
     open_key(world, "conf");
     assert_int_equal(refresh(world), 0);
     assert_int_equal(write_text(world, 1, "X"), 0);
-    rename_theirs(world, "conf", "conf.bak", true); /* cp -p looks the same */
+    rename_theirs(world, "conf", "conf.bak", false);
     put(world->other, "conf", "new");
     assert_int_equal(commit(world), ESTALE);
     assert_stored(world, "conf.bak", "abc");
@@ -746,10 +702,11 @@ static void test_writes_during_a_commit_stay_dirty(void **state)
 {
     struct world *world = *state;
     int answer = UNANSWERED;
+    put(world->other, "k", "old");
     open_key(world, "k");
-    data_replace(world->data, 1);
+    data_replace(world->data);
     assert_int_equal(write_text(world, 0, "one"), 0);
-    data_commit(world->data, answered, &answer);
+    data_request(world->data, DATA_COMMIT, answered, &answer);
     assert_int_equal(write_text(world, 3, " two"), 0);
     settle(world, &answer);
     assert_int_equal(answer, 0);
@@ -848,31 +805,13 @@ static void test_a_silent_cluster_ends_in_an_error(void **state)
     assert_int_equal(refresh(world), 0);
 }
 
-static void test_waiting_can_be_given_up(void **state)
-{
-    struct world *world = *state;
-    int first = UNANSWERED, second = UNANSWERED;
-    put(world->other, "k", "abc");
-    open_key(world, "k");
-    fake_cairn_delay_ms(world->cairn, 50);
-    data_load(world->data, answered, &first);
-    data_load(world->data, answered, &second);
-    data_cancel(world->data, &second);
-    assert_int_equal(second, EINTR);
-    data_cancel(world->data, &first);
-    settle(world, &first);
-    assert_int_equal(first, EINTR);
-}
-
 /* --- Attributes, creation, deletion */
 
 static void test_attributes_go_with_the_bytes(void **state)
 {
     struct world *world = *state;
     struct fake_cairn_counts counts;
-    open_key(world, "k");
-    data_create(world->data, &(struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = 0600 },
-                true, 1);
+    create(world, "k", true);
     assert_int_equal(write_text(world, 0, "x"), 0);
     data_set_attributes(world->data,
                         &(struct cairn_attributes){ .mask = CAIRN_ATTR_MTIME, .mtime_us = 7 });
@@ -909,7 +848,7 @@ static void test_attributes_after_anothers_change(void **state)
     data_set_attributes(world->data,
                         &(struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = 0600 });
     assert_int_equal(commit(world), 0);
-    assert_false(world->data->is_loaded);
+    assert_false(data_is_ready(world->data));
     assert_int_equal(refresh(world), 0);
     assert_bytes(world->data, "theirs");
 }
@@ -937,13 +876,79 @@ static void test_a_local_file_is_never_stored(void **state)
     put(world->other, "k", "abc");
     open_key(world, "k");
     assert_int_equal(refresh(world), 0);
-    data_make_local(world->data);
+    world->data->is_local = true;
     delete (world->other, "k");
     assert_int_equal(write_text(world, 0, "X"), 0);
     assert_int_equal(commit(world), 0);
     assert_bytes(world->data, "Xbc");
     assert_stored(world, "k", NULL);
     assert_int_equal(refresh(world), 0);
+}
+
+/* --- Locked ranges */
+
+static void test_patches_are_applied_to_a_newer_version(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "k", "........");
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
+    assert_int_equal(write_as(world, DATA_PATCHED, 5, "b"), 0);
+    assert_int_equal(write_as(world, DATA_PATCHED, 1, "a"), 0);
+    put(world->other, "k", "X..Y.....Z");
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "k", "Xa.Y.b...Z");
+    /* What was stored is not applied again, and a write without a lock is not applied at all. */
+    assert_int_equal(write_as(world, DATA_PATCHED, 2, "c"), 0);
+    put(world->other, "k", "012345");
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "k", "01c345");
+    assert_int_equal(write_as(world, DATA_PATCHED, 0, "d"), 0);
+    assert_int_equal(write_text(world, 1, "e"), 0);
+    put(world->other, "k", "theirs");
+    assert_int_equal(commit(world), ESTALE);
+}
+
+static void test_ranges_are_merged(void **state)
+{
+    static const struct range added[] = { { 20, 30 }, { 0, 5 }, { 40, 50 },
+                                          { 60, 70 }, { 5, 6 }, { 25, 41 } };
+    static const struct range merged[] = { { 0, 6 }, { 20, 50 }, { 60, 70 } };
+    struct ranges ranges = { 0 };
+    for (size_t i = 0; i < sizeof added / sizeof *added; i++) {
+        ranges_add(&ranges, added[i].start, added[i].end);
+    }
+    assert_int_equal(ranges.count, 3);
+    assert_memory_equal(ranges.items, merged, sizeof merged);
+    ranges_clear(&ranges);
+}
+
+/* --- Files that another file replaces */
+
+static void test_only_appends_and_replacements_continue_under_the_name(void **state)
+{
+    static const struct {
+        enum data_change kind;
+        int error;
+        const char *stored;
+    } cases[] = {
+        { DATA_EDITED, ESTALE, "same" },
+        { DATA_PATCHED, ESTALE, "same" },
+        { DATA_APPENDED, 0, "sameX" },
+        { DATA_REPLACED, 0, "Xame" },
+    };
+    struct world *world = *state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        put(world->other, "k", "same");
+        data_close(world->data);
+        open_key(world, "k");
+        assert_int_equal(refresh(world), 0);
+        put(world->other, "t", "same");
+        rename_theirs(world, "t", "k", true);
+        assert_int_equal(write_as(world, cases[i].kind, 0, "X"), 0);
+        assert_int_equal(commit(world), cases[i].error);
+        assert_stored(world, "k", cases[i].stored);
+    }
 }
 
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
@@ -957,8 +962,7 @@ int main(void)
         TEST(test_holes_are_zero),
         TEST(test_a_file_has_a_greatest_size),
         TEST(test_a_replacement_that_does_not_fit_replaces_nothing),
-        TEST(test_a_failed_write_can_be_repeated),
-        TEST(test_all_files_share_a_bound),
+        TEST(test_files_beyond_the_budget_are_spilled),
         TEST(test_a_created_file_is_stored_empty),
         TEST(test_an_untouched_created_file_erases_nothing),
         TEST(test_a_time_is_set_on_what_another_created),
@@ -970,14 +974,11 @@ int main(void)
         TEST(test_readers_keep_what_was_replaced),
         TEST(test_readers_see_what_is_appended),
         TEST(test_readers_keep_what_was_deleted),
-        TEST(test_readers_never_get_other_bytes),
         TEST(test_writers_see_other_versions),
         TEST(test_appends_of_two_writers_both_stay),
         TEST(test_lines_follow_a_renamed_log),
         TEST(test_a_copy_gets_no_lines),
-        TEST(test_lines_follow_a_log_that_grew),
-        TEST(test_a_grown_copy_gets_no_lines),
-        TEST(test_a_search_that_fails_loses_no_lines),
+        TEST(test_a_failed_attempt_to_follow_loses_no_lines),
         TEST(test_readers_follow_a_renamed_log),
         TEST(test_an_append_that_loses_the_race_is_repeated),
         TEST(test_a_changed_file_that_another_changed_is_stale),
@@ -993,12 +994,14 @@ int main(void)
         TEST(test_several_unknown_appends_are_not_doubled),
         TEST(test_an_unknown_outcome_overtaken_is_stale),
         TEST(test_a_silent_cluster_ends_in_an_error),
-        TEST(test_waiting_can_be_given_up),
         TEST(test_attributes_go_with_the_bytes),
         TEST(test_attributes_alone_keep_the_version_known),
         TEST(test_attributes_after_anothers_change),
         TEST(test_a_change_takes_back_a_set_time),
         TEST(test_a_local_file_is_never_stored),
+        TEST(test_patches_are_applied_to_a_newer_version),
+        TEST(test_ranges_are_merged),
+        TEST(test_only_appends_and_replacements_continue_under_the_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,254 @@
+/* The bytes of one open file.
+ *
+ * Invariants:
+ * I1. A buffer has an array or a content, never both.
+ * I2. The budget counts exactly the arrays that are in memory.
+ */
+#include "buffer.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#include "base/check.h"
+#include "fuse/op/errors.h"
+#include "fuse/sys/spill.h"
+
+enum {
+    CAPACITY_MIN = 4096,
+    SPILL_BYTES_MIN = 64 << 10, /* a process can have only about 65,000 mappings */
+    PIECE_BYTES = 64 << 10,
+};
+
+static void free_array(struct buffer *buffer)
+{
+    struct buffer_budget *budget = buffer->owner->budget;
+    if (buffer->is_spilled) {
+        spill_unmap(buffer->bytes, buffer->capacity);
+    } else {
+        CHECK(budget->bytes >= buffer->capacity); /* I2 */
+        budget->bytes -= buffer->capacity;
+        free(buffer->bytes);
+    }
+    buffer->bytes = NULL;
+    buffer->capacity = 0;
+    buffer->is_spilled = false;
+}
+
+void buffer_clear(struct buffer *buffer)
+{
+    free_array(buffer);
+    cairn_content_close(buffer->content);
+    buffer->content = NULL;
+    buffer->size = 0;
+}
+
+/* Returns false if the array stays where it is. Without room to spill, the budget is exceeded: one
+ * program's open files must not make another program fail. */
+static bool spill_if_over_budget(struct buffer *buffer, size_t capacity)
+{
+    const struct buffer_budget *budget = buffer->owner->budget;
+    bool is_over =
+        buffer->is_spilled || budget->bytes - buffer->capacity + capacity > budget->bytes_max;
+    uint8_t *bytes = is_over && capacity >= SPILL_BYTES_MIN ? spill_map(capacity) : NULL;
+    if (bytes == NULL) {
+        return false;
+    }
+    if (buffer->size > 0) {
+        memcpy(bytes, buffer->bytes, buffer->size);
+    }
+    free_array(buffer);
+    buffer->bytes = bytes;
+    buffer->capacity = capacity;
+    buffer->is_spilled = true;
+    return true;
+}
+
+static int reserve(struct buffer *buffer, size_t size)
+{
+    size_t capacity = CAPACITY_MIN;
+    while (capacity < size) {
+        capacity *= 2;
+    }
+    if (size <= buffer->capacity || spill_if_over_budget(buffer, capacity)) {
+        return 0;
+    }
+    uint8_t *bytes = realloc(buffer->is_spilled ? NULL : buffer->bytes, capacity);
+    if (bytes == NULL) {
+        return ENOMEM;
+    }
+    if (buffer->is_spilled) {
+        memcpy(bytes, buffer->bytes, buffer->size);
+        free_array(buffer);
+    }
+    buffer->owner->budget->bytes += capacity - buffer->capacity;
+    buffer->bytes = bytes;
+    buffer->capacity = capacity;
+    return 0;
+}
+
+static int open_content(struct buffer *buffer, const struct cairn_result *from)
+{
+    const struct buffer_owner *owner = buffer->owner;
+    struct cairn_content *content;
+    int status = cairn_content_open(owner->cairn, owner->key, *owner->key_size, from, &content);
+    if (status == 0) {
+        buffer_clear(buffer);
+        buffer->content = content;
+        buffer->size = cairn_content_size(content);
+    }
+    return data_errno(status);
+}
+
+int buffer_take(struct buffer *buffer, struct cairn_result *result)
+{
+    if (result->meta.attributes.form == CAIRN_LARGE) {
+        return open_content(buffer, result);
+    }
+    buffer_clear(buffer);
+    buffer->size = buffer->capacity = result->value_size;
+    buffer->bytes = cairn_result_take_value(result);
+    buffer->owner->budget->bytes += buffer->capacity;
+    spill_if_over_budget(buffer, buffer->capacity);
+    return 0;
+}
+
+int buffer_make_large(struct buffer *buffer)
+{
+    CHECK(buffer->content == NULL); /* I1 */
+    struct cairn_result whole = { .value = buffer->bytes, .value_size = buffer->size };
+    return open_content(buffer, buffer->size > 0 ? &whole : NULL);
+}
+
+/* Ends a call on the content, which returned a count or an error. */
+static int content_result(struct buffer *buffer, int64_t status)
+{
+    buffer->size = cairn_content_size(buffer->content);
+    if (status == CAIRN_BUSY) {
+        cairn_content_fetch(buffer->content, buffer->owner->on_progress, buffer->owner);
+        return EAGAIN;
+    }
+    return status < 0 ? data_errno((int)status) : 0;
+}
+
+int buffer_read(struct buffer *buffer, uint64_t offset, void *out, size_t size, size_t *done)
+{
+    uint64_t available = offset < buffer->size ? buffer->size - offset : 0;
+    size = size < available ? size : (size_t)available;
+    if (buffer->content == NULL) {
+        if (*done < size) {
+            memcpy((uint8_t *)out + *done, buffer->bytes + offset + *done, size - *done);
+            *done = size;
+        }
+        return 0;
+    }
+    int64_t count = 1;
+    while (*done < size && count > 0) {
+        count = cairn_content_try_read(buffer->content, offset + *done, (uint8_t *)out + *done,
+                                       size - *done);
+        *done += count > 0 ? (size_t)count : 0;
+    }
+    return content_result(buffer, count);
+}
+
+/* Makes room for a file of this size. */
+static int prepare(struct buffer *buffer, uint64_t size)
+{
+    if (buffer->content != NULL) {
+        return 0;
+    }
+    return size > CAIRN_VALUE_BYTES_MAX ? buffer_make_large(buffer) : reserve(buffer, size);
+}
+
+int buffer_resize(struct buffer *buffer, uint64_t size)
+{
+    int error = prepare(buffer, size);
+    if (error != 0) {
+        return error;
+    }
+    if (buffer->content != NULL) {
+        return content_result(buffer, cairn_content_try_resize(buffer->content, size));
+    }
+    if (size > buffer->size) {
+        memset(buffer->bytes + buffer->size, 0, size - buffer->size);
+    }
+    buffer->size = size;
+    return 0;
+}
+
+int buffer_write(struct buffer *buffer, uint64_t offset, const void *bytes, size_t size,
+                 size_t *done)
+{
+    int error = prepare(buffer, offset + size);
+    if (error != 0 || *done == size) {
+        return error;
+    }
+    if (buffer->content == NULL) {
+        if (offset > buffer->size) {
+            memset(buffer->bytes + buffer->size, 0, offset - buffer->size);
+        }
+        memcpy(buffer->bytes + offset + *done, (const uint8_t *)bytes + *done, size - *done);
+        buffer->size = offset + size > buffer->size ? offset + size : buffer->size;
+        *done = size;
+        return 0;
+    }
+    int64_t count = 1;
+    while (*done < size && count > 0) {
+        count = cairn_content_try_write(buffer->content, offset + *done,
+                                        (const uint8_t *)bytes + *done, size - *done);
+        *done += count > 0 ? (size_t)count : 0;
+    }
+    return content_result(buffer, count);
+}
+
+static size_t piece_size(uint64_t offset, uint64_t end)
+{
+    return end - offset < PIECE_BYTES ? (size_t)(end - offset) : PIECE_BYTES;
+}
+
+int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64_t end,
+                uint64_t shift)
+{
+    uint8_t piece[PIECE_BYTES];
+    int error = 0;
+    CHECK(end <= from->size);
+    while (error == 0 && *offset < end) {
+        size_t got = 0, written = 0;
+        error = buffer_read(from, *offset, piece, piece_size(*offset, end), &got);
+        error = error != 0 ? error : buffer_write(to, *offset + shift, piece, got, &written);
+        *offset += written;
+    }
+    return error;
+}
+
+int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t *offset)
+{
+    uint8_t piece[PIECE_BYTES];
+    CHECK(prefix->content == NULL);
+    while (*offset < prefix->size) {
+        size_t got = 0;
+        int error = buffer_read(buffer, *offset, piece, piece_size(*offset, prefix->size), &got);
+        if (error != 0 || got == 0 || memcmp(piece, prefix->bytes + *offset, got) != 0) {
+            return error;
+        }
+        *offset += got;
+    }
+    return 0;
+}
+
+struct fingerprint buffer_fingerprint(const struct buffer *buffer)
+{
+    bool is_small = buffer->content == NULL;
+    return (struct fingerprint){ is_small, buffer->size,
+                                 is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
+}
+
+bool fingerprint_begins(const struct fingerprint *fingerprint, const struct cairn_result *result)
+{
+    return fingerprint->is_known && result->meta.attributes.form != CAIRN_LARGE &&
+           result->value_size >= fingerprint->size &&
+           XXH3_64bits(result->value, fingerprint->size) == fingerprint->hash;
+}

@@ -1,0 +1,68 @@
+/* The bytes of one open file. A small file is an array, in memory or in a spill file. A large file
+ * is a content (cairn.h, "Large values"), which fetches and uploads chunks as they are used.
+ *
+ * Functions return 0 or an errno. EAGAIN means that a chunk must arrive or leave first: the buffer
+ * then calls its owner's `on_progress`, and the call can be repeated with the same *done. */
+#ifndef FUSE_BUFFER_H
+#define FUSE_BUFFER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "client/cairn.h"
+
+/* The memory of all arrays of a mount. Arrays that would exceed it are spilled. */
+struct buffer_budget {
+    size_t bytes, bytes_max;
+};
+
+struct buffer_owner {
+    struct cairn *cairn;
+    struct buffer_budget *budget;
+    void (*on_progress)(void *owner);
+    /* Where the file will be stored. The chunks of a large file are uploaded for this key. */
+    const uint8_t *key;
+    const size_t *key_size;
+};
+
+/* A zeroed buffer with an owner is an empty file. */
+struct buffer {
+    struct buffer_owner *owner;
+    uint64_t size;
+    uint8_t *bytes; /* of a small file */
+    size_t capacity;
+    bool is_spilled;
+    struct cairn_content *content; /* of a large file */
+};
+
+/* Identifies a small value. */
+struct fingerprint {
+    bool is_known;
+    uint64_t size, hash;
+};
+
+/* Frees the bytes, which leaves an empty file. */
+void buffer_clear(struct buffer *buffer);
+/* Replaces the bytes by the value of a GET with the form CAIRN_LARGE, and takes that value. */
+int buffer_take(struct buffer *buffer, struct cairn_result *result);
+int buffer_make_large(struct buffer *buffer);
+
+/* Both continue at *done, which counts the bytes transferred. A read stops at the end of the file. */
+int buffer_read(struct buffer *buffer, uint64_t offset, void *out, size_t size, size_t *done);
+int buffer_write(struct buffer *buffer, uint64_t offset, const void *bytes, size_t size,
+                 size_t *done);
+int buffer_resize(struct buffer *buffer, uint64_t size);
+
+/* Copies [*offset, end) to the same range of `to`, shifted by `shift`, and advances *offset. */
+int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64_t end,
+                uint64_t shift);
+/* Advances *offset while `buffer` equals the small file `prefix`, at most to the end of either. */
+int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t *offset);
+
+/* Unknown for a large file. */
+struct fingerprint buffer_fingerprint(const struct buffer *buffer);
+/* Whether the value of a GET is small and begins with the bytes of the fingerprint. */
+bool fingerprint_begins(const struct fingerprint *fingerprint, const struct cairn_result *result);
+
+#endif

@@ -1,0 +1,438 @@
+/* Stores the changes of an open file.
+ *
+ * A commit is one put of the whole value, or one SETATTR. It is conditional on a version of the
+ * file, so it cannot touch a file that has taken the name, and a put that timed out cannot land on
+ * top of a later one. If the condition fails, the mount reads the record, follows a forwarding note
+ * if the file is not there, and then decides by the kind of the changes:
+ *
+ *   changes      same file, other version      another file has the name    no file has it
+ *   attributes   set them                      ESTALE                       ESTALE
+ *   appended     append to that version        append to that file          ESTALE
+ *   patched      copy the written ranges       ESTALE                       ESTALE
+ *   edited       ESTALE if the bytes differ    ESTALE                       ESTALE
+ *   replaced     replace it                    replace that file            create it, unless empty
+ *
+ * A new file is put if absent, with the ids of its ancestors. If another client was first, a blank
+ * file gives way, and otherwise the middle column applies. Both need permission to open the other
+ * client's file (creator.c).
+ *
+ * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
+ * take it for another client's change, and appends nothing twice.
+ */
+#include "task.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "description.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/op/errors.h"
+
+enum {
+    ATTEMPTS_MAX = 64,             /* then EBUSY */
+    GUESSES_MAX = 8,               /* of the version to replace; then the id is the condition */
+    WRITTEN_LATELY_US = 10 * 1000, /* the time of the commit will do as the time of the write */
+};
+
+static void send(struct data *data);
+static void read_rival(struct data *data);
+static void rebase(struct data *data);
+
+static bool needs_base(const struct data *data)
+{
+    return data->changes.kind != DATA_CLEAN && data->changes.kind != DATA_REPLACED;
+}
+
+static bool has_bytes_to_store(const struct data *data)
+{
+    return data->changes.kind != DATA_CLEAN || data->is_created;
+}
+
+void commit_start(struct data *data)
+{
+    if (data->is_created) {
+        data->meta.version = 0;
+    } else if (!needs_base(data) && data->inode->meta.version > data->meta.version) {
+        data->meta = data->inode->meta;
+    }
+    send(data);
+}
+
+/* --- Sending */
+
+/* The attributes of the request. A commit shows the time of the write if anybody could tell. */
+static struct cairn_attributes attributes_to_store(const struct data *data, uint64_t *ctime_us)
+{
+    const struct cairn_attributes *known = &data->meta.attributes;
+    struct cairn_attributes attributes = data->is_created ? *known : (struct cairn_attributes){ 0 };
+    if (needs_base(data) && (known->mask & CAIRN_ATTR_EXPIRES)) {
+        attributes.mask |= CAIRN_ATTR_EXPIRES;
+        attributes.expires_at_us = known->expires_at_us;
+    }
+    if (data->changed_us != 0 && clock_is_nodes(data->mount) &&
+        (data->is_time_shown ||
+         data->changed_us + WRITTEN_LATELY_US < clock_wall_us(data->mount))) {
+        attributes.mask |= CAIRN_ATTR_MTIME;
+        attributes.mtime_us = data->changed_us;
+        *ctime_us = data->is_time_shown ? data->changed_us : 0;
+    }
+    data_merge_attributes(&attributes, &data->changes.attributes);
+    if (!has_bytes_to_store(data)) {
+        setattr_keep_time(&attributes, &data->meta);
+    }
+    return attributes;
+}
+
+static void stored(struct data *data, const struct cairn_meta *written)
+{
+    static const uint32_t kept_by_put =
+        CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
+    struct task *task = data->task;
+    struct cairn_meta *meta = &data->meta;
+    const struct cairn_meta *sent = &task->other_meta;
+    bool was_put = task->sent.size != UINT64_MAX;
+    if (was_put) {
+        meta->attributes.mask &= kept_by_put;
+        meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
+        meta->size = task->sent.size;
+        data->base = task->sent;
+        data->unknown_count = 0;
+        mount_note_time(data->mount,
+                        sent->attributes.mask & CAIRN_ATTR_MTIME ? 0 : written->time_us);
+    } else if (!(meta->attributes.mask & CAIRN_ATTR_MTIME)) {
+        meta->attributes.mask |= CAIRN_ATTR_MTIME;
+        meta->attributes.mtime_us = meta->time_us;
+    }
+    data->is_outdated = !was_put && (sent->version == 0 || sent->version != data->base_version);
+    data->base_version = data->is_outdated ? data->base_version : written->version;
+    data_merge_attributes(&meta->attributes, &sent->attributes);
+    meta->version = written->version;
+    meta->time_us = written->time_us;
+    meta->id = sent->id;
+    meta->ctime_us = sent->ctime_us;
+    data->is_created = data->is_exclusive = data->is_late = false;
+    changes_clear(&data->changes);
+    data->changes = task->recent;
+    task->recent = (struct changes){ 0 };
+    data->changed_us = data->changes.kind == DATA_CLEAN ? 0 : data->changed_us;
+    if (!data_follow_inode(data)) {
+        inode_note(data->inode, meta);
+    }
+    struct data *shared = data->inode->data;
+    if (shared != NULL && shared != data && data_is_blank(shared) && shared->task == NULL) {
+        data_yield(shared, meta);
+    } else if (shared != NULL && shared != data) {
+        data_note_version(shared);
+    }
+    task_end(data, 0);
+}
+
+static void parent_located(struct data *data)
+{
+    if (data->task->is_gone) {
+        data_refuse_creator(data, ESTALE);
+        task_end(data, ESTALE);
+    } else {
+        /* The directory is where it was, although a note says that it has left. */
+        data->task->has_outdated_note = !data->task->has_moved && data->task->attempts > 1;
+        data->task->has_moved = false;
+        commit_start(data);
+    }
+}
+
+static void sent(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    struct task *task = data->task;
+    int status = result->status;
+    task->is_sending = false;
+    if (status == 0) {
+        stored(data, &result->meta);
+        return;
+    }
+    changes_clear(&task->recent);
+    op_queue_wake(&data->progress);
+    if (status == CAIRN_MOVED) {
+        task_locate(data, data->inode->parent, parent_located);
+    } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
+               status == CAIRN_NOT_FOUND) {
+        read_rival(data);
+    } else {
+        if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
+            data->unknown_count -= data->unknown_count == DATA_UNKNOWN_MAX;
+            data->unknown[data->unknown_count++] = task->sent;
+        }
+        task_end(data, data_errno(status));
+    }
+}
+
+static void send(struct data *data)
+{
+    struct task *task = data->task;
+    struct cairn_content *content = data->buffer.content;
+    uint64_t ancestors[INODE_DEPTH_MAX];
+    if (!data_is_dirty(data) || data->torn_error != 0 || ++task->attempts > ATTEMPTS_MAX) {
+        task_end(data, !data_is_dirty(data) ? 0 : data->torn_error != 0 ? data->torn_error : EBUSY);
+        return;
+    }
+    if (data->is_created && inode_path_error(data->inode->parent) == ENOENT) {
+        task->is_gone = true;
+        parent_located(data);
+        return;
+    }
+    if (has_bytes_to_store(data) && content != NULL &&
+        cairn_content_rename(content, data->key, data->key_size) != 0) {
+        task->other_meta.version = 0; /* its chunks were uploaded for another key */
+        task->offset = 0;
+        task->was_replaced = false;
+        rebase(data);
+        return;
+    }
+    struct cairn_request request = {
+        .verb = has_bytes_to_store(data) ? CAIRN_PUT : CAIRN_SETATTR,
+        .condition = CAIRN_IF_VERSION,
+        .version = needs_base(data) && !data->is_created ? data->base_version : data->meta.version,
+        .id = data->inode->id,
+    };
+    request.attributes = attributes_to_store(data, &request.ctime_us);
+    if (data->is_created) {
+        request.condition = request.version == 0 ? CAIRN_IF_ABSENT : CAIRN_IF_VERSION;
+        request.ancestors = ancestors;
+        request.ancestor_count =
+            task->has_outdated_note ? 0
+                                    : inode_ancestors(&data->mount->inodes, data->inode, ancestors);
+    } else if (!needs_base(data) && task->attempts > GUESSES_MAX) {
+        /* A plain key has a new id after every write. */
+        request.condition = data->meta.id != 0 ? CAIRN_IF_ID : CAIRN_IF_PRESENT;
+        request.version = 0;
+    } else if (request.version == 0) {
+        read_rival(data);
+        return;
+    }
+    task->sent = (struct fingerprint){ .size = UINT64_MAX };
+    if (request.verb == CAIRN_PUT) {
+        task->sent = buffer_fingerprint(&data->buffer);
+        request.value = data->buffer.bytes;
+        request.value_size = content != NULL ? 0 : data_size(data);
+    }
+    task->other_meta = (struct cairn_meta){ .version = request.version,
+                                            .attributes = request.attributes,
+                                            .id = request.id,
+                                            .ctime_us = request.ctime_us };
+    task->is_sending = true;
+    task->was_replaced = false;
+    buffer_clear(&task->retired);
+    task_submit(data, request, sent);
+}
+
+/* --- Copying the changes to another version */
+
+/* Copies the changes into task->other. If other_meta has no version, copies the whole file. */
+static int copy_changes(struct data *data)
+{
+    struct task *task = data->task;
+    struct buffer *to = &task->other, *from = &data->buffer;
+    if (task->other_meta.version == 0) {
+        return buffer_copy(to, from, &task->offset, from->size, 0);
+    }
+    if (data->changes.kind == DATA_APPENDED) {
+        task->offset = task->offset > data->base.size ? task->offset : data->base.size;
+        return buffer_copy(to, from, &task->offset, from->size,
+                           task->other_meta.size - data->base.size);
+    }
+    CHECK(data->changes.kind == DATA_PATCHED);
+    for (; task->range < data->changes.ranges.count; task->range++) {
+        struct range range = data->changes.ranges.items[task->range];
+        task->offset = task->offset > range.start ? task->offset : range.start;
+        int error =
+            range.end > from->size ? ESTALE : buffer_copy(to, from, &task->offset, range.end, 0);
+        error = error == 0 && to->size < range.end ? buffer_resize(to, range.end) : error;
+        if (error != 0) {
+            return error;
+        }
+    }
+    return 0;
+}
+
+static void rebase(struct data *data)
+{
+    struct task *task = data->task;
+    int error = task->was_replaced ? 0 : copy_changes(data);
+    task->resume = error == EAGAIN ? rebase : NULL; /* writes wait meanwhile */
+    if (error == EAGAIN) {
+        return;
+    }
+    op_queue_wake(&data->progress);
+    if (error != 0) {
+        task_end(data, error);
+        return;
+    }
+    if (task->was_replaced) {
+        buffer_clear(&task->other);
+    } else if (task->other_meta.version != 0) {
+        data_adopt(data, task->other_meta.size);
+    } else {
+        buffer_clear(&data->buffer);
+        data->buffer = task->other;
+        task->other = (struct buffer){ .owner = &data->owner };
+    }
+    send(data);
+}
+
+static void rebase_on(struct data *data, struct cairn_result *result)
+{
+    struct task *task = data->task;
+    task->other_meta = result->meta;
+    task->offset = task->range = 0;
+    task->was_replaced = false;
+    int error = buffer_take(&task->other, result);
+    if (error != 0) {
+        task_end(data, error);
+    } else {
+        rebase(data);
+    }
+}
+
+/* --- Meeting another version */
+
+static void refuse(struct data *data)
+{
+    if (has_bytes_to_store(data)) {
+        data->is_conflicted = true;
+    } else {
+        changes_clear(&data->changes);
+    }
+    task_end(data, ESTALE);
+}
+
+/* Whether the value is the base. A put of ours with an unknown outcome that it shows to have been
+ * applied becomes the base first. The latest such put counts. */
+static bool is_base(struct data *data, const struct cairn_result *result)
+{
+    const struct cairn_content *content = data->buffer.content;
+    int relation = content != NULL ? cairn_content_compare(content, result) : CAIRN_CONTENT_OTHER;
+    for (unsigned i = data->unknown_count; i-- > 0;) {
+        if (relation == CAIRN_CONTENT_SENT || fingerprint_begins(&data->unknown[i], result)) {
+            data->base = data->unknown[i];
+            data->unknown_count = 0;
+            break;
+        }
+    }
+    return relation >= CAIRN_CONTENT_SAME ||
+           (result->value_size == data->base.size && fingerprint_begins(&data->base, result));
+}
+
+static void meet_version(struct data *data, struct cairn_result *result)
+{
+    enum data_change kind = data->changes.kind;
+    bool is_same = needs_base(data) && is_base(data, result);
+    inode_rebind(&data->mount->inodes, data->inode, &result->meta);
+    data->is_created = false;
+    if (data->is_conflicted || description_has_lost_lock(data)) {
+        refuse(data);
+    } else if (kind == DATA_APPENDED && (!is_same || data->buffer.content != NULL)) {
+        rebase_on(data, result);
+    } else if (kind == DATA_PATCHED && !is_same) {
+        rebase_on(data, result);
+    } else if (kind == DATA_EDITED && !is_same) {
+        refuse(data);
+    } else {
+        data->meta = result->meta;
+        data->base_version = is_same ? result->meta.version : data->base_version;
+        send(data);
+    }
+}
+
+static void meet_successor(struct data *data, struct cairn_result *result)
+{
+    enum data_change kind = data->changes.kind;
+    if ((kind != DATA_APPENDED && kind != DATA_REPLACED) || meta_type(&result->meta) != 0 ||
+        key_is_marker(&result->meta)) {
+        refuse(data);
+    } else if ((data->is_created || data->is_late) && !data_may_join(data, &result->meta)) {
+        data_refuse_creator(data, EACCES);
+        task_end(data, EACCES);
+    } else {
+        data->is_late |= data->is_created;
+        data->is_new = false;
+        data->unknown_count = 0;
+        data_succeed(data, &result->meta);
+        meet_version(data, result);
+    }
+}
+
+static void meet_first_creator(struct data *data, struct cairn_result *result)
+{
+    if (result->status == CAIRN_NOT_FOUND || key_is_marker(&result->meta)) {
+        /* The file "%E" takes the place of its directory's marker. */
+        data->meta.version = result->status == 0 ? result->meta.version : 0;
+        send(data);
+    } else if (data->is_exclusive) {
+        task_end(data, EEXIST);
+    } else if (data_is_blank(data) && meta_type(&result->meta) == 0) {
+        if (data_may_join(data, &result->meta)) {
+            data_yield(data, &result->meta);
+            send(data);
+        } else {
+            data_refuse_creator(data, EACCES);
+            task_end(data, EACCES);
+        }
+    } else {
+        (result->meta.id == data->inode->id ? meet_version : meet_successor)(data, result);
+    }
+}
+
+/* The file was deleted, or renamed without a note. */
+static void meet_nothing(struct data *data)
+{
+    bool is_linked = data->inode->parent == data->mount->inodes.linked;
+    if (data->changes.kind != DATA_REPLACED) {
+        refuse(data);
+    } else if (data_size(data) == 0 || is_linked || data->task->has_moved) {
+        data->is_local = true; /* as if it had been deleted just after this commit */
+        task_end(data, 0);
+    } else {
+        struct cairn_meta meta = { .attributes = data->meta.attributes, .id = inode_draw_id() };
+        meta.attributes.mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID;
+        data_succeed(data, &meta);
+        data->is_created = true;
+        send(data);
+    }
+}
+
+static void rival_read(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    struct task *task = data->task;
+    bool is_error = result->status != 0 && result->status != CAIRN_NOT_FOUND;
+    if (is_error || data->is_local) {
+        task_end(data, data->is_local ? 0 : data_errno(result->status));
+    } else if (data_follow_inode(data) ||
+               (result->status == 0 && result->value == NULL && needs_base(data))) {
+        read_rival(data); /* moved, or written to, since the request */
+    } else if (data->is_created) {
+        meet_first_creator(data, result);
+    } else if (data_is_found(data, result)) {
+        meet_version(data, result);
+    } else if (!task->is_gone) {
+        task_locate(data, data->inode, read_rival);
+    } else if (result->status == 0 && !task->has_moved) {
+        task->is_gone = false;
+        meet_successor(data, result);
+    } else {
+        task->is_gone = false;
+        meet_nothing(data);
+    }
+}
+
+static void read_rival(struct data *data)
+{
+    if (data->task->locate != NULL && ++data->task->attempts > ATTEMPTS_MAX) {
+        task_end(data, EBUSY);
+        return;
+    }
+    struct cairn_request read = { .verb = needs_base(data) ? CAIRN_GET : CAIRN_GET_META };
+    task_submit(data, read, rival_read);
+}

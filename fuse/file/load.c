@@ -1,0 +1,179 @@
+/* Loads an open file, or finds out whether it is still the newest version.
+ *
+ * If the key no longer holds the file, the mount follows its forwarding note. What a newer version
+ * of the same file means depends on who has it open here:
+ *
+ *   only readers   They keep their bytes, so that none of them reads parts of two versions. They
+ *                  follow a value that begins with those bytes, as tail -f expects. Otherwise the
+ *                  file loses its name on this host.
+ *   writers too    The newest version replaces the bytes, unless they have changes. Changes meet
+ *                  it at the commit.
+ */
+#include "task.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "fuse/inode/record.h"
+#include "fuse/names/cache.h"
+#include "fuse/op/errors.h"
+
+enum { ATTEMPTS_MAX = 16 /* to read a file that keeps moving */ };
+
+static void value_read(void *arg, struct cairn_result *result);
+
+static void record_read(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    if (data_is_found(data, result) && result->meta.version != data->base_version) {
+        task_submit(data, (struct cairn_request){ .verb = CAIRN_GET }, value_read);
+    } else {
+        value_read(data, result);
+    }
+}
+
+/* Returns false if the cache does not have the answer. */
+static bool read_cache(struct data *data)
+{
+    struct cache *cache = data->mount->cache;
+    const struct cairn_meta *record = cache_record(cache, data->key, data->key_size);
+    if (record == NULL || meta_is_name(record)) {
+        return false;
+    }
+    struct cairn_result result = { .meta = *record };
+    if (!data->is_loaded || record->version != data->base_version) {
+        const void *bytes = result.meta.size == 0 ? ""
+                                                  : cache_value(cache, data->key, data->key_size,
+                                                                result.meta.version);
+        void *copy = bytes != NULL ? malloc(result.meta.size + 1) : NULL;
+        if (copy == NULL) {
+            data->is_outdated = true;
+            return false;
+        }
+        result.value = memcpy(copy, bytes, result.meta.size);
+        result.value_size = result.meta.size;
+    }
+    value_read(data, &result);
+    cairn_result_free(&result);
+    return true;
+}
+
+void load_start(struct data *data)
+{
+    if (data->task->attempts++ == ATTEMPTS_MAX) {
+        task_end(data, EBUSY);
+    } else if (data->task->attempts > 1 || !read_cache(data)) {
+        bool needs_value = !data->is_loaded || data->is_outdated;
+        task_submit(data,
+                    (struct cairn_request){ .verb = needs_value ? CAIRN_GET : CAIRN_GET_META },
+                    needs_value ? value_read : record_read);
+    }
+}
+
+static void lose(struct data *data)
+{
+    data_lose_name(data);
+    task_end(data, ESTALE);
+}
+
+static void located(struct data *data)
+{
+    (data->task->is_gone ? lose : load_start)(data);
+}
+
+/* Writes and unlink do not wait for the task. */
+static bool is_overtaken(const struct data *data)
+{
+    return data->is_local || (data->changes.kind != DATA_CLEAN && !data_is_blank(data));
+}
+
+static void adopt(struct data *data)
+{
+    data_adopt(data, data->task->other.size);
+    task_end(data, 0);
+}
+
+/* Compares the readers' small file with the beginning of the new version, which may be large. */
+static void compare(struct data *data)
+{
+    struct task *task = data->task;
+    int error = is_overtaken(data) ? 0 : buffer_compare(&task->other, &data->buffer, &task->offset);
+    task->resume = error == EAGAIN ? compare : NULL;
+    if (error == EAGAIN) {
+        return;
+    }
+    if (error != 0 || is_overtaken(data)) {
+        task_end(data, error);
+    } else {
+        (task->offset == data_size(data) || !data_is_held(data) ? adopt : lose)(data);
+    }
+}
+
+static void take_value(struct data *data, struct cairn_result *result)
+{
+    struct task *task = data->task;
+    const struct cairn_content *content = data->buffer.content;
+    bool is_held = data_is_held(data) && data->is_loaded;
+    if (is_held && content != NULL &&
+        cairn_content_compare(content, result) == CAIRN_CONTENT_OTHER) {
+        lose(data);
+        return;
+    }
+    task->other_meta = result->meta;
+    int error = buffer_take(&task->other, result);
+    if (error != 0) {
+        task_end(data, error);
+    } else {
+        (is_held && content == NULL ? compare : adopt)(data);
+    }
+}
+
+/* Another host may have stored the name of a blank file. */
+static void check_blank(struct data *data, const struct cairn_result *result)
+{
+    if (result->status != 0 || key_is_marker(&result->meta)) {
+        task_end(data, 0);
+    } else if (meta_type(&result->meta) != 0 || !data_may_join(data, &result->meta)) {
+        data_refuse_creator(data, meta_type(&result->meta) != 0 ? ESTALE : EACCES);
+        task_end(data, ESTALE);
+    } else {
+        data_yield(data, &result->meta);
+        load_start(data);
+    }
+}
+
+/* The first open of a name may get the file that has taken it since the lookup. */
+static bool may_rebind(const struct data *data, const struct cairn_result *result)
+{
+    return result->status == 0 && !data->is_loaded && list_is_empty(&data->descriptions) &&
+           data->inode->drafts == NULL && !key_is_marker(&result->meta) &&
+           inode_may_rebind(data->inode, &result->meta);
+}
+
+/* The result has no value if it shows the base or another file. */
+static void value_read(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    if (is_overtaken(data)) {
+        task_end(data, 0);
+    } else if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
+        task_end(data, data_errno(result->status));
+    } else if (data_follow_inode(data)) {
+        load_start(data);
+    } else if (data->is_created) {
+        check_blank(data, result);
+    } else if (!data_is_found(data, result) && !may_rebind(data, result)) {
+        task_locate(data, data->inode, located);
+    } else if (data->is_loaded && result->meta.version == data->base_version) {
+        data->meta = result->meta;
+        data->is_outdated = false;
+        task_end(data, 0);
+    } else if (result->value == NULL) {
+        load_start(data); /* the data was abandoned meanwhile */
+    } else {
+        inode_rebind(&data->mount->inodes, data->inode, &result->meta);
+        take_value(data, result);
+    }
+}

@@ -1,0 +1,20 @@
+/* The state that the open files of one mount share. */
+#ifndef FUSE_POOL_H
+#define FUSE_POOL_H
+
+#include "base/list.h"
+#include "buffer.h"
+
+struct data_pool {
+    struct list all; /* struct data */
+    struct buffer_budget budget;
+    size_t draft_count;
+    struct list pauses;        /* struct file_pause */
+    uint64_t due_us;           /* no file is due for writeback earlier; monotonic */
+    uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
+    unsigned background_count; /* commits that no operation waits for */
+};
+
+void data_pool_init(struct data_pool *pool);
+
+#endif

@@ -1,0 +1,19 @@
+/* A set of byte ranges: the parts of a file that were written under byte-range locks. */
+#ifndef FUSE_RANGES_H
+#define FUSE_RANGES_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+/* Sorted, and no two of them touch. A zeroed set is empty. */
+struct ranges {
+    struct range {
+        uint64_t start, end; /* `end` is not included */
+    } * items;
+    size_t count, capacity;
+};
+
+void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end);
+void ranges_clear(struct ranges *ranges);
+
+#endif

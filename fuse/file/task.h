@@ -1,0 +1,68 @@
+/* The request that is under way for an open file. Private to fuse/file. */
+#ifndef FUSE_TASK_H
+#define FUSE_TASK_H
+
+#include "data.h"
+#include "fuse/names/locate.h"
+
+typedef void (*task_step)(struct data *data);
+
+struct task {
+    unsigned attempts;
+    struct locate *locate;
+    task_step located; /* follows task_locate */
+    bool has_moved;    /* the file was found under another key */
+    bool is_gone;      /* task_locate did not find it */
+    bool has_outdated_note;
+    /* A put in flight. */
+    bool is_sending;
+    struct fingerprint sent;
+    struct changes recent; /* since it was sent */
+    /* Another version, while it is compared with the buffer or gets the buffer's changes. */
+    struct buffer other;
+    struct cairn_meta other_meta;
+    uint64_t offset;
+    size_t range;
+    task_step resume; /* continues after EAGAIN */
+    /* The buffer was truncated to nothing while the task used it, and the old one is kept here. */
+    bool was_replaced;
+    struct buffer retired;
+};
+
+/* --- data.c */
+
+/* Ends the task and answers its waiter. */
+void task_end(struct data *data, int error);
+/* Sends a request for data->key. `done` gets the data as its argument, also if that fails. */
+void task_submit(struct data *data, struct cairn_request request, cairn_done done);
+/* Follows forwarding notes, and sets has_moved or is_gone. Other errors end the task. */
+void task_locate(struct data *data, struct inode *inode, task_step located);
+/* Takes the inode's key. If that has changed, forgets the versions and returns true. */
+bool data_follow_inode(struct data *data);
+/* Whether the answer to a read shows the inode's file. */
+bool data_is_found(const struct data *data, const struct cairn_result *result);
+/* Makes task->other the buffer, and task->other_meta the base. */
+void data_adopt(struct data *data, uint64_t base_size);
+/* The inode stands for this other file from now on. */
+void data_succeed(struct data *data, const struct cairn_meta *meta);
+/* Whether the data is a new file to which nothing was written. */
+bool data_is_blank(const struct data *data);
+/* A blank file gives way to the record that was stored first. */
+void data_yield(struct data *data, const struct cairn_meta *theirs);
+/* The creator's descriptors keep their bytes as if the file had been deleted, and close fails. */
+void data_refuse_creator(struct data *data, int error);
+/* Whether a new file may continue in the one that was stored first. */
+bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
+/* Starts waiting requests. */
+void data_pump(struct data *data);
+void changes_clear(struct changes *changes);
+
+void load_start(struct data *data);
+void commit_start(struct data *data);
+
+/* --- pause.c */
+
+bool pause_covers(const struct data *data);
+void pause_note_idle(struct mount *mount);
+
+#endif

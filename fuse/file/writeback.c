@@ -1,0 +1,152 @@
+/* Commits that no program waits for.
+ *
+ * New files and appended data are stored after five seconds, because nobody expects them to be
+ * whole. A replacement is not, except a pid file: it is locked, short, and no longer being written.
+ *
+ * Open files are also located once a minute, because a forwarding note lasts only ten. */
+#include "writeback.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "description.h"
+#include "fuse/names/locate.h"
+
+enum {
+    STORE_AFTER_US = 5 * 1000 * 1000,
+    PID_FILE_QUIET_US = 500 * 1000,
+    PID_FILE_BYTES_MAX = 4095,
+    CHECK_EVERY_US = 60 * 1000 * 1000,
+};
+
+void writeback_note_open(struct mount *mount)
+{
+    if (mount->pool.check_us == 0) {
+        mount->pool.check_us = clock_now_us() + CHECK_EVERY_US;
+        mount_tick_at(mount, mount->pool.check_us);
+    }
+}
+
+static bool may_be_partial(const struct data *data)
+{
+    return data->is_new || data->changes.kind == DATA_APPENDED || data->changes.kind == DATA_CLEAN;
+}
+
+static bool is_pid_file(const struct data *data)
+{
+    return (data->changes.kind == DATA_REPLACED || data->is_new) && data_size(data) > 0 &&
+           data_size(data) <= PID_FILE_BYTES_MAX && description_has_lock(data);
+}
+
+void writeback_note_change(struct data *data)
+{
+    if (is_pid_file(data)) {
+        data->due_us = clock_now_us() + PID_FILE_QUIET_US;
+    } else if (data->due_us == 0 && may_be_partial(data)) {
+        data->due_us = clock_now_us() + STORE_AFTER_US;
+    }
+    if (data->due_us != 0 && data->due_us < data->mount->pool.due_us) {
+        data->mount->pool.due_us = data->due_us;
+        mount_tick_at(data->mount, data->due_us);
+    }
+}
+
+static void committed(void *arg, int error)
+{
+    struct data *data = arg;
+    if (error != 0 && data->writers > 0) {
+        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
+                 strerror(error));
+        writeback_note_change(data);
+    } else if (error != 0) {
+        host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
+        data_abandon(data);
+    }
+    data->mount->pool.background_count--;
+    data_close(data);
+}
+
+void writeback_start(struct data *data)
+{
+    data->mount->pool.background_count++;
+    data_request(data_ref(data), DATA_COMMIT, committed, data);
+}
+
+static bool can_be_stored(const struct data *data)
+{
+    return data_is_dirty(data) && !data->is_conflicted && data->torn_error == 0;
+}
+
+struct check {
+    struct locate locate;
+    struct data *data;
+};
+
+static void checked(void *arg, int error)
+{
+    struct check *check = arg;
+    data_close(check->data);
+    free(check);
+}
+
+static void start_check(struct data *data)
+{
+    struct check *check = calloc(1, sizeof *check);
+    CHECK(check != NULL);
+    check->data = data_ref(data);
+    locate_start(&check->locate, data->mount, data->is_created ? data->inode->parent : data->inode,
+                 checked, check);
+}
+
+static void commit_if_due(struct data *data, uint64_t now_us)
+{
+    struct data_pool *pool = &data->mount->pool;
+    if (data->due_us > now_us) {
+        pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
+    } else if (data->due_us != 0) {
+        data->due_us = 0;
+        if (can_be_stored(data) && (may_be_partial(data) || is_pid_file(data))) {
+            writeback_start(data);
+        }
+    }
+}
+
+static void check_if_named(struct data *data, uint64_t now_us)
+{
+    writeback_note_open(data->mount);
+    if (!data->is_local && !data_is_current(data)) {
+        start_check(data);
+    }
+}
+
+void writeback_tick(struct mount *mount, uint64_t now_us)
+{
+    struct data_pool *pool = &mount->pool;
+    if (now_us >= pool->due_us) {
+        pool->due_us = UINT64_MAX;
+        data_visit_all(mount, commit_if_due, now_us);
+    }
+    if (pool->check_us != 0 && now_us >= pool->check_us) {
+        pool->check_us = 0;
+        data_visit_all(mount, check_if_named, now_us);
+    }
+    mount_tick_at(mount, pool->due_us);
+    mount_tick_at(mount, pool->check_us != 0 ? pool->check_us : UINT64_MAX);
+}
+
+static void commit_if_dirty(struct data *data, uint64_t now_us)
+{
+    if (can_be_stored(data)) {
+        writeback_start(data);
+    }
+}
+
+bool writeback_finish(struct mount *mount)
+{
+    if (mount->pool.background_count == 0) {
+        data_visit_all(mount, commit_if_dirty, 0);
+    }
+    return mount->pool.background_count > 0;
+}

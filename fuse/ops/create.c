@@ -1,0 +1,191 @@
+/* CREATE, MKNOD of regular files, and O_TMPFILE.
+ *
+ * A new file exists on this host at once. It is stored at its close or after five seconds, so that
+ * other hosts do not see an empty file where a full one is meant. With O_EXCL it is stored empty
+ * before the reply, because exactly one host may win the name.
+ *
+ * The kernel holds the directory's lock until the reply, so no other request sees the name early. */
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include "fuse/file/description.h"
+#include "fuse/inode/known.h"
+#include "fuse/names/dir_time.h"
+#include "fuse/names/name.h"
+#include "handlers.h"
+#include "open_files.h"
+#include "reply.h"
+
+struct create {
+    struct op op;
+    struct name name;
+    struct creator creator;
+    bool opens; /* CREATE, not MKNOD or LINK */
+    struct fuse_file_info file;
+    struct data *data;
+};
+
+static void create_finish(struct op *op)
+{
+    struct create *self = OP_STATE(struct create, op);
+    data_close(self->data);
+    name_fini(&self->name);
+}
+
+static void create_reply(struct create *self, bool truncates)
+{
+    struct op *op = &self->op;
+    struct inode *inode = self->data->inode;
+    struct cairn_meta meta = data_show(self->data);
+    if (!self->opens) {
+        reply_entry(op, inode, &meta);
+        return;
+    }
+    struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
+    mount_stat(op->mount, inode, &meta, &entry.attr);
+    struct description *description =
+        description_open(self->data, &self->file, self->creator.thread, false);
+    if (truncates) {
+        description_truncate(description, true);
+    }
+    description->has_truncated = (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC;
+    inode->lookups++;
+    if (fuse_reply_create(op->request, &entry, &self->file) != 0) {
+        inode_forget(&op->mount->inodes, inode, 1);
+        description_close(description);
+    }
+    op_free(op);
+}
+
+static void create_stored(struct op *op, int error)
+{
+    struct create *self = OP_STATE(struct create, op);
+    struct data *data = self->data;
+    if (error != 0) {
+        data->is_local = true;
+        data->lost_error = 0;
+        inode_detach(&op->mount->inodes, data->inode);
+        op_fail(op, error == ESTALE ? ENOENT : error);
+        return;
+    }
+    data->is_tmpfile = false;
+    dir_time_touch(op->mount, self->name.directory);
+    create_reply(self, false);
+}
+
+/* Makes the file, without a name. */
+static void make_file(struct create *self, struct inode *directory)
+{
+    struct mount *mount = self->op.mount;
+    struct cairn_meta meta = {
+        .id = inode_draw_id(),
+        .time_us = clock_wall_us(mount),
+        .attributes = mount_owner(self->op.request, directory, self->creator.mode),
+    };
+    self->data = data_open(mount, inode_make_nameless(&mount->inodes, directory, &meta));
+    data_create(self->data, &self->creator);
+}
+
+/* The kernel has not checked permissions if its lookup came before the other creator's open. */
+static void join_unstored(struct create *self, struct inode *inode)
+{
+    struct cairn_meta meta = data_show(inode->data);
+    struct stat file;
+    mount_stat(self->op.mount, inode, &meta, &file);
+    if (self->creator.flags & O_EXCL) {
+        op_fail(&self->op, EEXIST);
+    } else if (!creator_may_open(&self->creator, &file)) {
+        op_fail(&self->op, EACCES);
+    } else {
+        self->data = data_ref(inode->data);
+        create_reply(self, self->creator.flags & O_TRUNC);
+    }
+}
+
+static void create_name(struct op *op, int error)
+{
+    struct create *self = OP_STATE(struct create, op);
+    struct name *name = &self->name;
+    struct inode_table *table = &op->mount->inodes;
+    if (error == 0 && op_await_rename(op, name->directory, create_name)) {
+        return;
+    }
+    error = error != 0 ? error : name_check_new(name, op->mount, false);
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    struct inode *occupant = inode_child(table, name->directory, name->text);
+    if (file_is_unstored(occupant)) {
+        join_unstored(self, occupant);
+        return;
+    }
+    if (self->data == NULL) {
+        make_file(self, name->directory);
+    }
+    struct data *data = self->data;
+    inode_move(table, data->inode, name->directory, name->text);
+    data_take_name(data);
+    if (data->is_exclusive) {
+        op_data(op, data, DATA_COMMIT, create_stored);
+    } else {
+        create_stored(op, 0);
+    }
+}
+
+static struct create *create_start(fuse_req_t request, int flags, mode_t mode)
+{
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
+    struct create *self = OP_START(struct create, request, create_finish);
+    self->creator = (struct creator){ caller->pid, caller->uid, caller->gid, flags, mode };
+    return self;
+}
+
+static void create_at(struct create *self, fuse_ino_t parent, const char *name)
+{
+    int error = name_init(&self->name, self->op.mount, parent, name);
+    create_name(&self->op, error == ENOENT ? EINVAL : error);
+}
+
+void ops_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,
+                struct fuse_file_info *file)
+{
+    struct create *self = create_start(request, file->flags, mode);
+    self->opens = true;
+    self->file = *file;
+    if (strcmp(name, "/") != 0) {
+        create_at(self, parent, name);
+        return;
+    }
+    /* FUSE_TMPFILE, which handshake.c passes on as a CREATE. */
+    struct inode *directory = inode_find(&self->op.mount->inodes, parent);
+    if (directory == NULL) {
+        op_fail(&self->op, ESTALE);
+        return;
+    }
+    self->creator.flags |= O_EXCL;
+    make_file(self, directory);
+    self->data->is_local = self->data->is_tmpfile = true;
+    create_reply(self, false);
+}
+
+void ops_mknod(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode, dev_t device)
+{
+    if (S_ISREG(mode)) {
+        create_at(create_start(request, O_EXCL, mode), parent, name);
+    } else {
+        make_special(request, parent, name, mode, device);
+    }
+}
+
+bool tmpfile_link(fuse_req_t request, struct inode *inode, fuse_ino_t parent, const char *name)
+{
+    if (inode->data == NULL || !inode->data->is_tmpfile) {
+        return false;
+    }
+    struct create *self = create_start(request, O_EXCL, 0);
+    self->data = data_ref(inode->data);
+    create_at(self, parent, name);
+    return true;
+}

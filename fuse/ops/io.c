@@ -1,0 +1,298 @@
+/* READ, WRITE and FALLOCATE. Reads and writes of loaded data are answered at once, without an
+ * operation. They wait only for a load, for chunks of a large file, or for a commit that they ask
+ * for. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/check.h"
+#include "fuse/file/description.h"
+#include "fuse/inode/record.h"
+#include "fuse/sys/notifier.h"
+#include "handlers.h"
+
+enum {
+    OPEN_COVERS_US =
+        10 * 1000, /* so soon after the open, the end of the file is not checked again */
+    ZEROS_BYTES = 64 << 10,
+};
+
+/* The kernel keeps a description open until it has the replies to all requests for it. */
+struct io {
+    struct op op;
+    struct description *description;
+    struct data *data; /* a reference */
+    uint64_t offset;
+    size_t size, done;
+    uint8_t *bytes;
+    /* WRITE and FALLOCATE */
+    struct data_write write;
+    bool must_store, is_page;
+    uint64_t zeros_end, grows_to;
+};
+
+static void io_finish(struct op *op)
+{
+    struct io *self = OP_STATE(struct io, op);
+    data_end_write(self->data, &self->write);
+    data_close(self->data);
+    free(self->bytes);
+}
+
+static struct io *io_start(fuse_req_t request, struct description *description)
+{
+    struct io *self = OP_START(struct io, request, io_finish);
+    self->description = description;
+    self->data = data_ref(description->data);
+    return self;
+}
+
+/* --- Read */
+
+static void reply_small(fuse_req_t request, struct description *description,
+                        const struct buffer *buffer, uint64_t offset, size_t size)
+{
+    uint64_t available = offset < buffer->size ? buffer->size - offset : 0;
+    description->has_seen_end = available == 0;
+    fuse_reply_buf(request, available > 0 ? (const char *)buffer->bytes + offset : "",
+                   size < available ? size : (size_t)available);
+}
+
+static void read_loaded(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    struct data *data = self->data;
+    if (error == ESTALE && data->is_loaded) {
+        error = 0; /* the file is gone, and its readers go on with what they have */
+    }
+    if (error == 0 && data->buffer.content == NULL) {
+        reply_small(op->request, self->description, &data->buffer, self->offset, self->size);
+        op_free(op);
+        return;
+    }
+    if (error == 0) {
+        self->bytes = self->bytes != NULL ? self->bytes : malloc(self->size + 1);
+        CHECK(self->bytes != NULL);
+        error = buffer_read(&data->buffer, self->offset, self->bytes, self->size, &self->done);
+    }
+    if (error == EAGAIN) {
+        op_data_progress(op, data, read_loaded);
+    } else if (error != 0) {
+        op_fail(op, error);
+    } else {
+        self->description->has_seen_end = self->done == 0;
+        fuse_reply_buf(op->request, (const char *)self->bytes, self->done);
+        op_free(op);
+    }
+}
+
+/* A program that reads to the end wants to know whether another host has appended. */
+static bool may_have_grown(const struct description *description, uint64_t end)
+{
+    struct data *data = description->data;
+    return end > data_size(data) && !description->has_pages && !data_is_changed(data) &&
+           !data_is_current(data) &&
+           (description->has_seen_end || clock_now_us() >= description->opened_us + OPEN_COVERS_US);
+}
+
+void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
+              struct fuse_file_info *file)
+{
+    struct description *description = description_of(file);
+    struct data *data = description->data;
+    if (description_lock_is_lost(description)) {
+        fuse_reply_err(request, EIO);
+        return;
+    }
+    bool must_ask = may_have_grown(description, (uint64_t)offset + size) || !data_is_ready(data);
+    if (!must_ask && data->buffer.content == NULL) {
+        reply_small(request, description, &data->buffer, (uint64_t)offset, size);
+        return;
+    }
+    struct io *self = io_start(request, description);
+    self->offset = (uint64_t)offset;
+    self->size = size;
+    if (must_ask) {
+        op_data(&self->op, data, DATA_REFRESH, read_loaded);
+    } else {
+        read_loaded(&self->op, 0);
+    }
+}
+
+/* --- Write */
+
+/* A write by anybody but root clears the set-user-ID and set-group-ID bits. The kernel does that
+ * only for writes through its pages. */
+static void drop_privileges(struct data *data)
+{
+    struct cairn_attributes now = data->meta.attributes;
+    data_merge_attributes(&now, &data->changes.attributes);
+    uint32_t lost = S_ISUID | (now.mode & S_IXGRP ? S_ISGID : 0);
+    if ((now.mask & CAIRN_ATTR_MODE) && (now.mode & lost)) {
+        now = (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = now.mode & ~lost };
+        data_set_attributes(data, &now);
+    }
+}
+
+static int write_bytes(fuse_req_t request, struct description *description, struct data *data,
+                       struct data_write *write, bool is_page)
+{
+    int error = description_write_error(description);
+    error = error != 0 ? error : data_write(data, write);
+    if (error == 0 && !is_page) {
+        description->position = write->offset + write->size;
+        description->is_closed = false;
+        if (description->is_direct && fuse_req_ctx(request)->uid != 0) {
+            drop_privileges(data);
+        }
+    }
+    return error;
+}
+
+static void write_reply(struct op *op, int error)
+{
+    fuse_reply_write(op->request, OP_STATE(struct io, op)->write.size);
+    op_free(op);
+}
+
+static void write_stored(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    const struct inode *inode = self->data->inode;
+    if (error != 0) {
+        op_fail(op, error);
+    } else if (description_has_page_readers(inode) && !self->is_page) {
+        /* They may have read the old bytes again while the write was on its way. */
+        op_wait(op, write_reply, OP_UNTIL_KILLED, NULL, NULL);
+        notifier_drop_pages(op->mount->notifier, inode->number, op_wake, op);
+    } else {
+        write_reply(op, 0);
+    }
+}
+
+static void write_loaded(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    struct data *data = self->data;
+    if (error == 0 && !data->is_loaded) {
+        error = ESTALE; /* its changes were abandoned meanwhile */
+    }
+    if (error == 0) {
+        error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
+    }
+    if (error == EAGAIN) {
+        op_data_progress(op, data, write_loaded);
+    } else if (error == 0 && self->must_store) {
+        op_data(op, data, DATA_COMMIT, write_stored);
+    } else {
+        write_stored(op, error);
+    }
+}
+
+void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
+               struct fuse_file_info *file)
+{
+    struct description *description = description_of(file);
+    description_begin_change(description);
+    struct data *data = description->data;
+    /* A mapped page may hold bytes outside the locked range, so it is no patch. */
+    struct data_write write = {
+        .kind = file->writepage          ? DATA_EDITED
+                : description->is_append ? DATA_APPENDED
+                                         : description_change_kind(description),
+        .offset = (uint64_t)offset,
+        .bytes = bytes,
+        .size = size,
+    };
+    /* The kernel sends no FSYNC for O_SYNC if its pages are bypassed. After the last close, nothing
+     * but this reply delays the exit of a process that has a mapping. */
+    bool must_store = file->writepage
+                          ? description->is_closed
+                          : description->is_direct && (file->flags & (O_SYNC | O_DSYNC));
+    /* An edit of a file whose name another one has taken should fail now, and not at the close. */
+    bool needs_base = write.kind != DATA_APPENDED && write.kind != DATA_REPLACED;
+    bool is_ready =
+        needs_base ? data_is_ready(data) && (!data->inode->is_displaced || data_is_changed(data))
+                   : data->is_loaded;
+    int error =
+        is_ready ? write_bytes(request, description, data, &write, file->writepage) : EAGAIN;
+    if (error != 0 && error != EAGAIN) {
+        fuse_reply_err(request, error);
+        return;
+    }
+    if (error == 0 && !must_store && !description_has_page_readers(data->inode)) {
+        fuse_reply_write(request, size);
+        return;
+    }
+    struct io *self = io_start(request, description);
+    self->write = write;
+    self->must_store = must_store;
+    self->is_page = file->writepage;
+    self->op.is_close = self->is_page;
+    if (error == EAGAIN) {
+        self->write.bytes = self->bytes = malloc(size + 1);
+        CHECK(self->bytes != NULL);
+        memcpy(self->bytes + write.done, bytes + write.done, size - write.done);
+    }
+    if (!is_ready) {
+        op_data(&self->op, data, DATA_REFRESH, write_loaded);
+    } else if (error == EAGAIN) {
+        op_data_progress(&self->op, data, write_loaded);
+    } else if (must_store) {
+        op_data(&self->op, data, DATA_COMMIT, write_stored);
+    } else {
+        write_stored(&self->op, 0);
+    }
+}
+
+/* --- Fallocate. The cluster reserves no space, so only the size and the zeros remain. */
+
+static void allocate(struct op *op, int error)
+{
+    static const uint8_t zeros[ZEROS_BYTES];
+    struct io *self = OP_STATE(struct io, op);
+    struct data *data = self->data;
+    enum data_change kind = description_change_kind(self->description);
+    uint64_t end = self->zeros_end < data_size(data) ? self->zeros_end : data_size(data);
+    while (error == 0 && self->offset < end) {
+        size_t size = end - self->offset < sizeof zeros ? end - self->offset : sizeof zeros;
+        struct data_write write = {
+            .kind = kind, .offset = self->offset, .bytes = zeros, .size = size
+        };
+        error = data_write(data, &write);
+        self->offset += write.done;
+    }
+    if (error == 0 && self->grows_to > data_size(data)) {
+        error = data_resize(data, self->grows_to, kind);
+    }
+    if (error == EAGAIN) {
+        op_data_progress(op, data, allocate);
+    } else {
+        op_fail(op, error);
+    }
+}
+
+void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
+                   struct fuse_file_info *file)
+{
+    struct description *description = description_of(file);
+    uint64_t end = (uint64_t)offset + (uint64_t)length;
+    int zeroing = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE;
+    bool grows = !(mode & FALLOC_FL_KEEP_SIZE);
+    int error = mode & ~(zeroing | FALLOC_FL_KEEP_SIZE) ? EOPNOTSUPP
+                : grows && end > data_bytes_max(mount_of(request))
+                    ? EFBIG
+                    : description_write_error(description);
+    if (error != 0 || mode == FALLOC_FL_KEEP_SIZE) {
+        fuse_reply_err(request, error);
+        return;
+    }
+    description_begin_change(description);
+    struct io *self = io_start(request, description);
+    self->offset = (uint64_t)offset;
+    self->zeros_end = mode & zeroing ? end : 0;
+    self->grows_to = grows ? end : 0;
+    op_data(&self->op, self->data, DATA_LOAD, allocate);
+}

@@ -1,0 +1,536 @@
+/* flock(2) and fcntl(2) locks, which hold between hosts (lock/locks.c).
+ *
+ * Changes, also those in mappings, are stored before a lock is released. A new holder gets the newest
+ * version, and its mappings are reloaded. If the mount loses its locks, the descriptions that held
+ * them return EIO, and their changes are dropped.
+ *
+ * A lock belongs to the file and not to its name, so its *place* in the cluster is derived from the
+ * number by which the record names its extended attributes. The first lock gives the file that
+ * number. The file id would serve too, but mounts of 0.1.0 do not know it. A user who may not write
+ * the record locks its key instead. The transaction that gives the number checks that the key is not
+ * locked, and the holder of a key's lock checks again for a number, so a file never uses both places.
+ */
+#include "lock.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+
+#include "base/check.h"
+#include "base/internal_key.h"
+#include "client/file_access.h"
+#include "fsformat/xattr_list.h"
+#include "fuse/file/description.h"
+#include "fuse/file/writeback.h"
+#include "fuse/inode/record.h"
+#include "fuse/lock/locks.h"
+#include "fuse/names/locate.h"
+#include "fuse/op/errors.h"
+#include "fuse/sys/notifier.h"
+#include "handlers.h"
+
+enum { NUMBER_ATTEMPTS_MAX = 16 /* for a file that keeps changing; then its key is locked */ };
+
+struct locking {
+    struct op op;
+    struct description *description;
+    struct data *data; /* a reference */
+    struct lock_wish wish;
+    struct locate locate;
+    op_step placed;      /* follows find_place */
+    bool is_by_key;      /* the place found last */
+    unsigned attempts;   /* to give the file a number */
+    struct lock_id held; /* where the lock was granted */
+    uint32_t generation; /* of the mount's locks, at that time */
+    int error;           /* of the commit before a release */
+};
+
+static void locking_finish(struct op *op)
+{
+    data_close(OP_STATE(struct locking, op)->data);
+}
+
+/* --- Finding the place */
+
+/* The place of the locks that this mount has on the inode; if it has none, one that nobody uses. */
+static struct lock_id held_place(const struct mount *mount, const struct inode *inode,
+                                 bool *is_held)
+{
+    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
+    *is_held = false;
+    for (const struct data *data = NULL; !*is_held && (data = data_next(inode, data)) != NULL;) {
+        *is_held = description_has_lock(data) && locks_count(mount->locks, place, 0) > 0;
+    }
+    return *is_held ? place : (struct lock_id){ 0 };
+}
+
+/* The nodes judge access to a lock table by the user's rights on this key. */
+static struct lock_id place_of_key(const struct mount *mount, const void *key, size_t key_size)
+{
+    file_access_note_lock_place(mount->cairn, key, key_size);
+    return lock_id_of(key, key_size);
+}
+
+/* Uses the file's number, or a place of this mount's own if it is gone and has none. */
+static void place_by_number(struct locking *self, uint32_t number)
+{
+    const struct mount *mount = self->op.mount;
+    const struct inode *inode = self->data->inode;
+    char key[XATTR_KEY_BYTES];
+    if (number != 0) {
+        xattr_key(number, key);
+    } else {
+        snprintf(key, sizeof key, INTERNAL_LOCAL_PLACE "%llx-%llx",
+                 (unsigned long long)mount->started_us, (unsigned long long)inode->number);
+    }
+    /* Otherwise setxattr on a file with changes would draw another number. */
+    struct cairn_attributes flags = { .mask = CAIRN_ATTR_FLAGS, .flags = number };
+    for (struct data *data = NULL; number != 0 && (data = data_next(inode, data)) != NULL;) {
+        data_merge_attributes(&data->meta.attributes, &flags);
+    }
+    self->wish.file = place_of_key(mount, key, strlen(key));
+    self->is_by_key = false;
+    self->placed(&self->op, 0);
+}
+
+static void read_record(struct op *op, int error);
+
+static void numbered(struct op *op, const struct cairn_outcome *outcome)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    bool is_refused = outcome->status == CAIRN_CONDITION_FAILED || outcome->status == CAIRN_EXISTS;
+    bool may_retry = outcome->status == 0 || (is_refused && outcome->failed != 0);
+    self->attempts = may_retry ? self->attempts + 1 : NUMBER_ATTEMPTS_MAX;
+    read_record(op, 0);
+}
+
+/* An empty list of extended attributes keeps other clients from drawing the same number. */
+static void give_number(struct locking *self, const struct mapping_target *file,
+                        const struct cairn_meta *meta)
+{
+    char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
+    uint32_t number = xattr_id_from_random((uint32_t)host_random());
+    xattr_key(number, list);
+    locks_key(self->wish.file, table);
+    struct cairn_check is_unlocked = { .key = table,
+                                       .key_size = strlen(table),
+                                       .condition = CAIRN_IF_ABSENT };
+    struct cairn_request writes[] = {
+        { .verb = CAIRN_PUT,
+          .key = list,
+          .key_size = strlen(list),
+          .condition = CAIRN_IF_ABSENT,
+          .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY } },
+        { .verb = CAIRN_SETATTR,
+          .key = file->key,
+          .key_size = file->key_size,
+          .condition = CAIRN_IF_VERSION,
+          .version = meta->version,
+          .id = self->data->inode->id,
+          .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = number } },
+    };
+    setattr_keep_time(&writes[1].attributes, meta);
+    struct cairn_transaction transaction = {
+        .checks = &is_unlocked, .check_count = 1, .writes = writes, .write_count = 2
+    };
+    op_transact(&self->op, &transaction, numbered);
+}
+
+static void located(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    if (error == ESTALE) {
+        place_by_number(self, xattr_id(&self->data->inode->meta));
+    } else if (error != 0) {
+        self->placed(op, error);
+    } else {
+        self->attempts++;
+        read_record(op, 0);
+    }
+}
+
+static void record_read(struct op *op, struct cairn_result *result)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    struct mount *mount = op->mount;
+    struct inode *inode = self->data->inode;
+    struct mapping_target file;
+    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
+        self->placed(op, data_errno(result->status));
+    } else if (result->status != 0 || !inode_is_file(&mount->inodes, inode, &result->meta)) {
+        op_locate(op, &self->locate, inode, located);
+    } else if (xattr_id(&result->meta) != 0) {
+        inode_note(inode, &result->meta);
+        place_by_number(self, xattr_id(&result->meta));
+    } else {
+        inode_key(&mount->inodes, inode, &file);
+        inode_rebind(&mount->inodes, inode, &result->meta);
+        self->wish.file = place_of_key(mount, file.key, file.key_size);
+        self->is_by_key = true;
+        if (self->attempts < NUMBER_ATTEMPTS_MAX && !mount->is_read_only &&
+            cairn_may_write(mount->cairn, file.key, file.key_size)) {
+            give_number(self, &file, &result->meta);
+        } else {
+            self->placed(op, 0);
+        }
+    }
+}
+
+/* If a commit before this step has failed, close will report that. */
+static void read_record(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    struct mapping_target file;
+    error = self->attempts > 4 * NUMBER_ATTEMPTS_MAX
+                ? EBUSY
+                : inode_key(&op->mount->inodes, self->data->inode, &file);
+    if (error != 0) {
+        self->placed(op, error);
+        return;
+    }
+    struct cairn_request read = { .verb = CAIRN_GET_META,
+                                  .key = file.key,
+                                  .key_size = file.key_size };
+    op_request(op, &read, record_read);
+}
+
+static void find_place(struct locking *self, bool may_give_number, op_step placed)
+{
+    struct data *data = self->data;
+    bool is_held;
+    self->placed = placed;
+    self->attempts = may_give_number ? 0 : NUMBER_ATTEMPTS_MAX;
+    self->wish.file = held_place(self->op.mount, data->inode, &is_held);
+    if (is_held) {
+        self->is_by_key = false;
+        placed(&self->op, 0);
+    } else if (xattr_id(&data->inode->meta) != 0) {
+        place_by_number(self, xattr_id(&data->inode->meta));
+    } else if (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS)) {
+        op_data(&self->op, data, DATA_COMMIT, read_record); /* only this host knows the record */
+    } else {
+        read_record(&self->op, 0);
+    }
+}
+
+/* --- Asking the lock manager */
+
+static void interrupt(struct op *op)
+{
+    locks_interrupt(op->mount->locks, op);
+}
+
+static void wake(void *op, int error, const struct lock *lock)
+{
+    op_wake(op, error);
+}
+
+static void ask(struct locking *self, lock_done done, op_step step)
+{
+    op_wait(&self->op, step, OP_UNTIL_SIGNAL, interrupt, NULL);
+    locks_ask(self->op.mount->locks, &self->wish, done, &self->op);
+}
+
+/* The kernel first writes dirty pages back, and also removes the pages from mappings. */
+static void drop_pages(struct locking *self, op_step step)
+{
+    op_wait(&self->op, step, OP_UNTIL_KILLED, NULL, NULL);
+    notifier_drop_pages(self->op.mount->notifier, self->data->inode->number, op_wake, &self->op);
+}
+
+/* --- Taking */
+
+static void take_refreshed(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    uint64_t pages = self->data->inode->pages_version;
+    if (error == 0 && pages != 0 && pages != description_pages_version(self->data)) {
+        drop_pages(self, op_fail);
+    } else {
+        op_fail(op, error == ESTALE ? 0 : error);
+    }
+}
+
+/* If earlier changes could not be stored, close will report that. */
+static void take_stored(struct op *op, int error)
+{
+    struct data *data = OP_STATE(struct locking, op)->data;
+    if (data->is_conflicted) {
+        data_abandon(data); /* the holder must not read changes that will never be stored */
+    }
+    op_data(op, data, DATA_REFRESH, take_refreshed);
+}
+
+static void take(struct op *op, int error);
+
+static void take_confirmed(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    struct description *description = self->description;
+    struct data *data = description->data;
+    bool is_held;
+    struct lock_id others = held_place(op->mount, data->inode, &is_held);
+    if (error != 0 || !lock_id_is_same(is_held ? others : self->wish.file, self->held)) {
+        struct lock_wish back = { .file = self->held,
+                                  .lock = self->wish.lock,
+                                  .verb = LOCK_RELEASE };
+        locks_ask(op->mount->locks, &back, NULL, NULL);
+        if (error != 0) {
+            op_fail(op, error);
+        } else {
+            find_place(self, true, take);
+        }
+        return;
+    }
+    data->inode->lock_place[0] = self->held.low;
+    data->inode->lock_place[1] = self->held.high;
+    description->lock_generation = self->generation;
+    if (!self->wish.lock.is_flock) {
+        description->lock_owner = self->wish.lock.owner;
+    }
+    if (!description->can_write && !description->is_sharing) {
+        description->is_sharing = true; /* it no longer keeps its version */
+        data->readers--;
+        data->writers++;
+    }
+    if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
+        op_data(op, self->data, DATA_COMMIT, take_stored);
+    } else {
+        writeback_note_change(data);
+        take_stored(op, 0);
+    }
+}
+
+static void taken(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    if (error != 0) {
+        op_fail(op, error);
+        return;
+    }
+    self->held = self->wish.file;
+    self->generation = locks_generation(op->mount->locks);
+    op->must_finish = true; /* the wait may have used up the operation's time */
+    if (self->is_by_key) {
+        find_place(self, false, take_confirmed);
+    } else {
+        take_confirmed(op, 0);
+    }
+}
+
+static void take(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        ask(OP_STATE(struct locking, op), wake, taken);
+    }
+}
+
+/* --- Releasing */
+
+static void released(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    if (locks_count(op->mount->locks, self->wish.file, 0) == 0) {
+        self->description->lock_generation = 0;
+    }
+    op_fail(op, self->error != 0 ? self->error : error);
+}
+
+static void release_stored(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    self->error = error;
+    ask(self, wake, released);
+}
+
+static void release(struct op *op, int error)
+{
+    struct data *data = OP_STATE(struct locking, op)->data;
+    if (data_is_dirty(data)) {
+        op_data(op, data, DATA_COMMIT, release_stored);
+    } else {
+        release_stored(op, 0);
+    }
+}
+
+/* --- Requests */
+
+static void wake_at(void *mount, uint64_t us)
+{
+    mount_tick_at(mount, us);
+}
+
+static struct locking *locking_start(fuse_req_t request, const struct fuse_file_info *file,
+                                     struct lock lock)
+{
+    struct locking *self = OP_START(struct locking, request, locking_finish);
+    struct mount *mount = self->op.mount;
+    bool is_held;
+    if (mount->locks == NULL) {
+        mount->locks = locks_new(mount->cairn, &lock_times_usual, wake_at, mount);
+    }
+    self->description = description_of(file);
+    self->data = data_ref(self->description->data);
+    lock.pid = fuse_req_ctx(request)->pid;
+    lock.owner = file->lock_owner;
+    self->wish =
+        (struct lock_wish){ .file = held_place(mount, self->data->inode, &is_held), .lock = lock };
+    return self;
+}
+
+static void set_lock(struct locking *self, int type, bool waits)
+{
+    const struct description *description = self->description;
+    self->wish.waits = waits;
+    self->wish.lock.is_write = type == F_WRLCK;
+    self->wish.verb = type == F_UNLCK ? LOCK_RELEASE : LOCK_TAKE;
+    if (description_lock_is_lost(description)) {
+        op_fail(&self->op, EIO);
+    } else if (type != F_UNLCK) {
+        find_place(self, true, take);
+    } else if (description->can_read && description->can_write) {
+        drop_pages(self, release);
+    } else {
+        release(&self->op, 0);
+    }
+}
+
+static struct lock range_of(const struct flock *flock)
+{
+    uint64_t first = (uint64_t)flock->l_start;
+    uint64_t last = flock->l_len == 0 ? UINT64_MAX : first + (uint64_t)flock->l_len - 1;
+    return (struct lock){ .first = first, .last = last };
+}
+
+void ops_setlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
+               struct flock *flock, int waits)
+{
+    set_lock(locking_start(request, file, range_of(flock)), flock->l_type, waits);
+}
+
+void ops_flock(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file, int verb)
+{
+    struct lock whole = { .last = UINT64_MAX, .is_flock = true };
+    int type = verb & LOCK_UN ? F_UNLCK : verb & LOCK_EX ? F_WRLCK : F_RDLCK;
+    set_lock(locking_start(request, file, whole), type, !(verb & LOCK_NB));
+}
+
+static void tested(void *arg, int error, const struct lock *lock)
+{
+    struct op *op = arg;
+    struct flock answer = { .l_type = F_UNLCK };
+    op_end_wait(op);
+    if (error != 0 && error != EAGAIN) {
+        op_fail(op, error);
+        return;
+    }
+    if (error == EAGAIN) {
+        answer.l_type = lock->is_write ? F_WRLCK : F_RDLCK;
+        answer.l_start = (off_t)lock->first;
+        answer.l_len = lock->last == UINT64_MAX ? 0 : (off_t)(lock->last - lock->first + 1);
+        answer.l_pid = lock->pid;
+    }
+    fuse_reply_lock(op->request, &answer);
+    op_free(op);
+}
+
+static void test(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        ask(OP_STATE(struct locking, op), tested, NULL);
+    }
+}
+
+void ops_getlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
+               struct flock *flock)
+{
+    struct locking *self = locking_start(request, file, range_of(flock));
+    self->wish.lock.is_write = flock->l_type == F_WRLCK;
+    self->wish.verb = LOCK_TEST;
+    find_place(self, false, test);
+}
+
+/* --- Closing */
+
+bool lock_flush(fuse_req_t request, const struct fuse_file_info *file)
+{
+    const struct description *description = description_of(file);
+    const struct mount *mount = mount_of(request);
+    bool is_held;
+    if (description_lock_is_lost(description)) {
+        fuse_reply_err(request, EIO);
+        return true;
+    }
+    struct lock_id place = held_place(mount, description->data->inode, &is_held);
+    if (!is_held || locks_count(mount->locks, place, file->lock_owner) == 0) {
+        return false;
+    }
+    struct locking *self = locking_start(request, file, (struct lock){ .last = UINT64_MAX });
+    self->op.is_close = true;
+    self->wish.verb = LOCK_RELEASE;
+    release(&self->op, 0); /* the kernel has written mappings back before the FLUSH */
+    return true;
+}
+
+struct last_release {
+    struct data *data;
+    struct lock_id place;
+    uint64_t range_owner, flock_owner; /* 0: none */
+};
+
+static void release_last(void *arg, int error)
+{
+    struct last_release *last = arg;
+    for (int is_flock = 0; is_flock < 2; is_flock++) {
+        struct lock_wish wish = { .file = last->place, .verb = LOCK_RELEASE };
+        wish.lock = (struct lock){ .owner = is_flock ? last->flock_owner : last->range_owner,
+                                   .last = UINT64_MAX,
+                                   .is_flock = is_flock };
+        if (wish.lock.owner != 0) {
+            locks_ask(last->data->mount->locks, &wish, NULL, NULL);
+        }
+    }
+    data_close(last->data);
+    free(last);
+}
+
+void lock_release(const struct fuse_file_info *file)
+{
+    const struct description *description = description_of(file);
+    struct data *data = description->data;
+    bool is_held;
+    if (data->mount->locks == NULL || (description->lock_owner == 0 && !file->flock_release)) {
+        return;
+    }
+    data->is_conflicted |= data_is_dirty(data) && description_lock_is_lost(description);
+    struct last_release *last = malloc(sizeof *last);
+    CHECK(last != NULL);
+    *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
+                                   description->lock_owner,
+                                   file->flock_release ? file->lock_owner : 0 };
+    data_request(data, DATA_COMMIT, release_last, last);
+}
+
+static void drop_if_lock_lost(struct data *data, uint64_t now_us)
+{
+    data->is_conflicted |= data_is_dirty(data) && description_has_lost_lock(data);
+}
+
+void lock_tick(struct mount *mount, uint64_t now_us)
+{
+    if (mount->locks == NULL) {
+        return;
+    }
+    mount_tick_at(mount, locks_tick(mount->locks, now_us));
+    if (mount->lock_generation != locks_generation(mount->locks)) {
+        mount->lock_generation = locks_generation(mount->locks);
+        data_visit_all(mount, drop_if_lock_lost, now_us);
+    }
+}
