@@ -60,7 +60,6 @@ sub rename_how {
     ok(rename("$there/tree", "$there/wood"), 'is renamed') or diag $!;
     is(sh("cd wood && $shown"), $before, 'and has everything: names, modes, owners, sizes, times');
     ok(!-e "$there/tree", 'and no old name');
-    sleep 0.11;    # another mount may cache a directory this long
     ok(!-e "$root/tree", 'elsewhere neither');
     is(($cluster->cairn('get', "wood/$long"))[1], 'a long name', 'keys follow');
     is(($cluster->cairn('get', 'wood'))[1], 'the value of a folder', 'so does the folder\'s value');
@@ -90,18 +89,13 @@ is(sh('ls $N/implicit; cat $N/d/x; rm -r implicit d'), '1', 'which stays, empty'
     $cluster->cairn('put', 'was2/y', 'new');
     is(sh('rm -rf was was2; ls'), "is\n", 'and removed');
 
-    # A mount of a prefix has no root directory to check for. So its files stay, although they look
-    # like files that were written too late for the rename.
+    # The root of a mount is a prefix, whichever directory has that name.
     my $below = Cairn::Mount->new(source => $cluster->endpoints . '/is');
     sh('mv is was');
     write_bytes($below->path('y'), 'new');
     is(read_bytes("$root/is/y"), 'new', 'so is a file of another mount');
-    sh('rm -r is; mv was is; mv is was');
-    write_bytes($below->path('late'), 'x');
-    my $taker = in_child(sub { sleep 0.05; unlink($below->path('late')) ? 0 : 1 });
-    ok(!-e "$root/is", 'but one that is taken back at once does not bring the folder back');
-    waitpid $taker, 0;
     is($below->unmount, 0, 'umount');
+    sh('rm -r is');
     sh('rm -r was');
 }
 
@@ -152,10 +146,11 @@ for my $case (['to another name', 'mv logs/app old', 'old'], ['where a new one i
     is(write_bytes("$root/large/a", $bytes), 1, 'a file of 8 MiB');
     ok(rename("$root/large/a", "$root/large/b"), 'is renamed') or diag $!;
     ok(read_bytes("$there/large/b") eq $bytes, 'whole');
-    is(error_of(sub { rename "$root/large", "$root/moved" }), 'EXDEV', 'but its folder is for mv to copy');
-    truncate "$root/large/b", 8_000_000 or die;
-    ok(rename("$root/large", "$root/moved"), 'unless it is a little smaller') or diag $!;
-    is(sh('stat -c %s $N/moved/b; rm -r moved; ls'), "8000000\n", 'then it goes along');
+    is(write_bytes("$root/large/a", 'y' x (8 << 20)), 1, 'another one');
+    ok(rename_how("$root/large/a", "$root/large/b", EXCHANGE), 'is exchanged with it') or diag $!;
+    ok(rename("$root/large", "$root/moved"), 'both move with their directory') or diag $!;
+    ok(read_bytes("$there/moved/a") eq $bytes, 'whole');
+    is(sh('tail -c 1 $N/moved/b; rm -r moved; ls'), 'y', 'and under the right names');
 }
 
 # --- Exchange
@@ -231,7 +226,8 @@ for my $way ('by path', 'inside') {
             close $said;
             my $place = $way eq 'inside' ? '.' : "$there/$old";
             chdir "$there/$old" if $way eq 'inside';
-            for (my ($i, $failures) = (0, 0); $failures < 3 && $i < 10000; $i++) {
+            for (my ($i, $failures) = (0, 0); $failures < 3; $i++) {
+                $failures++ unless -d "$there/$old";    # from inside, it goes on in the new directory
                 my $made = $i % 3 == 0 ? mkdir "$place/n$i" : write_bytes("$place/n$i", 'x', $i % 3 == 1 ? POSIX::O_WRONLY() | POSIX::O_CREAT() | POSIX::O_EXCL() : undef) eq '1';
                 if ($made) { syswrite $say, "n$i\n" } else { $failures++ }
             }
@@ -312,22 +308,15 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
 is($_->unmount, 0, 'umount') for $mount, $other;
 
-# --- A cluster of the released build, which has no transactions
+# --- Nodes are upgraded before mounts
 SKIP: {
     my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
-    skip 'the released build is not there', 7 unless -x $released;
+    skip 'the released build is not there', 2 unless -x $released;
     my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16']);
     $old->program($_, $released), $old->start($_) for $old->nodes;
     $old->wait_ready;
-    my $on_old = Cairn::Mount->new(source => $old->endpoints);
-    $root = $on_old->root;
-    sh('mkdir d empty; echo a >a; echo b >b; touch d/x');
-    ok(rename("$root/a", "$root/b"), 'renames a file, over another') or diag $!;
-    ok(rename("$root/empty", "$root/d/e"), 'and an empty folder') or diag $!;
-    is(error_of(sub { rename "$root/d", "$root/f" }), 'EXDEV', 'but not one with content');
-    is(error_of(sub { rename_how("$root/b", "$root/d/x", EXCHANGE) }), 'EINVAL', 'nor changes places');
-    is(sh('mv d f; cat b; ls f; ls'), "a\ne\nx\nb\nf\n", 'so mv copies');
-    is(sh('head -c 2000000 /dev/zero >log && echo x | tee -a log && stat -c %s log'), "x\n2000002\n", 'a log stays in one piece there');
-    is($on_old->unmount, 0, 'umount');
+    my ($exit, undef, $err) = run_command([bin('cairn-fuse'), $old->endpoints, $root]);
+    isnt($exit, 0, 'a cluster of the released build is not mounted');
+    like($err, qr/not mounted: .*upgrade.*ERR_UNSUPPORTED/i, 'and the message says what to do');
 }
 done_testing;

@@ -6,7 +6,8 @@
 #include <sys/sysmacros.h>
 
 enum {
-    CLAIM_SHIFT = 58,
+    MARK_SHIFT = 58,
+    YIELD_US = 3 * 1000 * 1000,
     /* A mount writes a directory's time at most so long after the change of its entries. */
     WRITTEN_LATE_US = 5 * 1000 * 1000,
 };
@@ -25,16 +26,32 @@ uint32_t meta_type(const struct cairn_meta *meta)
     return is_known ? type : 0;
 }
 
-/* Older mounts claim a file that they are renaming by flipping bit 62 of its time, and put their
- * own number into the four bits below. In a real time these bits are copies of the sign. */
+/* In a real time, bits 58 to 62 are copies of the sign. A mark flips bit 62. Mounts of 0.1.0 mark
+ * the files that they rename in the same way, and keep their own number in the other four bits. */
+static bool is_marked(const struct cairn_meta *meta)
+{
+    uint64_t us = meta->attributes.mtime_us;
+    return (meta->attributes.mask & CAIRN_ATTR_MTIME) && (us >> 63) != ((us >> 62) & 1);
+}
+
 uint64_t meta_mtime_us(const struct cairn_meta *meta)
 {
     uint64_t us = meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : 0;
-    if ((us >> 63) != ((us >> 62) & 1)) {
-        uint64_t claim = ~(uint64_t)0 << CLAIM_SHIFT;
-        us = us >> 63 ? us | claim : us & ~claim;
+    if (is_marked(meta)) {
+        uint64_t high = ~(uint64_t)0 << MARK_SHIFT;
+        us = us >> 63 ? us | high : us & ~high;
     }
     return us != 0 ? us : meta->time_us;
+}
+
+uint64_t meta_yield_mark(const struct cairn_meta *marker)
+{
+    return meta_mtime_us(marker) ^ (uint64_t)1 << 62;
+}
+
+bool meta_asks_to_yield(const struct cairn_meta *marker, uint64_t wall_us)
+{
+    return key_is_marker(marker) && is_marked(marker) && wall_us < marker->time_us + YIELD_US;
 }
 
 uint64_t meta_ctime_us(const struct cairn_meta *meta)
@@ -60,7 +77,7 @@ bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b
 
 bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *after)
 {
-    if (before->version == 0 || after->version <= before->version) {
+    if (before->version == 0 || after->version <= before->version || is_marked(after)) {
         return false;
     }
     if (meta_mtime_us(after) == meta_mtime_us(before)) {

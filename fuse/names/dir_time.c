@@ -87,6 +87,10 @@ static void write_time(struct dir_time *self)
         ++self->attempts > ATTEMPTS_MAX) {
         return;
     }
+    if (inode->is_moving || meta_asks_to_yield(&inode->meta, clock_wall_us(self->mount))) {
+        self->is_pending = true;
+        return;
+    }
     if (inode->meta.version == 0) {
         submit(self, &(struct cairn_request){ .verb = CAIRN_GET_META }, marker_read);
         return;

@@ -13,6 +13,7 @@
 #include "fuse/op/errors.h"
 
 enum {
+    YIELD_STEP_US = 10 * 1000,
     BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
     ATTEMPTS_MAX = 32,
 };
@@ -45,7 +46,7 @@ bool refresh_was_refused(struct op *op, const struct inode *inode)
     return false;
 }
 
-static void dentry_expired(struct op *op, int error)
+static void refresh_again(struct op *op, int error)
 {
     struct refresh *self = op->awaited;
     if (error != 0) {
@@ -63,10 +64,19 @@ static void conclude(struct op *op, struct refresh *self, int error)
     if (is_missing) {
         inode->stale_until_us = inode->told_until_us;
     }
+    /* Every path walk into a directory asks for its attributes, so this is where writers yield. A
+     * clock that is behind must not make them wait for ever. */
+    if (error == 0 && meta_asks_to_yield(&inode->meta, clock_wall_us(op->mount)) &&
+        now_us < op->started_us + (uint64_t)op->mount->timeout_ms * 1000) {
+        op->ends_us += YIELD_STEP_US;
+        op_sleep(op, YIELD_STEP_US, refresh_again);
+        op->awaited = self;
+        return;
+    }
     bool is_stale = now_us < inode->stale_until_us && (inode->is_directory || is_missing);
     if ((error == 0 || is_missing) && is_stale) {
         if (inode->is_directory && refresh_was_refused(op, inode)) {
-            op_sleep(op, inode->stale_until_us - now_us, dentry_expired);
+            op_sleep(op, inode->stale_until_us - now_us, refresh_again);
             op->awaited = self;
             return;
         }

@@ -28,6 +28,7 @@
 /* After so many attempts, a target that keeps changing is replaced whatever it is. The rename fails
  * with EBUSY once it has also lasted for the mount's timeout. */
 enum { ATTEMPTS_MIN = 8 };
+enum { ASK_GAP_US = 500 * 1000 };
 
 struct side {
     struct name name;
@@ -42,6 +43,7 @@ struct rename {
     struct side from, to;
     struct side *reading;
     unsigned flags, attempts;
+    uint64_t asks_again_us;
     bool replaces_any;
     struct parent parent;
     struct file_keep keep; /* the replaced file */
@@ -100,6 +102,23 @@ static void again(struct rename *self)
     attempt(op, is_hopeless ? EBUSY : 0);
 }
 
+static void others_asked(struct op *op, const struct cairn_outcome *outcome)
+{
+    again(OP_STATE(struct rename, op));
+}
+
+/* Reading a directory takes longer than writing a file, so a busy writer would win every time. */
+static void conflicted(struct rename *self)
+{
+    uint64_t now_us = clock_now_us();
+    if (self->from.tree.range != NULL && self->attempts > 0 && now_us >= self->asks_again_us) {
+        self->asks_again_us = now_us + ASK_GAP_US;
+        op_ask_to_yield(&self->op, &self->from.tree, others_asked);
+    } else {
+        again(self);
+    }
+}
+
 /* --- Done */
 
 static void move_inode(struct mount *mount, const struct side *from, const struct side *to)
@@ -144,7 +163,7 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     op->must_finish = false;
     if (status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND || status == CAIRN_CONDITION_FAILED ||
         status == CAIRN_MOVED || status == CAIRN_ABORTED || is_linked) {
-        again(self);
+        conflicted(self);
         return;
     }
     if (has_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {

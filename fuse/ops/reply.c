@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
 #include "fuse/names/cache.h"
 #include "fuse/names/dir.h"
 #include "handlers.h"
@@ -17,9 +18,10 @@ static void send_reply(struct op *op, struct inode *inode, const struct cairn_me
 {
     struct mount *mount = op->mount;
     struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
-    bool is_stale = inode->is_displaced || clock_now_us() < inode->stale_until_us;
+    bool must_ask = inode->is_displaced || clock_now_us() < inode->stale_until_us ||
+                    (inode->is_directory && meta_asks_to_yield(&inode->meta, clock_wall_us(mount)));
     mount_stat(mount, inode, meta, &entry.attr);
-    entry.entry_timeout = how & CACHEABLE && !is_stale ? cache_grant(mount->cache, inode, meta) : 0;
+    entry.entry_timeout = how & CACHEABLE && !must_ask ? cache_grant(mount->cache, inode, meta) : 0;
     entry.attr_timeout = inode->is_directory && mount->counts_links ? 0 : entry.entry_timeout;
     if (how & AS_ENTRY) {
         inode->lookups++;

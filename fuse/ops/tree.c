@@ -150,6 +150,34 @@ void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step
     scan_fetched(op, 0);
 }
 
+void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
+{
+    struct cairn_request *writes = calloc(tree->count + 1, sizeof *writes);
+    size_t count = 0;
+    for (size_t i = 0; writes != NULL && i < tree->count; i++) {
+        const struct tree_item *item = tree->items[i];
+        if (key_is_marker(&item->meta) && item->meta.version != 0) {
+            writes[count++] = (struct cairn_request){
+                .verb = CAIRN_SETATTR,
+                .key = item->bytes,
+                .key_size = item->key_size,
+                .condition = CAIRN_IF_ID,
+                .id = cairn_file_id(item->bytes, item->key_size, &item->meta),
+                .attributes = { .mask = CAIRN_ATTR_MTIME,
+                                .mtime_us = meta_yield_mark(&item->meta) },
+                .ctime_us = meta_ctime_us(&item->meta),
+            };
+        }
+    }
+    if (count > 0) {
+        op_transact(op, &(struct cairn_transaction){ .writes = writes, .write_count = count },
+                    outcome);
+    } else {
+        outcome(op, &(struct cairn_outcome){ 0 });
+    }
+    free(writes);
+}
+
 /* --- Planning */
 
 /* Mounts of 0.1.0 find a file's locks and extended attributes by the number in its flags. Without

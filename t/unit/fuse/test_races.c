@@ -1,6 +1,6 @@
 /* Two or three hosts rename, remove, make and write the same few files at once, in thousands of drawn interleavings: whatever the moment
  * at which each request of each host reaches the cluster, every result is one that some order of the operations gives, and so is what is
- * left. Some clusters don't know transactions yet, and some hosts have an older mount. The mounts are the real ones; kernel, cluster and clock are this file's.
+ * left. The mounts are the real ones; kernel, cluster and clock are this file's.
  *
  * In a second part some of them rename a folder and others make names in it: it has one new name then, with all that was made, and the
  * old one is gone.
@@ -511,7 +511,7 @@ static struct content read_tree(struct cairn *cairn)
 
 static void trace(void *ctx, const struct cairn_request *request)
 {
-    static const char *const verbs[] = { "get", "get meta", "put", "delete", "setattr" };
+    static const char *const verbs[] = { "get", "get meta", "put", "delete", "setattr", "follow" };
     const struct host *host = ctx;
     print_message("  %7.2f ms  host %d  %s %.*s '%.*s' condition %d version %llu\n",
                   (double)time_ns / 1e6, (int)(host - hosts), verbs[request->verb],
@@ -520,9 +520,7 @@ static void trace(void *ctx, const struct cairn_request *request)
                   (unsigned long long)request->version);
 }
 
-enum era { ALL_NEW, OLD_CLUSTER, SOME_OLD_MOUNTS, ERAS };
-
-static void start_host(struct host *host, struct cairn *cairn, int number, int files, enum era era,
+static void start_host(struct host *host, struct cairn *cairn, int number, int files,
                        bool is_traced)
 {
     *host = (struct host){ 0 };
@@ -532,11 +530,6 @@ static void start_host(struct host *host, struct cairn *cairn, int number, int f
     host->other = (host->file + 1 + rand() % (files - 1)) % files;
     snprintf(host->text, sizeof host->text, "<%d>", number);
     mount_init(&host->mount, fake_cairn_share(cairn), &everything);
-    if (era == OLD_CLUSTER) {
-        fake_cairn_refuse_transactions(host->mount.cairn);
-    } else if (era == SOME_OLD_MOUNTS && rand() % 2) {
-        host->mount.without_transactions_until_us = UINT64_MAX;
-    }
     if (is_traced) {
         fake_cairn_hook(host->mount.cairn, trace, host);
     }
@@ -595,9 +588,8 @@ static bool try_once(unsigned seed, bool is_traced)
     struct content before = read_tree(cairn);
     int files = 2 + rand() % (FILES - 1);
     host_count = 2 + rand() % (HOSTS_MAX - 1);
-    enum era era = (enum era)(rand() % ERAS);
     for (int i = 0; i < host_count; i++) {
-        start_host(&hosts[i], cairn, i, files, era, is_traced);
+        start_host(&hosts[i], cairn, i, files, is_traced);
     }
     bool has_ended = run_hosts();
     for (int i = 0; i < host_count && has_ended; i++) {
@@ -641,10 +633,7 @@ static void test_some_order_explains_all(void **state)
     assert_int_equal(wrong, 0);
 }
 
-/* --- A folder that is renamed while names are made in it
- *
- * All hosts know the folder: one that first comes by when it has just gone, and a late name in it hasn't yet, takes it for one
- * without a record (fuse/ops/landed.c). */
+/* --- A folder that is renamed while names are made in it */
 
 static void get_to_know(struct host *host)
 {
@@ -731,7 +720,7 @@ static bool try_folder(unsigned seed, bool is_traced)
     cairn_call(cairn, &file, &result);
     host_count = 2 + rand() % (HOSTS_MAX - 1);
     for (int i = 0; i < host_count; i++) {
-        start_host(&hosts[i], cairn, i, 2, ALL_NEW, is_traced);
+        start_host(&hosts[i], cairn, i, 2, is_traced);
         hosts[i].call = i == 0
                             ? (enum call)MOVE_FOLDER
                             : (enum call)(MOVE_FOLDER + rand() % (FOLDER_CALLS_END - MOVE_FOLDER));

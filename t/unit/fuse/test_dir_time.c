@@ -1,5 +1,5 @@
-/* Times of folders against the in-memory cluster: names that come and go move them, at the price of one
- * write a second, and nothing that others set or deleted meanwhile comes back. */
+/* Directory times, against the in-memory cluster. Changes of entries advance them at the cost of one
+ * write a second, and never undo what another client has set or deleted meanwhile. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +10,9 @@
 #include <cmocka.h>
 
 #include "fake_cairn.h"
-#include "fuse/op/op.h"
+#include "fuse/inode/known.h"
+#include "fuse/inode/record.h"
+#include "fuse/names/dir_time.h"
 
 static const struct mapping everything;
 static struct mount mount;
@@ -50,6 +52,24 @@ static uint64_t recorded_us(const char *key)
     return meta_mtime_us(&result.meta);
 }
 
+/* The kernel looks a directory up before it changes its entries. */
+static struct inode *look_up(const char *name)
+{
+    char key[64];
+    snprintf(key, sizeof key, "%s/", name);
+    struct cairn_result result = call(CAIRN_GET_META, key, 0);
+    struct inode *inode = inode_get(&mount.inodes, mount.inodes.root, name, true,
+                                    result.status == 0 ? &result.meta : NULL);
+    inode->lookups = 1;
+    return inode;
+}
+
+static uint64_t shown_us(const char *name)
+{
+    const struct inode *inode = look_up(name);
+    return mount_mtime_us(&mount, inode, inode->has_meta ? &inode->meta : NULL);
+}
+
 static void work(void)
 {
     for (int i = 0; i < 100; i++) {
@@ -63,9 +83,10 @@ static void test_many_names_cost_one_write(void **state)
     struct fake_cairn_counts before, after;
     uint64_t start_us = clock_wall_us(&mount);
     call(CAIRN_PUT, "d/", 1000000);
+    struct inode *directory = look_up("d");
     fake_cairn_counts(mount.cairn, &before);
     for (int i = 0; i < 1000; i++) {
-        folder_time_move(&mount, "d", 1);
+        dir_time_touch(&mount, directory);
         mount_tick(&mount);
         cairn_step(mount.cairn);
     }
@@ -73,55 +94,45 @@ static void test_many_names_cost_one_write(void **state)
     fake_cairn_counts(mount.cairn, &after);
     assert_int_equal(after.setattrs - before.setattrs, 1);
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
-    assert_true(folder_time_shown(&mount, "d", 1, NULL, recorded_us("d/")) > recorded_us("d/"));
-    while (folder_time_finish(&mount)) {
+    assert_true(shown_us("d") > recorded_us("d/"));
+    while (dir_time_finish(&mount)) {
         cairn_step(mount.cairn);
     }
     uint64_t recorded = recorded_us("d/");
-    assert_int_equal(folder_time_shown(&mount, "d", 1, NULL, recorded), recorded);
+    assert_int_equal(shown_us("d"), recorded);
 }
 
-static void test_a_time_that_was_set_stays(void **state)
+static void test_a_late_write_keeps_the_ctime(void **state)
 {
-    call(CAIRN_PUT, "d/", 1000000);
-    folder_time_move(&mount, "d", 1);
-    work();
-    folder_time_move(&mount, "d", 1); /* waits for its second */
-    folder_time_forget(&mount, "d", 1);
-    call(CAIRN_SETATTR, "d/", 2000000);
-    assert_false(folder_time_finish(&mount));
-    work();
-    assert_int_equal(recorded_us("d/"), 2000000);
-    assert_int_equal(folder_time_shown(&mount, "d", 1, NULL, 2000000), 2000000);
+    uint64_t created_us = call(CAIRN_PUT, "d/", 1000000).meta.time_us;
+    struct inode *directory = look_up("d");
+    dir_time_created(&mount, directory);
+    dir_time_touch(&mount, directory);
+    directory->modified_us -= 500 * 1000;
+    while (dir_time_finish(&mount)) {
+        cairn_step(mount.cairn);
+    }
+    struct cairn_result record = call(CAIRN_GET_META, "d/", 0);
+    assert_true(meta_mtime_us(&record.meta) > 1000000);
+    assert_int_equal(meta_ctime_us(&record.meta), created_us);
 }
 
 static void test_a_time_that_another_host_sets_stays(void **state)
 {
     call(CAIRN_PUT, "d/", 1000000);
-    folder_time_move(&mount, "d", 1);
+    dir_time_touch(&mount, look_up("d"));
     work();
-    folder_time_move(&mount, "d", 1);
+    dir_time_touch(&mount, look_up("d"));
     call(CAIRN_SETATTR, "d/", 2000000);
-    while (folder_time_finish(&mount)) {
+    while (dir_time_finish(&mount)) {
         cairn_step(mount.cairn);
     }
     assert_int_equal(recorded_us("d/"), 2000000);
 }
 
-/* The kernel looks the folder up before a name comes or goes. */
-static void look_up(const char *path)
-{
-    char key[64];
-    snprintf(key, sizeof key, "%s/", path);
-    struct cairn_result result = call(CAIRN_GET_META, key, 0);
-    struct inode *inode = inode_at_path(&mount.inodes, path, strlen(path), true);
-    inode->lookups = 1;
-    mount_note_fresh(inode, &result.meta, 0);
-}
-
 static void finish_all(void)
 {
-    while (folder_time_finish(&mount)) {
+    while (dir_time_finish(&mount)) {
         cairn_step(mount.cairn);
     }
 }
@@ -130,11 +141,9 @@ static void test_a_time_set_before_the_first_write_stays(void **state)
 {
     for (uint64_t set_us = 1000000; set_us <= 3000000; set_us += 1000000) {
         call(CAIRN_PUT, "d/", 2000000);
-        look_up("d");
-        folder_time_move(&mount, "d", 1);
+        dir_time_touch(&mount, look_up("d"));
         call(CAIRN_SETATTR, "d/", set_us); /* the second is the time that it had */
-        struct cairn_result record = call(CAIRN_GET_META, "d/", 0);
-        assert_int_equal(folder_time_shown(&mount, "d", 1, &record.meta, set_us), set_us);
+        assert_int_equal(shown_us("d"), set_us);
         finish_all();
         assert_int_equal(recorded_us("d/"), set_us);
     }
@@ -149,14 +158,13 @@ static void test_other_changes_of_the_record_keep_nothing(void **state)
                                    .attributes = { .mask = CAIRN_ATTR_MODE, .mode = 0700 } };
     struct cairn_result result;
     call(CAIRN_PUT, "d/", 2000000);
-    look_up("d");
-    folder_time_move(&mount, "d", 1);
+    dir_time_touch(&mount, look_up("d"));
     cairn_call(mount.cairn, &chmod, &result);
     finish_all();
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
     /* Another mount's write for an earlier name. */
     start_us = clock_wall_us(&mount);
-    folder_time_move(&mount, "d", 1);
+    dir_time_touch(&mount, look_up("d"));
     call(CAIRN_SETATTR, "d/", start_us - 1000000);
     finish_all();
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
@@ -174,28 +182,29 @@ static void delete_first(void *ctx, const struct cairn_request *request)
     }
 }
 
-static void test_a_deleted_folder_stays_deleted(void **state)
+static void test_a_deleted_directory_stays_deleted(void **state)
 {
     struct cairn *other = fake_cairn_share(mount.cairn);
     call(CAIRN_PUT, "d/", 1000000);
     fake_cairn_hook(mount.cairn, delete_first, other);
-    folder_time_move(&mount, "d", 1);
+    dir_time_touch(&mount, look_up("d"));
     work();
     fake_cairn_hook(mount.cairn, NULL, NULL);
     assert_int_equal(call(CAIRN_GET_META, "d/", 0).status, CAIRN_NOT_FOUND);
     cairn_close(other);
 }
 
-static void test_folders_without_a_record_get_none(void **state)
+static void test_directories_without_a_record_get_none(void **state)
 {
     call(CAIRN_PUT, "users/42", 0);
-    folder_time_move(&mount, "users", 5);
-    folder_time_move(&mount, "", 0);
+    mount.started_us = 1000000;
+    dir_time_touch(&mount, look_up("users"));
+    dir_time_touch(&mount, mount.inodes.root);
     work();
     assert_int_equal(fake_cairn_keys(mount.cairn), 1);
-    assert_true(folder_time_shown(&mount, "users", 5, NULL, 1000000) > 1000000);
-    assert_true(folder_time_shown(&mount, "", 0, NULL, 1000000) > 1000000);
-    assert_false(folder_time_finish(&mount));
+    assert_true(shown_us("users") > 1000000);
+    assert_true(mount_mtime_us(&mount, mount.inodes.root, NULL) > 1000000);
+    assert_false(dir_time_finish(&mount));
 }
 
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
@@ -204,10 +213,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_many_names_cost_one_write),
-        TEST(test_a_time_that_was_set_stays),
+        TEST(test_a_late_write_keeps_the_ctime),
         TEST(test_a_time_that_another_host_sets_stays),
-        TEST(test_a_deleted_folder_stays_deleted),
-        TEST(test_folders_without_a_record_get_none),
+        TEST(test_a_deleted_directory_stays_deleted),
+        TEST(test_directories_without_a_record_get_none),
         TEST(test_a_time_set_before_the_first_write_stays),
         TEST(test_other_changes_of_the_record_keep_nothing),
     };

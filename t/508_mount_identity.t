@@ -1,0 +1,114 @@
+#!/usr/bin/perl
+# Shows that files and directories have an identity: working directories and descriptors follow a
+# rename by another host, and never reach what took the name. Two mounts stand for two hosts. The
+# cases run with and without caching.
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 3);
+my $other = Cairn::Mount->new(source => $cluster->endpoints);
+my ($M, $N, $cases);
+
+# Runs a shell command in $M. Returns its stdout and stderr.
+sub sh {
+    my (undef, $out, $err) = run_command(['sh', '-c', "M=$M; N=$N; cd \$M; $_[0]"], timeout => 60);
+    return $out . $err;
+}
+
+sub exchange { my ($from, $to) = @_; return syscall(316, -100, $from, -100, $to, 2) == 0 }
+sub mode { return sprintf '%o', (stat $_[0])[2] & 0777 }
+
+sub fset_xattr {
+    my ($file, $name, $value) = @_;
+    return syscall(190, fileno $file, $name, $value, length $value, 0) == 0;
+}
+
+for my $option ('ac', 'noac') {
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $option);
+    my $case = sub {
+        my ($name, $code) = @_;
+        ($M, $N) = map { $_->path('case' . ($cases // 0)) } $mount, $other;
+        $cases++;
+        mkdir $M or die "mkdir: $!";
+        subtest "$option: $name" => $code;
+    };
+
+    $case->('rm stays in its directory', sub {
+        is(sh('mkdir cur new; echo old >cur/f; echo new >new/f; cd cur; cat f;'
+                . 'mv $N/cur $N/old; mv $N/new $N/cur; rm f; cat $N/cur/f; ls $N/old'), "old\nnew\n");
+    });
+    $case->('a working directory follows several renames, also of its ancestors', sub {
+        is(sh('mkdir -p a/b z; echo 1 >a/b/f; cd a/b; mv $N/a $N/c; mv $N/c/b $N/c/d; mv $N/c $N/z/e;'
+                . 'cat f; echo 2 >g; mkdir h; ln -s f i; ls $N/z/e/d; ls $N'), "1\nf\ng\nh\ni\nz\n");
+    });
+    $case->('a path leads to the directory that has the name now', sub {
+        is(sh('mkdir cur new; echo old >cur/f; echo new >new/f; cat cur/f;'
+                . 'mv $N/cur $N/old; mv $N/new $N/cur; cat cur/f old/f'), "old\nnew\nold\n");
+    });
+    $case->('a removed working directory does not lead into its successor', sub {
+        is(sh('mkdir d; cd d; rmdir $N/d; mkdir $N/d; echo 1 >$N/d/f;'
+                . '(cat f; rm f; mkdir x; touch y) 2>/dev/null; ls $N/d'), "f\n");
+    });
+    $case->('a descriptor changes its own file only', sub {
+        write_bytes("$M/$_", $_) for 'f', 'g';
+        open my $replaced, '<', "$M/f" or die;
+        open my $renamed, '<', "$M/g" or die;
+        sh('cd $N; mv g h; for f in f g; do echo new >t; chmod 600 t; mv t $f; done');
+        chmod 0666, $replaced;
+        fset_xattr($replaced, 'user.a', 'b');
+        ok(chmod(0640, $renamed), 'fchmod follows a rename') or diag $!;
+        ok(fset_xattr($renamed, 'user.a', 'b'), 'so does fsetxattr') or diag $!;
+        is(join(' ', map { mode("$N/$_") . (xattr("$N/$_", 'user.a') // '') } qw(f g h)), '600 600 640b');
+    });
+    $case->('an open directory lists itself', sub {
+        for my $root ($M, $N) {
+            sh('rm -rf d e; mkdir d; touch d/a');
+            opendir my $directory, "$M/d" or die;
+            sh("cd $root; mv d e; mkdir d; touch d/other");
+            is(join(' ', sort grep { !/^\./ } readdir $directory), 'a');
+        }
+    });
+    $case->('st_ino is the same on both hosts, and survives renames, writes and links', sub {
+        my $before = sh('mkdir d; echo 1 >d/f; stat -c %i d d/f');
+        is(sh('stat -c %i $N/d $N/d/f'), $before);
+        sh('cd $N; echo 2 >d/f; mv d/f d/g; mv d e; ln e/g h');
+        is(sh("cd $_; stat -c %i e h"), $before) for $M, $N;
+    });
+    $case->('tar sees no change in a file with hard links', sub {
+        is(sh('echo 1 >a; ln a b; ln a c; for i in 1 2 3; do tar -c a | cat >/dev/null; done'), '');
+    });
+    $case->('the late write of a directory\'s time leaves its ctime', sub {
+        sh('mkdir d; touch -d @1000000000 d; touch d/a');
+        my $before = sh('stat -c %z $N/d');
+        wait_until('the time to be written', sub { (stat "$N/d")[9] > 1000000000 });
+        is(sh('stat -c %z $N/d'), $before);
+    });
+    $case->('directories are exchanged', sub {
+        sh('mkdir -p a/s b; echo a >a/both; echo b >b/both; touch a/s/x b/y; echo f >f; chmod 700 a');
+        chdir "$M/a" or die;
+        ok(exchange("$N/a", "$N/b"), 'with each other') or diag $!;
+        is(read_bytes('both'), "a\n", 'a working directory follows');
+        chdir '/' or die;
+        is(sh('cat a/both b/both; ls a b/s'), "b\na\na:\nboth\ny\n\nb/s:\nx\n");
+        is(mode("$M/b"), '700');
+        ok(exchange("$M/f", "$M/b"), 'and with a file') or diag $!;
+        is(sh('cat $N/b $N/f/both'), "f\na\n");
+    });
+    $case->('a rename that another host has just done fails', sub {
+        sh('mkdir d; touch f');
+        open my $file, '<', "$M/f" or die;
+        for my $name ('d', 'f') {
+            stat "$M/$name" or die;
+            rename "$N/$name", "$N/$name.new" or die;
+            is(error_of(sub { rename "$M/$name", "$M/$name.new" }), 'ENOENT');
+        }
+    });
+    is($mount->unmount, 0, 'umount');
+}
+is($other->unmount, 0, 'umount');
+done_testing;
