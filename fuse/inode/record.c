@@ -49,9 +49,9 @@ uint64_t meta_yield_mark(const struct cairn_meta *marker)
     return meta_mtime_us(marker) ^ (uint64_t)1 << 62;
 }
 
-bool meta_asks_to_yield(const struct cairn_meta *marker, uint64_t wall_us)
+bool meta_asks_to_yield(const struct cairn_meta *meta, uint64_t wall_us)
 {
-    return key_is_marker(marker) && is_marked(marker) && wall_us < marker->time_us + YIELD_US;
+    return is_marked(meta) && wall_us < meta->time_us + YIELD_US;
 }
 
 uint64_t meta_ctime_us(const struct cairn_meta *meta)

@@ -8,9 +8,10 @@
 #include <string.h>
 
 #include "cache.h"
+#include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
 
-enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2 };
+enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2, YIELD_STEP_US = 10 * 1000 };
 
 /* An empty text stands for the root itself. */
 static int set_path(struct name *name, struct mount *mount)
@@ -285,4 +286,16 @@ bool op_await_rename(struct op *op, const struct inode *directory, op_step again
         op_queue_wait(op, &op->mount->rename_waiters, OP_UNTIL_KILLED, again);
     }
     return directory != NULL;
+}
+
+bool op_yield(struct op *op, const struct cairn_meta *meta, op_step again)
+{
+    /* A clock that is behind must not make the operation wait for ever. */
+    bool yields = meta_asks_to_yield(meta, clock_wall_us(op->mount)) &&
+                  clock_now_us() < op->started_us + (uint64_t)op->mount->timeout_ms * 1000;
+    if (yields) {
+        op->ends_us += YIELD_STEP_US;
+        op_sleep(op, YIELD_STEP_US, again);
+    }
+    return yields;
 }

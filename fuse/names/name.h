@@ -57,5 +57,8 @@ size_t name_check_directory(const struct name *name, struct mount *mount, struct
 /* If this mount is renaming the directory or one above it, waits for that and returns true. Writes
  * into the directory would otherwise make the rename start again and again. */
 bool op_await_rename(struct op *op, const struct inode *directory, op_step again);
+/* If another mount is renaming this record and asks for a pause (meta_asks_to_yield), waits a moment
+ * and returns true. */
+bool op_yield(struct op *op, const struct cairn_meta *meta, op_step again);
 
 #endif

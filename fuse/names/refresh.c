@@ -13,7 +13,6 @@
 #include "fuse/op/errors.h"
 
 enum {
-    YIELD_STEP_US = 10 * 1000,
     BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
     ATTEMPTS_MAX = 32,
 };
@@ -64,12 +63,8 @@ static void conclude(struct op *op, struct refresh *self, int error)
     if (is_missing) {
         inode->stale_until_us = inode->told_until_us;
     }
-    /* Every path walk into a directory asks for its attributes, so this is where writers yield. A
-     * clock that is behind must not make them wait for ever. */
-    if (error == 0 && meta_asks_to_yield(&inode->meta, clock_wall_us(op->mount)) &&
-        now_us < op->started_us + (uint64_t)op->mount->timeout_ms * 1000) {
-        op->ends_us += YIELD_STEP_US;
-        op_sleep(op, YIELD_STEP_US, refresh_again);
+    /* Every path walk into a directory asks for its attributes, so this is where writers yield. */
+    if (error == 0 && inode->is_directory && op_yield(op, &inode->meta, refresh_again)) {
         op->awaited = self;
         return;
     }

@@ -55,13 +55,22 @@ static bool is_outdated(const struct cairn_result *result)
 
 static void unlink_found(struct op *op, int error);
 
+static void unlink_find(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        op_find_name(op, &OP_STATE(struct removal, op)->name, unlink_found);
+    }
+}
+
 static void unlink_deleted(struct op *op, struct cairn_result *result)
 {
     struct removal *self = OP_STATE(struct removal, op);
     if (is_outdated(result) ||
         (result->status == 0 && !result->existed && !self->parent.needs_marker)) {
         release(self);
-        op_find_name(op, &self->name, unlink_found);
+        unlink_find(op, 0);
         return;
     }
     if (result->status != 0) {
@@ -121,6 +130,9 @@ static void unlink_found(struct op *op, int error)
         op_fail(op, error != 0 ? error : name->found.kind == RESOLVE_NONE ? ENOENT : EISDIR);
         return;
     }
+    if (op_yield(op, &name->found.value_meta, unlink_find)) {
+        return;
+    }
     struct inode *inode = name_match(name, op->mount);
     self->inode = inode != NULL ? inode_ref(inode) : NULL;
     bool is_last = !name_is_link(name) || name->locate.linked.count <= 1;
@@ -130,12 +142,10 @@ static void unlink_found(struct op *op, int error)
 static void unlink_begin(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
-    if (error != 0) {
-        op_fail(op, error);
-    } else if (name_guess(&self->name, op->mount) && self->name.found.kind == RESOLVE_FILE) {
+    if (error == 0 && name_guess(&self->name, op->mount) && self->name.found.kind == RESOLVE_FILE) {
         unlink_found(op, 0);
     } else {
-        op_find_name(op, &self->name, unlink_found);
+        unlink_find(op, error);
     }
 }
 

@@ -412,11 +412,23 @@ static void take_inode(struct side *side, struct mount *mount)
     side->inode = inode != NULL ? inode_ref(inode) : NULL;
 }
 
+static void yielded(struct op *op, int error)
+{
+    if (!has_failed(op, error)) {
+        again(OP_STATE(struct rename, op));
+    }
+}
+
+static bool yields(struct op *op, const struct name *name)
+{
+    return name->found.kind == RESOLVE_FILE && op_yield(op, &name->found.value_meta, yielded);
+}
+
 static void target_found(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
     const struct name *target = &self->to.name;
-    if (has_failed(op, error)) {
+    if (has_failed(op, error) || yields(op, &self->from.name) || yields(op, target)) {
         return;
     }
     take_inode(&self->to, op->mount);

@@ -1,4 +1,4 @@
-/* The extended attributes of one file: the key where they stand, and their bytes. ops_xattr.c says why they have a record of their own. */
+/* The extended attributes of one file: the key where they stand, and their bytes. fuse/ops/xattr.c says why they have a record of their own. */
 #ifndef FUSE_XATTR_LIST_H
 #define FUSE_XATTR_LIST_H
 
