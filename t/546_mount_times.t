@@ -105,5 +105,13 @@ for name, what in ('/a', a), ('/b', b), ('/c', c): open(m + name, 'wb').write(wh
 print(has('/a', a), has('/b', b), swap('/a', '/b'), has('/a', b), has('/b', a), swap('/c', '/a'), has('/a', c), has('/c', b))
 P
 is(py("open(n + '/c', 'ab').write(b'more'); os.truncate(m + '/b', 5); print(os.path.getsize(m + '/c') - (17 << 20), os.path.getsize(n + '/b'))"), "4 5\n", 'and can be changed on');
+is(py(<<'P'), "0 True\n", 'so do directories with large files of the same names');
+import ctypes
+values = {d + f: os.urandom(9 << 20) for d in ('/x', '/y') for f in ('/1', '/2')}
+for d in '/x', '/y': os.mkdir(m + d)
+for name, what in values.items(): open(m + name, 'wb').write(what)
+print(ctypes.CDLL(None).renameat2(-100, (m + '/x').encode(), -100, (m + '/y').encode(), 2),
+      all(open(n + to + f, 'rb').read() == values[was + f] for was, to in (('/x', '/y'), ('/y', '/x')) for f in ('/1', '/2')))
+P
 
 done_testing;

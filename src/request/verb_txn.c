@@ -157,8 +157,8 @@ struct moving {
          * key */
         taken;
     struct span
-        /* when two keys are swapped: the reference that the first item removed, which the last item
-         * must put */
+        /* when two keys are swapped: the reference that the first put replaced, which the
+         * last one must store */
         owed;
 };
 
@@ -175,12 +175,12 @@ static bool gives_reference(const struct batch_item *item)
  * directly followed by a delete or put of the old key on the condition that it still holds that
  * reference. Every chunk thus has exactly one owner (L1 in store/store_large.c). */
 static int judge_reference(const struct request *request, const struct batch_item *item,
-                           bool is_first, struct moving *moving)
+                           struct moving *moving)
 {
     struct reference reference;
     uint32_t level = request->host->groups->topology->feature_level;
     bool is_put = item->attributes.form != FORM_INLINE, gives = gives_reference(item);
-    bool is_owed = gives && is_first && is_put;
+    bool is_owed = gives && is_put && moving->taken.data == NULL && moving->owed.data == NULL;
     if ((gives && item->kind == BATCH_PUT && level < LEVEL_NAMES) ||
         (!is_owed && gives != (moving->taken.data != NULL)) ||
         (!is_owed && gives && !span_equal(item->expected, moving->taken))) {
@@ -188,6 +188,9 @@ static int judge_reference(const struct request *request, const struct batch_ite
     }
     moving->owed = is_owed ? item->expected : moving->owed;
     moving->taken = is_put ? item->value : (struct span){ 0 };
+    if (is_put && span_equal(moving->taken, moving->owed)) {
+        *moving = (struct moving){ 0 }; /* the swap is complete, and other items may follow */
+    }
     bool may_be =
         item->kind == BATCH_PUT && item->attributes.form == FORM_MOVED && level >= LEVEL_LARGE;
     return !is_put || (may_be && reference_unpack(item->value, &reference)) ? 0 : ERR_BAD_REQUEST;
@@ -207,7 +210,7 @@ static int divide(struct request *request, struct span payload, struct division 
             return ERR_BAD_REQUEST;
         }
         int status = judge_item(request, &item);
-        status = status ? status : judge_reference(request, &item, out->count == 0, &moving);
+        status = status ? status : judge_reference(request, &item, &moving);
         if (status != 0) {
             return status;
         }
