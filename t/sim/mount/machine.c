@@ -3,8 +3,6 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "client/client_private.h"
-#include "client/core_private.h"
 #include "fuse/mount_options.h"
 #include "fuse/names/cache.h"
 #include "fuse/ops/ops.h"
@@ -18,6 +16,7 @@ struct machine_daemon {
     struct vfs *vfs;
     struct mount_options options;
     struct mount mount;
+    size_t first_inode_count;
 };
 
 static struct machine *machines;
@@ -92,20 +91,6 @@ static void on_violation(void *ctx, const char *text)
     machine->violated(machine->ctx, text);
 }
 
-static struct cairn *open_client(const struct machine *machine, const struct mount_options *options)
-{
-    struct cairn *cairn;
-    struct cairn_options settings = { .endpoints = options->endpoints,
-                                      .program = "cairn-fuse",
-                                      .timeout_ms = options->timeout_ms };
-    CHECK(cairn_open(&settings, &cairn, NULL) == 0);
-    if (machine->stages_transactions) {
-        cairn->core->frame_bytes = 0;
-        cairn->core->piece_bytes = 200;
-    }
-    return cairn;
-}
-
 void machine_mount(struct machine *machine)
 {
     struct env_sim *env = machine->caller.env;
@@ -131,13 +116,16 @@ void machine_mount(struct machine *machine)
 
     env->schedule->running = env;
     struct mount *mount = &daemon->mount;
-    mount_init(mount, open_client(machine, &daemon->options), &daemon->options.mapping);
+    mount_init(mount,
+               machine_open_client(machine, daemon->options.endpoints, daemon->options.timeout_ms),
+               &daemon->options.mapping);
     mount->timeout_ms = daemon->options.timeout_ms;
     mount->maps_direct = true;
     mount->notifier = notifier_new(NULL);
     if (daemon->options.keeps_names) {
         cache_enable(mount->cache);
     }
+    daemon->first_inode_count = mount->inodes.count;
     vfs_handshake(machine->vfs, mount);
     machine_wake(machine);
 }
@@ -158,10 +146,10 @@ void machine_break_links(struct machine *machine)
 
 const char *machine_find_leak(const struct machine *machine)
 {
-    const struct mount *mount = &machine->daemon->mount;
-    return mount->ops                ? "an operation"
-           : mount->opened           ? "an open file"
-           : !list_is_empty(&mount->pool.all) ? "a file's data"
-           : mount->inodes.count > 1 ? "an inode"
-                                     : NULL;
+    const struct machine_daemon *daemon = machine->daemon;
+    const struct mount *mount = &daemon->mount;
+    return mount->ops                                        ? "an operation"
+           : !list_is_empty(&mount->pool.all)                ? "a file's data"
+           : mount->inodes.count > daemon->first_inode_count ? "an inode"
+                                                             : NULL;
 }

@@ -40,4 +40,8 @@ void machine_wake(struct machine *machine);
 /* Once the kernel has closed and forgotten everything: what the daemon still holds, or NULL. */
 const char *machine_find_leak(const struct machine *machine);
 
+/* machine_sockets.c: the daemon's handle of the client library. */
+struct cairn *machine_open_client(const struct machine *machine, const char *endpoints,
+                                  uint32_t timeout_ms);
+
 #endif

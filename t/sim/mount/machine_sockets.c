@@ -3,7 +3,24 @@
 #include "client/transport/sockets.h"
 
 #include "base/check.h"
+#include "client/client_private.h"
+#include "client/core_private.h"
 #include "sim/mount/machine.h"
+
+struct cairn *machine_open_client(const struct machine *machine, const char *endpoints,
+                                  uint32_t timeout_ms)
+{
+    struct cairn *cairn;
+    struct cairn_options options = { .endpoints = endpoints,
+                                     .program = "cairn-fuse",
+                                     .timeout_ms = timeout_ms };
+    CHECK(cairn_open(&options, &cairn, NULL) == 0);
+    if (machine->stages_transactions) {
+        cairn->core->frame_bytes = 0;
+        cairn->core->piece_bytes = 200;
+    }
+    return cairn;
+}
 
 static struct caller *caller_of(const struct sockets *sockets)
 {
