@@ -239,14 +239,14 @@ int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t 
     return 0;
 }
 
-struct fingerprint buffer_fingerprint(const struct buffer *buffer)
+struct buffer_digest buffer_fingerprint(const struct buffer *buffer)
 {
     bool is_small = buffer->content == NULL;
-    return (struct fingerprint){ is_small, buffer->size,
+    return (struct buffer_digest){ is_small, buffer->size,
                                  is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
 }
 
-bool fingerprint_begins(const struct fingerprint *fingerprint, const struct cairn_result *result)
+bool fingerprint_begins(const struct buffer_digest *fingerprint, const struct cairn_result *result)
 {
     return fingerprint->is_known && result->meta.attributes.form != CAIRN_LARGE &&
            result->value_size >= fingerprint->size &&

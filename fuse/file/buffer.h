@@ -37,7 +37,7 @@ struct buffer {
 };
 
 /* Identifies a small value. */
-struct fingerprint {
+struct buffer_digest {
     bool is_known;
     uint64_t size, hash;
 };
@@ -61,8 +61,8 @@ int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64
 int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t *offset);
 
 /* Unknown for a large file. */
-struct fingerprint buffer_fingerprint(const struct buffer *buffer);
+struct buffer_digest buffer_fingerprint(const struct buffer *buffer);
 /* Whether the value of a GET is small and begins with the bytes of the fingerprint. */
-bool fingerprint_begins(const struct fingerprint *fingerprint, const struct cairn_result *result);
+bool fingerprint_begins(const struct buffer_digest *fingerprint, const struct cairn_result *result);
 
 #endif

@@ -211,7 +211,7 @@ static void send(struct data *data)
         read_rival(data);
         return;
     }
-    task->sent = (struct fingerprint){ .size = UINT64_MAX };
+    task->sent = (struct buffer_digest){ .size = UINT64_MAX };
     if (request.verb == CAIRN_PUT) {
         task->sent = buffer_fingerprint(&data->buffer);
         request.value = data->buffer.bytes;

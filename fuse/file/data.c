@@ -230,7 +230,7 @@ void data_adopt(struct data *data, uint64_t base_size)
     task->other = (struct buffer){ .owner = &data->owner };
     data->meta = task->other_meta;
     data->base_version = data->meta.version;
-    data->base = (struct fingerprint){ .size = base_size };
+    data->base = (struct buffer_digest){ .size = base_size };
     data->is_loaded = true;
     data->is_outdated = data->is_created = data->is_new = false;
     data->unknown_count = 0;

@@ -54,7 +54,7 @@ struct data {
     bool is_loaded;
     bool is_outdated; /* another version is known to exist */
     uint64_t base_version; /* 0: unknown, as after a rename */
-    struct fingerprint base; /* its size always; its hash from the first edit on */
+    struct buffer_digest base; /* its size always; its hash from the first edit on */
 
     struct changes changes; /* since the base */
     uint64_t changed_us;    /* wall clock of the last unstored write; else 0 */
@@ -80,7 +80,7 @@ struct data {
     bool is_pumping;
     uint32_t blocked_appends;
     struct op_queue progress; /* operations that got EAGAIN */
-    struct fingerprint unknown[DATA_UNKNOWN_MAX];
+    struct buffer_digest unknown[DATA_UNKNOWN_MAX];
     unsigned unknown_count;
 };
 

@@ -16,7 +16,7 @@ struct task {
     bool has_outdated_note;
     /* A put in flight. */
     bool is_sending;
-    struct fingerprint sent;
+    struct buffer_digest sent;
     struct changes recent; /* since it was sent */
     /* Another version, while it is compared with the buffer or gets the buffer's changes. */
     struct buffer other;
