@@ -104,9 +104,8 @@ static void counter_step(void *state, struct actor *actor)
         return;
     }
     actor_pause(actor);
-    least = counters->acknowledged[number];
     if (has_succeeded(actor, set_lock(counters, file, number, true))) {
-        least = actor->run->is_calm ? counters->acknowledged[number] : least;
+        least = counters->acknowledged[number];
         count = increment(counters, actor, file, number, least);
         /* The write is stored by fsync, by the unlock, or by the close that ends the lock. */
         uint64_t way = random_below(&actor->random, 3);

@@ -12,6 +12,7 @@
 struct spare {
     /* For each actor: since when its file certainly exists; 0: it has none. */
     uint64_t since_us[RUN_ACTORS_MAX];
+    uint64_t removed_us; /* when the last rmdir succeeded */
 };
 
 static const char directory[] = "/spare/d";
@@ -25,6 +26,7 @@ static void remove_directory(struct spare *spare, struct actor *actor)
 {
     uint64_t began_us = run_now_us(actor->run);
     int result = vfs_rmdir(&actor->process, directory);
+    spare->removed_us = result == 0 ? run_now_us(actor->run) : spare->removed_us;
     if (result != -ENOTEMPTY && !is_lost_race(result)) {
         actor_expect(actor, result, "rmdir");
     }
@@ -49,12 +51,15 @@ static void use_file(struct spare *spare, struct actor *actor)
     }
     *since_us = run_now_us(actor->run);
     actor_pause(actor);
+    uint64_t began_us = run_now_us(actor->run);
     result = vfs_stat(&actor->process, path, &attr);
     *since_us = 0;
-    if (result == 0 && attr.st_size == 4) {
+    bool is_cut = result == 0 && attr.st_size != 4;
+    /* An rmdir that succeeds makes its kernel refuse the calls that are inside the directory. */
+    if (result == 0 || (result == -ENOENT && spare->removed_us >= began_us)) {
         result = vfs_unlink(&actor->process, path);
     }
-    if (result == -ENOENT || (result == 0 && attr.st_size != 4)) {
+    if (result == -ENOENT || is_cut) {
         run_fail(actor->run, "an acknowledged file is lost: %s", path);
     } else if (result != -ESTALE) {
         actor_expect(actor, result, "removing a file");
