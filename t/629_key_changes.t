@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster;
+use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
 use Digest::MD5 qw(md5_hex);
 use JSON::PP qw(decode_json);
@@ -44,6 +44,12 @@ my $session = $postgres->session;
 $session->ask($_) for 'BEGIN', rename_sql('old', 'late'), 'SELECT count(*) FROM t';
 $cluster->cairn('put', 'old', 'of another');
 like($session->ask('COMMIT'), qr/40001/, 'who has changed the row meanwhile is heard of');
+
+my @file_ids = (($ENV{BUILD} // 'build') . '/t/file_ids', $cluster->endpoints);
+run_command([ @file_ids, 'row' ]);
+sql('BEGIN;' . rename_sql('row', 'row2') . "INSERT INTO t VALUES ('row', 'new'); COMMIT");
+my ($exit, @said) = run_command([ @file_ids, 'row-moved' ]);
+is($exit, 0, 'the file id moves too, and leaves a forwarding note') or diag @said;
 
 # --- Hard links
 make(map { { key => "names/$_", %private, link => '00000000000000aa' } } qw(a b c));

@@ -286,7 +286,10 @@ int store_notes_plan(struct store_replica *replica, struct span items, uint64_t 
     CHECK(!plan->places);
     plan->places = mem_try_zalloc(env_gate(replica->store->config.env, MEM_STORE),
                                   sizeof *plan->places * 2 * NOTE_BUCKETS);
-    int rc = plan->places ? 0 : refuse_starved(err);
+    if (!plan->places) {
+        return refuse_starved(err);
+    }
+    int rc = 0;
     struct batch_item item;
     while (rc == 0 && batch_next(&items, &item)) {
         rc = batch_is_note(&item) ? plan_item(replica, plan, &item, time, err) : 0;

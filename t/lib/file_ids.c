@@ -7,6 +7,8 @@
  *   file_ids ENDPOINTS restored      a restored copy of those records has no ids
  *   file_ids ENDPOINTS users A B     with the token files of a user who may write pub/ and one who
  *                                    may write pub/ and secret/
+ *   file_ids ENDPOINTS row           stores "row" with an id, for t/629_key_changes.t
+ *   file_ids ENDPOINTS row-moved     it is now "row2", and another row has its key
  *   file_ids ENDPOINTS old           the cluster is below feature level 13
  *
  * Exits with 1 if a check fails. */
@@ -448,7 +450,7 @@ static void check_old_cluster(void)
 int main(int argc, char **argv)
 {
     if (argc < 3) {
-        fprintf(stderr, "usage: file_ids ENDPOINTS basic|cluster|kept|restored|users A B|old\n");
+        fprintf(stderr, "usage: file_ids ENDPOINTS MODE\n");
         return 2;
     }
     struct cairn *own;
@@ -463,6 +465,12 @@ int main(int argc, char **argv)
         check_directory_notes();
     } else if (strcmp(argv[2], "kept") == 0) {
         check_kept_notes();
+    } else if (strcmp(argv[2], "row") == 0) {
+        is(put("row", 51), 0, "a row with an id is stored");
+    } else if (strcmp(argv[2], "row-moved") == 0) {
+        is((int64_t)meta_of("row2").id, 51, "the row has kept its id");
+        is((int64_t)meta_of("row").id, 0, "the row in its place does not share it");
+        is_text(follow("row", 51, NULL, 0), "row2", "a note leads to it");
     } else if (strcmp(argv[2], "restored") == 0) {
         is((int64_t)(meta_of("log").id | meta_of("a/large").id), 0, "no id was restored");
     }
