@@ -242,7 +242,7 @@ static int copy_changes(struct data *data)
         return buffer_copy(to, from, &task->offset, from->size,
                            task->other_meta.size - data->base.size);
     }
-    CHECK(data->changes.kind == DATA_PATCHED);
+    CHECK(data->changes.ranges.count > 0);
     for (; task->range < data->changes.ranges.count; task->range++) {
         struct range range = data->changes.ranges.items[task->range];
         task->offset = task->offset > range.start ? task->offset : range.start;

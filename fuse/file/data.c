@@ -339,7 +339,8 @@ static int known_answer(struct data *data, enum data_goal goal)
         return data_is_ready(data) ? 0 : -1;
     }
     /* A blank file must not hide one that another host has stored. */
-    return data->changes.kind != DATA_CLEAN && !data_is_blank(data) ? 0 : -1;
+    return data->changes.kind == DATA_CLEAN || data_is_mergeable(data) || data_is_blank(data) ? -1
+                                                                                              : 0;
 }
 
 void data_pump(struct data *data)
@@ -605,6 +606,13 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
         data_merge_attributes(&data->task->recent.attributes, attributes); /* I2 */
     }
     writeback_note_change(data);
+}
+
+void data_forbid_merge(struct data *data)
+{
+    if (data->changes.kind == DATA_PATCHED) {
+        data->changes.kind = DATA_EDITED;
+    }
 }
 
 void data_abandon(struct data *data)

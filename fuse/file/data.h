@@ -52,8 +52,8 @@ struct data {
     struct buffer_owner owner;
     struct buffer buffer;
     bool is_loaded;
-    bool is_outdated; /* another version is known to exist */
-    uint64_t base_version; /* 0: unknown, as after a rename */
+    bool is_outdated;          /* another version is known to exist */
+    uint64_t base_version;     /* 0: unknown, as after a rename */
     struct buffer_digest base; /* its size always; its hash from the first edit on */
 
     struct changes changes; /* since the base */
@@ -115,6 +115,13 @@ static inline bool data_is_changed(const struct data *data)
     return data != NULL && (data->is_local || data_is_dirty(data));
 }
 
+/* Whether the changes can be applied to another client's version. */
+static inline bool data_is_mergeable(const struct data *data)
+{
+    return data_is_dirty(data) && !data->is_conflicted &&
+           (data->changes.kind == DATA_APPENDED || data->changes.kind == DATA_PATCHED);
+}
+
 /* Whether the bytes can be used without data_load. */
 static inline bool data_is_ready(const struct data *data)
 {
@@ -139,7 +146,7 @@ uint64_t data_bytes_max(const struct mount *mount);
 
 enum data_goal {
     DATA_LOAD,    /* make the data ready; ESTALE if the file is gone */
-    DATA_REFRESH, /* the same with the newest version, unless there are changes (load.c) */
+    DATA_REFRESH, /* the same with the newest version, unless changes prevent that (load.c) */
     DATA_COMMIT,  /* store the changes durably (commit.c) */
 };
 
@@ -178,6 +185,8 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
 void data_note_version(struct data *data);
 /* The file is gone. The inode is detached, and readers keep what they have. */
 void data_lose_name(struct data *data);
+/* A lock ends although its changes are not stored. They must not be merged into later versions. */
+void data_forbid_merge(struct data *data);
 /* Drops changes that cannot be stored. The descriptions that made them get ESTALE from now on. */
 void data_abandon(struct data *data);
 

@@ -6,8 +6,9 @@
  *   only readers   They keep their bytes, so that none of them reads parts of two versions. They
  *                  follow a value that begins with those bytes, as tail -f expects. Otherwise the
  *                  file loses its name on this host.
- *   writers too    The newest version replaces the bytes, unless they have changes. Changes meet
- *                  it at the commit.
+ *   writers too    The newest version replaces the bytes, unless they have changes. Appends and
+ *                  patches are committed, which merges them into it. Other changes meet it at their
+ *                  own commit.
  */
 #include "task.h"
 
@@ -27,7 +28,8 @@ static void value_read(void *arg, struct cairn_result *result);
 static void record_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
-    if (data_is_found(data, result) && result->meta.version != data->base_version) {
+    if (data_is_found(data, result) && result->meta.version != data->base_version &&
+        !data_is_mergeable(data)) {
         task_submit(data, (struct cairn_request){ .verb = CAIRN_GET }, value_read);
     } else {
         value_read(data, result);
@@ -43,7 +45,7 @@ static bool read_cache(struct data *data)
         return false;
     }
     struct cairn_result result = { .meta = *record };
-    if (!data->is_loaded || record->version != data->base_version) {
+    if (!data->is_loaded || (record->version != data->base_version && !data_is_mergeable(data))) {
         const void *bytes = result.meta.size == 0 ? ""
                                                   : cache_value(cache, data->key, data->key_size,
                                                                 result.meta.version);
@@ -65,7 +67,7 @@ void load_start(struct data *data)
     if (data->task->attempts++ == ATTEMPTS_MAX) {
         task_end(data, EBUSY);
     } else if (data->task->attempts > 1 || !read_cache(data)) {
-        bool needs_value = !data->is_loaded || data->is_outdated;
+        bool needs_value = !data_is_ready(data);
         task_submit(data,
                     (struct cairn_request){ .verb = needs_value ? CAIRN_GET : CAIRN_GET_META },
                     needs_value ? value_read : record_read);
@@ -156,12 +158,21 @@ static bool may_rebind(const struct data *data, const struct cairn_result *resul
 static void value_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
-    if (is_overtaken(data)) {
+    if (is_overtaken(data) && !data_is_mergeable(data)) {
         task_end(data, 0);
     } else if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
         task_end(data, data_errno(result->status));
     } else if (data_follow_inode(data)) {
         load_start(data);
+    } else if (data_is_mergeable(data)) {
+        bool is_base = data->is_created
+                           ? result->status == CAIRN_NOT_FOUND
+                           : result->status == 0 && result->meta.version == data->base_version;
+        if (is_base) {
+            task_end(data, 0);
+        } else {
+            commit_start(data);
+        }
     } else if (data->is_created) {
         check_blank(data, result);
     } else if (!data_is_found(data, result) && !may_rebind(data, result)) {

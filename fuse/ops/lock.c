@@ -254,12 +254,15 @@ static void take_refreshed(struct op *op, int error)
     }
 }
 
-/* If earlier changes could not be stored, close will report that. */
+/* If earlier changes have met a conflict, their writer hears of it at its close. */
 static void take_stored(struct op *op, int error)
 {
     struct data *data = OP_STATE(struct locking, op)->data;
     if (data->is_conflicted) {
         data_abandon(data); /* the holder must not read changes that will never be stored */
+    } else if (error != 0 && data_is_dirty(data)) {
+        op_fail(op, error); /* nor a version that may be outdated */
+        return;
     }
     op_data(op, data, DATA_REFRESH, take_refreshed);
 }
@@ -345,6 +348,9 @@ static void release_stored(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
     self->error = error;
+    if (error != 0) {
+        data_forbid_merge(self->data);
+    }
     ask(self, wake, released);
 }
 
@@ -488,6 +494,9 @@ struct last_release {
 static void release_last(void *arg, int error)
 {
     struct last_release *last = arg;
+    if (error != 0) {
+        data_forbid_merge(last->data);
+    }
     for (int is_flock = 0; is_flock < 2; is_flock++) {
         struct lock_wish wish = { .file = last->place, .verb = LOCK_RELEASE };
         wish.lock = (struct lock){ .owner = is_flock ? last->flock_owner : last->range_owner,

@@ -123,15 +123,6 @@ static void open_refreshed(struct op *op, int error)
     }
 }
 
-static void open_refresh(struct op *op, int error)
-{
-    struct data *data = OP_STATE(struct open, op)->data;
-    if (data->is_conflicted) {
-        data_abandon(data);
-    }
-    op_data(op, data, DATA_REFRESH, open_refreshed);
-}
-
 void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct mount *mount = mount_of(request);
@@ -160,15 +151,14 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     int access = file->flags & O_ACCMODE;
     /* Without a cache, the lookup just before has refreshed a file that has readers. */
     bool is_fresh = !cache_is_enabled(mount->cache) && data_is_held(data) && data_is_ready(data);
-    bool has_mergeable_changes =
-        data->changes.kind == DATA_APPENDED || data->changes.kind == DATA_PATCHED;
     if (access != O_RDONLY && !cairn_may_write(mount->cairn, data->key, data->key_size)) {
         op_fail(&self->op, EACCES); /* few programs would notice an error from close */
     } else if (sees_draft || is_fresh || (access == O_WRONLY && !(file->flags & O_APPEND))) {
         open_reply(&self->op, 0); /* most writers truncate next; else the first write loads */
-    } else if (access != O_WRONLY && has_mergeable_changes && !data_is_current(data)) {
-        op_data(&self->op, data, DATA_COMMIT, open_refresh); /* to show other hosts' changes too */
     } else {
-        open_refresh(&self->op, 0);
+        if (data->is_conflicted) {
+            data_abandon(data);
+        }
+        op_data(&self->op, data, DATA_REFRESH, open_refreshed);
     }
 }

@@ -909,6 +909,37 @@ static void test_patches_are_applied_to_a_newer_version(void **state)
     assert_int_equal(commit(world), ESTALE);
 }
 
+static void test_patches_are_not_merged_after_their_lock_has_ended(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "k", "0");
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
+    assert_int_equal(write_as(world, DATA_PATCHED, 0, "1"), 0);
+    data_forbid_merge(world->data);
+    put(world->other, "k", "2");
+    assert_int_equal(write_as(world, DATA_PATCHED, 0, "3"), 0);
+    assert_int_equal(commit(world), ESTALE);
+    assert_stored(world, "k", "2");
+}
+
+static void test_a_refresh_merges_unstored_appends_only_if_necessary(void **state)
+{
+    struct world *world = *state;
+    int answer = UNANSWERED;
+    put(world->other, "log", "1");
+    open_key(world, "log");
+    assert_int_equal(refresh(world), 0);
+    put(world->other, "log", "12");
+    data_request(world->data, DATA_REFRESH, answered, &answer);
+    assert_int_equal(append_text(world, "3"), 0);
+    settle(world, &answer);
+    assert_bytes(world->data, "123");
+    assert_int_equal(append_text(world, "4"), 0);
+    assert_int_equal(refresh(world), 0);
+    assert_stored(world, "log", "123");
+}
+
 static void test_ranges_are_merged(void **state)
 {
     static const struct range added[] = { { 20, 30 }, { 0, 5 }, { 40, 50 },
@@ -1000,6 +1031,8 @@ int main(void)
         TEST(test_a_change_takes_back_a_set_time),
         TEST(test_a_local_file_is_never_stored),
         TEST(test_patches_are_applied_to_a_newer_version),
+        TEST(test_patches_are_not_merged_after_their_lock_has_ended),
+        TEST(test_a_refresh_merges_unstored_appends_only_if_necessary),
         TEST(test_ranges_are_merged),
         TEST(test_only_appends_and_replacements_continue_under_the_name),
     };
