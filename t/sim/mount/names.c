@@ -286,7 +286,12 @@ static void visit_truncate(struct visit *visit)
 {
     char path[RUN_PATH_BYTES];
     visit_begin(visit, true);
+    struct group *group = visit_group(visit);
+    ptrdiff_t host = visit->actor->machine - visit->names->run->machines;
+    group->truncating[host]++;
     int result = vfs_truncate(&visit->actor->process, visit_path(visit, visit->name, path), 0);
+    group->truncating[host] -= !run_is_outage(result);
+    group->truncated_us[host] = run_now_us(visit->names->run);
     if (result == 0 || run_is_outage(result)) {
         visit_record(visit, result, ORDER_PUT, visit->name, 0, NAMES_EMPTY);
     } else {
@@ -432,6 +437,7 @@ static void names_client_step(void *state, struct actor *actor)
         record_removal(&visit, result);
     } else {
         uint16_t value = is_implicit ? NAMES_EMPTY : names_make(names, bytes);
+        names->is_plain[value] = visit.kind == GROUP_SPOOL;
         result = actor_request(actor, CAIRN_PUT, path, bytes, names_size_of(names, value), NULL);
         visit_record(&visit, result, ORDER_PUT, visit.name, 0, value);
     }

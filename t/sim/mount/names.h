@@ -37,6 +37,8 @@ struct group {
     uint32_t unknown_count;
     uint32_t changing; /* changes in progress or with an unknown outcome */
     uint64_t changed_us;
+    uint64_t truncated_us[RUN_MACHINES_MAX]; /* when a host's last truncate(2) ended */
+    uint32_t truncating[RUN_MACHINES_MAX];   /* in progress or with an unknown outcome */
 };
 
 struct directory {
@@ -54,6 +56,9 @@ struct names {
     uint32_t fixed_percent, top_percent, edit_percent, link_percent;
     uint32_t kind_weights[GROUP_KINDS];
     uint16_t next_value;
+    /* The host that may still be trying to store the value after a failed close, or NULL. */
+    const struct machine *unstored_on[NAMES_VALUES_MAX + RUN_ACTORS_MAX];
+    bool is_plain[NAMES_VALUES_MAX + RUN_ACTORS_MAX]; /* the value came from a plain put */
     uint32_t base_bytes;
 };
 

@@ -266,6 +266,7 @@ void visit_overwrite(struct visit *visit)
     int result =
         actor_write_file(visit->actor, visit_path(visit, visit->name, path),
                          O_WRONLY | O_CREAT | O_TRUNC, bytes, names_size_of(visit->names, value));
+    visit->names->unstored_on[value] = run_is_outage(result) ? visit->actor->machine : NULL;
     if (actor_expect(visit->actor, result, "overwriting a file") || run_is_outage(result)) {
         visit_record(visit, result, ORDER_PUT, visit->name, 0, value);
     }

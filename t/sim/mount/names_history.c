@@ -86,19 +86,39 @@ void visit_record(struct visit *visit, int result, enum order_kind kind, uint8_t
               (struct order_op){ .kind = kind, .name = name, .other = other, .value = value });
 }
 
-void visit_record_read(struct visit *visit, int result, uint16_t value)
-{
-    if (result >= 0 || result == -ENOENT) {
-        visit_record(visit, 0, ORDER_READ, visit->name, 0, result >= 0 ? value : 0);
-    } else {
-        visit_refused(visit, result, "a read");
-    }
-}
-
 static bool has_changed(const struct group *group, const struct visit *visit)
 {
     uint32_t own = visit->is_change && group == visit_group(visit);
     return group && (group->changing > own || group->changed_us >= visit->began_us);
+}
+
+/* A truncation, and a file whose close failed, show on their own host before they are stored. */
+static bool is_unstored(const struct visit *visit, uint16_t value)
+{
+    const struct group *group = visit_group(visit);
+    const struct machine *machine = visit->actor->machine;
+    if (!machine || value != NAMES_EMPTY) {
+        return machine && value < visit->names->next_value &&
+               visit->names->unstored_on[value] == machine;
+    }
+    ptrdiff_t host = machine - visit->names->run->machines;
+    return group->truncating[host] > 0 || group->truncated_us[host] >= visit->began_us;
+}
+
+void visit_record_read(struct visit *visit, int result, uint16_t value)
+{
+    if (result == -ENOENT) {
+        visit_record(visit, 0, ORDER_READ, visit->name, 0, 0);
+    } else if (result < 0) {
+        visit_refused(visit, result, "a read");
+    } else if (value < visit->names->next_value && visit->names->is_plain[value] &&
+               has_changed(visit_group(visit), visit)) {
+        /* A plain put overwrites a file in place, perhaps after the file was found and renamed. */
+        visit_record(visit, 0, ORDER_EXISTS, visit->name, 0, 0);
+        visit_record(visit, 0, ORDER_ANYWHERE, visit->name, 0, value);
+    } else if (!is_unstored(visit, value)) {
+        visit_record(visit, 0, ORDER_READ, visit->name, 0, value);
+    }
 }
 
 /* A disk never returns these errors. The mount may, if it lost a race against a change. */

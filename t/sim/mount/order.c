@@ -36,8 +36,9 @@ struct event {
 
 const char *order_kind_name(enum order_kind kind)
 {
-    static const char *const names[] = { "read",   "exists", "one-absent", "put",      "create",
-                                         "delete", "move",   "move-new",   "exchange", "link" };
+    static const char *const names[] = { "read",     "exists",   "anywhere", "one-absent",
+                                         "put",      "create",   "delete",   "move",
+                                         "move-new", "exchange", "link" };
     return names[kind];
 }
 
@@ -49,6 +50,13 @@ bool order_apply(const struct order_op *op, uint16_t *values)
         return own == op->value;
     case ORDER_EXISTS:
         return own != 0;
+    case ORDER_ANYWHERE:
+        for (int i = 0; i < ORDER_NAMES_MAX; i++) {
+            if (values[i] == op->value) {
+                return true;
+            }
+        }
+        return false;
     case ORDER_ONE_ABSENT:
         return own == 0 || other == 0;
     case ORDER_PUT:

@@ -17,6 +17,7 @@ enum { ORDER_NAMES_MAX = 4 };
 enum order_kind {
     ORDER_READ,       /* the name holds `value` */
     ORDER_EXISTS,     /* the name holds something */
+    ORDER_ANYWHERE,   /* some name holds `value` */
     ORDER_ONE_ABSENT, /* the name or `other` is absent */
     ORDER_PUT,
     ORDER_CREATE,   /* the name was absent */

@@ -12,6 +12,7 @@
 struct spare {
     /* For each actor: since when its file certainly exists; 0: it has none. */
     uint64_t since_us[RUN_ACTORS_MAX];
+    uint32_t removing;   /* calls of rmdir in progress */
     uint64_t removed_us; /* when the last rmdir succeeded */
 };
 
@@ -25,7 +26,9 @@ static bool is_lost_race(int result)
 static void remove_directory(struct spare *spare, struct actor *actor)
 {
     uint64_t began_us = run_now_us(actor->run);
+    spare->removing++;
     int result = vfs_rmdir(&actor->process, directory);
+    spare->removing--;
     spare->removed_us = result == 0 ? run_now_us(actor->run) : spare->removed_us;
     if (result != -ENOTEMPTY && !is_lost_race(result)) {
         actor_expect(actor, result, "rmdir");
@@ -50,19 +53,21 @@ static void use_file(struct spare *spare, struct actor *actor)
         return;
     }
     *since_us = run_now_us(actor->run);
-    actor_pause(actor);
-    uint64_t began_us = run_now_us(actor->run);
-    result = vfs_stat(&actor->process, path, &attr);
+    /* A call that is inside the directory when an rmdir succeeds finds it empty. */
+    uint64_t began_us;
+    do {
+        actor_pause(actor);
+        began_us = run_now_us(actor->run);
+        result = vfs_stat(&actor->process, path, &attr);
+    } while (result == -ENOENT && (spare->removing > 0 || spare->removed_us >= began_us));
     *since_us = 0;
-    bool is_cut = result == 0 && attr.st_size != 4;
-    /* An rmdir that succeeds makes its kernel refuse the calls that are inside the directory. */
-    if (result == 0 || (result == -ENOENT && spare->removed_us >= began_us)) {
+    if (result == 0 && attr.st_size == 4) {
         result = vfs_unlink(&actor->process, path);
-    }
-    if (result == -ENOENT || is_cut) {
+        actor_expect(actor, is_lost_race(result) ? 0 : result, "removing a file");
+    } else if (result == 0 || result == -ENOENT) {
         run_fail(actor->run, "an acknowledged file is lost: %s", path);
     } else if (result != -ESTALE) {
-        actor_expect(actor, result, "removing a file");
+        actor_expect(actor, result, "stat of a file");
     }
 }
 
