@@ -27,7 +27,7 @@
 #include "helper_options.h"
 #include "fuse/sys/holders.h"
 #include "fuse/sys/spill.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "mount_options.h"
 #include "mountpoint.h"
 #include "fuse/ops/ops.h"
@@ -280,8 +280,9 @@ static int start(struct daemon *daemon)
         fuse_session_unmount(daemon->session);
         return EXIT_FAILED;
     }
-    if (daemon->options.keeps_names) {
-        cache_enable(daemon->mount.cache);
+    if (daemon->options.caching != MOUNT_CACHES_NEVER) {
+        cache_enable(daemon->mount.cache,
+                     daemon->options.caching == MOUNT_CACHES_ALWAYS ? UINT32_MAX : 0);
     }
     return 0;
 }

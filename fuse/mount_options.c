@@ -33,8 +33,9 @@ const char mount_options_usage[] =
     "  -o credentials=FILE\n"
     "                   authenticate with the token in FILE, which must be readable only by\n"
     "                   its owner (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
-    "  -o ac, -o noac   ac caches names, attributes and small files under cache leases, which\n"
-    "                   the cluster recalls before a change; noac asks each time (default)\n"
+    "  -o noac          cache nothing. By default names, attributes and small files are cached\n"
+    "                   under leases, which the cluster recalls before a change\n"
+    "  -o ac            cache even if the round trip to the nodes is over 5 ms\n"
     "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
     "                   reads from any replica, which may be out of date\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
@@ -318,7 +319,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         return *value != 0 || fail(error, "%s needs a value", option);
     }
     if (strcmp(option, "ac") == 0 || strcmp(option, "noac") == 0) {
-        out->keeps_names = option[0] == 'a';
+        out->caching = option[0] == 'a' ? MOUNT_CACHES_ALWAYS : MOUNT_CACHES_NEVER;
         return true;
     }
     if (strcmp(option, "ahead") == 0) {

@@ -10,6 +10,8 @@
 
 enum { MOUNT_OPTIONS_TEXT_MAX = 4096, MOUNT_OPTIONS_ERROR_MAX = 256 };
 
+enum mount_caching { MOUNT_CACHES_NEARBY, MOUNT_CACHES_ALWAYS, MOUNT_CACHES_NEVER };
+
 struct mount_options {
     char source[MOUNT_OPTIONS_TEXT_MAX];    /* as given; "" when it wasn't */
     char endpoints[MOUNT_OPTIONS_TEXT_MAX]; /* "" for the default */
@@ -23,8 +25,7 @@ struct mount_options {
     bool is_read_only; /* the kernel sees to that, but for what locking writes */
     bool reads_stale;  /* during an outage */
     bool counts_links; /* of folders */
-    bool
-        keeps_names; /* what was looked up is kept while the cluster promises to say when it changes */
+    enum mount_caching caching;
     uid_t uid;
     gid_t gid;
     mode_t umask;

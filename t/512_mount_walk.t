@@ -1,19 +1,17 @@
 #!/usr/bin/perl
-# Shows the read-ahead of directories for a process that walks a tree. Prefetched directories
-# reflect that process's own changes, and another process sees changes that others made before it
-# looked. The nodes read far fewer pages for the walk.
+# Shows that listings are never old, although they are cached and read ahead for tree walks, and
+# that an open directory lists its own names when it is renamed.
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount qw(read_bytes write_bytes names);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ahead');
-my ($folders, $files) = (80, 5);
+my $mount = Cairn::Mount->new(source => $cluster->endpoints);
+my ($folders, $files) = (40, 5);
 my $seed = $ENV{SEED} // time % 100000;
 srand $seed;
 diag "SEED=$seed";
@@ -67,7 +65,7 @@ sub change {
 }
 
 my $wrong = 0;
-for my $round (1 .. 6) {
+for my $round (1 .. 4) {
     my @order = sort grep { !/away/ } keys %model;
     for my $i (0 .. $#order) {
         change($order[ $i + int rand($#order - $i + 1) ]) if rand() < 0.3;
@@ -80,7 +78,7 @@ for my $round (1 .. 6) {
         }
     }
 }
-is($wrong, 0, 'who changes folders that he is about to list sees it');
+is($wrong, 0, 'a walk sees its own changes');
 
 # --- Changes by others
 $wrong = 0;
@@ -88,10 +86,52 @@ names($mount->path('t', "d$_")) for 1 .. 3;
 for my $d (10 .. 30) {
     names($mount->path('t', "d$d"));
     $cluster->cairn('put', "t/d$d/elsewhere", 'z');
-    my ($status, $said) = run_command(['ls', $mount->path('t', "d$d")]);
-    $wrong++ if $said !~ /^elsewhere$/m;
+    $wrong++ if names($mount->path('t', "d$d")) !~ /\belsewhere\b/;
+    $cluster->cairn('put', "t/d$d/new/deep/key", 'z');
+    $cluster->cairn('del', "t/d$d/elsewhere");
+    $wrong++ if names($mount->path('t', "d$d")) =~ /\belsewhere\b/ || !-d $mount->path("t/d$d/new");
 }
-is($wrong, 0, 'a key that was stored elsewhere is there for whoever looks then');
+is($wrong, 0, 'and the changes of others, also of deeper keys');
 
-is($mount->unmount, 0, 'unmounted');
+# --- Names that the cache cannot hold
+my $long = 'n' x 300;
+$cluster->cairn('put', "odd/$_", 'x') for 'a', 'a/b', 'e/', 'f//g', '..', $long;
+for my $pass (1, 2) {
+    my (undef, $found) = run_command(['find', $mount->path('odd'), '-type', 'f', '-printf', '%P\n']);
+    is(join(' ', sort map { s/^n+%\+\/n+$/long/r } split ' ', $found),
+        '%2E%2E a/%V a/b e/%E f/%E/g long', "escaped names, pass $pass");
+}
+
+# --- Open directories
+my $other = Cairn::Mount->new(source => $cluster->endpoints);
+my $count = 3000;
+mkdir $mount->path('big') or die "mkdir: $!";
+run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'],
+    input => join '', map {"put\tbig/$_\tx\n"} 1 .. $count);
+my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac');
+my $name = 'big';
+for my $case ([$mount, $mount, 'this host'], [$mount, $other, 'another'], [$plain, $other, 'another, noac']) {
+    my ($reader, $renamer, $by) = @$case;
+    opendir my $handle, $reader->path($name) or die "opendir: $!";
+    my @names = map { scalar readdir $handle } 1 .. 10;
+    rename $renamer->path($name), $renamer->path("$name+") or die "rename: $!";
+    mkdir $renamer->path($name) or die "mkdir: $!";
+    write_bytes($renamer->path($name, 'intruder'), '');
+    $name .= '+';
+    push @names, readdir $handle;
+    my $expected = join ' ', sort '.', '..', 1 .. $count;
+    ok(join(' ', sort @names) eq $expected, "a listing survives a rename by $by");
+    rewinddir $handle;
+    ok(join(' ', sort readdir $handle) eq $expected, 'and can be repeated');
+}
+
+mkdir $mount->path('empty') or die "mkdir: $!";
+opendir my $handle, $mount->path('empty') or die "opendir: $!";
+open my $unstored, '>', $mount->path('empty/new') or die "open: $!";
+rewinddir $handle;
+is(join(' ', sort readdir $handle), '. .. new', 'rewinddir shows a file that is not stored yet');
+close $unstored;
+closedir $handle;
+
+is($_->unmount, 0, 'unmounted') for $mount, $other, $plain;
 done_testing;

@@ -6,7 +6,7 @@ use strict;
 use warnings;
 use Test::More;
 use JSON::PP qw(decode_json);
-use Time::HiRes qw(time sleep);
+use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(error_of);
 
@@ -14,6 +14,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);
+my $uncached = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac');
 $cluster->wait_settled;
 
 sub counters {
@@ -30,9 +31,9 @@ sub counters {
 sub cost {
     my ($count, $name) = @_;
     # The first lookups may reach partitions that cannot answer yet.
-    -e $mount->path("$name$_") for 1 .. 20;
+    -e $uncached->path("$name$_") for 1 .. 20;
     my $before = counters();
-    -e $mount->path("$name-$_") for 1 .. $count;
+    -e $uncached->path("$name-$_") for 1 .. $count;
     my $after = counters();
     return map { $after->{$_} - $before->{$_} } qw(looks scans);
 }
@@ -47,11 +48,10 @@ sub wrong {
     my $wrong = 0;
     for my $i (1 .. $rounds) {
         $cluster->cairn('put', "$name/$i/deep/file", 'x');
-        $wrong++ unless -d $mount->path($name, $i);
+        $wrong++ for grep { !-d $_->path($name, $i) } $mount, $uncached;
         $wrong++ unless -s $mount->path($name, $i, 'deep', 'file') == 1;
         $cluster->cairn('del', "$name/$i/deep/file");
-        sleep 0.11;    # a directory is cached this long
-        $wrong++ if -e $mount->path($name, $i);
+        $wrong++ for grep { -e $_->path($name, $i) } $mount, $uncached;
     }
     return $wrong;
 }
@@ -67,5 +67,5 @@ is(wrong(20, 'back'), 0, 'while it comes back');
 $cluster->wait_settled;
 is(wrong(20, 'moved'), 0, 'and when it leads again');
 
-is($mount->unmount, 0, 'unmounted');
+is($_->unmount, 0, 'unmounted') for $mount, $uncached;
 done_testing;

@@ -1,27 +1,24 @@
 #!/usr/bin/perl
-# Shows how many requests it takes to create, write, rename and remove files. It counts the kernel's
-# requests to the mount, and the mount's requests to the nodes. Unlike elapsed time, these counts
-# are meaningful on a busy machine.
+# Shows how many requests common work takes: the kernel's requests to the mount, and the mount's
+# requests to the nodes.
+#
+# On a loaded machine a lease may lapse, and the mount then rightly asks the nodes again. Load can
+# only add requests, never remove one. So the budgets are exact, and the work is repeated until one
+# run meets them.
 use strict;
 use warnings;
 use Test::More;
 use Fcntl;
-use Time::HiRes qw(sleep time);
+use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
-use Cairn::Mount qw(error_of names);
+use Cairn::Mount qw(error_of names read_bytes write_bytes);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d']);
 $cluster->wait_settled;
-
-# The mount caches a directory's attributes for this long (FRESH_LONG_US). In each such period it
-# reads the directories of a path again, however few operations run. So a budget has two parts, [per
-# operation, per period]. Load raises only the second, and an extra request in an operation exceeds
-# the first.
-my $CACHE_SECONDS = 0.1;
 
 sub counters {
     my %sum;
@@ -33,41 +30,53 @@ sub counters {
     return \%sum;
 }
 
-# Runs the code the given number of times, passing the iteration number. Returns the requests of
-# each kind per iteration. The kernel's requests have upper-case names, and the requests to the
-# nodes have lower-case names.
+# Returns the number of requests of each kind that the code causes. The kernel's requests have
+# upper-case names. `reads` is the sum of the nodes' gets, lookups and scans.
 sub cost {
-    my ($count, $code) = @_;
+    my ($code) = @_;
     my ($before, $said) = (counters(), length $mount->log_text);
-    my $start = time;
-    $code->($_) for 1 .. $count;
-    my $periods = 1 + (time - $start) / $CACHE_SECONDS;
+    $code->();
     my $asked = substr $mount->log_text, $said;
     my $after = counters();
-    my %cost = map { $_ => ($after->{$_} - $before->{$_}) / $count } keys %$after;
-    $cost{$1} += 1 / $count while $asked =~ /opcode: (\w+)/g;
-    $cost{periods} = $periods / $count;
+    my %cost = map { $_ => $after->{$_} - $before->{$_} } keys %$after;
+    $cost{reads} = $cost{gets} + $cost{looks} + $cost{scans};
+    $cost{$1}++ while $asked =~ /opcode: (\w+)/g;
     return \%cost;
 }
 
-sub at_most {
-    my ($cost, $name, %most) = @_;
-    for my $kind (sort keys %most) {
-        my $taken = $cost->{$kind} // 0;
-        my ($per_operation, $per_period) = ref $most{$kind} ? @{ $most{$kind} } : ($most{$kind}, 0);
-        my $budget = $per_operation + $per_period * $cost->{periods};
-        cmp_ok($taken, '<=', $budget, sprintf "$name: %.2f $kind of at most %.2f", $taken, $budget);
-    }
+# `prepare` gets a number that is new for each run, and returns the code to measure.
+my $runs = 0;
+sub costs_at_most {
+    my ($name, $prepare, %budget) = @_;
+    my ($cost, @over);
+    eval {
+        wait_until($name, sub {
+            $cost = cost($prepare->(++$runs));
+            @over = grep { ($cost->{$_} // 0) > $budget{$_} } sort keys %budget;
+            return !@over;
+        });
+        1;
+    } or @over or die $@;
+    is("@over", '', "$name: " . join ', ', map {"$_ <= $budget{$_}"} sort keys %budget)
+        or diag join ', ', map {"$_ $cost->{$_}"} sort keys %$cost;
 }
 
-# Ten directories deep. Without caching, each path component would cost one request for its name and
-# one for its attributes.
+sub run {
+    my ($exit, $out, $err) = run_command([@_]);
+    die "@_: $err" if $exit ne '0';
+    return $out;
+}
+
+# Stores keys without the mount, in one transaction.
+sub put_all {
+    my (@keys) = @_;
+    my ($exit, undef, $err) = run_command([bin('cairn'), '--endpoints', $cluster->endpoints, 'txn'],
+        input => join '', map {"put\t$_\ttext\n"} @keys);
+    die $err if $exit ne '0';
+}
+
 my $folder = $mount->root;
 mkdir $folder .= "/$_" or die "mkdir: $!" for 1 .. 5;
-my $deep = $folder;
-mkdir $deep .= "/$_" or die "mkdir: $!" for 6 .. 10;
-ok(!-e "$deep/none", 'a folder within others');
-at_most(cost(500, sub { -e "$deep/none" }), 'looking for an absent name', LOOKUP => [3, 20], GETATTR => [1, 10], looks => 4, gets => [0.1, 11]);
 
 sub make {
     my ($name, $mode) = @_;
@@ -77,15 +86,71 @@ sub make {
     close $file or die "$name: $!";
 }
 
-# One lookup of the name, one put that only one creator can win, one put of the contents, and one
-# get to check that the directory still exists. The rest is for the directory's mtime.
-at_most(cost(100, sub { make("f$_[0]") }), 'making a file', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
-at_most(cost(50, sub { make("m$_[0]", 0640) }), 'making a file with another mode', puts => 2.9, looks => 4, scans => 0.5, gets => [1.3, 6]);
-at_most(cost(100, sub { rename "$folder/f$_[0]", "$folder/g$_[0]" or die "rename: $!" }),
-    'renaming it', txns => 1.1, looks => 10, scans => 0.5, gets => [1.3, 6]);
-# Perl first checks whether the path is a directory.
-at_most(cost(100, sub { unlink "$folder/g$_[0]" or die "unlink: $!" }), 'removing it', deletes => [1.2, 1], puts => 0.3, looks => 7, scans => 0.5, gets => [0.3, 6]);
-at_most(cost(50, sub { mkdir "$folder/d$_[0]" or die "mkdir: $!" }), 'making a folder', puts => 1.3, looks => 4.5, scans => 0.5, gets => [1.3, 6]);
+# --- Unpacking and reading a tree of 8 directories and 80 files
+my $source = tempdir(CLEANUP => 1);
+my @files = map { my $d = $_; map {"d$d/f$_"} 1 .. 10 } 1 .. 8;
+mkdir "$source/d$_" for 1 .. 8;
+write_bytes("$source/$_", "text of $_\n") for @files;
+run('tar', 'cf', "$source/all.tar", '-C', $source, map {"d$_"} 1 .. 8);
+
+my $tree;
+costs_at_most('tar x', sub {
+    mkdir $tree = $mount->path("tar$_[0]") or die "mkdir: $!";
+    return sub { run('tar', 'xf', "$source/all.tar", '-C', $tree) };
+}, reads => 0, holders_asked => 0);
+
+my $grep = sub { run('grep', '-r', 'text', $tree) =~ tr/\n// == @files or die 'grep missed files' };
+costs_at_most('a warm grep -r', sub { $grep->(); $grep },
+    reads => 0, puts => 0, OPEN => 80, READ => 0, FLUSH => 0, LOOKUP => 2, GETATTR => 2 * 9);
+
+# The kernel's timeouts are shorter than a lease, so it may renew each of the 89 names once.
+my $stat = sub { stat "$tree/$_" or die "$_: $!" for (@files) x 5 };
+costs_at_most('400 warm stats', sub { $stat->(); $stat }, reads => 0, LOOKUP => 89, GETATTR => 0);
+
+my $read = sub { read_bytes("$tree/$_") eq "text of $_\n" or die "wrong $_" for @files };
+costs_at_most('80 warm reads', sub { $read->(); $stat->(); $read },
+    reads => 0, OPEN => 80, READ => 0, FLUSH => 0, LOOKUP => 89, GETATTR => 0);
+
+costs_at_most('500 lookups of an absent name', sub {
+    names("$tree/d1");
+    return sub { -e "$tree/d1/none" and die 'it exists' for 1 .. 500 };
+}, reads => 0, LOOKUP => 4);
+
+# --- What others have written. A scan is one request to each of three nodes.
+costs_at_most('a cold ls -l of 100 files', sub {
+    my $name = "cold$_[0]";
+    put_all(map {"$name/$_"} 1 .. 100);
+    stat $mount->path($name);
+    return sub { stat $mount->path($name, $_) for split ' ', names($mount->path($name)) };
+}, gets => 0, looks => 0, scans => 6, LOOKUP => 1);
+
+costs_at_most('a cold ls -lR of 40 directories', sub {
+    my $name = "walk$_[0]";
+    put_all(map { ("$name/d$_/a", "$name/d$_/b") } 1 .. 40);
+    stat $mount->path($name);
+    return sub { run('ls', '-lR', $mount->path($name)) };
+}, gets => 0, looks => 0, scans => 12);
+
+# --- Changes in a leased directory. Its modification time is one more put.
+sub twenty {
+    my ($prepare, $code) = @_;
+    return sub {
+        my $name = "run$_[0]";
+        mkdir "$folder/$name" or die "mkdir: $!";
+        $prepare->("$name/$_") for 1 .. 20;
+        return sub { $code->("$name/$_") or die "$name/$_: $!" for 1 .. 20 };
+    };
+}
+costs_at_most('20 exclusive creates', twenty(sub { }, sub { make($_[0], 0640) }),
+    puts => 42, reads => 0, holders_asked => 0);
+costs_at_most('20 renames', twenty(\&make, sub { rename "$folder/$_[0]", "$folder/$_[0].new" }),
+    txns => 20, reads => 0, holders_asked => 0);
+costs_at_most('20 unlinks', twenty(\&make, sub { unlink "$folder/$_[0]" }),
+    deletes => 20, reads => 0, holders_asked => 0);
+costs_at_most('20 mkdirs', twenty(sub { }, sub { mkdir "$folder/$_[0]" }),
+    puts => 22, reads => 0, holders_asked => 0);
+make('m1', 0640);
+mkdir "$folder/d1" or die "mkdir: $!";
 
 # The saved requests must not cost correctness.
 my $there = Cairn::Mount->new(source => $cluster->endpoints);
@@ -113,14 +178,4 @@ ok(rename("$folder/source", "$folder/target"), 'a file is renamed over one that 
 is(($cluster->cairn('get', '1/2/3/4/5/target'))[1], 'content', 'and takes its place');
 
 is($_->unmount, 0, 'unmounted') for $mount, $there;
-
-# With -o ac, a tree that this mount has just unpacked is cached as soon as it is looked up.
-# Creating it did not have to wait for the mount.
-$mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d'], options => 'ac');
-$folder = $mount->path('tree');
-mkdir $folder or die "mkdir: $!";
-for my $d (1 .. 20) { mkdir "$folder/$d" or die "mkdir: $!"; make("$d/$_") for 1 .. 10 }
-my @tree = map { my $d = $_; map { "$folder/$d/$_" } 1 .. 10 } 1 .. 20;
-wait_until('the tree to be kept', sub { my $cost = cost(scalar @tree, sub { stat $tree[ $_[0] - 1 ] }); $cost->{gets} + $cost->{looks} < 0.1 });
-is($mount->unmount, 0, 'unmounted');
 done_testing;

@@ -113,8 +113,7 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
 {
     my $path = $n->path('d/page3');
     write_bytes($path, 'old' x 5000);
-    sleep 1.5;                    # until the directory is cached again
-    read_bytes($path), sleep 0.1 for 1 .. 5;
+    read_bytes($path) for 1 .. 5;
     open my $file, '<', $path or die;
     read $file, my $begin, 100;
     my $writer = open(my $said, '-|') // die "fork: $!";
@@ -203,26 +202,80 @@ for (1 .. 40) {
     cairn('put', 'rows/1', 'a');
     $rows++ if !-d $n->path('rows');
 }
-cmp_ok($rows, '<=', 40, 'comes and goes with its rows');
+is($rows, 0, 'comes and goes with its rows');
 look_no_more();
 
-# --- A paused mount
-stat $n->path('d/f') for 1 .. 100;
-kill 'STOP', $n->pid;
-my @took;
-for my $size (1 .. 12) {
-    my $from = time;
-    cairn('put', 'd/f', 'y' x $size);
-    push @took, time - $from;
+# --- Absent names and symbolic links, which the kernel uses without asking for attributes
+{
+    my $wrong = 0;
+    for my $round (1 .. 10) {
+        my ($there, $here) = map { $_->path("quiet$round") } $m, $n;
+        mkdir $there or die "mkdir: $!";
+        mkdir "$there/$_" or die "mkdir: $!" for qw(a b c);
+        symlink 'old', "$there/b/link" or die "symlink: $!";
+        for (1 .. 3) { stat "$here/$_/absent" for qw(a c); $wrong++ if readlink("$here/b/link") ne "old" }
+        write_bytes("$there/a/absent", 'x');
+        $wrong++ if !-e "$here/a/absent";
+        cairn('put', "quiet$round/b/link", 'new');
+        $wrong++ if readlink("$here/b/link") ne 'new';
+        rename "$here/c", "$here/moved" or die "rename: $!";
+        write_bytes("$there/moved/absent", 'x');
+        $wrong++ if !-e "$here/moved/absent";
+    }
+    is($wrong, 0, 'an absent name appears at once, and a link has its new target');
 }
-timing_ok($took[0], '<', 3, sprintf 'whoever writes waits for it no longer than a promise lasts: %.2f s', $took[0]);
-my @longer = grep { $_ > 0.8 } @took[1 .. $#took];
-timing_ok(scalar @longer, '<=', 1, 'and once');
+
+# --- Two hosts take jobs from one spool directory. Each rename holds its host's directory lock
+# while the other host is recalled; a recall that needed that lock would have to lapse.
+sub lapses { my $sum = 0; $sum += (cairn('-o', 'json', 'status', "n$_") =~ /"holders_lapsed":\s*(\d+)/)[0] for $cluster->nodes; $sum }
+my $spools = 0;
+wait_until('a spool to be emptied without a lapsed lease', sub {
+    my $spool = 'spool' . ++$spools;
+    my @jobs = map {"job$_"} 1 .. 12;
+    mkdir $m->path($spool) or die "mkdir: $!";
+    write_bytes($m->path($spool, $_), $_) for @jobs;
+    my $before = lapses();
+    my @takers = map {
+        my ($path, $host) = (($m, $n)[$_]->path($spool), $_);
+        my $pid = open(my $said, '-|') // die "fork: $!";
+        if ($pid == 0) {
+            for my $job ($host ? reverse @jobs : @jobs) {
+                stat "$path/$_" for @jobs;
+                syswrite STDOUT, "$job\n" if rename "$path/$job", "$path/$job.$host";
+            }
+            POSIX::_exit(0);
+        }
+        $said;
+    } 0, 1;
+    my @taken = sort map { split ' ', do { local $/; <$_> } // '' } @takers;
+    die "taken: @taken" if "@taken" ne join ' ', sort @jobs;
+    return lapses() == $before;
+});
+pass('two hosts rename in one directory; each job is taken once, and no recall is stuck');
+
+# --- A paused mount. A node counts a lapse whenever it has waited for a holder until the end.
+my ($paused, $lapses) = (0);
+wait_until('a write to wait for the paused mount', sub {
+    kill 'CONT', $n->pid;
+    my $key = 'paused' . ++$paused . '/f';
+    cairn('put', $key, 'x');
+    stat $n->path($key) for 1 .. 3;
+    my $before = lapses();
+    kill 'STOP', $n->pid;
+    my $from = time;
+    cairn('put', $key, 'y');
+    timing_ok(time - $from, '<', 3, 'a writer waits no longer than a lease lasts') if $paused == 1;
+    return ($lapses = lapses()) > $before;
+});
+cairn('put', "paused$paused/f", 'y' x $_) for 1 .. 3;    # every node has given up by now
+$lapses = lapses();
+cairn('put', $_, 'y' x 12) for ("paused$paused/f", 'd/f') x 5;
+is(lapses(), $lapses, 'later writes do not wait for it');
 kill 'CONT', $n->pid;
 is(-s $n->path('d/f'), 12, 'when it goes on, it shows what there is now');
 
 # --- A node that may have granted cache leases waits out the lease grace period when it starts
-ok(-e $cluster->folder(1) . '/vows', 'the nodes remember that they have promised something');
+ok(-e $cluster->folder(1) . '/vows', 'the nodes remember that they have granted leases');
 $cluster->kill9($_) for $cluster->nodes;
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;

@@ -23,7 +23,7 @@
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 #include "writeback.h"
 

@@ -18,7 +18,7 @@
 
 #include "base/check.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 
 enum { ATTEMPTS_MAX = 16 /* to read a file that keeps moving */ };

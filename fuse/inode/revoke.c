@@ -96,6 +96,17 @@ bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint6
     return false;
 }
 
+bool revoke_has_attributes(const struct revocations *revocations)
+{
+    LIST_FOR(link, &revocations->queue)
+    {
+        if (container_of(link, struct revocation, link)->number != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void revoke_tick(struct revocations *revocations, uint64_t now_us)
 {
     struct mount *mount = revocations->mount;
@@ -105,7 +116,8 @@ void revoke_tick(struct revocations *revocations, uint64_t now_us)
         bool is_complete = now_us >= revocation->until_us ||
                            (revocation->number != 0 && try_attributes(mount, revocation->number));
         if (!is_complete) {
-            mount_tick_at(mount, revocation->number != 0 ? now_us + REPEAT_US : revocation->until_us);
+            mount_tick_at(mount,
+                          revocation->number != 0 ? now_us + REPEAT_US : revocation->until_us);
         } else if (revocation->done == NULL || revocations->queue.next == link) { /* R3 */
             list_remove(link);
             if (revocation->done != NULL) {

@@ -27,6 +27,8 @@ void revoke_name(struct revocations *revocations, uint64_t parent, const char *n
 /* Returns true if all revocations so far are complete. Otherwise calls `done` once they are. */
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
                   void *arg, uint64_t ticket);
+/* Whether some inode's attributes are not revoked yet. */
+bool revoke_has_attributes(const struct revocations *revocations);
 void revoke_tick(struct revocations *revocations, uint64_t now_us);
 
 #endif

@@ -14,13 +14,16 @@
  * The kernel reads a directory by offsets and may come back to one that it has been given: entries
  * are kept in a window that moves forward. An older offset (seekdir) is found by scanning again
  * from a checkpoint: a key, remembered every so many entries, when the stack was empty. A name keeps
- * its offset as long as the directory is open: of each that was given a hash is kept, four bytes. In
+ * its offset as long as the directory is open: of each that was given a hash is kept, eight bytes. In
  * a second pass names that are gone leave a gap, and new ones aren't shown before rewinddir.
+ *
+ * With a cache, a complete directory is copied from there, and a scan fills the cache as it goes.
  *
  * Invariants:
  *   I1  entries[0 … count) have the offsets first_offset … first_offset + count; a gap has no name.
  *   I2  every key at or before `passed` has been folded into entries, the stack or the collapsed
  *       directory.
+ *   I3  a name is cached with a turn that was taken before the scan that returned it was opened.
  */
 #include "dir.h"
 
@@ -28,6 +31,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
+#include "cache_private.h"
+#include "fuse/inode/record.h"
 #include "fuse/op/errors.h"
 
 enum {
@@ -42,6 +48,7 @@ enum {
 struct held {
     size_t covered; /* bytes of the current key that stand for directory and name */
     bool is_piece;  /* already given */
+    uint64_t turn;  /* I3 */
     struct dir_entry entry;
 };
 
@@ -59,17 +66,23 @@ struct dir {
     size_t path_size;
     char *path;
 
-    struct cairn_listing *listing;
+    struct cache *cache; /* may be NULL */
+    struct cache_wait *wait;
+    uint64_t turn;   /* I3; 0: nothing is cached */
+    bool is_whole;   /* this turn has seen every name so far, and each can be cached */
+    bool has_missed; /* the cache has refused a name of this turn */
+    bool may_prefetch, is_copy;
     struct cairn_scan *scan;
     uint64_t request_id; /* for the value of the directory's own key */
-    bool is_value_asked, is_end;
+    bool is_end;
     bool has_value;
     struct cairn_meta value_meta;
 
     struct dir_entry *entries;
     size_t count, capacity;
     uint64_t first_offset;
-    uint32_t *given; /* hashes of the names at offsets 0 … given_count */
+    struct hashtab skipped; /* hashes of the names that were read before dir_discard */
+    uint64_t *given;        /* hashes of the names at offsets 0 … given_count */
     size_t given_count, given_capacity;
 
     struct held *stack;
@@ -130,17 +143,23 @@ static void drop_entries(struct dir *dir)
     dir->stack_count = 0;
 }
 
-static void value_answered(void *arg, struct cairn_result *result);
-
-void dir_set_listing(struct dir *dir, struct cairn_listing *listing)
+struct dir *dir_open_path(struct cache *cache, const char *path, size_t path_size, bool may_prefetch)
 {
-    cairn_keep_list_end(dir->listing);
-    dir->listing = listing;
+    struct mapping_target target;
+    if (mapping_path_to_key(cache->mapping, path, path_size, &target) != 0) {
+        return NULL;
+    }
+    struct dir *dir = dir_open(cache->cairn, cache->mapping, path, path_size, &target);
+    dir->cache = cache_is_enabled(cache) ? cache : NULL;
+    dir->may_prefetch = may_prefetch;
+    return dir;
 }
 
-struct cairn_listing *dir_listing(const struct dir *dir)
+void dir_clear_locals(struct dir *dir)
 {
-    return dir->listing;
+    while (dir->local_count > 0) {
+        free(dir->locals[--dir->local_count]);
+    }
 }
 
 void dir_close(struct dir *dir)
@@ -149,8 +168,10 @@ void dir_close(struct dir *dir)
         return;
     }
     close_scan(dir);
-    dir_set_listing(dir, NULL);
     dir->done = NULL;
+    if (dir->wait != NULL) {
+        cache_wait_cancel(dir->wait);
+    }
     drop_entries(dir);
     if (dir->request_id != 0) {
         /* The callback frees it. */
@@ -158,9 +179,8 @@ void dir_close(struct dir *dir)
         dir->is_end = true;
         return;
     }
-    for (size_t i = 0; i < dir->local_count; i++) {
-        free(dir->locals[i]);
-    }
+    dir_clear_locals(dir);
+    hashtab_fini(&dir->skipped);
     free(dir->entries);
     free(dir->given);
     free(dir->stack);
@@ -174,6 +194,37 @@ void dir_add_local(struct dir *dir, const char *name)
     if (dir->local_count < LOCALS_MAX) {
         dir->locals[dir->local_count++] = must(strdup(name));
     }
+}
+
+void dir_discard(struct dir *dir, uint64_t offset)
+{
+    close_scan(dir);
+    drop_entries(dir);
+    dir->is_end = false;
+    dir->checkpoint_count = 0;
+    dir->given_count = offset < dir->given_count ? offset : dir->given_count;
+    dir->first_offset = dir->given_count;
+    hashtab_fini(&dir->skipped);
+    dir->skipped = (struct hashtab){ 0 };
+    for (size_t i = 0; i < dir->given_count; i++) {
+        hashtab_put(&dir->skipped, dir->given[i], dir);
+    }
+}
+
+bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offset)
+{
+    struct mapping_target target;
+    if (span_equal(span_of(path, path_size), span_of(dir->path, dir->path_size)) ||
+        mapping_path_to_key(dir->mapping, path, path_size, &target) != 0) {
+        return false;
+    }
+    free(dir->path);
+    dir->path = must(strndup(path, path_size));
+    dir->path_size = path_size;
+    dir->target = target;
+    dir->prefix_size = mapping_directory_prefix(&dir->target);
+    dir_discard(dir, offset);
+    return true;
 }
 
 int dir_peek(const struct dir *dir, uint64_t *offset, const struct dir_entry **entry)
@@ -207,7 +258,7 @@ static bool is_local(const struct dir *dir, const char *name)
 /* Forgets entries that the reader has passed. */
 static void slide_window(struct dir *dir)
 {
-    if (dir->count < WINDOW_MAX || dir->sought < dir->first_offset + WINDOW_KEPT) {
+    if (dir->is_copy || dir->count < WINDOW_MAX || dir->sought < dir->first_offset + WINDOW_KEPT) {
         return;
     }
     size_t drop = (size_t)(dir->sought - dir->first_offset) - WINDOW_KEPT;
@@ -230,16 +281,7 @@ static void append(struct dir *dir, struct dir_entry entry)
     dir->entries[dir->count++] = entry;
 }
 
-static uint32_t hash_name(const char *name)
-{
-    uint32_t hash = 2166136261;
-    for (; *name != 0; name++) {
-        hash = (hash ^ (uint8_t)*name) * 16777619;
-    }
-    return hash;
-}
-
-static void note_given(struct dir *dir, uint32_t hash)
+static void note_given(struct dir *dir, uint64_t hash)
 {
     if (dir->given_count == dir->given_capacity) {
         dir->given_capacity = dir->given_capacity * 2 + 64;
@@ -251,8 +293,12 @@ static void note_given(struct dir *dir, uint32_t hash)
 /* Takes the name. In a second pass it gets the offset that it had. */
 static void give(struct dir *dir, struct dir_entry entry)
 {
-    uint32_t hash = hash_name(entry.name);
+    uint64_t hash = hash_bytes(entry.name, strlen(entry.name));
     uint64_t next = dir->first_offset + dir->count, at = next;
+    if (dir->skipped.count > 0 && hashtab_find(&dir->skipped, hash) != NULL) {
+        free(entry.name);
+        return;
+    }
     if (next >= dir->given_count) {
         note_given(dir, hash);
         append(dir, entry);
@@ -301,9 +347,28 @@ static void push(struct dir *dir, struct held held)
     dir->stack[dir->stack_count++] = held;
 }
 
+static struct span prefix_of(const struct dir *dir)
+{
+    return span_of(dir->target.key, dir->prefix_size);
+}
+
+/* Caches a name of this directory. One that cannot be cached keeps it from becoming complete. */
+static void fill(struct dir *dir, struct span name, const struct cache_name *state, uint64_t turn)
+{
+    if (cache_name_of_key(name).size != name.size || name.size <= dir->prefix_size) {
+        dir->is_whole = false;
+    } else if (turn != 0 && cache_fill(dir->cache, name, state, turn, 0) == NULL) {
+        dir->has_missed = true;
+    }
+}
+
 static void pop(struct dir *dir, bool is_given)
 {
     struct held *top = &dir->stack[--dir->stack_count];
+    if (is_given && !top->is_piece) {
+        fill(dir, span_of(dir->passed, top->covered),
+             &(struct cache_name){ .has_value = true, .value = top->entry.meta }, top->turn);
+    }
     if (is_given && !top->is_piece && !is_local(dir, top->entry.name)) {
         give(dir, top->entry);
     } else {
@@ -354,17 +419,14 @@ static void maybe_checkpoint(struct dir *dir, size_t collapsed_size)
     memcpy(checkpoint->key, dir->passed, dir->passed_size);
 }
 
-static bool is_flagged(const struct cairn_meta *meta)
-{
-    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) &&
-           (meta->attributes.flags & CAIRN_FLAG_DIRECTORY);
-}
-
 static void fold_directory(struct dir *dir, const struct cairn_entry *scanned,
                            const struct mapping_entry *name)
 {
     const uint8_t *key = scanned->key;
+    struct cache_name state = { .has_below = true, .marker = scanned->meta };
+    uint64_t turn = dir->turn;
     if (name->is_piece) {
+        dir->is_whole = false;
         if (!is_piece_given(dir, name->name)) {
             give(dir, make_entry(name->name, true, NULL));
             push(dir, (struct held){ .covered = name->covered,
@@ -375,9 +437,18 @@ static void fold_directory(struct dir *dir, const struct cairn_entry *scanned,
     }
     if (dir->stack_count > 0 && !dir->stack[dir->stack_count - 1].is_piece &&
         dir->stack[dir->stack_count - 1].covered == name->covered) {
+        state.has_value = true;
+        state.value = dir->stack[dir->stack_count - 1].entry.meta;
+        turn = dir->stack[dir->stack_count - 1].turn;
         pop(dir, false);
     }
-    bool has_marker = scanned->key_size == name->covered + 1 && is_flagged(&scanned->meta);
+    bool has_marker = scanned->key_size == name->covered + 1 && key_is_marker(&scanned->meta);
+    state.has_marker = has_marker;
+    if (has_marker || scanned->key_size > name->covered + 1) {
+        fill(dir, span_of(key, name->covered), &state, turn);
+    } else {
+        dir->is_whole = false; /* a file stands in the marker's place */
+    }
     give(dir, make_entry(name->name, true, has_marker ? &scanned->meta : NULL));
     dir->collapsed_size = name->covered + (key[name->covered] == '/' ? 1 : 0);
 }
@@ -398,7 +469,7 @@ static void fold(struct dir *dir, const struct cairn_entry *scanned)
     dir->collapsed_size = 0;
     pop_passed(dir, key, key_size);
     maybe_checkpoint(dir, collapsed_size);
-    if ((key_size == dir->prefix_size && is_flagged(&scanned->meta)) ||
+    if ((key_size == dir->prefix_size && key_is_marker(&scanned->meta)) ||
         !mapping_entry_of(dir->mapping, dir->path, dir->path_size, key, key_size, &name)) {
         goto out;
     }
@@ -406,6 +477,7 @@ static void fold(struct dir *dir, const struct cairn_entry *scanned)
         fold_directory(dir, scanned, &name);
     } else {
         push(dir, (struct held){ .covered = key_size,
+                                 .turn = dir->turn,
                                  .entry = make_entry(name.name, false, &scanned->meta) });
     }
 out:
@@ -456,6 +528,12 @@ static int open_scan(struct dir *dir)
         .references = true,
     };
     close_scan(dir);
+    if (dir->cache != NULL && dir->target.kind != MAPPING_PIECE &&
+        (dir->turn == 0 || dir->has_missed)) {
+        dir->turn = cache_turn(dir->cache, prefix_of(dir));
+        dir->is_whole = dir->passed_size == 0;
+        dir->has_missed = false;
+    }
     return cairn_scan_open(dir->cairn, &options, &dir->scan);
 }
 
@@ -481,15 +559,18 @@ static void scan_ended(struct dir *dir)
     while (dir->stack_count > 0) {
         pop(dir, true);
     }
+    if (dir->is_whole) {
+        cache_complete(dir->cache, prefix_of(dir), dir->turn);
+    }
     dir->is_end = true;
 }
 
-/* The page is used up. One that ended inside a collapsed directory is followed by a scan behind it.
- */
+/* The page is used up. A new scan skips the rest of a collapsed directory, or gets a new turn after
+ * a lease has lapsed. */
 static int next_page(struct dir *dir)
 {
     int status = 0;
-    if (dir->collapsed_size > 0) {
+    if (dir->collapsed_size > 0 || dir->has_missed) {
         status = open_scan(dir);
         dir->collapsed_size = 0;
     }
@@ -525,7 +606,7 @@ static void read_on(struct dir *dir)
 static void take_value(struct dir *dir, const struct cairn_meta *meta)
 {
     bool is_marker = dir->prefix_size > 1 && dir->target.key[dir->prefix_size - 2] == '/' &&
-                     meta != NULL && is_flagged(meta);
+                     meta != NULL && key_is_marker(meta);
     dir->has_value = meta != NULL && !is_marker;
     if (meta != NULL) {
         dir->value_meta = *meta;
@@ -548,39 +629,128 @@ static void value_answered(void *arg, struct cairn_result *result)
         finish(dir, data_errno(result->status));
         return;
     }
-    dir->is_value_asked = true;
     take_value(dir, result->status == 0 ? &result->meta : NULL);
     give_first_entries(dir);
     read_on(dir);
 }
 
 /* From the beginning: first whether the directory's own key has a value. */
-static void begin(struct dir *dir)
+static void begin_scan(void *arg, int error)
 {
+    struct dir *dir = arg;
+    const struct cache_name *own = dir->cache != NULL ? cache_find(dir->cache, &dir->target) : NULL;
     bool may_have_value = dir->target.kind == MAPPING_PLAIN && dir->target.key_size > 0;
     struct cairn_request request = {
         .verb = CAIRN_GET_META,
         .key = dir->target.key,
         .key_size = dir->target.key_size,
     };
+    dir->wait = NULL;
     dir->has_value = false;
-    if (may_have_value) {
+    if (error != 0) {
+        finish(dir, error);
+    } else if (may_have_value && (own == NULL || own->has_value || own->is_partial)) {
         int status = cairn_submit(dir->cairn, &request, value_answered, dir, &dir->request_id);
         if (status != 0) {
             finish(dir, data_errno(status));
         }
+    } else {
+        give_first_entries(dir);
+        read_on(dir);
+    }
+}
+
+static void copy_entry(void *arg, const struct cache_entry *cached)
+{
+    struct dir *dir = arg;
+    const struct cache_name *state = &cached->state;
+    struct mapping_entry name;
+    if (!mapping_entry_of(dir->mapping, dir->path, dir->path_size, cached->name, cached->size,
+                          &name) ||
+        name.is_piece) {
+        dir->is_copy = false; /* escapes make it too long: only a scan shows it */
+    } else if (state->has_below) {
+        give(dir, make_entry(name.name, true, state->has_marker ? &state->marker : NULL));
+    } else if (!is_local(dir, name.name)) {
+        give(dir, make_entry(name.name, false, &state->value));
+    }
+}
+
+/* Takes the whole listing from the cache, if it is there. */
+static bool copy_listing(struct dir *dir)
+{
+    const struct cache_name *own = cache_find(dir->cache, &dir->target);
+    size_t given_count = dir->given_count;
+    bool is_root = dir->target.kind == MAPPING_ROOT; /* it shows no value */
+    if (dir->prefix_size > 0 && (own == NULL || own->has_value || (own->is_partial && !is_root))) {
+        return false;
+    }
+    dir->has_value = false;
+    dir->is_copy = true;
+    give_first_entries(dir);
+    dir->is_end = cache_list(dir->cache, prefix_of(dir), copy_entry, dir) && dir->is_copy;
+    if (!dir->is_end) {
+        drop_entries(dir);
+        dir->given_count = given_count;
+        dir->is_copy = false;
+    }
+    return dir->is_end;
+}
+
+static void lease_and_scan(struct dir *dir)
+{
+    dir->wait = cache_lease(dir->cache, prefix_of(dir), CAIRN_KEEP_DIRECTORY, begin_scan, dir);
+    if (dir->wait == NULL) {
+        begin_scan(dir, 0);
+    }
+}
+
+static void prefetched(void *arg, int error)
+{
+    struct dir *dir = arg;
+    dir->wait = NULL;
+    if (error != 0 || copy_listing(dir)) {
+        finish(dir, error);
+    } else {
+        lease_and_scan(dir);
+    }
+}
+
+static void begin(struct dir *dir)
+{
+    if (dir->cache == NULL || dir->target.kind == MAPPING_PIECE ||
+        dir->prefix_size > CAIRN_KEY_BYTES_MAX) {
+        dir->cache = NULL;
+        begin_scan(dir, 0);
         return;
     }
-    give_first_entries(dir);
-    read_on(dir);
+    /* A second pass needs the order of the first. */
+    bool is_first_pass = dir->given_count == dir->first_offset;
+    bool is_cached = is_first_pass && copy_listing(dir);
+    if (dir->may_prefetch && is_first_pass) {
+        dir->wait = prefetch_tree(dir->cache, prefix_of(dir), is_cached, prefetched, dir);
+    }
+    if (is_cached) {
+        finish(dir, 0);
+    } else if (dir->wait == NULL) {
+        lease_and_scan(dir);
+    }
 }
 
 static void restart(struct dir *dir)
 {
     close_scan(dir);
     drop_entries(dir);
-    dir->is_end = false;
+    dir->is_end = dir->is_copy = false;
     dir->collapsed_size = dir->passed_size = 0;
+    dir->turn = 0;
+    if (dir->skipped.count > 0 && dir->sought >= dir->first_offset) {
+        dir->given_count = dir->first_offset; /* after dir_discard */
+        begin(dir);
+        return;
+    }
+    hashtab_fini(&dir->skipped);
+    dir->skipped = (struct hashtab){ 0 };
     size_t i = dir->sought > 0 ? dir->checkpoint_count : 0;
     while (i > 0 && dir->checkpoints[i - 1].offset > dir->sought) {
         i--;
@@ -620,9 +790,11 @@ void dir_cancel(struct dir *dir)
     if (dir->done == NULL) {
         return;
     }
-    if (dir->request_id != 0) {
+    if (dir->wait != NULL) {
+        cache_wait_cancel(dir->wait);
+    } else if (dir->request_id != 0) {
         cairn_cancel(dir->cairn, dir->request_id);
-        return;
+    } else {
+        finish(dir, EINTR);
     }
-    finish(dir, EINTR);
 }

@@ -10,6 +10,7 @@
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
 
+struct cache;
 struct dir;
 
 struct dir_entry {
@@ -25,13 +26,20 @@ struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const c
 /* At any time; a callback under way doesn't come any more. */
 void dir_close(struct dir *dir);
 
-/* Names that the cluster doesn't know yet (files being created here): shown first. Before the first
- * dir_seek. */
+/* The same, but answered from the cache where possible, and filling it otherwise. With
+ * `may_prefetch`, a listing that belongs to a tree walk reads further directories. Returns NULL if
+ * no key can have the path. */
+struct dir *dir_open_path(struct cache *cache, const char *path, size_t path_size, bool may_prefetch);
+
+/* Names that the cluster does not know yet (files being created here) are shown first. Change them
+ * only before a dir_seek to 0. */
+void dir_clear_locals(struct dir *dir);
 void dir_add_local(struct dir *dir, const char *name);
 
-/* What may be kept of the listing (kept.h), from the last dir_seek to 0 on; ended with it. NULL: nothing. */
-void dir_set_listing(struct dir *dir, struct cairn_listing *listing);
-struct cairn_listing *dir_listing(const struct dir *dir);
+/* Discards the entries from `offset` on. The next dir_seek reads the remaining names again. */
+void dir_discard(struct dir *dir, uint64_t offset);
+/* If the path is not the directory's yet, adopts it, calls dir_discard and returns true. */
+bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offset);
 
 /* Entries have offsets from 0, which they keep until the next dir_seek to 0. Makes the entry at `offset` available: calls back (perhaps before it
  * returns) when dir_peek can answer, or with an errno. Offset 0 always begins anew, so that

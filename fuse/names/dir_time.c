@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "cache.h"
+#include "name_cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
 

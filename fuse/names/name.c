@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
+#include "name_cache.h"
 
 enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2, YIELD_STEP_US = 10 * 1000 };
 

@@ -4,6 +4,7 @@
  * waiting reads enough time to be repeated as stale reads. */
 #include "outage.h"
 
+#include "name_cache.h"
 #include "client/trouble.h"
 #include "fuse/op/op.h"
 
@@ -13,6 +14,7 @@ void outage_begin(struct mount *mount)
 {
     mount->outage.began_us = clock_now_us();
     client_read_stale(mount->cairn, true);
+    cache_suspend(mount->cache, true);
     mount_tick_at(mount, 0);
     host_log(LOG_WARNING,
              "no majority: the mount is read-only and may show stale data advice=\"run cairn "
@@ -25,6 +27,7 @@ static void outage_end(struct mount *mount)
     host_log(LOG_NOTICE, "a majority is back: the mount is writable and current after_s=%llu",
              (unsigned long long)(clock_now_us() - mount->outage.began_us) / 1000000);
     client_read_stale(mount->cairn, false);
+    cache_suspend(mount->cache, false);
     mount->outage.began_us = 0;
 }
 

@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "cache.h"
+#include "name_cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
 #include "fuse/op/errors.h"

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "cache.h"
+#include "cache_private.h"
 #include "fuse/inode/record.h"
 #include "fuse/op/errors.h"
 
@@ -109,11 +109,31 @@ void probe_cancel(struct probe *probe)
 
 /* --- Resolve */
 
+static void fill_cache(const struct resolve *resolve)
+{
+    struct cache_name state = {
+        .has_value = resolve->has_value,
+        .has_marker = resolve->has_marker,
+        .has_below = resolve->has_below || resolve->is_partial,
+        .is_partial = resolve->is_partial,
+        .value = resolve->value_meta,
+        .marker = resolve->marker_meta,
+    };
+    if (resolve->turn == 0 || resolve->is_denied || resolve->has_unflagged_marker) {
+        return;
+    }
+    cache_fill(resolve->cache, cache_name_of(&resolve->target), &state, resolve->turn, 0);
+    if (resolve->value != NULL && state.value.attributes.form == 0) {
+        values_put(&resolve->cache->values, span_of(resolve->target.key, resolve->target.key_size),
+                   state.value.version, span_of(resolve->value, resolve->value_size));
+    }
+}
+
 static void finish(struct resolve *resolve, int error)
 {
     resolve->is_running = false;
     if (error == 0) {
-        cache_came(resolve->cache, resolve, resolve->turn);
+        fill_cache(resolve);
     }
     resolve->done(resolve, error);
 }
@@ -151,15 +171,9 @@ static void resolve_answered(struct resolve *resolve, int error)
     finish(resolve, resolve->error);
 }
 
-static bool is_flagged(const struct cairn_meta *meta)
-{
-    return (meta->attributes.mask & CAIRN_ATTR_FLAGS) &&
-           (meta->attributes.flags & CAIRN_FLAG_DIRECTORY);
-}
-
 static bool is_marker(const void *key, size_t key_size, const struct cairn_meta *meta)
 {
-    return key_size > 0 && ((const uint8_t *)key)[key_size - 1] == '/' && is_flagged(meta);
+    return key_size > 0 && ((const uint8_t *)key)[key_size - 1] == '/' && key_is_marker(meta);
 }
 
 static void ask_value(struct resolve *resolve);
@@ -184,6 +198,7 @@ static void value_answered(void *arg, struct cairn_result *result)
         bool is_directory = is_marker(resolve->target.key, resolve->target.key_size, &result->meta);
         if (resolve->target.kind == MAPPING_ROOT) {
             resolve->has_marker = is_directory;
+            resolve->has_unflagged_marker = !is_directory;
             resolve->marker_meta = result->meta;
         } else {
             resolve->has_value = !is_directory;
@@ -206,6 +221,7 @@ static void below_answered(void *arg, int error)
         resolve->has_marker =
             is_first_own &&
             is_marker(probe->entries[0].key, probe->entries[0].key_size, &probe->entries[0].meta);
+        resolve->has_unflagged_marker = is_first_own && !resolve->has_marker;
         resolve->marker_meta = probe->entries[0].meta;
         resolve->has_more = probe->count > (resolve->has_marker ? 1 : 0);
     }
@@ -252,11 +268,12 @@ static void probe_below(struct resolve *resolve)
 /* What a look says of the keys below. */
 static void take_below(struct resolve *resolve, const struct cairn_look *found)
 {
-    bool has_successor = found->has_marker && !is_flagged(&found->marker); /* a file in its place */
+    bool has_successor = found->has_marker && !key_is_marker(&found->marker); /* a file in its place */
     resolve->has_marker = found->has_marker && !has_successor;
     resolve->marker_meta = found->marker;
     resolve->has_more = found->has_more || has_successor;
     resolve->has_below = resolve->has_marker || resolve->has_more;
+    resolve->has_unflagged_marker = has_successor;
     resolve->probe.count = has_successor;
     resolve->probe.entries[0].key_size = resolve->target.key_size + 1;
 }
@@ -326,7 +343,8 @@ static void marker_answered(void *arg, struct cairn_result *result)
     struct resolve *resolve = arg;
     resolve->request_id = 0;
     if (result->status == CAIRN_NOT_FOUND || result->status == CAIRN_DENIED ||
-        (result->status == 0 && !is_flagged(&result->meta))) {
+        (result->status == 0 && !key_is_marker(&result->meta))) {
+        resolve->turn = 0;
         look(resolve);
         return;
     }
@@ -356,13 +374,120 @@ static void ask_marker(struct resolve *resolve)
     }
 }
 
+static bool answer_from_cache(struct resolve *resolve)
+{
+    const struct mapping_target *target = &resolve->target;
+    const struct cache_name *state = cache_find(resolve->cache, target);
+    bool is_root = target->kind == MAPPING_ROOT;
+    bool needs_contents = !resolve->expects_directory && !resolve->is_kind_enough && !is_root;
+    if (state == NULL || (state->has_below && needs_contents)) {
+        return false;
+    }
+    if (state->has_value && (resolve->wants_value || is_device(&state->value))) {
+        const void *bytes =
+            cache_value(resolve->cache, target->key, target->key_size, state->value.version);
+        resolve->value = bytes != NULL ? malloc(state->value.size + 1) : NULL;
+        if (resolve->value == NULL) {
+            return false;
+        }
+        resolve->value_size = state->value.size;
+        memcpy(resolve->value, bytes, resolve->value_size);
+    }
+    resolve->has_value = state->has_value;
+    resolve->has_marker = state->has_marker;
+    resolve->has_below = resolve->has_more = state->has_below && !is_root;
+    resolve->value_meta = state->value;
+    resolve->marker_meta = state->marker;
+    find_kind(resolve);
+    finish(resolve, 0);
+    return true;
+}
+
+/* Ends a wait. Returns true if that also ends the resolve. */
+static bool is_settled(struct resolve *resolve, int error)
+{
+    resolve->wait = NULL;
+    if (error != 0) {
+        finish(resolve, error);
+        return true;
+    }
+    return answer_from_cache(resolve);
+}
+
+/* The prefix of the keys below the name, which is also its marker's key. */
+static struct span own_prefix(struct resolve *resolve)
+{
+    size_t size = mapping_directory_prefix(&resolve->target);
+    return span_of(resolve->target.key, size);
+}
+
+static void own_directory_leased(void *arg, int error)
+{
+    struct resolve *resolve = arg;
+    if (!is_settled(resolve, error)) {
+        resolve->is_partial = true;
+        resolve->turn = cache_turn(resolve->cache, own_prefix(resolve));
+        ask_marker(resolve);
+    }
+}
+
+/* A directory whose parent is not leased (the root, or one that the user may not read, or a
+ * contended one) can still have its marker cached. */
+static void lease_own_directory(struct resolve *resolve)
+{
+    resolve->wait = cache_lease(resolve->cache, own_prefix(resolve), CAIRN_KEEP_DIRECTORY,
+                                own_directory_leased, resolve);
+    if (resolve->wait == NULL) {
+        own_directory_leased(resolve, 0);
+    }
+}
+
+static void parent_leased(void *arg, int error)
+{
+    struct resolve *resolve = arg;
+    struct span name = cache_name_of(&resolve->target);
+    if (is_settled(resolve, error)) {
+        return;
+    }
+    resolve->turn = cache_turn(resolve->cache, cache_directory_of(name));
+    if (resolve->turn == 0 && resolve->expects_directory) {
+        lease_own_directory(resolve);
+        return;
+    }
+    if (resolve->turn != 0 && cache_find(resolve->cache, &resolve->target) == NULL) {
+        prefetch_directory(resolve->cache, &resolve->path, name);
+    }
+    look(resolve);
+}
+
+static void lease(void *arg, int error)
+{
+    struct resolve *resolve = arg;
+    struct span name = cache_name_of(&resolve->target);
+    if (is_settled(resolve, error)) {
+        return;
+    }
+    if (resolve->target.kind == MAPPING_ROOT) {
+        lease_own_directory(resolve);
+        return;
+    }
+    resolve->wait = cache_lease(resolve->cache, cache_directory_of(name), CAIRN_KEEP_DIRECTORY,
+                                parent_leased, resolve);
+    if (resolve->wait == NULL) {
+        parent_leased(resolve, 0);
+    }
+}
+
 void resolve_start(struct resolve *resolve, struct cache *cache,
                    void (*done)(struct resolve *resolve, int error), void *arg)
 {
-    const struct mapping *mapping = cache_mapping(cache);
+    const struct mapping *mapping = cache->mapping;
     resolve->cache = cache;
+    resolve->wait = NULL;
     resolve->turn = 0;
-    resolve->cairn = cache_cairn(cache);
+    resolve->is_partial = resolve->has_unflagged_marker = false;
+    resolve->probe.count = 0;
+    resolve->cairn = cache->cairn;
     resolve->mapping = mapping;
     resolve->kind = RESOLVE_NONE;
     resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
@@ -382,12 +507,13 @@ void resolve_start(struct resolve *resolve, struct cache *cache,
         finish(resolve, -status);
         return;
     }
-    if (!resolve->wants_value && cache_find(cache, resolve)) {
-        finish(resolve, 0);
-        return;
-    }
-    resolve->turn = cache_begin(cache, resolve);
-    if (resolve->expects_directory) {
+    struct span name = cache_name_of(&resolve->target);
+    if (name.size > 0) {
+        resolve->wait = refill_await(cache, name, lease, resolve);
+        if (resolve->wait == NULL) {
+            lease(resolve, 0);
+        }
+    } else if (resolve->expects_directory) {
         ask_marker(resolve);
     } else {
         look(resolve);
@@ -396,6 +522,10 @@ void resolve_start(struct resolve *resolve, struct cache *cache,
 
 void resolve_cancel(struct resolve *resolve)
 {
+    if (resolve->wait != NULL) {
+        cache_wait_cancel(resolve->wait);
+        return;
+    }
     if (resolve->request_id != 0) {
         cairn_cancel(resolve->cairn, resolve->request_id);
     }

@@ -1,4 +1,4 @@
-/* What stands behind a path just now: asks the cluster for the key and for keys below it. */
+/* What stands under a path now, from the cache or else from the cluster. */
 #ifndef FUSE_RESOLVE_H
 #define FUSE_RESOLVE_H
 
@@ -10,6 +10,7 @@
 #include "fsformat/mapping.h"
 
 struct cache;
+struct cache_wait;
 
 enum { PROBE_ENTRIES = 2 };
 
@@ -44,9 +45,11 @@ struct resolve {
     const struct mapping *mapping;
     struct mapping_path path;
     struct mapping_target target;
-    /* It was a directory lately, and has_more and has_value are of no interest: its marker, if it
-     * has one, is looked for first, since one key costs much less than a scan of all partitions. */
+    /* If it is a directory, has_more and has_value are of no interest. Only then is a directory
+     * answered from the cache. Without a lease, its marker is read first, which costs one request
+     * instead of one for each node. */
     bool expects_directory;
+    bool is_kind_enough; /* the same, but the marker is not read first */
     bool wants_value; /* of a file, besides what its record says */
     bool is_running;  /* between resolve_start and done */
     /* The answer. */
@@ -61,7 +64,10 @@ struct resolve {
     struct cairn_meta marker_meta;
     /* Private. */
     struct cache *cache;
-    uint64_t turn;
+    struct cache_wait *wait;
+    uint64_t turn; /* 0: the answer is not cached */
+    bool is_partial; /* only the marker is read, under a lease on the directory itself */
+    bool has_unflagged_marker;
     struct probe probe;
     uint64_t request_id;
     struct cairn_looking *looking;

@@ -24,7 +24,7 @@
 #include "base/check.h"
 #include "client/trouble.h"
 #include "fuse/inode/known.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/sys/caller.h"
 
 enum {

@@ -5,7 +5,7 @@
 
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"

@@ -7,7 +7,7 @@
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"
 #include "fuse/sys/caller.h"
 #include "open_files.h"

@@ -24,7 +24,7 @@ void ops_setxattr(fuse_req_t request, fuse_ino_t number, const char *name, const
                   size_t size, int flags);
 void ops_removexattr(fuse_req_t request, fuse_ino_t number, const char *name);
 
-/* ops_dir.c */
+/* readdir.c */
 /* Names at the top that who copies all files doesn't mean. */
 bool mount_hides(const struct mount *mount, const struct inode *directory, const char *name);
 void ops_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);

@@ -8,7 +8,7 @@
 
 #include "fuse/inode/known.h"
 #include "fuse/inode/revoke.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"

@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "fuse/inode/known.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/refresh.h"
 #include "handlers.h"
 #include "open_files.h"
@@ -49,12 +50,28 @@ static bool is_refused(struct lookup *self, const struct inode *inode)
             !refresh_was_refused(&self->op, inode));
 }
 
+/* `error` is 0 if the name is absent. The kernel may cache that, as an entry without an inode. */
+static void lookup_fail(struct lookup *self, int error)
+{
+    struct fuse_entry_param absent = { 0 };
+    if (error == 0) {
+        absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
+                                                   &self->name.found.target);
+    }
+    if (absent.entry_timeout > 0) {
+        fuse_reply_entry(self->op.request, &absent);
+        op_free(&self->op);
+    } else {
+        op_fail(&self->op, error != 0 ? error : ENOENT);
+    }
+}
+
 static void lookup_bind(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
     struct inode *inode = error == 0 ? name_get(&self->name, op->mount) : NULL;
     if (inode == NULL) {
-        op_fail(op, error != 0 ? error : ENOENT);
+        lookup_fail(self, error);
         return;
     }
     if (is_refused(self, inode)) {
@@ -101,6 +118,7 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
         const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
         self->known_number = known != NULL && known->lookups > 0 ? known->number : 0;
         self->name.found.expects_directory = known != NULL && known->is_directory;
+        self->name.found.is_kind_enough = true;
         op_find_name(&self->op, &self->name, lookup_found);
     }
 }

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/names/name.h"
 #include "fuse/op/errors.h"
@@ -128,6 +129,27 @@ static void make_send(struct op *op, int error)
     op_request(op, &put, make_answered);
 }
 
+static void cancel_lease(struct op *op)
+{
+    cache_wait_cancel(op->awaited);
+}
+
+/* A directory that is created under a lease on its tree is known to be empty, so filling it takes no
+ * lookups. */
+static bool await_tree_lease(struct make *self)
+{
+    struct mapping_target target = self->name.found.target;
+    size_t size = mapping_directory_prefix(&target);
+    struct cache_wait *wait = target.kind == MAPPING_PLAIN && size <= CAIRN_KEY_BYTES_MAX
+                                  ? cache_lease(self->op.mount->cache, span_of(target.key, size),
+                                                CAIRN_KEEP_TREE, op_wake, &self->op)
+                                  : NULL;
+    if (wait != NULL) {
+        op_wait(&self->op, make_send, OP_UNTIL_KILLED, cancel_lease, wait);
+    }
+    return wait != NULL;
+}
+
 static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t mode,
                  const char *value)
 {
@@ -137,7 +159,9 @@ static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t
     self->mode = mode;
     memcpy(self->value, value, size);
     int error = name_init(&self->name, op->mount, parent, text);
-    make_send(op, error == ENOENT ? EINVAL : error);
+    if (error != 0 || !S_ISDIR(mode) || !await_tree_lease(self)) {
+        make_send(op, error == ENOENT ? EINVAL : error);
+    }
 }
 
 void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode)

@@ -10,7 +10,7 @@
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 #include "open_files.h"

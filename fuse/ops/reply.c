@@ -7,21 +7,26 @@
 
 #include "fuse/inode/known.h"
 #include "fuse/inode/record.h"
-#include "fuse/names/cache.h"
 #include "fuse/names/dir.h"
+#include "fuse/names/name_cache.h"
 #include "handlers.h"
 
 enum { AS_ENTRY = 1, CACHEABLE = 2 };
+
+double reply_timeout(struct mount *mount, struct inode *inode, const struct cairn_meta *meta)
+{
+    bool must_ask = inode->is_displaced || clock_now_us() < inode->stale_until_us ||
+                    (inode->is_directory && meta_asks_to_yield(&inode->meta, clock_wall_us(mount)));
+    return must_ask ? 0 : cache_grant(mount->cache, inode, meta);
+}
 
 static void send_reply(struct op *op, struct inode *inode, const struct cairn_meta *meta,
                        unsigned how)
 {
     struct mount *mount = op->mount;
     struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
-    bool must_ask = inode->is_displaced || clock_now_us() < inode->stale_until_us ||
-                    (inode->is_directory && meta_asks_to_yield(&inode->meta, clock_wall_us(mount)));
     mount_stat(mount, inode, meta, &entry.attr);
-    entry.entry_timeout = how & CACHEABLE && !must_ask ? cache_grant(mount->cache, inode, meta) : 0;
+    entry.entry_timeout = how & CACHEABLE ? reply_timeout(mount, inode, meta) : 0;
     entry.attr_timeout = inode->is_directory && mount->counts_links ? 0 : entry.entry_timeout;
     if (how & AS_ENTRY) {
         inode->lookups++;
@@ -97,7 +102,7 @@ static void reply(struct op *op, struct inode *inode, const struct cairn_meta *m
     struct count *self = OP_START(struct count, request, count_finish);
     self->inode = inode_ref(inode);
     self->how = how;
-    self->dir = dir_open(mount->cairn, &mount->mapping, inode->path, inode->path_size, &target);
+    self->dir = dir_open_path(mount->cache, inode->path, inode->path_size, false);
     op_free(op);
     count_seek(self);
 }

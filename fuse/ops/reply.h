@@ -10,5 +10,7 @@ void reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *met
 /* To LOOKUP and GETATTR. The kernel may cache these while there is a lease. */
 void reply_lookup(struct op *op, struct inode *inode, const struct cairn_meta *meta);
 void reply_getattr(struct op *op, struct inode *inode, const struct cairn_meta *meta);
+/* For how many seconds the kernel may cache such a reply, or an entry of READDIRPLUS. */
+double reply_timeout(struct mount *mount, struct inode *inode, const struct cairn_meta *meta);
 
 #endif

@@ -7,7 +7,7 @@
 #include "fsformat/xattr_list.h"
 #include "fuse/file/writeback.h"
 #include "fuse/lock/locks.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
 #include "lock.h"
 

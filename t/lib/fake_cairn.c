@@ -1543,10 +1543,10 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
     abort();
 }
 
-/* --- Nothing is kept */
+/* --- There are no leases. The cache cannot be opened, so the other functions are never called. */
 
-int cairn_keep_open(struct cairn *cairn, const struct cairn_keep_events *events, void *arg,
-                    struct cairn_keep **out)
+int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *options,
+                         struct cairn_keep **out)
 {
     return CAIRN_UNSUPPORTED;
 }
@@ -1555,36 +1555,43 @@ void cairn_keep_end(struct cairn_keep *keep)
 {
 }
 
-void cairn_keep_close(struct cairn_keep *keep)
+int cairn_keep_acquire(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                       enum cairn_keep_scope scope, void (*done)(void *arg), void *arg)
 {
+    abort();
 }
 
-uint64_t cairn_keep_begin(struct cairn_keep *keep, struct cairn_kept *kept, const void *folder,
-                          size_t folder_size, const void *name, size_t name_size)
+uint64_t cairn_keep_turn(struct cairn_keep *keep)
 {
-    return 0;
+    abort();
 }
 
-bool cairn_keep_came(struct cairn_keep *keep, struct cairn_kept *kept, uint64_t turn,
-                     bool depends_below)
+bool cairn_keep_fill(struct cairn_keep *keep, struct cairn_kept *kept, const void *name,
+                     size_t name_size, uint64_t turn, unsigned flags)
 {
-    return false;
+    abort();
 }
 
-struct cairn_listing *cairn_keep_list(struct cairn_keep *keep, const void *folder,
-                                      size_t folder_size)
+bool cairn_keep_complete(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                         uint64_t turn)
 {
-    return NULL;
+    abort();
 }
 
-bool cairn_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, const void *name,
-                       size_t name_size, bool depends_below)
+bool cairn_keep_is_absent(struct cairn_keep *keep, const void *name, size_t name_size)
 {
-    return false;
+    abort();
 }
 
-void cairn_keep_list_end(struct cairn_listing *listing)
+struct cairn_kept *cairn_keep_find(struct cairn_keep *keep, const void *name, size_t name_size)
 {
+    abort();
+}
+
+bool cairn_keep_names(struct cairn_keep *keep, const void *folder, size_t folder_size,
+                      cairn_keep_visit visit, void *arg)
+{
+    abort();
 }
 
 uint64_t cairn_keep_left_us(const struct cairn_keep *keep, const struct cairn_kept *kept)

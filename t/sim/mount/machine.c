@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "fuse/mount_options.h"
-#include "fuse/names/cache.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/ops/ops.h"
 #include "fuse/sys/notifier.h"
 
@@ -122,8 +122,8 @@ void machine_mount(struct machine *machine)
     mount->timeout_ms = daemon->options.timeout_ms;
     mount->maps_direct = true;
     mount->notifier = notifier_new(NULL);
-    if (daemon->options.keeps_names) {
-        cache_enable(mount->cache);
+    if (daemon->options.caching != MOUNT_CACHES_NEVER) {
+        cache_enable(mount->cache, UINT32_MAX);
     }
     daemon->first_inode_count = mount->inodes.count;
     vfs_handshake(machine->vfs, mount);

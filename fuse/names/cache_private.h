@@ -1,0 +1,117 @@
+/* What the files of the cache share with each other, and with resolve.c and dir.c, which fill it.
+ *
+ * Here a *name* is a key without a trailing slash, as in cairn.h. It stands for that key, for its
+ * marker, and for whether keys exist below it. */
+#ifndef FUSE_CACHE_PRIVATE_H
+#define FUSE_CACHE_PRIVATE_H
+
+#include "name_cache.h"
+#include "fuse/inode/record.h"
+#include "values.h"
+
+enum {
+    CACHE_NAMES_MAX = 131072, /* about 50 MiB; beyond it the least recently used are evicted */
+    CACHE_CHANGED_SLOTS = 64,
+};
+
+/* What the kernel may cache of a name. */
+struct grant {
+    uint64_t until_us; /* monotonic; 0: nothing */
+    uint64_t number;   /* the inode, or for an absent name its directory */
+};
+
+struct cache_entry {
+    struct cairn_kept kept;
+    struct list used;     /* in cache->used */
+    struct list negative; /* in cache->negatives, if the kernel may cache the name's absence */
+    struct cache_name state;
+    struct grant grant;
+    bool was_missed; /* a lookup has found the name absent */
+    size_t size;
+    uint8_t name[];
+};
+
+struct cache_wait {
+    struct list link;
+    void (*done)(void *arg, int error); /* NULL once cancelled */
+    void *arg;
+};
+
+/* The last of a series of accesses that prefetch.c may continue. */
+struct trail {
+    uint64_t at_us;
+    unsigned count;
+    size_t size;
+    uint8_t key[CAIRN_KEY_BYTES_MAX + 1];
+};
+
+struct cache {
+    struct mount *mount;
+    struct cairn *cairn;
+    const struct mapping *mapping;
+    struct cairn_keep *keep; /* NULL: disabled */
+    uint64_t first_turn;     /* earlier turns are not cached; 0: none is */
+    struct list used;        /* all entries, most recently used first */
+    size_t count;
+    bool is_own_batch; /* the current drops are for a write of this mount */
+    struct values values;
+    /* grant.c */
+    struct list negatives;
+    size_t negative_count;
+    uint64_t changed_us[CACHE_CHANGED_SLOTS]; /* the last recall, by hash of the directory */
+    /* refill.c */
+    struct list marker_writes;
+    /* prefetch.c */
+    struct trail listed, missed, read;
+    bool is_reading_directory, is_reading_values;
+};
+
+/* --- name_cache.c */
+
+/* The name of a path; size 0 if it has none that can be cached. */
+struct span cache_name_of(const struct mapping_target *target);
+/* The name that a key belongs to, likewise. */
+struct span cache_name_of_key(struct span key);
+/* The prefix of the directory that holds the name. */
+struct span cache_directory_of(struct span name);
+
+/* Returns the name's valid entry, or NULL. */
+struct cache_entry *cache_entry_find(struct cache *cache, struct span name);
+/* Returns a turn for a read in the directory that is about to be sent, or 0 without a lease. */
+uint64_t cache_turn(struct cache *cache, struct span directory);
+/* Caches what was learned after `turn`; `flags` is 0 or CAIRN_KEEP_WRITTEN. NULL: not cached. */
+struct cache_entry *cache_fill(struct cache *cache, struct span name,
+                               const struct cache_name *state, uint64_t turn, unsigned flags);
+/* Declares that cache_fill was called for all names of the directory. */
+void cache_complete(struct cache *cache, struct span directory, uint64_t turn);
+/* Visits the names of a directory in byte order, if all of them are cached. */
+typedef void (*cache_visit)(void *arg, const struct cache_entry *entry);
+bool cache_list(struct cache *cache, struct span directory, cache_visit visit, void *arg);
+
+struct cache_wait *cache_wait_new(void (*done)(void *arg, int error), void *arg);
+/* Calls back and frees. */
+void cache_wait_end(void *wait);
+
+/* --- grant.c */
+
+enum drop_cause { DROP_RECALLED, DROP_WRITTEN, DROP_EVICTED };
+void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_cause cause);
+
+/* --- refill.c */
+
+/* If this mount is writing the name's marker, waits until the reply has refilled the name. */
+struct cache_wait *refill_await(struct cache *cache, struct span name,
+                                void (*done)(void *arg, int error), void *arg);
+
+/* --- prefetch.c: each function is told of an access, and may read ahead */
+
+/* A directory is being listed. If it is not cached and a tree walk is under way, waits for a scan of
+ * it and its following siblings. */
+struct cache_wait *prefetch_tree(struct cache *cache, struct span directory, bool is_cached,
+                                 void (*done)(void *arg, int error), void *arg);
+/* A name in a leased directory has to be looked up in the cluster. */
+void prefetch_directory(struct cache *cache, const struct mapping_path *path, struct span name);
+/* A file has to be read from the cluster. */
+void prefetch_values(struct cache *cache, struct span key);
+
+#endif

@@ -1,0 +1,206 @@
+/* What the kernel may cache of the mount's cache, and its revocation.
+ *
+ * G1  No timeout exceeds the entry's remaining lease minus a margin. So the kernel of a stopped
+ *     mount stops answering before the nodes stop waiting.
+ * G2  For a directory or a closed file, a recall waits only for the attributes, which take no lock.
+ *     The next use of the name then reaches the mount, which returns ESTALE if the name has changed.
+ * G3  The kernel uses a symbolic link or an absent name without checking attributes, so the recall
+ *     also waits for the name. That can block (revoke.c), so neither is granted in a directory that
+ *     others have changed lately.
+ * G4  The kernel moves absent names along with a renamed directory, but the nodes recall only keys
+ *     that exist. So dropping a directory revokes the absent names below it.
+ * G5  An open file is granted nothing, because its attributes depend on who asks.
+ *
+ * Listings are not cached in the kernel (FOPEN_CACHE_DIR). That cache has no timeout, and a listing
+ * from it would not renew the names, which then cost a LOOKUP each. */
+#include "cache_private.h"
+
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "fuse/ops/ops.h"
+#include "fuse/sys/host.h"
+
+enum {
+    MARGIN_US = 100 * 1000,
+    GRANT_MIN_US = 20 * 1000,
+    /* The kernel starts a timeout when the caller gets the processor again, which may be late. */
+    LATE_US = 2000 * 1000,
+    QUIET_US = 10 * 1000 * 1000, /* G3 */
+    NEGATIVES_MAX = 4096,        /* bounds the search of G4 */
+    TOP_S = 1,
+};
+
+static uint64_t *changed_us(struct cache *cache, const struct cache_entry *entry)
+{
+    struct span directory = cache_directory_of(span_of(entry->name, entry->size));
+    return &cache->changed_us[hash_bytes(directory.data, directory.size) % CACHE_CHANGED_SLOTS];
+}
+
+static bool is_quiet(struct cache *cache, const struct cache_entry *entry)
+{
+    uint64_t last_us = *changed_us(cache, entry);
+    return last_us == 0 || clock_now_us() > last_us + QUIET_US;
+}
+
+static bool is_symlink(const struct cache_name *state)
+{
+    return state->has_value && !state->has_below && S_ISLNK(meta_type(&state->value));
+}
+
+/* Makes the kernel look up the entry's name again, if it knows that name. */
+static void expire(struct cache *cache, const struct cache_entry *entry, uint64_t until_us)
+{
+    struct mapping_path path;
+    if (!mapping_key_to_path(cache->mapping, entry->name, entry->size, false, &path)) {
+        return;
+    }
+    size_t parent_size = mapping_parent_size(path.text, path.size);
+    const struct inode *parent =
+        inode_find_path(&cache->mount->inodes, path.text, parent_size, true);
+    bool is_absent = list_is_linked(&entry->negative);
+    path.text[path.size] = 0;
+    if (is_absent || parent != NULL) {
+        revoke_name(&cache->mount->revocations, is_absent ? entry->grant.number : parent->number,
+                    path.text + parent_size + (parent_size > 0), until_us);
+    }
+}
+
+/* A write of this mount must not wait for a name: its caller holds the directory's lock. */
+static void revoke_absence(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
+{
+    uint64_t until_us = entry->grant.until_us;
+    if (clock_now_us() < until_us + LATE_US) {
+        expire(cache, entry, cause == DROP_WRITTEN ? 0 : until_us);
+    }
+    entry->grant = (struct grant){ 0 };
+    list_remove(&entry->negative);
+    cache->negative_count--;
+}
+
+static void revoke_absences_below(struct cache *cache, const struct cache_entry *directory,
+                                  enum drop_cause cause)
+{
+    LIST_FOR_SAFE(link, &cache->negatives)
+    {
+        struct cache_entry *entry = container_of(link, struct cache_entry, negative);
+        if (entry->size > directory->size && entry->name[directory->size] == '/' &&
+            memcmp(entry->name, directory->name, directory->size) == 0) {
+            revoke_absence(cache, entry, cause);
+        }
+    }
+}
+
+void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
+{
+    const struct grant *grant = &entry->grant;
+    uint64_t now_us = clock_now_us();
+    if (cause == DROP_RECALLED) {
+        *changed_us(cache, entry) = now_us;
+    }
+    if (entry->state.has_below) {
+        revoke_absences_below(cache, entry, cause); /* G4 */
+    }
+    if (list_is_linked(&entry->negative)) {
+        revoke_absence(cache, entry, cause);
+    } else if (grant->until_us != 0 && now_us < grant->until_us + LATE_US) {
+        revoke_attributes(&cache->mount->revocations, grant->number, grant->until_us);
+        if (cause != DROP_WRITTEN) { /* otherwise the kernel changes the name itself */
+            expire(cache, entry, is_symlink(&entry->state) ? grant->until_us : 0);
+        }
+    }
+}
+
+/* G1. Records the grant and returns its seconds. */
+static double give(struct cache *cache, struct cache_entry *entry, uint64_t number)
+{
+    uint64_t now_us = clock_now_us();
+    uint64_t left_us = cairn_keep_left_us(cache->keep, &entry->kept);
+    bool is_taken = entry->grant.number != number && now_us < entry->grant.until_us;
+    if (is_taken || left_us < MARGIN_US + GRANT_MIN_US) {
+        return 0;
+    }
+    entry->grant = (struct grant){ .until_us = now_us + left_us, .number = number };
+    return (double)(left_us - MARGIN_US) / 1e6;
+}
+
+/* Whether the reply shows exactly what the entry says. */
+static bool is_same(const struct cache_name *state, const struct inode *inode,
+                    const struct cairn_meta *meta)
+{
+    if (inode->is_directory) {
+        return state->has_marker ? meta != NULL && meta->version == state->marker.version
+                                 : meta == NULL && state->has_below;
+    }
+    return state->has_value && !state->has_below && meta != NULL &&
+           meta->version == state->value.version && state->value.attributes.form != CAIRN_NAME;
+}
+
+static struct cache_entry *find_entry(struct cache *cache, const struct inode *inode)
+{
+    struct mapping_target target;
+    /* The link count of a linked inode is in another key, and its names in other directories. */
+    bool has_name =
+        inode_path_error(inode) == 0 && !inode->is_apart &&
+        mapping_path_to_key(cache->mapping, inode->path, inode->path_size, &target) == 0 &&
+        !span_has_prefix(span_of(target.key, target.key_size), span_of_string(CAIRN_NAMES_FOLDER));
+    return has_name ? cache_entry_find(cache, cache_name_of(&target)) : NULL;
+}
+
+/* The root of the whole keyspace has no record: its attributes belong to this mount. */
+static bool is_top(const struct cache *cache, const struct inode *inode)
+{
+    return inode->number == INODE_ROOT && cache->mapping->prefix_size == 0;
+}
+
+double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta)
+{
+    if (is_top(cache, inode)) {
+        return TOP_S;
+    }
+    bool is_open = !inode->is_directory && inode->references > 0; /* G5 */
+    struct cache_entry *entry = is_open ? NULL : find_entry(cache, inode);
+    if (entry == NULL || !is_same(&entry->state, inode, meta) ||
+        (is_symlink(&entry->state) && !is_quiet(cache, entry))) {
+        return 0;
+    }
+    double seconds = give(cache, entry, inode->number);
+    if (seconds > 0) {
+        inode->told_until_us = entry->grant.until_us;
+    }
+    return seconds;
+}
+
+double cache_grant_absence(struct cache *cache, const struct inode *directory,
+                           const struct mapping_target *target)
+{
+    bool sees_rename = directory->number == INODE_ROOT || find_entry(cache, directory) != NULL;
+    struct cache_entry *entry = sees_rename ? cache_entry_find(cache, cache_name_of(target)) : NULL;
+    if (entry == NULL || entry->state.has_value || entry->state.has_below) {
+        return 0;
+    }
+    /* The first miss usually precedes a create. */
+    bool is_repeated = entry->was_missed;
+    entry->was_missed = true;
+    bool is_new = !list_is_linked(&entry->negative);
+    if (!is_repeated || !is_quiet(cache, entry)) {
+        return 0;
+    }
+    if (is_new && cache->negative_count == NEGATIVES_MAX) {
+        revoke_absence(cache, container_of(cache->negatives.next, struct cache_entry, negative),
+                       DROP_EVICTED);
+    }
+    double seconds = give(cache, entry, directory->number);
+    if (seconds > 0) {
+        cache->negative_count += is_new;
+        list_remove(&entry->negative);
+        list_append(&cache->negatives, &entry->negative);
+    }
+    return seconds;
+}
+
+bool cache_is_granted(const struct inode *inode)
+{
+    return inode->told_until_us != 0 && clock_now_us() < inode->told_until_us;
+}

@@ -1,0 +1,78 @@
+/* The mount's cache of names, attributes and small files. Cache leases keep it coherent
+ * (docs/internals/cache-leases.md); nothing is cached by time.
+ *
+ * Operations ask through resolve_start (resolve.h), cache_record and cache_value, and send their
+ * requests through cache_submit and cache_submit_transaction, which refill the cache. A write that
+ * bypasses them is safe, but leaves its name unknown. */
+#ifndef FUSE_NAME_CACHE_H
+#define FUSE_NAME_CACHE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "dir.h"
+#include "resolve.h"
+
+struct cache_wait;
+struct inode;
+struct mount;
+
+/* The new cache is disabled: it knows nothing and passes every request on. */
+struct cache *cache_new(struct mount *mount);
+/* round_trip_max_us is as in struct cairn_keep_options. */
+void cache_enable(struct cache *cache, uint32_t round_trip_max_us);
+bool cache_is_enabled(const struct cache *cache);
+/* While reads may be stale, the cache takes nothing in. */
+void cache_suspend(struct cache *cache, bool is_suspended);
+/* Returns all leases. Call it after the unmount. */
+void cache_end(struct cache *cache);
+
+/* What stands under a name. All false: nothing. */
+struct cache_name {
+    bool has_value;  /* the name's own key exists */
+    bool has_marker; /* implies has_below */
+    bool has_below;  /* the name is a directory */
+    bool is_partial; /* only the marker is known: has_value says nothing */
+    struct cairn_meta value, marker;
+};
+
+/* These three return NULL if the cluster must be asked. Their results are borrowed until the next
+ * call that fills the cache. A hard link gives its own record. */
+const struct cache_name *cache_find(struct cache *cache, const struct mapping_target *target);
+/* The current record of a file or a directory marker; NULL also if the key is absent. */
+const struct cairn_meta *cache_record(struct cache *cache, const void *key, size_t key_size);
+/* The contents of that version of a small file. */
+const void *cache_value(struct cache *cache, const void *key, size_t key_size, uint64_t version);
+
+/* Acquires a lease on a directory, given as "" or a prefix that ends in '/'. Returns NULL if there
+ * is nothing to wait for. Otherwise `done` is called with error 0, whether the lease was granted or
+ * not. Lease a new directory as a tree before creating it, so that its contents are known. */
+struct cache_wait *cache_lease(struct cache *cache, struct span directory,
+                               enum cairn_keep_scope scope, void (*done)(void *arg, int error),
+                               void *arg);
+/* Calls the waiter's callback at once, with EINTR. */
+void cache_wait_cancel(struct cache_wait *wait);
+
+/* --- refill.c */
+
+/* Like cairn_submit and cairn_submit_transaction. */
+int cache_submit(struct cache *cache, const struct cairn_request *request, cairn_done done,
+                 void *arg, uint64_t *id);
+int cache_submit_transaction(struct cache *cache, const struct cairn_transaction *transaction,
+                             cairn_done_transaction done, void *arg);
+
+/* --- grant.c: the kernel's cache */
+
+/* For how many seconds the kernel may cache an inode's name and these attributes (`meta` is NULL
+ * for an implicit directory). Only for replies to LOOKUP, GETATTR and READDIRPLUS: the kernel
+ * applies other replies even if they were overtaken by an invalidation. */
+double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta);
+/* For how many seconds the kernel may cache that a name in this directory does not exist. */
+double cache_grant_absence(struct cache *cache, const struct inode *directory,
+                           const struct mapping_target *target);
+/* Whether the kernel may have reached the inode through a cached name. If that name now leads
+ * elsewhere, the request must fail with ESTALE, so that the kernel looks it up again. */
+bool cache_is_granted(const struct inode *inode);
+
+#endif
