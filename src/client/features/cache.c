@@ -47,6 +47,7 @@ struct cache_name {
     uint32_t open[STAMPS];
     uint64_t written;    /* the same for the last own write, which changed[STAMP_SELF] omits */
     uint64_t exists;     /* the last turn at which it was seen or may have appeared; 0: absent */
+    uint64_t filled;     /* the latest turn of its entries */
     uint64_t ticket;     /* of its last drop */
     uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
     uint64_t incomplete; /* the latest `exists` of its freed children */
@@ -299,15 +300,19 @@ static void drop(struct core_cache *cache, struct cache_name *name, unsigned sta
     }
 }
 
-/* The depth of the recursion is bounded by the length of a key. */
-static void drop_children(struct core_cache *cache, struct cache_name *directory, bool is_deep)
+/* Drops the names in a directory that have an entry from this turn or later. The depth of the
+ * recursion is bounded by the length of a key. */
+static void drop_children(struct core_cache *cache, struct cache_name *directory, bool is_deep,
+                          uint64_t turn)
 {
     LIST_FOR(at, &directory->children)
     {
         struct cache_name *name = container_of(at, struct cache_name, sibling);
-        drop(cache, name, 1 << STAMP_SELF, false);
+        if (name->filled >= turn) {
+            drop(cache, name, 1 << STAMP_SELF, false);
+        }
         if (is_deep) {
-            drop_children(cache, name, true);
+            drop_children(cache, name, true, turn);
         }
     }
 }
@@ -352,6 +357,7 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
         entry->next->link = &entry->next;
     }
     name->entries = entry;
+    name->filled = later(name->filled, turn);
     update_idle(cache, name);
     return true;
 }
@@ -516,7 +522,7 @@ static void on_returning(struct leases *leases, struct lease *lease)
     bool is_tree = !lease || lease->kind == CACHE_LEASE_TREE;
     /* Nothing that the caller still uses was derived from a lease that is unused for long. */
     if (!lease || leases->core->now_us < lease->used_us + 10 * CACHE_LEASE_US) {
-        drop_children(cache, directory, is_tree);
+        drop_children(cache, directory, is_tree, lease ? lease->wanted : 0);
         unsigned below = is_tree ? CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW : 0; /* K4 */
         drop(cache, directory, below | CAIRN_KEEP_MARKER, false);
     }
@@ -620,7 +626,7 @@ static bool apply(struct core_cache *cache, struct cache_lease_item item, struct
                 stamp(cache, name->parent, 1 << STAMP_ALL, change);
             }
             if (item.kind & CACHE_LEASE_PREFIX && change->by > 0) {
-                drop_children(cache, name->parent, true);
+                drop_children(cache, name->parent, true, 0);
             }
             continue;
         }

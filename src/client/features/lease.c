@@ -76,6 +76,13 @@ static bool is_valid(const struct leases *leases, const struct lease *lease)
     return lease_end_us(leases, lease) > leases->core->now_us;
 }
 
+static void mark_due(struct leases *leases, struct lease *lease)
+{
+    if (!list_is_linked(&lease->in_due)) {
+        list_append(&leases->due, &lease->in_due);
+    }
+}
+
 /* Computes how many nodes a lease needs. A lower number must not revive a lease, which may have
  * missed changes while it had too few nodes. */
 static void count_needed(struct leases *leases)
@@ -92,6 +99,7 @@ static void count_needed(struct leases *leases)
         {
             struct lease *lease = container_of(at, struct lease, link);
             lease->nodes = is_valid(leases, lease) ? lease->nodes : 0;
+            mark_due(leases, lease);
         }
         leases_wake(leases);
     }
@@ -138,8 +146,8 @@ static void discount(struct grantor *grantor, bool is_gone)
         lease->nodes &= others;
         lease->asked &= others;
         lease->sent &= is_gone ? others : UINT64_MAX;
+        mark_due(grantor->leases, lease);
     }
-    grantor->has_work = true;
 }
 
 /* The next renewal makes the node forget this client's leases, too. */
@@ -276,7 +284,9 @@ static bool take_recalls(struct grantor *grantor, const Cairn__V1__PromiseRespon
     struct cache_lease_item item;
     while (cache_lease_next_item(&rest, &item)) {
         leases->stats.recalls++;
-        if (!buf_try_reserve(&grantor->doubts, leases->core->gate, 8 + CACHE_LEASE_ITEM_BYTES) ||
+        bool is_key = !(item.kind & (CACHE_LEASE_BELOW | CACHE_LEASE_PREFIX));
+        if ((!is_key && !cache_lease_is_directory(item.path)) ||
+            !buf_try_reserve(&grantor->doubts, leases->core->gate, 8 + CACHE_LEASE_ITEM_BYTES) ||
             !leases->events->change(leases, item, 1)) {
             return false;
         }
@@ -318,7 +328,10 @@ static int renewal_answered(struct core *core, struct question *question, const 
     grantor->until_us = grantor->sent_us + CACHE_LEASE_TRUSTED_US;
     grantor->spare = response->spare;
     grantor->is_refusing = false;
-    grantor->is_near |= core->now_us - grantor->sent_us <= leases->options.round_trip_max_us;
+    if (!grantor->is_near && core->now_us - grantor->sent_us <= leases->options.round_trip_max_us) {
+        grantor->is_near = true;
+        discount(grantor, true); /* it lacks all leases */
+    }
     count_needed(leases);
     if (response->ends || !take_recalls(grantor, response)) {
         hand_back(grantor);
@@ -333,15 +346,6 @@ static int renewal_answered(struct core *core, struct question *question, const 
         renew(grantor);
     }
     return 0;
-}
-
-static void hold_all(struct leases *leases)
-{
-    GRANTORS_FOR(grantor, leases)
-    {
-        grantor->has_work = true;
-        hold(grantor);
-    }
 }
 
 bool leases_end_drops(struct leases *leases)
@@ -372,9 +376,10 @@ void leases_confirm(struct leases *leases, uint64_t ticket)
 
 /* --- Acquiring and returning */
 
-static bool is_due(const struct lease *lease, uint64_t bit)
+/* Whether one of these nodes has yet to grant the lease, or to take it back. */
+static bool is_due(const struct lease *lease, uint64_t nodes)
 {
-    return lease->is_wanted ? !(lease->nodes & bit) : lease->sent & bit;
+    return (lease->is_wanted ? ~lease->nodes : lease->sent) & nodes;
 }
 
 static void hold_send(struct core *core, struct question *question, uint64_t request_id)
@@ -386,9 +391,9 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
     struct buf items = { 0 };
     uint64_t bit = bit_of(grantor);
     buf_clear(&grantor->batch);
-    LIST_FOR(at, &leases->all)
+    LIST_FOR(at, &leases->due)
     {
-        struct lease *lease = container_of(at, struct lease, link);
+        struct lease *lease = container_of(at, struct lease, in_due);
         struct hold_item item = { lease, !lease->is_wanted };
         if (grantor->batch.size == CACHE_LEASE_DIRECTORIES_MAX * sizeof item) {
             break;
@@ -450,6 +455,7 @@ static int hold_answered(struct core *core, struct question *question, const str
     for (size_t i = 0; i < count; i++) {
         struct lease *lease = items[i].lease;
         lease->asked &= ~bit_of(grantor);
+        mark_due(grantor->leases, lease); /* it may have changed its course meanwhile */
         if (is_ok && items[i].is_return) {
             lease->sent &= ~bit_of(grantor);
         } else if (is_ok && lease->is_wanted) {
@@ -457,7 +463,6 @@ static int hold_answered(struct core *core, struct question *question, const str
         }
     }
     buf_clear(&grantor->batch);
-    grantor->has_work = true;
     if (is_ok) { /* a failed request is repeated after the next renewal */
         hold(grantor);
         leases_wake(grantor->leases);
@@ -469,19 +474,34 @@ static int hold_answered(struct core *core, struct question *question, const str
 static void hold(struct grantor *grantor)
 {
     const struct leases *leases = grantor->leases;
-    if (grantor->reign == 0 || !grantor->is_near || !grantor->has_work || grantor->hold.link ||
-        leases->is_ending || !link_of(grantor)) {
+    if (grantor->reign == 0 || !grantor->is_near || grantor->hold.link || leases->is_ending ||
+        !link_of(grantor)) {
         return;
     }
-    grantor->has_work = false;
-    LIST_FOR(at, &leases->all)
+    LIST_FOR(at, &leases->due)
     {
-        const struct lease *lease = container_of(at, struct lease, link);
-        grantor->has_work |= is_due(lease, bit_of(grantor));
+        const struct lease *lease = container_of(at, struct lease, in_due);
         if (is_due(lease, bit_of(grantor)) && lease->ticket <= leases->confirmed) {
             buf_clear(&grantor->batch);
             question_ask(leases->core, &grantor->hold, link_of(grantor));
             return;
+        }
+    }
+}
+
+/* Also shortens leases->due. A node that becomes usable refills it, through discount. */
+static void hold_all(struct leases *leases)
+{
+    uint64_t usable = 0;
+    GRANTORS_FOR(grantor, leases)
+    {
+        usable |= grantor->reign != 0 && grantor->is_near ? bit_of(grantor) : 0;
+        hold(grantor);
+    }
+    LIST_FOR_SAFE(at, &leases->due)
+    {
+        if (!is_due(container_of(at, struct lease, in_due), usable)) {
+            list_remove(at);
         }
     }
 }
@@ -516,6 +536,8 @@ bool lease_want(struct leases *leases, struct lease *lease)
     lease->used_us = leases->core->now_us;
     if (!lease->is_wanted && lease->used_us >= lease->barred_until_us) {
         lease->is_wanted = true;
+        lease->wanted = ++leases->turns;
+        mark_due(leases, lease);
         hold_all(leases);
     }
     return lease->is_wanted;
@@ -533,6 +555,7 @@ void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off)
     }
     lease->is_wanted = false;
     lease->nodes = lease->load = 0;
+    mark_due(leases, lease);
     if (lease->kind < CACHE_LEASE_MUTE_ADDS) {
         lease->ticket = leases->issued + 1;
         leases->events->returning(leases, lease);
@@ -581,6 +604,7 @@ static void free_lease(struct leases *leases, struct lease *lease)
 {
     leases->events->freeing(leases, lease);
     list_remove(&lease->link);
+    list_remove(&lease->in_due);
     leases->count--;
     mem_free(lease);
 }
@@ -668,6 +692,7 @@ bool leases_init(struct leases *leases, struct core *core, const struct lease_ev
     leases->exempt_from = options->drop_own ? core->session.next : 0;
     leases->timer.fire = timer_fired;
     list_init(&leases->all);
+    list_init(&leases->due);
     list_init(&leases->waiters);
     GRANTORS_FOR(grantor, leases)
     {

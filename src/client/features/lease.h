@@ -9,12 +9,14 @@
 /* A lease or a mute (enum cache_lease_kind). Sets of nodes are bitmaps of slots in `grantors`. */
 struct lease {
     struct list link;        /* in leases->all, oldest first */
+    struct list in_due;      /* in leases->due while some node may have to hear of it */
     struct cache_name *name; /* the owner's */
     uint8_t kind;
     bool is_wanted;  /* false from when it is given back */
     bool is_partial; /* the user may read only some keys in the directory */
     /* Nodes that count for it; nodes that may have it; nodes with a request for it in flight. */
     uint64_t nodes, sent, asked;
+    uint64_t wanted; /* the turn at which it was asked for; older entries never relied on it */
     uint64_t since;  /* the turn since which every change was recalled */
     uint64_t ticket; /* the nodes hear nothing about it before this ticket is confirmed */
     uint64_t used_us;
@@ -37,7 +39,7 @@ struct grantor {
     uint32_t spare;           /* how many nodes a lease can do without */
     uint32_t probes;          /* round trips that were too long */
     bool is_near;             /* one was short enough */
-    bool is_refusing, has_work;
+    bool is_refusing;
     struct buf doubts; /* unsettled recalls: a u64 number and an item each */
     struct buf batch;  /* the struct hold_item of the request in flight */
 };
@@ -66,7 +68,7 @@ struct leases {
     size_t node_count, needed;
     uint64_t review_us, impatient_until_us;
     bool is_ending;
-    struct list all, waiters;
+    struct list all, due, waiters;
     size_t count;
     struct timer timer;
     struct grantor grantors[LIMIT_NODES];

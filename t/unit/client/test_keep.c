@@ -314,6 +314,20 @@ static void a_contended_lease_is_returned_for_ever_longer(void **state)
     }
 }
 
+static void a_contended_tree_leaves_older_entries_alone(void **state)
+{
+    core_cache_tune(cache, 1, 100);
+    assert_true(fill(&kept, "a/b", 0));
+    acquire("", CAIRN_KEEP_TREE);
+    pass(50);
+    assert_true(fill(&other, "t/u", 0));
+    for (int i = 0; i < 8 && other.name; i++) {
+        recall(0, CACHE_LEASE_ADDS, "hot/key");
+    }
+    assert_null(other.name);
+    assert_true(left_us(&kept) > 0);
+}
+
 static void a_refused_tree_falls_back_to_its_directory(void **state)
 {
     nodes.grant = CACHE_LEASE_REFUSED;
@@ -414,6 +428,7 @@ int main(void)
         TEST(a_prefix_recalls_a_tree),
         TEST(a_marker_is_covered_by_its_own_directory),
         TEST(a_contended_lease_is_returned_for_ever_longer),
+        TEST(a_contended_tree_leaves_older_entries_alone),
         TEST(a_refused_tree_falls_back_to_its_directory),
         TEST(an_own_write_waits_for_its_drops_and_refills),
         TEST(an_unknown_outcome_ends_the_exemption_of_that_write),
