@@ -51,6 +51,7 @@ static struct leased_directory *add_directory(struct cache_leases *cache_leases,
         directory->size = (uint16_t)path.size;
         memcpy(directory->path, path.data, path.size);
         hashtab_put(&cache_leases->directories, hash, directory);
+        cache_leases->count_by_size[path.size]++;
     }
     return directory;
 }
@@ -97,6 +98,7 @@ static void free_lease(struct cache_leases *cache_leases, struct held_lease *lea
     mem_free(lease);
     if (--directory->count == 0) {
         uint64_t hash = cache_lease_directory_hash(span_of(directory->path, directory->size));
+        cache_leases->count_by_size[directory->size]--;
         mem_free(hashtab_take(&cache_leases->directories, hash));
     }
 }

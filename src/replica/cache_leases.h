@@ -63,7 +63,8 @@ struct cache_leases {
 
     struct hashtab holders;     /* by id */
     struct hashtab directories; /* struct leased_directory, by the hash of its path */
-    struct list news;           /* holders that may have something to be sent */
+    uint32_t count_by_size[LIMIT_KEY_BYTES + 1]; /* of those paths; 0 saves a lookup */
+    struct list news;                            /* holders that may have something to be sent */
     struct list barred;
     size_t live_count, overdue_count, recall_count;
     bool is_handing_back; /* the node is stopping */

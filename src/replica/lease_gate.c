@@ -24,9 +24,9 @@ struct recall {
 /* The search for the holders that one entry affects. */
 struct search {
     struct cache_leases *cache_leases;
-    struct lease_gate *gate;
-    uint64_t index; /* 0: only find out whether a holder is overdue */
-    bool has_overdue;
+    struct lease_gate *gate; /* NULL: only find out whether there is a holder */
+    uint64_t index;          /* 0: only find out whether one is overdue */
+    bool has_holder, has_overdue;
     struct session_id session;
     uint64_t number; /* of the write in that session; 0: it is exempt for nobody */
 };
@@ -204,9 +204,10 @@ static void reach(struct search *search, const struct held_lease *lease,
         return;
     }
     holder->visit = search->cache_leases->visits;
+    search->has_holder = true;
     if (search->index != 0) {
         add_recall(search, holder, recalled);
-    } else if (holder->is_overdue) {
+    } else if (search->gate && holder->is_overdue) {
         search->has_overdue = holder->has_delayed = true;
     }
 }
@@ -261,7 +262,9 @@ static void search_key(struct search *search, struct span key, bool is_removal)
     for (size_t at = 0;
          key.size <= LIMIT_KEY_BYTES && cache_lease_next_name(key, &at, &path, &name, &is_below);) {
         const struct leased_directory *directory =
-            hashtab_find(&search->cache_leases->directories, cache_lease_directory_hash(path));
+            search->cache_leases->count_by_size[path.size] > 0
+                ? hashtab_find(&search->cache_leases->directories, cache_lease_directory_hash(path))
+                : NULL;
         if (directory) {
             reach_all(search, &directory->leases[CACHE_LEASE_TREE], change);
             found[count].directory = directory;
@@ -375,6 +378,15 @@ static void search_entry(struct search *search, const struct blob *payload)
     struct command command;
     if (!payload || payload->size == 0) {
         return; /* the no-op of a new leader */
+    }
+    /* Most writes reach nobody. For a single key, that is found out without unpacking the entry. */
+    struct search probe = { .cache_leases = search->cache_leases };
+    struct span key;
+    if (payload->data[0] <= COMMAND_SETATTR && command_peek(payload, &probe.session, &key)) {
+        search_key(&probe, key, payload->data[0] == COMMAND_DELETE);
+        if (!probe.has_holder) {
+            return;
+        }
     }
     if (command_unpack_blob(payload, &command, NULL) != 0 || !search_command(search, &command)) {
         search->number = 0;

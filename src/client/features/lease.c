@@ -44,9 +44,10 @@ struct waiter {
     void *arg;
 };
 
-#define GRANTORS_FOR(grantor, leases)                                                              \
-    for (struct grantor *grantor = (leases)->grantors;                                             \
-         (grantor) < (leases)->grantors + LIMIT_NODES; (grantor)++)
+/* Visits all slots, as `grantor`. */
+#define GRANTORS_FOR(leases)                                                                       \
+    for (struct grantor *grantor = (leases)->grantors; grantor < (leases)->grantors + LIMIT_NODES; \
+         grantor++)
 
 static void renew(struct grantor *grantor);
 static void hold(struct grantor *grantor);
@@ -88,7 +89,7 @@ static void mark_due(struct leases *leases, struct lease *lease)
 static void count_needed(struct leases *leases)
 {
     size_t count = leases->core->topology->node_count, needed = 1;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         if (grantor->reign != 0 && count > needed + grantor->spare) {
             needed = count - grantor->spare;
@@ -169,7 +170,7 @@ static void free_slot(struct grantor *grantor)
 
 static struct grantor *find_grantor(struct leases *leases, uint64_t id)
 {
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         if (grantor->id == id) {
             return grantor;
@@ -185,7 +186,7 @@ static void follow_topology(struct leases *leases)
         return;
     }
     leases->epoch = topology->epoch;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         if (grantor->id != 0 && !topology_find_node(topology, grantor->id)) {
             free_slot(grantor);
@@ -365,7 +366,7 @@ void leases_confirm(struct leases *leases, uint64_t ticket)
         return;
     }
     leases->confirmed = ticket >= leases->deferred ? leases->issued : ticket;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         if (acknowledge(grantor)) {
             renew(grantor);
@@ -493,7 +494,7 @@ static void hold(struct grantor *grantor)
 static void hold_all(struct leases *leases)
 {
     uint64_t usable = 0;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         usable |= grantor->reign != 0 && grantor->is_near ? bit_of(grantor) : 0;
         hold(grantor);
@@ -521,7 +522,7 @@ struct lease *lease_new(struct leases *leases, struct cache_lease_item item)
     list_append(&leases->all, &lease->link);
     if (leases->count++ == 0) {
         leases_wake(leases);
-        GRANTORS_FOR(grantor, leases)
+        GRANTORS_FOR(leases)
         {
             if (grantor->id != 0) {
                 renew(grantor);
@@ -565,7 +566,7 @@ void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off)
 
 void leases_break(struct leases *leases)
 {
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         discount(grantor, false);
         hold(grantor);
@@ -694,7 +695,7 @@ bool leases_init(struct leases *leases, struct core *core, const struct lease_ev
     list_init(&leases->all);
     list_init(&leases->due);
     list_init(&leases->waiters);
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         *grantor = (struct grantor){
             .leases = leases,
@@ -709,7 +710,7 @@ bool leases_init(struct leases *leases, struct core *core, const struct lease_ev
 void leases_end(struct leases *leases)
 {
     leases->is_ending = true;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         if (grantor->reign != 0) {
             grantor->retry_us = 0;
@@ -721,7 +722,7 @@ void leases_end(struct leases *leases)
 void leases_fini(struct leases *leases)
 {
     struct list *first;
-    GRANTORS_FOR(grantor, leases)
+    GRANTORS_FOR(leases)
     {
         buf_clear(&grantor->doubts);
         free_slot(grantor);
