@@ -73,8 +73,8 @@ for my $how (qw(commit load)) {
     is($run->(('read empty/') x 256, "$how x"), 'ok', "$how: 256 ranges are allowed");
     like($run->(('read empty/') x 257, "$how x"), qr/^a limit.*at most 256 key ranges/, "$how: 257 are not");
 }
-is($run->('fill wide/ 1 6000000', ('read wide/') x 2, 'commit'), 'ok', '12 MB in a partition are allowed');
-like($run->(('read wide/') x 3, 'commit'), qr/^a limit.*16 MiB of values per partition/, '18 MB are not');
+is($run->('fill wide/ 1 6000000', ('read wide/') x 11, 'commit'), 'ok', '66 MB in a partition are allowed');
+like($run->(('read wide/') x 12, 'commit'), qr/^a limit.*64 MiB of values per partition/, '72 MB are not');
 
 subtest 'grants' => sub {
     my $root = cairn(qw(user add root --admin));

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 
 const char batch_range_limit_text[] =
-    "a transaction may check at most 256 key ranges, with 16,384 keys and 16 MiB of values per "
+    "a transaction may check at most 256 key ranges, with 16,384 keys and 64 MiB of values per "
     "partition in total; use narrower ranges";
 const char batch_range_level_text[] = "range conditions require Cairn 0.2.0; upgrade all nodes";
 

@@ -25,11 +25,11 @@
 #include "base/limits.h"
 
 /* Limits on the range conditions of one transaction. Every replica reads the keys of its partition
- * within one log entry, which takes a few milliseconds at these limits. More: ERR_LIMIT. */
+ * within one log entry, which is why they are needed. More: ERR_LIMIT. */
 enum {
     BATCH_RANGES_MAX = 256,
     BATCH_RANGE_KEYS_MAX = 16384,     /* per partition */
-    BATCH_RANGE_BYTES_MAX = 16 << 20, /* per partition */
+    BATCH_RANGE_BYTES_MAX = 64 << 20, /* per partition; a directory that the mount renames */
 };
 /* What the user is told about these limits, and about a cluster below LEVEL_0_2. */
 extern const char batch_range_limit_text[], batch_range_level_text[];
