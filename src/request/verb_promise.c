@@ -9,8 +9,8 @@
  * in this node's logs is committed or replaced, because no recall was sent for those entries.
  *
  * A *recall* asks a holder to drop a name from its cache, and a *reign* identifies one
- * uninterrupted lease. The client is client/features/lease.c. request.c calls the handlers in
- * verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
+ * uninterrupted lease. The client is client/features/lease_holder.c. request.c calls the handlers
+ * in verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
  * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
  * unknown holder or an old reign fails with ERR_NOT_FOUND, and the client repeats it after its next
  * renewal.

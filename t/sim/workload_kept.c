@@ -1,5 +1,6 @@
-/* The cache workload (client/features/cache.c, lease.c). Every client reads and writes the names of
- * one directory and keeps reading from its cache. Such a cache hit is called a *look* here.
+/* The cache workload (client/features/cache.c, lease_holder.c). Every client reads and writes the
+ * names of one directory and keeps reading from its cache. Such a cache hit is called a *look*
+ * here.
  *
  * Name N has two keys: its own, "kept/N" or the marker "kept/N/", and the inner key "kept/N/x". A
  * client caches the outer name, often together with what is below it, and the inner name. It fills

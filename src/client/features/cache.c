@@ -1,5 +1,6 @@
-/* Decides which of the caller's cached reads are still valid, from the leases of lease.c and the
- * changes that they report. cairn.h has the interface, docs/internals/cache-leases.md the argument.
+/* Decides which of the caller's cached reads are still valid, from the leases of lease_holder.c and
+ * the changes that they report. cairn.h has the interface, docs/internals/cache-leases.md the
+ * argument.
  *
  * The cache is a tree of names. Each name is also the directory below it; the root is only that. A
  * name carries the caller's entries, the leases on its directory, and a *stamp* for each way in
@@ -19,7 +20,7 @@
 #include <limits.h>
 
 #include "base/batch.h"
-#include "client/features/lease.h"
+#include "client/features/lease_holder.h"
 
 enum {
     IDLE_MAX = 8192,

@@ -1,6 +1,6 @@
-/* Tests what a client may cache, and for how long (client/features/cache.c, lease.c). Three fake
- * nodes grant leases, send recalls and fall silent as each test directs. t/sim/lease_test.c has
- * scenarios with real nodes, and t/sim/workload_kept.c random schedules. */
+/* Tests what a client may cache, and for how long (client/features/cache.c, lease_holder.c). Three
+ * fake nodes grant leases, send recalls and fall silent as each test directs. t/sim/lease_test.c
+ * has scenarios with real nodes, and t/sim/workload_kept.c random schedules. */
 #include "fake_cluster.h"
 
 #include "base/cache_lease.h"

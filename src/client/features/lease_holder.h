@@ -1,7 +1,8 @@
 /* The cache leases of one handle: acquires, renews and returns them, and receives their recalls.
- * cache.c embeds struct leases and decides what the leases make valid. lease.c has the protocol. */
-#ifndef CLIENT_LEASE_H
-#define CLIENT_LEASE_H
+ * cache.c embeds struct leases and decides what the leases make valid. lease_holder.c has the
+ * protocol. */
+#ifndef CLIENT_LEASE_HOLDER_H
+#define CLIENT_LEASE_HOLDER_H
 
 #include "base/cache_lease.h"
 #include "client/core_private.h"

@@ -12,7 +12,7 @@
  * L3  Recalls are acknowledged, and leases returned or mutes sent, only after the caller has
  *     confirmed the ticket of the entries that were dropped for them.
  * L4  A lease is timed from when its request was sent, which is before any node received it. */
-#include "client/features/lease.h"
+#include "client/features/lease_holder.h"
 
 #include "base/level.h"
 
