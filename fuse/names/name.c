@@ -34,6 +34,8 @@ int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const c
     if (name->directory == NULL || size > MAPPING_NAME_MAX) {
         return name->directory == NULL ? ESTALE : ENAMETOOLONG;
     }
+    const struct inode *known = inode_child(&mount->inodes, name->directory, text);
+    name->known = known != NULL && known->lookups > 0 ? known->number : 0;
     memcpy(name->text, text, size + 1);
     return set_path(name, mount);
 }
@@ -129,11 +131,26 @@ static void directory_located(struct op *op, int error)
     }
 }
 
+/* The partitions are read at different times, so a directory that is being renamed may show its keys
+ * without its marker. A second reading comes wholly after that rename. */
+static bool may_be_torn(const struct name *name, struct inode_table *table)
+{
+    if (name->found.kind != RESOLVE_DIRECTORY || name->found.has_marker || name->is_reread ||
+        name->text[0] == 0) {
+        return false;
+    }
+    const struct inode *known = inode_child(table, name->directory, name->text);
+    return known == NULL || known->id != 0;
+}
+
 static void resolved(struct op *op, int error)
 {
     struct name *name = AWAITED(op, found);
     if (error != 0) {
         conclude(op, name, error);
+    } else if (may_be_torn(name, &op->mount->inodes)) {
+        name->is_reread = true;
+        find(op, name);
     } else {
         op_note_answer(op->mount);
         op_locate(op, &name->locate, name->directory, directory_located);
@@ -166,6 +183,7 @@ void op_find_name(struct op *op, struct name *name, op_step step)
 {
     name->step = step;
     name->attempts = 0;
+    name->is_reread = false;
     find(op, name);
 }
 
@@ -243,6 +261,12 @@ struct inode *name_match(struct name *name, struct mount *mount)
 struct inode *name_get(struct name *name, struct mount *mount)
 {
     return bind(name, &mount->inodes, inode_get);
+}
+
+struct inode *name_mistaken(const struct name *name, struct mount *mount, const struct inode *found)
+{
+    struct inode *known = inode_find(&mount->inodes, name->known);
+    return known != NULL && known != found && known->is_directory ? known : NULL;
 }
 
 size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX])

@@ -10,11 +10,13 @@ struct name {
     char text[MAPPING_NAME_MAX + 1];
     struct resolve found; /* its path and target are set from name_init on */
     struct locate locate; /* locate.linked: what a hard link leads to */
+    uint64_t known;       /* the number of the inode that the kernel has for the name, or 0 */
     unsigned refusals;    /* writes of this name that got CAIRN_MOVED */
     /* Private. */
     op_step step;
     uint64_t turn;
     unsigned attempts;
+    bool is_reread;
 };
 
 /* Returns 0 or an errno: ENOENT for a name that no key maps to. */
@@ -44,6 +46,11 @@ bool name_is_link(const struct name *name);
  * for an absent name. */
 struct inode *name_match(struct name *name, struct mount *mount);
 struct inode *name_get(struct name *name, struct mount *mount);
+
+/* The directory that the kernel has for the name, if that is not the inode `found`. When a rename or
+ * rmdir succeeds, the kernel moves that directory's dentry or marks it as deleted. */
+struct inode *name_mistaken(const struct name *name, struct mount *mount,
+                            const struct inode *found);
 
 /* Fills in cairn_request.ancestors for a put of the name, and returns their number. */
 size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX]);

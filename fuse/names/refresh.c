@@ -13,6 +13,7 @@
 #include "fuse/op/errors.h"
 
 enum {
+    CTIME_GRAIN_US = 10 * 1000, /* as on a disk whose clock ticks at 100 Hz */
     BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
     ATTEMPTS_MAX = 32,
 };
@@ -29,21 +30,6 @@ static bool is_keyless(const struct mount *mount, const struct inode *inode)
 }
 
 /* --- Reading */
-
-bool refresh_was_refused(struct op *op, const struct inode *inode)
-{
-    struct mount *mount = op->mount;
-    pid_t thread = fuse_req_ctx(op->request)->pid;
-    uint64_t number = inode->number;
-    for (size_t i = 0; i < REFUSALS_MAX; i++) {
-        if (mount->refusals[i].thread == thread && mount->refusals[i].number == number) {
-            mount->refusals[i].number = 0;
-            return true;
-        }
-    }
-    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] = (struct refusal){ thread, number };
-    return false;
-}
 
 static void refresh_again(struct op *op, int error)
 {
@@ -70,11 +56,12 @@ static void conclude(struct op *op, struct refresh *self, int error)
     }
     bool is_stale = now_us < inode->stale_until_us && (inode->is_directory || is_missing);
     if ((error == 0 || is_missing) && is_stale) {
-        if (inode->is_directory && refresh_was_refused(op, inode)) {
+        if (inode->is_directory && op_is_retry(op, inode->number)) {
             op_sleep(op, inode->stale_until_us - now_us, refresh_again);
             op->awaited = self;
             return;
         }
+        op_expect_retry(op, inode->number);
         self->is_refused = true;
         error = ESTALE;
     }
@@ -225,10 +212,30 @@ static void change(struct op *op, int error)
     op_request_for(op, self, &write, change_answered);
 }
 
+/* tar sets the time, the owner and the mode in a row, mostly to what they are. All that such a change
+ * would do is advance a ctime that was set a moment ago. */
+static bool is_needless(struct mount *mount, const struct inode *inode,
+                        const struct cairn_attributes *set)
+{
+    struct mapping_target target;
+    struct cairn_meta changed = inode->meta;
+    data_merge_attributes(&changed.attributes, set);
+    if ((set->mask & (CAIRN_ATTR_MTIME | CAIRN_ATTR_FLAGS)) ||
+        !meta_has_same_rights(&changed, &inode->meta) || inode->meta.ctime_us != 0 ||
+        clock_wall_us(mount) > inode->meta.time_us + CTIME_GRAIN_US ||
+        inode_key(&mount->inodes, inode, &target) != 0) {
+        return false;
+    }
+    const struct cairn_meta *current = cache_record(mount->cache, target.key, target.key_size);
+    return current != NULL && current->version == inode->meta.version;
+}
+
 void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_attributes *set,
                      bool is_strict, op_step step)
 {
     const struct inode *inode = refresh->inode;
+    bool is_known = inode->meta.version != 0 && inode_path_error(inode) == 0 &&
+                    clock_now_us() >= inode->stale_until_us;
     refresh->set = *set;
     refresh->is_strict = is_strict;
     refresh->changed = step;
@@ -236,8 +243,9 @@ void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_
     op->awaited = refresh;
     if (is_keyless(op->mount, inode)) {
         change_keyless(op, refresh);
-    } else if (is_strict || (inode->meta.version != 0 && inode_path_error(inode) == 0 &&
-                             clock_now_us() >= inode->stale_until_us)) {
+    } else if (is_known && is_needless(op->mount, inode, set)) {
+        step(op, 0);
+    } else if (is_known || is_strict) {
         change(op, 0);
     } else {
         op_refresh_inode(op, refresh, change);

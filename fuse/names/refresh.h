@@ -29,7 +29,4 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step);
 void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_attributes *set,
                      bool is_strict, op_step step);
 
-/* Whether this is the caller's retry after an ESTALE for the inode. If not, it is expected next. */
-bool refresh_was_refused(struct op *op, const struct inode *inode);
-
 #endif

@@ -31,6 +31,7 @@ enum {
     LOOK_AGAIN_US = 100 * 1000, /* whether an interrupted caller is being killed */
     ASKS_AGAIN_US = 200 * 1000, /* so soon after waiting in vain a caller is taken for impatient */
     IMPATIENT_PART = 5,
+    RETRY_US = 1000 * 1000,
     QUIET_US = 1000 * 1000, /* without a failure for so long, an answer ends an outage */
     /* A process that was killed may take so long to close a file: with a busy cluster, and with one that has
      * fallen silent. */
@@ -139,9 +140,28 @@ void op_fail(struct op *op, int error)
     if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us) {
         note_in_vain(op);
     }
-    op->has_failed = error != 0;
     fuse_reply_err(op->request, error);
     op_free(op);
+}
+
+void op_expect_retry(struct op *op, uint64_t number)
+{
+    struct mount *mount = op->mount;
+    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] =
+        (struct refusal){ fuse_req_ctx(op->request)->pid, number, clock_now_us() + RETRY_US };
+}
+
+bool op_is_retry(struct op *op, uint64_t number)
+{
+    for (size_t i = 0; i < REFUSALS_MAX; i++) {
+        struct refusal *refusal = &op->mount->refusals[i];
+        if (refusal->thread == fuse_req_ctx(op->request)->pid &&
+            op->started_us < refusal->until_us && (number == 0 || refusal->number == number)) {
+            refusal->number = number != 0 ? 0 : refusal->number; /* a retry comes only once */
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- Waiting */

@@ -43,7 +43,6 @@ struct op {
     struct mount *mount;
     fuse_req_t request;
     op_hook finish;       /* releases the operation's own state; may be NULL */
-    bool has_failed;      /* for `finish`: the reply was an error */
     bool must_finish;     /* half done: not cancelled when the caller is killed */
     bool is_close;        /* a killed caller still waits a moment, so that its files get stored */
     uint64_t started_us;  /* monotonic, like all times here */
@@ -96,6 +95,12 @@ void op_sleep(struct op *op, uint64_t for_us, op_step step);
 void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, op_step step);
 /* Empties the queue. The steps run from the main loop, so the queue may be freed at once. */
 void op_queue_wake(struct op_queue *queue);
+
+/* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
+ * the caller gets ESTALE for an inode. op_is_retry tells whether it got one within the last second,
+ * for that inode or, with `number` 0, for any. The end of a system call cannot be seen. */
+void op_expect_retry(struct op *op, uint64_t number);
+bool op_is_retry(struct op *op, uint64_t number);
 
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);

@@ -3,15 +3,16 @@
 
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
-#include "fuse/names/refresh.h"
+#include "fuse/names/name.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
 
+enum { HELD_US = 500 * 1000 }; /* between the two lookups of one rename, at most */
+
 struct lookup {
     struct op op;
     struct name name;
-    uint64_t known_number; /* of the inode that had the name, or 0 */
 };
 
 static void lookup_finish(struct op *op)
@@ -43,11 +44,18 @@ static bool lookup_local(struct lookup *self)
  * this name does not make it do so, and does not count. */
 static bool is_refused(struct lookup *self, const struct inode *inode)
 {
-    bool may_be_held = inode->seen_by == fuse_req_ctx(self->op.request)->pid ||
-                       clock_now_us() < inode->stale_until_us;
-    return inode->is_renamed && may_be_held && !name_is_link(&self->name) &&
-           ((self->known_number != 0 && self->known_number != inode->number) ||
-            !refresh_was_refused(&self->op, inode));
+    struct op *op = &self->op;
+    pid_t caller = fuse_req_ctx(op->request)->pid;
+    bool may_be_held = (inode->seen_by == caller && op->started_us < inode->seen_us + HELD_US) ||
+                       op->started_us < inode->stale_until_us;
+    if (!inode->is_renamed || !may_be_held || name_is_link(&self->name) || op_is_retry(op, 0) ||
+        repeat_is_due(op->mount, caller)) {
+        return false;
+    }
+    if (self->name.known == 0 || self->name.known == inode->number) {
+        op_expect_retry(op, 0);
+    }
+    return true;
 }
 
 /* `error` is 0 if the name is absent. The kernel may cache that, as an entry without an inode. */
@@ -79,6 +87,7 @@ static void lookup_bind(struct op *op, int error)
         return;
     }
     inode->is_renamed = false;
+    inode->seen_us = clock_now_us();
     inode->seen_by = fuse_req_ctx(op->request)->pid;
     if (inode->is_directory) {
         inode->stale_until_us = 0; /* a directory has one dentry, which moves to this name */
@@ -116,7 +125,6 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
         op_fail(&self->op, error);
     } else if (!lookup_local(self)) {
         const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
-        self->known_number = known != NULL && known->lookups > 0 ? known->number : 0;
         self->name.found.expects_directory = known != NULL && known->is_directory;
         self->name.found.is_kind_enough = true;
         op_find_name(&self->op, &self->name, lookup_found);

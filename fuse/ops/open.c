@@ -86,9 +86,10 @@ static void open_reply(struct op *op, int error)
 }
 
 /* Whether the name that the kernel used may lead to another file by now, or to none. */
-static bool is_stale(const struct inode *inode, const struct data *data)
+static bool is_stale(struct op *op, const struct inode *inode, const struct data *data)
 {
-    return (data != NULL && data->is_local) || clock_now_us() < inode->stale_until_us ||
+    return (data != NULL && data->is_local) ||
+           (clock_now_us() < inode->stale_until_us && !op_is_retry(op, 0)) ||
            (!inode->is_apart && (inode->is_detached || inode->is_displaced));
 }
 
@@ -97,7 +98,7 @@ static void open_refreshed(struct op *op, int error)
     struct open *self = OP_STATE(struct open, op);
     struct data *data = self->data;
     bool has_other_rights = data->is_late && !meta_has_same_rights(&self->checked, &data->meta);
-    if (error == 0 && (has_other_rights || (!self->is_repeated && is_stale(data->inode, data)))) {
+    if (error == 0 && (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
         error = ESTALE;
     }
     if (error == ESTALE && !self->is_repeated) {
@@ -132,11 +133,12 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     }
     pid_t caller = fuse_req_ctx(request)->pid;
     struct repeat *repeat = find_repeat(mount, caller);
-    if (repeat == NULL && is_stale(inode, inode->data)) {
+    struct open *self = OP_START(struct open, request, open_finish);
+    if (repeat == NULL && is_stale(&self->op, inode, inode->data)) {
         repeat_open(request); /* an open through /proc has no name, and comes back the same */
+        op_free(&self->op);
         return;
     }
-    struct open *self = OP_START(struct open, request, open_finish);
     self->file = *file;
     self->is_repeated = repeat != NULL;
     if (repeat != NULL) {

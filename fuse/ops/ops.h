@@ -73,10 +73,10 @@ struct mount {
         uint64_t refused_us;
     } repeats[REPEATS_MAX];
     unsigned repeat_next;
-    /* Threads that were told to look a name up again (names/refresh.c). */
+    /* Threads that were told to look a name up again (op/op.c). */
     struct refusal {
         pid_t thread;
-        uint64_t number;
+        uint64_t number, until_us;
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     unsigned virtual_count;

@@ -24,6 +24,7 @@ struct removal {
     struct file_keep keep;
     struct inode *inode; /* a reference, or NULL */
     unsigned attempts;
+    bool had_unstored; /* in the directory, before it was read: such a file may be stored by now */
 };
 
 static void release(struct removal *self)
@@ -194,6 +195,10 @@ static void rmdir_gone(struct removal *self)
         mount_set_virtual(mount, self->inode, false);
         inode_detach(&mount->inodes, self->inode);
     }
+    struct inode *mistaken = name_mistaken(&self->name, mount, self->inode);
+    if (mistaken != NULL) {
+        inode_detach(&mount->inodes, mistaken);
+    }
     removal_reply(self);
 }
 
@@ -243,8 +248,13 @@ static void rmdir_found(struct op *op, int error)
     }
     struct inode *inode = name_match(&self->name, op->mount);
     self->inode = inode != NULL ? inode_ref(inode) : NULL;
-    if (found->has_more || (found->has_value && found->has_below) ||
-        (inode != NULL && file_has_unstored_below(op->mount, inode))) {
+    if (found->has_marker && name_mistaken(&self->name, op->mount, inode) != NULL &&
+        !op_is_retry(op, 0)) {
+        op_expect_retry(op, 0);
+        op_fail(op, ESTALE);
+    } else if ((self->had_unstored && inode != NULL && inode->number == self->name.known) ||
+               found->has_more || (found->has_value && found->has_below) ||
+               (inode != NULL && file_has_unstored_below(op->mount, inode))) {
         op_fail(op, ENOTEMPTY);
     } else if (found->has_marker) {
         op_keep_parent(op, &self->parent, &self->name, rmdir_send);
@@ -262,6 +272,8 @@ void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
     if (error != 0) {
         op_fail(&self->op, error);
     } else {
+        const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
+        self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);
         op_find_name(&self->op, &self->name, rmdir_found);
     }
 }

@@ -45,6 +45,7 @@ struct rename {
     unsigned flags, attempts;
     uint64_t asks_again_us;
     bool replaces_any;
+    bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
 };
@@ -135,6 +136,19 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
     }
 }
 
+/* The kernel is about to rename or drop the dentry of another directory than the one that was found.
+ * A dropped directory is dead to the kernel, so a later lookup must get a new inode. */
+static void correct_kernel(struct mount *mount, const struct side *side, bool is_dropped)
+{
+    struct inode *inode = name_mistaken(&side->name, mount, side->inode);
+    if (inode != NULL && is_dropped) {
+        inode_detach(&mount->inodes, inode);
+    } else if (inode != NULL && cache_is_granted(inode)) {
+        inode->stale_until_us = inode->told_until_us;
+        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
+    }
+}
+
 static void drop_replaced(struct rename *self)
 {
     struct mount *mount = self->op.mount;
@@ -175,6 +189,8 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
         drop_replaced(self);
     }
     move_inode(op->mount, &self->from, &self->to);
+    correct_kernel(op->mount, &self->from, false);
+    correct_kernel(op->mount, &self->to, !is_exchange(self));
     parent_left(op->mount, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory);
@@ -388,9 +404,24 @@ static int check_names(const struct rename *self)
     if (kind == RESOLVE_FILE) {
         return ENOTDIR;
     }
-    bool is_full = to->has_more || (kind == RESOLVE_DIRECTORY && to->has_value) ||
-                   (replaced != NULL && file_has_unstored_below(self->op.mount, replaced));
+    bool is_full =
+        (self->had_unstored && replaced != NULL && replaced->number == self->to.name.known) ||
+        to->has_more || (kind == RESOLVE_DIRECTORY && to->has_value) ||
+        (replaced != NULL && file_has_unstored_below(self->op.mount, replaced));
     return is_full ? ENOTEMPTY : check_place(from, to);
+}
+
+/* ESTALE makes the kernel look both names up again, but only once. */
+static int check_kernel(struct rename *self)
+{
+    struct op *op = &self->op;
+    if ((name_mistaken(&self->from.name, op->mount, self->from.inode) == NULL &&
+         name_mistaken(&self->to.name, op->mount, self->to.inode) == NULL) ||
+        op_is_retry(op, 0)) {
+        return 0;
+    }
+    op_expect_retry(op, 0);
+    return ESTALE;
 }
 
 static bool is_same_file(const struct name *a, const struct name *b)
@@ -435,7 +466,7 @@ static void target_found(struct op *op, int error)
     if (self->from.name.found.kind != RESOLVE_NONE && !(self->flags & RENAME_NOREPLACE) &&
         is_same_file(&self->from.name, target)) {
         op_fail(op, 0); /* POSIX leaves both links in place */
-    } else if (!has_failed(op, check_names(self))) {
+    } else if (!has_failed(op, check_names(self)) && !has_failed(op, check_kernel(self))) {
         bool is_last = !name_is_link(target) || target->locate.linked.count <= 1;
         file_keep(op, &self->keep, !is_exchange(self) && is_last ? self->to.inode : NULL,
                   replaced_kept);
@@ -517,6 +548,9 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
     const struct mapping_target *target = &self->to.name.found.target;
     self->flags = flags;
     int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
+    const struct inode *known = inode_find(&self->op.mount->inodes, self->to.name.known);
+    self->had_unstored =
+        known != NULL && known->is_directory && file_has_unstored_below(self->op.mount, known);
     if (error == ENOENT || (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE)) ||
         (error == 0 && (target->kind == MAPPING_PIECE || target->key_size == 0))) {
         error = EINVAL;

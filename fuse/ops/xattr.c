@@ -140,6 +140,8 @@ static void list_written(struct op *op, struct cairn_result *result)
                file_defer_attributes(op->mount, self->file.inode, fuse_req_ctx(op->request)->pid,
                                      &number)) {
         op_fail(op, data_errno(status));
+    } else if (xattr_id(&self->file.inode->meta) != 0) {
+        attached(op, EAGAIN); /* another host has given the file a number meanwhile */
     } else {
         op_change_inode(op, &self->file, &number, true, attached);
     }
