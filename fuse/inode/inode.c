@@ -309,7 +309,6 @@ void inode_follow(struct inode_table *table, struct inode *inode, struct inode *
 {
     if (directory != inode->parent || strcmp(name, inode->name) != 0) {
         inode->stale_until_us = inode->told_until_us;
-        inode->is_renamed = true;
     }
     inode_move(table, inode, directory, name);
 }

@@ -53,9 +53,6 @@ struct inode {
     struct dir_time *dir_time; /* names/dir_time.c */
     uint64_t told_until_us;    /* the kernel may cache the name and attributes until then */
     uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
-    bool is_renamed;           /* by another client, since the last lookup */
-    uint64_t seen_us;          /* the time of that lookup */
-    int32_t seen_by;           /* and its thread */
     struct data *data;         /* while open; not a reference */
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */

@@ -17,6 +17,7 @@
 #include "fuse/op/errors.h"
 
 enum {
+    MISSES_MAX = 2, /* further checks of a path that has neither the file nor a note */
     STEPS_MAX = 64, /* renames to follow, and restarts */
     /* Half the life of a note. A directory that was seen since and has left none was removed. */
     NOTE_CERTAIN_US = 300 * 1000 * 1000,
@@ -298,6 +299,22 @@ static void move_ancestors(struct locate *locate, const struct cairn_result *not
     locate->ancestor_count = count;
 }
 
+/* The others may have been renamed since, too. The inode table may know their ids. */
+static void guess_ancestors(struct locate *locate)
+{
+    struct inode_table *table = &locate->mount->inodes;
+    const struct inode *directory = NULL;
+    uint64_t ids[INODE_DEPTH_MAX];
+    for (size_t size = locate->path.size; directory == NULL;) {
+        size = mapping_parent_size(locate->path.text, size);
+        directory = inode_find_path(table, locate->path.text, size, true);
+    }
+    size_t count = inode_ancestors(table, directory, ids);
+    for (size_t i = 0; i < count && i < locate->ancestor_count; i++) {
+        locate->ancestors[i] = locate->ancestors[i] != 0 ? locate->ancestors[i] : ids[i];
+    }
+}
+
 static bool take_key(struct locate *locate, const char *key, size_t size)
 {
     struct mapping_path *path = &locate->path;
@@ -326,8 +343,12 @@ static void followed(void *arg, struct cairn_result *note)
     if (!has_none && note->meta.size > 0 && note->value_size <= CAIRN_KEY_BYTES_MAX &&
         take_key(locate, note->value, note->value_size)) {
         move_ancestors(locate, note);
+        guess_ancestors(locate);
+        locate->misses = 0;
         locate->steps++;
         check(locate);
+    } else if (has_none && locate->misses++ < MISSES_MAX) {
+        check(locate); /* a rename back to this path removes the note */
     } else if (has_none && locate->inode->is_directory && found->kind == RESOLVE_DIRECTORY &&
                !found->has_marker && append(&locate->path, "/%E")) {
         resolve_part(locate, locate->path.size, false, successor_checked);
@@ -435,7 +456,7 @@ void locate_start(struct locate *locate, struct mount *mount, struct inode *inod
     locate->inode = inode_ref(inode);
     locate->done = done;
     locate->arg = arg;
-    locate->steps = 0;
+    locate->steps = locate->misses = 0;
     locate->is_cancelled = false;
     start(locate);
 }

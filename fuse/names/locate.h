@@ -28,7 +28,7 @@ struct locate {
     uint64_t *ancestors; /* of `path`; NULL before the first note */
     size_t ancestor_count;
     uint64_t turn, request_id;
-    unsigned steps;
+    unsigned steps, misses;
     bool is_cancelled;
     void (*linked_read)(struct locate *locate, int error);
     void (*done)(void *arg, int error);

@@ -20,10 +20,17 @@ static void lookup_finish(struct op *op)
     name_fini(&OP_STATE(struct lookup, op)->name);
 }
 
+static struct last_lookup *last_lookup(const struct op *op)
+{
+    return &op->mount->last_lookups[(unsigned)fuse_req_ctx(op->request)->pid % LAST_LOOKUPS];
+}
+
 static void lookup_reply(struct op *op, struct inode *inode)
 {
+    pid_t caller = fuse_req_ctx(op->request)->pid;
+    *last_lookup(op) = (struct last_lookup){ caller, inode->number, inode->turn, clock_now_us() };
     struct cairn_meta meta = inode->meta;
-    bool has_view = file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &meta);
+    bool has_view = file_view(op->mount, inode, caller, &meta);
     reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);
 }
 
@@ -45,15 +52,18 @@ static bool lookup_local(struct lookup *self)
 static bool is_refused(struct lookup *self, const struct inode *inode)
 {
     struct op *op = &self->op;
+    struct last_lookup *last = last_lookup(op);
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    bool may_be_held = (inode->seen_by == caller && op->started_us < inode->seen_us + HELD_US) ||
-                       op->started_us < inode->stale_until_us;
-    if (!inode->is_renamed || !may_be_held || name_is_link(&self->name) || op_is_retry(op, 0) ||
-        repeat_is_due(op->mount, caller)) {
+    bool is_held = last->thread == caller && last->number == inode->number &&
+                   last->turn != inode->turn && op->started_us < last->us + HELD_US;
+    bool may_be_cached = op->started_us < inode->stale_until_us && !op_is_retry(op, 0) &&
+                         !repeat_is_due(op->mount, caller);
+    if ((!is_held && !may_be_cached) || name_is_link(&self->name)) {
         return false;
     }
     if (self->name.known == 0 || self->name.known == inode->number) {
         op_expect_retry(op, 0);
+        last->number = 0;
     }
     return true;
 }
@@ -62,6 +72,13 @@ static bool is_refused(struct lookup *self, const struct inode *inode)
 static void lookup_fail(struct lookup *self, int error)
 {
     struct fuse_entry_param absent = { 0 };
+    struct inode_table *table = &self->op.mount->inodes;
+    struct inode *known =
+        error == 0 ? inode_child(table, self->name.directory, self->name.text) : NULL;
+    if (known != NULL && known->is_directory && known->id != 0 && known->turn <= self->name.turn) {
+        inode_displace(table, known); /* the kernel drops its dentry too */
+    }
+    last_lookup(&self->op)->number = 0;
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
                                                    &self->name.found.target);
@@ -86,9 +103,6 @@ static void lookup_bind(struct op *op, int error)
         op_fail(op, ESTALE);
         return;
     }
-    inode->is_renamed = false;
-    inode->seen_us = clock_now_us();
-    inode->seen_by = fuse_req_ctx(op->request)->pid;
     if (inode->is_directory) {
         inode->stale_until_us = 0; /* a directory has one dentry, which moves to this name */
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {

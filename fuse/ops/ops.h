@@ -20,7 +20,7 @@ struct fuse_lowlevel_ops;
 struct dir;
 struct op;
 
-enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, REFUSALS_MAX = 64 };
+enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, REFUSALS_MAX = 64, LAST_LOOKUPS = 251 };
 
 /* One mount. Everything happens on one thread. */
 struct mount {
@@ -79,6 +79,11 @@ struct mount {
         uint64_t number, until_us;
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
+    /* The inode that each thread has looked up last (lookup.c). */
+    struct last_lookup {
+        pid_t thread;
+        uint64_t number, turn, us;
+    } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;
 };
 

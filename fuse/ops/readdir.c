@@ -104,7 +104,7 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
     }
     const struct cache_name *state = cache_find(mount->cache, &target);
     const struct inode *known = inode_child(&mount->inodes, directory, name);
-    if (state == NULL || (known != NULL && (file_is_open(known) || known->is_renamed))) {
+    if (state == NULL || (known != NULL && (file_is_open(known) || clock_now_us() < known->stale_until_us))) {
         return false;
     }
     /* These need more than their record. */

@@ -191,6 +191,7 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     move_inode(op->mount, &self->from, &self->to);
     correct_kernel(op->mount, &self->from, false);
     correct_kernel(op->mount, &self->to, !is_exchange(self));
+    op->mount->last_lookups[(unsigned)fuse_req_ctx(op->request)->pid % LAST_LOOKUPS].number = 0;
     parent_left(op->mount, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory);

@@ -99,7 +99,7 @@ void small_cluster_begin(struct small_cluster *cluster, const char *name)
         struct test_node *node = &cluster->nodes[i];
         snprintf(node->name, sizeof node->name, "n%u", i + 1);
         snprintf(node->host, sizeof node->host, "127.0.0.%u", i + 1);
-        snprintf(node->address, sizeof node->address, "%s:7400", node->host);
+        snprintf(node->address, sizeof node->address, "127.0.0.%u:7400", i + 1);
         size_t used = strlen(bootstrap);
         snprintf(bootstrap + used, sizeof cluster->bootstrap - used, "%s%s=%s", i ? "," : "",
                  node->name, node->address);
