@@ -19,7 +19,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "fuse/ops/ops.h"
+#include "fuse/ops/tick.h"
 
 /* FUSE_DIRECT_IO_ALLOW_MMAP, bit 36, in the second word of flags. */
 static const uint32_t allow_mmap = 1U << (36 - 32);

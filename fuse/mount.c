@@ -30,7 +30,7 @@
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"
 #include "mountpoint.h"
-#include "fuse/ops/ops.h"
+#include "fuse/ops/tick.h"
 
 enum {
     EXIT_FAILED = 1,

@@ -93,6 +93,20 @@ for my $object (@mount_objects) {
 }
 is("@bypass", '', 'the mount uses its host only through fuse/sys/') or diag join "\n", @bypass;
 
+# Each directory of the mount calls only those below it.
+my @mount_layers = qw(sys op inode names lock file ops);
+my (%defined_in, @upwards);
+for my $level (reverse 0 .. $#mount_layers) {
+    for my $object (grep { -e } map { s{(.*)\.c$}{$build/obj/$1.o}r } glob "fuse/$mount_layers[$level]/*.c") {
+        for (`nm -g $object`) {
+            my ($kind, $symbol) = /(\w) (\w+)$/ or next;
+            $defined_in{$symbol} = $level if $kind ne 'U';
+            push @upwards, "$object uses $symbol" if $kind eq 'U' && ($defined_in{$symbol} // 0) > $level;
+        }
+    }
+}
+is("@upwards", '', 'no directory of the mount calls one above it') or diag join "\n", @upwards;
+
 # Mutable globals: symbols in writable sections. Constants that hold addresses lie in .data.rel.ro, which is not writable once loaded.
 my @globals;
 for my $object (@mount_objects, grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o $build/obj/src/*/*/*.o") {

@@ -1,4 +1,3 @@
-/* What the mount knows of nodes by itself, and how a record is shown as attributes. */
 #include "known.h"
 
 #include <errno.h>
@@ -7,43 +6,6 @@
 
 #include "fsformat/xattr_list.h"
 #include "record.h"
-
-/* --- Small things */
-
-struct mount *mount_of(fuse_req_t request)
-{
-    return fuse_req_userdata(request);
-}
-
-/* How far the nodes' clocks are ahead of this host's. What a node says when it has written something is as old as the way of its answer, so the greatest
- * difference is the right one, and one that is much smaller means that a clock was set. Clocks that are kept differ by less than an answer may take: they
- * count as equal. */
-enum {
-    CLOCKS_AGREE_US = 1500 * 1000, /* the log's time may be a second ahead of the nodes' clocks */
-    CLOCK_WAS_SET_US = 5 * 1000 * 1000,
-};
-
-uint64_t clock_wall_us(const struct mount *mount)
-{
-    return clock_host_us() + (uint64_t)mount->nodes_ahead_us;
-}
-
-bool clock_is_nodes(const struct mount *mount)
-{
-    return mount->knows_nodes_clock;
-}
-
-void mount_note_time(struct mount *mount, uint64_t time_us)
-{
-    int64_t ahead_us = (int64_t)(time_us - clock_host_us());
-    int64_t more_us = ahead_us - mount->nodes_ahead_us;
-    if (time_us == 0 || (mount->knows_nodes_clock && more_us < 0 && more_us > -CLOCK_WAS_SET_US)) {
-        return;
-    }
-    ahead_us = llabs(ahead_us) < CLOCKS_AGREE_US ? 0 : ahead_us;
-    mount->nodes_ahead_us = ahead_us;
-    mount->knows_nodes_clock = true;
-}
 
 struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
 {
@@ -69,29 +31,19 @@ void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual
     }
 }
 
-struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *folder, mode_t mode)
+struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *directory, mode_t mode)
 {
-    const struct fuse_ctx *context = fuse_req_ctx(request);
-    struct cairn_attributes attributes = {
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
+    struct stat parent; /* current, since the kernel has just checked its permissions */
+    mount_stat(mount_of(request), directory, &directory->meta, &parent);
+    bool is_inherited = parent.st_mode & S_ISGID;
+    return (struct cairn_attributes){
         .mask = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID,
-        .mode = mode & 07777,
-        .uid = context->uid,
-        .gid = context->gid,
+        .mode = (mode & 07777) | (is_inherited && S_ISDIR(mode) ? S_ISGID : 0),
+        .uid = caller->uid,
+        .gid = is_inherited ? parent.st_gid : caller->gid,
     };
-    /* The kernel has just asked for the folder's attributes, to see whether the caller may write
-     * there. */
-    if (folder != NULL) {
-        struct stat shown;
-        mount_stat(mount_of(request), folder, folder->has_meta ? &folder->meta : NULL, &shown);
-        if (shown.st_mode & S_ISGID) {
-            attributes.gid = shown.st_gid;
-            attributes.mode |= S_ISDIR(mode) ? S_ISGID : 0;
-        }
-    }
-    return attributes;
 }
-
-/* --- Attributes */
 
 /* Times before 1970 are negative, their nanoseconds are not. */
 static struct timespec timespec_of(uint64_t us)

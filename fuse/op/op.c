@@ -23,8 +23,6 @@
 
 #include "base/check.h"
 #include "client/trouble.h"
-#include "fuse/inode/known.h"
-#include "fuse/names/name_cache.h"
 #include "fuse/sys/caller.h"
 
 enum {
@@ -41,6 +39,11 @@ enum {
 };
 
 /* --- The life of an operation */
+
+struct mount *mount_of(fuse_req_t request)
+{
+    return fuse_req_userdata(request);
+}
 
 /* Nothing is due at UINT64_MAX. */
 void mount_tick_at(struct mount *mount, uint64_t us)
@@ -242,22 +245,6 @@ void op_queue_wake(struct op_queue *queue)
     queue->first = NULL;
 }
 
-static void cancel_request(struct op *op)
-{
-    cairn_cancel(op->mount->cairn, op->request_id);
-}
-
-static void op_answered(void *arg, struct cairn_result *result)
-{
-    struct op *op = arg;
-    op_end_wait(op);
-    if (result->status == 0) {
-        op_note_answer(op->mount);
-        mount_note_time(op->mount, op->is_dated ? result->meta.time_us : 0);
-    }
-    op->answer(op, result);
-}
-
 /* What is left of the operation's time, and enough for an answer in any case. What must be finished
  * gets all of it once more. */
 uint32_t op_left_ms(const struct op *op)
@@ -267,49 +254,6 @@ uint32_t op_left_ms(const struct op *op)
         op->must_finish ? op->mount->timeout_ms : op->mount->timeout_ms / IMPATIENT_PART;
     uint64_t left = op->ends_us > now_us ? (op->ends_us - now_us) / 1000 : 0;
     return left > least ? (uint32_t)left : least + 1;
-}
-
-void op_request(struct op *op, const struct cairn_request *request, op_answer answer)
-{
-    op_request_for(op, NULL, request, answer);
-}
-
-void op_request_for(struct op *op, void *state, const struct cairn_request *request,
-                    op_answer answer)
-{
-    struct cairn_request copy = *request;
-    copy.timeout_ms = op_left_ms(op);
-    op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, state);
-    op->answer = answer;
-    op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
-    int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);
-    if (status != 0) {
-        op_end_wait(op);
-        op->answer(op, &(struct cairn_result){ .status = status });
-    }
-}
-
-static void op_transacted(void *arg, struct cairn_outcome *outcome)
-{
-    struct op *op = arg;
-    op_end_wait(op);
-    if (outcome->status == 0) {
-        op_note_answer(op->mount);
-    }
-    op->outcome(op, outcome);
-}
-
-void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome)
-{
-    struct cairn_transaction copy = *transaction;
-    copy.timeout_ms = op_left_ms(op);
-    op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
-    op->outcome = outcome;
-    int status = cache_submit_transaction(op->mount->cache, &copy, op_transacted, op);
-    if (status != 0) {
-        op_end_wait(op);
-        op->outcome(op, &(struct cairn_outcome){ .status = status });
-    }
 }
 
 /* --- Time */

@@ -21,7 +21,7 @@
 #include "client/cairn.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
-#include "fuse/ops/ops.h"
+#include "fuse/state.h"
 
 struct mount;
 struct op;
@@ -82,12 +82,6 @@ void op_wake(void *op, int error);
 /* Ends the wait without taking the step, for callbacks that deliver more than an errno. */
 void op_end_wait(struct op *op);
 
-void op_request(struct op *op, const struct cairn_request *request, op_answer answer);
-/* The same for a step that is shared by several operations: it finds `state` in op->awaited. */
-void op_request_for(struct op *op, void *state, const struct cairn_request *request,
-                    op_answer answer);
-/* Cannot be cancelled: a transaction ends by its own timeout. */
-void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome);
 /* For real delays only. To wait for an event, use a queue. */
 void op_sleep(struct op *op, uint64_t for_us, op_step step);
 /* Waits for op_queue_wake; the step gets EINTR if the wait is ended early. The step must check its

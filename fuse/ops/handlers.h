@@ -2,7 +2,7 @@
 #ifndef FUSE_HANDLERS_H
 #define FUSE_HANDLERS_H
 
-#include "fuse/op/op.h"
+#include "fuse/names/request.h"
 
 /* lookup.c */
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);

@@ -10,6 +10,7 @@
  * Thread: one. Locks: none.
  */
 #include "fuse/op/op.h"
+#include "fuse/ops/tick.h"
 
 #include <errno.h>
 #include <fcntl.h>

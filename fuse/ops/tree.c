@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/record.h"
+#include "fuse/names/request.h"
 #include "fuse/op/errors.h"
 
 /* Other hosts know no id of an implicit directory, so each of its records gets a note. */

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "fuse/mount_options.h"
 #include "fuse/names/name_cache.h"
-#include "fuse/ops/ops.h"
+#include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
 
 enum { MESSAGES_PER_TURN = 32, TURN_US = 10 };

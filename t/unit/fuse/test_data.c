@@ -14,7 +14,7 @@
 #include "fake_cairn.h"
 #include "fuse/file/data.h"
 #include "fuse/file/ranges.h"
-#include "fuse/ops/ops.h"
+#include "fuse/ops/tick.h"
 #include "fuse/sys/spill.h"
 
 enum { UNANSWERED = -1 };

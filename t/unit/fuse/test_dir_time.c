@@ -11,6 +11,7 @@
 
 #include "fake_cairn.h"
 #include "fuse/inode/known.h"
+#include "fuse/ops/tick.h"
 #include "fuse/inode/record.h"
 #include "fuse/names/dir_time.h"
 

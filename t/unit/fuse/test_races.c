@@ -22,6 +22,7 @@
 
 #include "fake_cairn.h"
 #include "fuse/op/op.h"
+#include "fuse/ops/tick.h"
 
 enum {
     HOSTS_MAX = 3,

@@ -1,6 +1,6 @@
-/* The mount: what it is made of, and the kernel's operations on it. */
-#ifndef FUSE_OPS_H
-#define FUSE_OPS_H
+/* The state of one mount, which all layers share. Each part belongs to the module that defines it. */
+#ifndef FUSE_STATE_H
+#define FUSE_STATE_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -8,7 +8,6 @@
 
 #include "client/cairn.h"
 #include "fuse/file/pool.h"
-#include "fuse/names/dir_time.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
 #include "fuse/inode/revoke.h"
@@ -16,8 +15,6 @@
 #include "fuse/op/op_queue.h"
 #include "client/capacity.h"
 
-struct fuse_lowlevel_ops;
-struct dir;
 struct op;
 
 enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, REFUSALS_MAX = 64, LAST_LOOKUPS = 251 };
@@ -51,7 +48,7 @@ struct mount {
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
     bool is_read_only;
-    bool counts_links; /* folder_links.c */
+    bool counts_links; /* ops/reply.c */
     /* Callers that waited for nothing lately. */
     struct in_vain {
         pid_t thread;
@@ -86,21 +83,5 @@ struct mount {
     } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;
 };
-
-/* Begins with a handle (borrowed) and a mapping; the other settings are the caller's to fill after
- * it. */
-void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping);
-
-/* Handlers for fuse_session_new, with a struct mount as user data. */
-extern const struct fuse_lowlevel_ops mount_operations;
-
-/* Does what is due by time, and ends operations whose callers are being killed. Call it after every
- * message of the kernel, and when mount_timeout_ms has passed (-1: not before the next message). */
-void mount_tick(struct mount *mount);
-/* Keeps the tickets of open files (client/file_access.h). Call it whenever the mount wakes up. */
-void mount_keep_access(struct mount *mount);
-int mount_timeout_ms(const struct mount *mount);
-/* Starts to commit everything that isn't; true when something is still under way. */
-bool mount_commit_all(struct mount *mount);
 
 #endif

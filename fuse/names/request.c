@@ -1,0 +1,63 @@
+#include "request.h"
+
+#include "fuse/op/clock.h"
+#include "name_cache.h"
+
+static void cancel_request(struct op *op)
+{
+    cairn_cancel(op->mount->cairn, op->request_id);
+}
+
+static void op_answered(void *arg, struct cairn_result *result)
+{
+    struct op *op = arg;
+    op_end_wait(op);
+    if (result->status == 0) {
+        op_note_answer(op->mount);
+        mount_note_time(op->mount, op->is_dated ? result->meta.time_us : 0);
+    }
+    op->answer(op, result);
+}
+
+void op_request(struct op *op, const struct cairn_request *request, op_answer answer)
+{
+    op_request_for(op, NULL, request, answer);
+}
+
+void op_request_for(struct op *op, void *state, const struct cairn_request *request,
+                    op_answer answer)
+{
+    struct cairn_request copy = *request;
+    copy.timeout_ms = op_left_ms(op);
+    op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, state);
+    op->answer = answer;
+    op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
+    int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);
+    if (status != 0) {
+        op_end_wait(op);
+        op->answer(op, &(struct cairn_result){ .status = status });
+    }
+}
+
+static void op_transacted(void *arg, struct cairn_outcome *outcome)
+{
+    struct op *op = arg;
+    op_end_wait(op);
+    if (outcome->status == 0) {
+        op_note_answer(op->mount);
+    }
+    op->outcome(op, outcome);
+}
+
+void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome)
+{
+    struct cairn_transaction copy = *transaction;
+    copy.timeout_ms = op_left_ms(op);
+    op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
+    op->outcome = outcome;
+    int status = cache_submit_transaction(op->mount->cache, &copy, op_transacted, op);
+    if (status != 0) {
+        op_end_wait(op);
+        op->outcome(op, &(struct cairn_outcome){ .status = status });
+    }
+}
