@@ -7,7 +7,7 @@
 #include <sys/types.h>
 
 #include "client/cairn.h"
-#include "fuse/file/pool.h"
+#include "fuse/file/data_pool.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
 #include "fuse/inode/revoke.h"
@@ -44,7 +44,7 @@ struct mount {
     bool knows_nodes_clock;
     /* Operations not answered yet. */
     struct op *ops;
-    struct op_queue rename_waiters; /* names/name.c */
+    struct op_queue rename_waiters; /* names/dir_name.c */
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
     bool is_read_only;

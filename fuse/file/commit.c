@@ -27,7 +27,7 @@
 #include "base/check.h"
 #include "description.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 enum {

@@ -22,7 +22,7 @@
 #include "base/check.h"
 #include "description.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 #include "writeback.h"

@@ -10,7 +10,7 @@
 #include "creator.h"
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
-#include "pool.h"
+#include "data_pool.h"
 #include "ranges.h"
 
 /* How the bytes differ from the base, the version that was read or stored last. This decides what
@@ -146,7 +146,7 @@ uint64_t data_bytes_max(const struct mount *mount);
 
 enum data_goal {
     DATA_LOAD,    /* make the data ready; ESTALE if the file is gone */
-    DATA_REFRESH, /* the same with the newest version, unless changes prevent that (load.c) */
+    DATA_REFRESH, /* the same with the newest version, unless changes prevent that (data_load.c) */
     DATA_COMMIT,  /* store the changes durably (commit.c) */
 };
 

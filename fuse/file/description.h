@@ -25,7 +25,7 @@ struct description {
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
-    /* ops/lock.c */
+    /* ops/file_lock.c */
     bool is_sharing;          /* counts as a writer, although it cannot write */
     uint32_t lock_generation; /* 0: it holds no lock */
     uint64_t lock_owner;      /* of its byte-range locks; 0: it has never had one */

@@ -27,7 +27,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "fuse/sys/host.h"
-#include "record.h"
+#include "meta.h"
 
 enum { BUCKETS_MIN = 256 };
 

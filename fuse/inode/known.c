@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "fsformat/xattr_list.h"
-#include "record.h"
+#include "meta.h"
 
 struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
 {

@@ -6,7 +6,7 @@
 #define FUSE_CACHE_PRIVATE_H
 
 #include "name_cache.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "values.h"
 
 enum {

@@ -33,7 +33,7 @@
 
 #include "base/hash.h"
 #include "cache_private.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 enum {

@@ -15,7 +15,7 @@
 #include "base/check.h"
 #include "name_cache.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 
 enum { GAP_US = 1000 * 1000, LATE_US = 50 * 1000, ATTEMPTS_MAX = 4 };
 

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 
 #include "base/check.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 enum {

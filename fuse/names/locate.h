@@ -4,7 +4,7 @@
 
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
-#include "request.h"
+#include "op_request.h"
 #include "resolve.h"
 
 /* A linked inode, as read by locate_linked. */

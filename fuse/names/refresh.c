@@ -9,7 +9,7 @@
 
 #include "name_cache.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 enum {

@@ -2,7 +2,7 @@
 #ifndef FUSE_REFRESH_H
 #define FUSE_REFRESH_H
 
-#include "name.h"
+#include "dir_name.h"
 
 /* Embed it in an operation's zeroed state, and call refresh_fini from the finish hook. */
 struct refresh {

@@ -17,7 +17,7 @@
 #include <sys/stat.h>
 
 #include "cache_private.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 /* --- Probe */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"

@@ -6,7 +6,7 @@
 
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"
 #include "fuse/sys/caller.h"

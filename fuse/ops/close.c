@@ -13,7 +13,7 @@
 #include "fuse/file/description.h"
 #include "fuse/file/writeback.h"
 #include "handlers.h"
-#include "lock.h"
+#include "file_lock.h"
 
 struct sync {
     struct op op;

@@ -12,7 +12,7 @@
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/dir_time.h"
-#include "fuse/names/name.h"
+#include "fuse/names/dir_name.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"

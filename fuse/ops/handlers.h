@@ -2,7 +2,7 @@
 #ifndef FUSE_HANDLERS_H
 #define FUSE_HANDLERS_H
 
-#include "fuse/names/request.h"
+#include "fuse/names/op_request.h"
 
 /* lookup.c */
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
@@ -45,7 +45,7 @@ void ops_symlink(fuse_req_t request, const char *target, fuse_ino_t parent, cons
 /* MKNOD of anything but a regular file. */
 void make_special(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode, dev_t device);
 
-/* link.c */
+/* hard_link.c */
 void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name);
 
 /* open.c */
@@ -69,7 +69,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file);
 void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 
-/* lock.c */
+/* file_lock.c */
 void ops_setlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
                struct flock *flock, int waits);
 void ops_getlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "fuse/file/description.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 

@@ -3,7 +3,7 @@
 
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
-#include "fuse/names/name.h"
+#include "fuse/names/dir_name.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"

@@ -11,10 +11,10 @@
 
 #include "base/check.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
-#include "fuse/names/name.h"
+#include "fuse/names/dir_name.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"

@@ -9,7 +9,7 @@
 
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"

@@ -7,7 +7,7 @@
 #include "fuse/file/description.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 
 bool file_is_open(const struct inode *inode)
 {

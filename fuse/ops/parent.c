@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/op/errors.h"
 

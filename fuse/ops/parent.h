@@ -2,7 +2,7 @@
 #ifndef FUSE_PARENT_H
 #define FUSE_PARENT_H
 
-#include "fuse/names/name.h"
+#include "fuse/names/dir_name.h"
 
 struct parent {
     /* The key that goes is the file "%E", the last one: it must become the marker instead. */

@@ -15,7 +15,7 @@
 #include "base/check.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"

@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"

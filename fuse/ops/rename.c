@@ -15,7 +15,7 @@
 
 #include "base/check.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"

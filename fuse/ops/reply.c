@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/dir.h"
 #include "fuse/names/name_cache.h"
 #include "handlers.h"

@@ -11,7 +11,7 @@
 #include "fuse/lock/locks.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
-#include "lock.h"
+#include "file_lock.h"
 
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {

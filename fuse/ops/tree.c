@@ -10,8 +10,8 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "fsformat/xattr_list.h"
-#include "fuse/inode/record.h"
-#include "fuse/names/request.h"
+#include "fuse/inode/meta.h"
+#include "fuse/names/op_request.h"
 #include "fuse/op/errors.h"
 
 /* Other hosts know no id of an implicit directory, so each of its records gets a note. */

@@ -296,7 +296,7 @@ static int read_name(struct path_reader *reader, const char *name, size_t size, 
     return read_component_end(reader, name, size);
 }
 
-/* The path of a file with several names: "//" and 16 digits. No name leads there (fuse/ops/link.c). */
+/* The path of a file with several names: "//" and 16 digits. No name leads there (fuse/ops/hard_link.c). */
 static bool is_content_path(const char *path, size_t path_size)
 {
     static const char digits[] = "0123456789abcdef";

@@ -12,7 +12,7 @@
 #include "fake_cairn.h"
 #include "fuse/inode/known.h"
 #include "fuse/ops/tick.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
 
 static const struct mapping everything;

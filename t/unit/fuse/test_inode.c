@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "fuse/inode/inode.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 
 static struct inode_table table;
 static uint64_t last_version;

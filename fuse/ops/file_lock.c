@@ -10,7 +10,7 @@
  * the record locks its key instead. The transaction that gives the number checks that the key is not
  * locked, and the holder of a key's lock checks again for a number, so a file never uses both places.
  */
-#include "lock.h"
+#include "file_lock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,7 +25,7 @@
 #include "fsformat/xattr_list.h"
 #include "fuse/file/description.h"
 #include "fuse/file/writeback.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/locate.h"
 #include "fuse/op/errors.h"

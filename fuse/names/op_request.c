@@ -1,4 +1,4 @@
-#include "request.h"
+#include "op_request.h"
 
 #include "fuse/op/clock.h"
 #include "name_cache.h"

@@ -17,7 +17,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 

@@ -1,14 +1,14 @@
 /* The directory is verified after the name is resolved, not before and not in parallel. It was at
  * its path earlier and is there still, so the record was read from this directory and not from one
  * that took its name. Under a lease both answers come from the cache. */
-#include "name.h"
+#include "dir_name.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "fuse/inode/known.h"
-#include "fuse/inode/record.h"
+#include "fuse/inode/meta.h"
 #include "name_cache.h"
 
 enum { ATTEMPTS_MAX = 32, REFUSED_MAX = 2, YIELD_STEP_US = 10 * 1000 };

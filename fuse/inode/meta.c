@@ -1,4 +1,4 @@
-#include "record.h"
+#include "meta.h"
 
 #include <stdio.h>
 #include <string.h>
