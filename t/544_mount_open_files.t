@@ -15,6 +15,7 @@ my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => 
 
 my @cases = (
     [empty_file => "(['log'], b'', b'')", 'an empty open file exists here at once, and later elsewhere'],
+    [reader_of_new_file => "(b'half', True)", 'a reader on this host does not store a new file'],
     [slow_creator => "(None, b'last')", 'a creator with O_TRUNC still replaces the file after that'],
     [pid_file => "(b'222', b'222', b'111')", 'a locked pid file appears while it is open'],
     [locked_replacement => "b'old'", 'taking a lock does not publish a truncation'],

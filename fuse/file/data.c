@@ -270,6 +270,7 @@ void data_create(struct data *data, const struct creator *creator)
     data->creator = *creator;
     data->is_created = data->is_new = true;
     data->is_exclusive = creator->flags & O_EXCL;
+    writeback_note_change(data);
 }
 
 void data_take_name(struct data *data)

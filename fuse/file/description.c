@@ -80,7 +80,8 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
     file->fh = (uintptr_t)description;
     file->keep_cache = has_pages;
     file->direct_io = description->is_direct;
-    file->noflush = !description->can_write && !data->is_created;
+    bool is_creator = data->is_created && data->readers + data->writers == 1;
+    file->noflush = !description->can_write && !is_creator;
     return description;
 }
 

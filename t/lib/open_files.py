@@ -58,9 +58,17 @@ def empty_file(m, n):
     return seen
 
 
+def reader_of_new_file(m, n):
+    started = time.monotonic()
+    writer = start_writer('exec 9>"$1"; printf half >&9', m + "/f")
+    seen = get(m + "/f"), not os.path.exists(n + "/f") or time.monotonic() > started + 5
+    writer.communicate()
+    return seen
+
+
 def slow_creator(m, n):
     fd = os.open(m + "/f", CREATE | os.O_TRUNC)
-    wait_for(n + "/f", b"")
+    assert wait_for(n + "/f", b"") == b""
     put(n + "/f", b"the other host's")
     os.write(fd, b"last")
     return attempt(os.close, fd), get(n + "/f")
