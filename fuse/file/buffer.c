@@ -187,6 +187,7 @@ int buffer_write(struct buffer *buffer, uint64_t offset, const void *bytes, size
         return error;
     }
     if (buffer->content == NULL) {
+        CHECK(buffer->bytes != NULL);
         if (offset > buffer->size) {
             memset(buffer->bytes + buffer->size, 0, offset - buffer->size);
         }
@@ -243,7 +244,7 @@ struct buffer_digest buffer_fingerprint(const struct buffer *buffer)
 {
     bool is_small = buffer->content == NULL;
     return (struct buffer_digest){ is_small, buffer->size,
-                                 is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
+                                   is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
 }
 
 bool fingerprint_begins(const struct buffer_digest *fingerprint, const struct cairn_result *result)

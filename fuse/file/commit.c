@@ -314,7 +314,8 @@ static bool is_base(struct data *data, const struct cairn_result *result)
     const struct cairn_content *content = data->buffer.content;
     int relation = content != NULL ? cairn_content_compare(content, result) : CAIRN_CONTENT_OTHER;
     for (unsigned i = data->unknown_count; i-- > 0;) {
-        if (relation == CAIRN_CONTENT_SENT || fingerprint_begins(&data->unknown[i], result)) {
+        bool is_sent = relation == CAIRN_CONTENT_SENT && result->meta.size == data->unknown[i].size;
+        if (is_sent || fingerprint_begins(&data->unknown[i], result)) {
             data->base = data->unknown[i];
             data->unknown_count = 0;
             break;

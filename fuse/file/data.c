@@ -6,7 +6,7 @@
  * of large files, and while a commit copies the changes to another version.
  *
  * Invariants:
- * I1. At most one task runs. It belongs to the first waiter, and holds a reference.
+ * I1. At most one task runs. It belongs to the first waiter. Tasks and waiters hold references.
  * I2. A change made while a put is in flight is also recorded in task->recent, so that put never
  *     marks it as stored.
  * I3. Data with changed bytes is loaded, and no refresh replaces its buffer.
@@ -315,13 +315,15 @@ void data_refuse_creator(struct data *data, int error)
 
 /* --- The queue */
 
-static void answer(struct waiter *waiter, int error)
+/* The waiter has left the queue. */
+static void answer(struct data *data, struct list *link, int error)
 {
-    list_remove(&waiter->link);
+    struct waiter *waiter = container_of(link, struct waiter, link);
     if (waiter->done != NULL) {
         waiter->done(waiter->arg, error);
     }
     free(waiter);
+    data_close(data);
 }
 
 /* Returns the answer if it needs no request, else -1. */
@@ -354,7 +356,7 @@ void data_pump(struct data *data)
         struct waiter *first = container_of(data->waiters.next, struct waiter, link);
         int error = known_answer(data, first->goal);
         if (error >= 0) {
-            answer(first, error);
+            answer(data, list_take_first(&data->waiters), error);
             continue;
         }
         if (pause_covers(data) || data->blocked_appends > 0) {
@@ -376,7 +378,7 @@ void data_request(struct data *data, enum data_goal goal, data_done done, void *
     CHECK(waiter != NULL);
     *waiter = (struct waiter){ .goal = goal, .done = done, .arg = arg };
     list_append(&data->waiters, &waiter->link);
-    data_pump(data);
+    data_pump(data_ref(data));
 }
 
 static void cancel(struct op *op)
@@ -391,7 +393,8 @@ static void cancel(struct op *op)
         *waiter = (struct waiter){ .link = waiter->link }; /* I1 */
         op_wake(op, EINTR);
     } else {
-        answer(waiter, EINTR);
+        list_remove(link);
+        answer(data, link, EINTR);
     }
 }
 
@@ -424,7 +427,7 @@ void task_end(struct data *data, int error)
     }
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
-    answer(container_of(data->waiters.next, struct waiter, link), error);
+    answer(data, list_take_first(&data->waiters), error);
     data_pump(data);
     data_close(data);
 }

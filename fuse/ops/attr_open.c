@@ -14,6 +14,7 @@
 #include "reply.h"
 
 enum {
+    JUST_OPENED_US = 1000 * 1000,
     JUST_TRUNCATED_US = 10 * 1000,
     CALLER_BUSY_US = 300, /* until /proc is read again; no event says that a thread has blocked */
 };
@@ -172,7 +173,12 @@ static void set_size(struct attr *self)
     struct description *description = self->description;
     bool is_opening = description == NULL && self->size == 0;
     if (is_opening) {
+        /* truncate(2) looks the same, but has no close that would store it. */
         description = description_find_opened(self->inode, fuse_req_ctx(op->request)->pid);
+        if (description != NULL && description->can_read &&
+            clock_now_us() > description->opened_us + JUST_OPENED_US) {
+            description = NULL;
+        }
     }
     int error = self->size > data_bytes_max(op->mount) ? EFBIG
                 : description != NULL && !is_opening   ? description_write_error(description)

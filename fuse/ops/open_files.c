@@ -114,7 +114,7 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
 void file_keep_end(struct file_keep *keep)
 {
     struct data *data = keep->data;
-    if (keep->made_local) {
+    if (data != NULL && keep->made_local) {
         data->is_local = false;
         if (data->writers == 0 && data_is_dirty(data)) {
             writeback_start(data); /* it was closed meanwhile */
