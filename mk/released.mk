@@ -11,7 +11,7 @@ $(BUILD)/released/%/build/bin/cairnd:
 	  echo "  BUILD   $@"; \
 	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext | tar -x -C $(BUILD)/released/$* && \
 	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT='-O0 -w' MACHINE='$(INSTRUCTIONS)' \
-	    build/bin/cairnd build/bin/cairn >/dev/null; \
+	    build/bin/cairnd build/bin/cairn $(if $(filter c341629,$*),build/bin/cairn-fuse) >/dev/null; \
 	else echo "  (no history: $* isn't built)"; fi
 
 TEST_PROGRAMS += $(RELEASED_COMMITS:%=$(BUILD)/released/%/build/bin/cairnd)

@@ -173,6 +173,7 @@ int buffer_resize(struct buffer *buffer, uint64_t size)
         return content_result(buffer, cairn_content_try_resize(buffer->content, size));
     }
     if (size > buffer->size) {
+        CHECK(buffer->bytes != NULL);
         memset(buffer->bytes + buffer->size, 0, size - buffer->size);
     }
     buffer->size = size;

@@ -36,7 +36,7 @@ enum {
 };
 
 struct waiter {
-    struct list link;
+    struct waiter *next;
     enum data_goal goal;
     data_done done; /* NULL: cancelled while its task runs */
     void *arg;
@@ -77,7 +77,6 @@ static struct data *make(struct mount *mount, struct inode *inode)
                                          &data->key_size };
     data->buffer.owner = &data->owner;
     list_init(&data->descriptions);
-    list_init(&data->waiters);
     list_append(&mount->pool.all, &data->link);
     data_follow_inode(data);
     data->meta = inode->meta;
@@ -155,7 +154,7 @@ void data_close(struct data *data)
     if (data == NULL || --data->references > 0) {
         return;
     }
-    CHECK(data->task == NULL && list_is_empty(&data->waiters)); /* I1 */
+    CHECK(data->task == NULL && data->waiters == NULL); /* I1 */
     CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
     if (data->owns_xattrs) {
         xattr_drop(data->mount, &data->meta);
@@ -315,15 +314,16 @@ void data_refuse_creator(struct data *data, int error)
 
 /* --- The queue */
 
-/* The waiter has left the queue. */
-static void answer(struct data *data, struct list *link, int error)
+static void answer(struct data *data, struct waiter **link, int error)
 {
-    struct waiter *waiter = container_of(link, struct waiter, link);
+    struct waiter *waiter = *link;
+    *link = waiter->next;
+    CHECK(data->references > 1); /* the caller has one too */
+    data->references--;
     if (waiter->done != NULL) {
         waiter->done(waiter->arg, error);
     }
     free(waiter);
-    data_close(data);
 }
 
 /* Returns the answer if it needs no request, else -1. */
@@ -352,11 +352,11 @@ void data_pump(struct data *data)
         return;
     }
     data_ref(data)->is_pumping = true;
-    while (data->task == NULL && !list_is_empty(&data->waiters)) {
-        struct waiter *first = container_of(data->waiters.next, struct waiter, link);
-        int error = known_answer(data, first->goal);
+    while (data->task == NULL && data->waiters != NULL) {
+        enum data_goal goal = data->waiters->goal;
+        int error = known_answer(data, goal);
         if (error >= 0) {
-            answer(data, list_take_first(&data->waiters), error);
+            answer(data, &data->waiters, error);
             continue;
         }
         if (pause_covers(data) || data->blocked_appends > 0) {
@@ -366,7 +366,7 @@ void data_pump(struct data *data)
         data_ref(data)->task = calloc(1, sizeof *data->task);
         CHECK(data->task != NULL);
         data->task->other.owner = data->task->retired.owner = &data->owner;
-        (first->goal == DATA_COMMIT ? commit_start : load_start)(data);
+        (goal == DATA_COMMIT ? commit_start : load_start)(data);
     }
     data->is_pumping = false;
     data_close(data);
@@ -377,23 +377,25 @@ void data_request(struct data *data, enum data_goal goal, data_done done, void *
     struct waiter *waiter = malloc(sizeof *waiter);
     CHECK(waiter != NULL);
     *waiter = (struct waiter){ .goal = goal, .done = done, .arg = arg };
-    list_append(&data->waiters, &waiter->link);
+    struct waiter **link = &data->waiters;
+    while (*link != NULL) {
+        link = &(*link)->next;
+    }
+    *link = waiter;
     data_pump(data_ref(data));
 }
 
 static void cancel(struct op *op)
 {
     struct data *data = op->awaited;
-    struct list *link = data->waiters.next;
-    for (; container_of(link, struct waiter, link)->arg != op; link = link->next) {
-        CHECK(link->next != &data->waiters);
+    struct waiter **link = &data->waiters;
+    while ((*link)->arg != op) {
+        link = &(*link)->next;
     }
-    struct waiter *waiter = container_of(link, struct waiter, link);
-    if (data->task != NULL && link == data->waiters.next) {
-        *waiter = (struct waiter){ .link = waiter->link }; /* I1 */
+    if (data->task != NULL && link == &data->waiters) {
+        **link = (struct waiter){ .next = (*link)->next }; /* I1 */
         op_wake(op, EINTR);
     } else {
-        list_remove(link);
         answer(data, link, EINTR);
     }
 }
@@ -414,7 +416,7 @@ void op_data_progress(struct op *op, struct data *data, op_step step)
 void task_end(struct data *data, int error)
 {
     struct task *task = data->task;
-    CHECK(task != NULL && !list_is_empty(&data->waiters) && error != EAGAIN); /* I1 */
+    CHECK(task != NULL && data->waiters != NULL && error != EAGAIN); /* I1 */
     buffer_clear(&task->other);
     buffer_clear(&task->retired);
     changes_clear(&task->recent);
@@ -427,7 +429,7 @@ void task_end(struct data *data, int error)
     }
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
-    answer(data, list_take_first(&data->waiters), error);
+    answer(data, &data->waiters, error);
     data_pump(data);
     data_close(data);
 }

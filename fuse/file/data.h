@@ -75,7 +75,7 @@ struct data {
     uint64_t torn_offset; /* ...unless this offset is written again */
 
     /* Private: task.h. */
-    struct list waiters;
+    struct waiter *waiters;
     struct task *task;
     bool is_pumping;
     uint32_t blocked_appends;

@@ -6,6 +6,8 @@ package Cairn::Mount;
 #   write_bytes($mount->path('42'), 'Ada');
 #   is($mount->unmount, 0);                       # exit code of the daemon
 #
+# `program` names another cairn-fuse, and `launcher` is a command that runs it, such as unshare.
+#
 # MOUNT_OPTIONS=… in the environment goes to all mounts, before their own: prove any of these tests with it.
 #
 # Runs the daemon in the foreground as a child of the test, so that its end is seen.
@@ -36,7 +38,7 @@ sub new {
 sub mount {
     my ($self) = @_;
     my $options = join ',', grep { length } $ENV{MOUNT_OPTIONS} // '', $self->{options} // '';
-    my @command = (@{ $self->{launcher} // [] }, bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
+    my @command = (@{ $self->{launcher} // [] }, $self->{program} // bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
         open STDIN, '<', '/dev/null';
