@@ -56,6 +56,7 @@ struct inode {
     struct data *data;         /* while open; not a reference */
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
+    uint64_t resized_us;    /* when this host last set the size; monotonic */
     uint64_t lock_place[2]; /* where this mount has locked it last (ops/file_lock.c) */
     /* Private. */
     struct list children, sibling;

@@ -27,6 +27,7 @@ struct attr {
     struct locate locate;
     /* SETATTR */
     struct cairn_attributes set;
+    bool sets_size;
     uint64_t size;
 };
 
@@ -137,6 +138,7 @@ void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info
 static void setattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
+    self->inode->resized_us = self->sets_size ? clock_now_us() : self->inode->resized_us;
     if (error != 0) {
         op_fail(op, error);
     } else {
@@ -215,6 +217,7 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
     struct data *data = self->data;
     self->set = *set;
     if (size != NULL) {
+        self->sets_size = true;
         self->size = (uint64_t)*size;
         set_size(self);
         return;

@@ -15,7 +15,12 @@
 #include "handlers.h"
 #include "open_files.h"
 
-enum { REPEAT_WITHIN_US = 1000 * 1000 };
+enum {
+    REPEAT_WITHIN_US = 1000 * 1000,
+    /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
+     * pages with zeros up to the old one. */
+    SIZE_UNSTABLE_US = 1000 * 1000,
+};
 
 /* --- Opens that the kernel repeats */
 
@@ -67,7 +72,9 @@ static uint64_t usable_pages(const struct open *self)
     const struct inode *inode = data->inode;
     bool is_only_read = (self->file.flags & O_ACCMODE) == O_RDONLY && data->writers == 0 &&
                         inode->drafts == NULL && !data_is_changed(data);
-    return is_only_read && !inode->is_detached && data->buffer.content == NULL &&
+    bool is_resized =
+        inode->resized_us != 0 && clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US;
+    return is_only_read && !is_resized && !inode->is_detached && data->buffer.content == NULL &&
                    data_is_current(data)
                ? description_pages_version(data)
                : 0;
@@ -98,7 +105,8 @@ static void open_refreshed(struct op *op, int error)
     struct open *self = OP_STATE(struct open, op);
     struct data *data = self->data;
     bool has_other_rights = data->is_late && !meta_has_same_rights(&self->checked, &data->meta);
-    if (error == 0 && (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
+    if (error == 0 &&
+        (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
         error = ESTALE;
     }
     if (error == ESTALE && !self->is_repeated) {
