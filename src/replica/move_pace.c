@@ -51,6 +51,15 @@ bool move_pace_holds(const struct move_pace *pace, uint64_t replica)
     return replica < pace->held_below;
 }
 
+bool move_backlog_has(struct move_backlog *backlog, uint64_t replica, uint64_t index,
+                      uint64_t last_index)
+{
+    if (backlog->replica != replica) {
+        *backlog = (struct move_backlog){ replica, last_index };
+    }
+    return index <= backlog->last_index;
+}
+
 bool move_pace_admits(const struct move_pace *pace, enum move_part part)
 {
     return pace->tokens > (part == MOVE_ENTRIES ? -ENTRIES_CREDIT_BYTES : 0);

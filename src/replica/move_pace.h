@@ -5,9 +5,12 @@
  * moves share one token bucket. On an idle node the bucket fills at the general rate for replica
  * snapshots. Groups that lack a member are not throttled.
  *
- * A slow move must still finish. The log is kept for it, so the move returns to the full rate when
- * the log grows long. Otherwise the log would be cut and the move would restart. A move that has
- * had to restart is no longer throttled.
+ * A slow move must still finish. Only its *backlog* is throttled: the replica snapshot, and the
+ * entries that the log held when the first of them was read. If later entries were throttled too,
+ * a partition that is written at the gentle rate would never catch up, and would use up the tokens
+ * of all other moves. The log is kept for a move, so the move returns to the full rate when the log
+ * grows long. Otherwise the log would be cut and the move would restart. A move that has had to
+ * restart is no longer throttled.
  *
  * The node owns the bucket and calls move_pace_update on every tick. node/repair/images.c and
  * replica_send.c call move_pace_admits before they read a piece, and move_pace_spend to charge it.
@@ -38,12 +41,22 @@ struct move_pace_view {
     uint64_t held_below;
 };
 
+/* The entries of one move that are throttled. Starts zeroed. */
+struct move_backlog {
+    uint64_t replica;    /* the move's destination */
+    uint64_t last_index; /* of the log, when the first entry was requested for that replica */
+};
+
 enum move_part { MOVE_IMAGE, MOVE_ENTRIES };
 
 void move_pace_update(struct move_pace *pace, const struct move_pace_view *view);
 /* Whether `topology pause` holds the move to this replica. If so, no replica snapshot is opened and
  * no entry is read for it. */
 bool move_pace_holds(const struct move_pace *pace, uint64_t replica);
+/* Whether the entry `index` is in the backlog of the move to `replica`. The first call for a
+ * replica sets the end of its backlog to `last_index`. */
+bool move_backlog_has(struct move_backlog *backlog, uint64_t replica, uint64_t index,
+                      uint64_t last_index);
 /* Whether a piece may be read now. Entries have priority: they finish a move whose replica snapshot
  * has arrived, and the log is kept until then. */
 bool move_pace_admits(const struct move_pace *pace, enum move_part part);

@@ -49,6 +49,7 @@ struct replica {
     struct topology_partition group; /* its replicas are the group's members now, wanted ones first (I9) */
     struct raft raft;
     struct replica_fetch fetches[LIMIT_RAFT_PEERS];
+    struct move_backlog backlogs[LIMIT_REPLICAS]; /* by position in target.replicas */
     /* replica_members.c */
     struct topology_partition target; /* whom the topology of target_epoch names */
     uint64_t target_epoch;

@@ -116,12 +116,24 @@ void replica_start_fills(struct replica *replica)
     out->fill_count = 0;
 }
 
+/* Whether the entries from `first` on are throttled for replica `to` (move_pace.h). */
+static bool is_fetch_paced(struct replica *replica, uint64_t to, uint64_t first)
+{
+    for (int i = 0; i < replica->target.replica_count; i++) {
+        if (replica->target.replicas[i].id == to) {
+            return replica_is_moving_to(replica, to) &&
+                   move_backlog_has(&replica->backlogs[i], to, first, replica->raft.last_index);
+        }
+    }
+    return false;
+}
+
 void replica_start_fetches(struct replica *replica)
 {
     struct raft_effects *out = &replica->raft.out;
     for (int i = 0; i < out->fetch_count; i++) {
         struct replica_fetch *fetch = free_fetch(replica);
-        bool is_paced = replica_is_moving_to(replica, out->fetches[i].to);
+        bool is_paced = is_fetch_paced(replica, out->fetches[i].to, out->fetches[i].first);
         if (!fetch || replica_holds_move_to(replica, out->fetches[i].to) ||
             (is_paced && !move_pace_admits(replica->host->move_pace, MOVE_ENTRIES))) {
             raft_fetched(&replica->raft, out->fetches[i].to, out->fetches[i].first, 0, 0);

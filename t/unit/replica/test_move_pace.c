@@ -84,9 +84,20 @@ static void a_long_log_makes_it_hurry(void **state)
     assert_int_equal(pass_second(&scene, 1000, MOVE_IMAGE), ALL);
 }
 
+static void test_entries_written_during_a_move_are_not_throttled(void **state)
+{
+    struct move_backlog backlog = { 0 };
+    assert_true(move_backlog_has(&backlog, 7, 100, 500));
+    assert_true(move_backlog_has(&backlog, 7, 500, 900));
+    assert_false(move_backlog_has(&backlog, 7, 501, 900));
+    /* Another move has its own backlog. */
+    assert_true(move_backlog_has(&backlog, 8, 501, 900));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_entries_written_during_a_move_are_not_throttled),
         cmocka_unit_test(only_a_busy_node_holds_back),
         cmocka_unit_test(entries_go_before_images_at_the_same_rate),
         cmocka_unit_test(the_rate_of_images_bounds_all),
