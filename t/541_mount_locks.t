@@ -70,7 +70,14 @@ is(fcntl_lock($b, F_SETLK, F_WRLCK, 100, 10), 1, "a program's locks end when it 
 close $_ for $a, $b;
 
 # --- A lock belongs to the file, not to its name
-sub can_lock { my $file = opened($_[0]); return flock($file, LOCK_EX | LOCK_NB) ? 'free' : 'locked' }
+# The probe unlocks before it closes. The kernel reports the last close to the mount only after close
+# has returned, so the next probe, on the other host, could meet this one's lock.
+sub can_lock {
+    my $file = opened($_[0]);
+    return 'locked' unless flock $file, LOCK_EX | LOCK_NB;
+    flock $file, LOCK_UN or die "flock: $!";
+    return 'free';
+}
 mkdir "$m/own" or die;
 for my $case ([$m, 'this'], [$n, 'another']) {
     my ($actor, $host) = @$case;
