@@ -467,8 +467,12 @@ static void check_raft(struct checker *checker, uint32_t node, uint32_t number,
         check_kept(checker, node, number, raft);
     }
     if (!checker->is_old[node]) {
-        keep(&group->kept[node], raft);
-        check_vote(checker, node, number, raft);
+        struct checker_kept *kept = &group->kept[node];
+        keep(kept, raft);
+        kept->has_left_unrepaired &= raft->is_suspect;
+        if (!kept->has_left_unrepaired) {
+            check_vote(checker, node, number, raft);
+        }
     }
     if (raft->commit < seen->commit) {
         checker_fail(checker, "commit of group %u on n%u went back from %lu to %lu", number,
@@ -501,6 +505,7 @@ void checker_old_ended(struct checker *checker, uint32_t node)
         struct checker_group *group = &checker->groups[i];
         if (!partition) { /* it has left, unhealed: a start may find it once more, as a suspect */
             group->kept[node].led = group->kept[node].durable = 0;
+            group->kept[node].has_left_unrepaired = true;
             continue;
         }
         meet(checker, node, i, replica_raft(partition));
