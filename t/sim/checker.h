@@ -68,7 +68,8 @@ struct checker_kept {
     uint64_t durable, durable_term;
     uint64_t led; /* newest term in which it led, so that its vote for itself was durable */
     /* The replica left the group before it was repaired from an old disk. If a power loss undoes its
-     * removal, it still lacks its votes. C12 allows that only while it is suspect and cannot vote. */
+     * removal, it is suspect again (C23) and lacks its votes (C12). Both checks allow that until it is
+     * first seen not to be suspect. */
     bool has_left_unrepaired;
 };
 

@@ -345,7 +345,9 @@ void checker_state_look(struct checker *checker, uint32_t node, uint32_t number,
         check_match(checker, node, number, raft);
     }
     check_compared(checker, node, number, raft);
-    if (raft->is_suspect && !checker->is_damaged[node] && !checker->is_old[node]) { /* C23 */
+    bool is_from_old_disk =
+        checker->is_old[node] || checker->groups[number].kept[node].has_left_unrepaired;
+    if (raft->is_suspect && !checker->is_damaged[node] && !is_from_old_disk) { /* C23 */
         checker_fail(checker, "n%u suspects its replica of group %u, and its disk is sound",
                      node + 1, number);
     }
