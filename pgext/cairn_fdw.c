@@ -5,6 +5,7 @@
 #include "dump_loss.h"
 #include "estimate.h"
 #include "fdw_commit.h"
+#include "flat_table.h"
 #include "key_lock.h"
 #include "reading.h"
 #include "repeat.h"
@@ -19,6 +20,7 @@ PG_FUNCTION_INFO_V1(cairn_fdw_handler);
  * shared by a fork. */
 void _PG_init(void)
 {
+    flat_table_init();
     connection_init();
     commit_init();
     reading_init();
@@ -43,5 +45,6 @@ Datum cairn_fdw_handler(PG_FUNCTION_ARGS)
     import_init(routine);
     truncate_init(routine);
     row_lock_init(routine);
+    flat_table_wrap(routine);
     PG_RETURN_POINTER(routine);
 }

@@ -651,6 +651,53 @@ void connection_scan_close(struct connection *connection, struct cairn_scan *sca
     }
 }
 
+struct cairn_content *connection_content_open(struct connection *connection,
+                                              const struct cairn_result *from)
+{
+    struct cairn_content *content = NULL;
+    int status = cairn_content_open(connection->handle, NULL, 0, from, &content);
+
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+    return content;
+}
+
+/* The step sends the requests that read ahead, and receives their chunks while the caller works. So
+ * only a read that has to wait counts as a round trip. */
+int connection_content_read(struct connection *connection, struct cairn_content *content,
+                            uint64 offset, char *out, int size)
+{
+    int64 got;
+
+    library_enter(connection);
+    got = cairn_content_try_read(content, offset, out, size);
+    if (got >= 0) {
+        connection->round_trips--;
+    }
+    if (got == CAIRN_BUSY || (got > 0 && got < size)) {
+        int64 first = Max(got, 0);
+
+        got = cairn_content_read(content, offset + first, out + first, size - first);
+        got += got >= 0 ? first : 0;
+    }
+    if (got > 0) {
+        cairn_step(connection->handle);
+    }
+    library_leave(connection);
+    if (got < 0) {
+        connection_raise(connection, (int)got, NULL);
+    }
+    return (int)got;
+}
+
+void connection_content_close(struct connection *connection, struct cairn_content *content)
+{
+    if (connection->depth == 0) {
+        cairn_content_close(content);
+    }
+}
+
 int connection_watch_next(struct connection *connection, struct cairn_watch *watch,
                           struct cairn_change *change, int timeout_ms)
 {

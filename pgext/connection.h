@@ -117,6 +117,14 @@ extern int connection_scan_next_quiet(struct connection *connection, struct cair
                                       struct cairn_entry *entry);
 /* Does nothing if the process is exiting from inside a library call. */
 extern void connection_scan_close(struct connection *connection, struct cairn_scan *scan);
+/* These read the large value whose reference is in `from`, and raise an error if that fails. A read
+ * returns less than `size` only at the end. Closing accepts NULL, and does nothing if the process is
+ * exiting from inside a library call. */
+extern struct cairn_content *connection_content_open(struct connection *connection,
+                                                     const struct cairn_result *from);
+extern int connection_content_read(struct connection *connection, struct cairn_content *content,
+                                   uint64 offset, char *out, int size);
+extern void connection_content_close(struct connection *connection, struct cairn_content *content);
 /* Returns the status of cairn_watch_next and never raises an error. */
 extern int connection_watch_next(struct connection *connection, struct cairn_watch *watch,
                                  struct cairn_change *change, int timeout_ms);

@@ -367,6 +367,12 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
     until = PG_ARGISNULL(ARGUMENT_WAIT) ? 0 : wait_until(PG_GETARG_INTERVAL_P(ARGUMENT_WAIT));
     relation = open_table(PG_GETARG_OID(ARGUMENT_TABLE));
     reader.table = table_describe(relation);
+    if (reader.table->flat != NULL) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("cannot watch foreign table \"%s\", whose rows are lines of files",
+                               reader.table->name),
+                        errhint("Watch a table with format 'raw' and the same prefix.")));
+    }
     reader.connection = connection_get(reader.table->server_id, GetUserId());
     reader.slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
     reader.keys_only = describe_keys(reader.table, RelationGetDescr(relation));

@@ -6,6 +6,7 @@
 #include "cairn_fdw.h"
 #include "option.h"
 #include "dump_loss.h"
+#include "flat_option.h"
 #include "segment.h"
 #include "text.h"
 
@@ -61,9 +62,18 @@ static const struct option_name option_names[] = {
     { "on_read_only", ForeignTableRelationId },
     { "rows", ForeignTableRelationId },
     { "exclude", ForeignTableRelationId },
+    { "pattern", ForeignTableRelationId },
+    { "encoding", ForeignTableRelationId },
+    { "header", ForeignTableRelationId },
+    { "delimiter", ForeignTableRelationId },
+    { "quote", ForeignTableRelationId },
+    { "escape", ForeignTableRelationId },
+    { "null", ForeignTableRelationId },
     { "role", AttributeRelationId },
     { "key", AttributeRelationId },
     { "field", AttributeRelationId },
+    { "force_null", AttributeRelationId },
+    { "force_not_null", AttributeRelationId },
 };
 
 static const struct {
@@ -119,6 +129,9 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
             refuse_name(option->defname, catalog);
         }
         validate_value(option);
+    }
+    if (catalog == ForeignTableRelationId) {
+        (void)flat_options_parse(options);
     }
     PG_RETURN_VOID();
 }
@@ -196,7 +209,8 @@ static void validate_value(DefElem *option)
         parse_bounded(name, value, FETCH_SIZE_MAX);
     } else if (strcmp(name, "write_bytes_max") == 0) {
         parse_bytes(name, value);
-    } else if (strcmp(name, "updatable") == 0 || strcmp(name, "keep_connections") == 0) {
+    } else if (strcmp(name, "updatable") == 0 || strcmp(name, "keep_connections") == 0 ||
+               strncmp(name, "force_", 6) == 0) {
         (void)defGetBoolean(option);
     } else if (strcmp(name, "isolation") == 0) {
         parse_isolation(value);
@@ -343,16 +357,21 @@ static bool parse_on_read_only(const char *value)
 
 static enum table_format parse_format(const char *value)
 {
-    if (strcmp(value, "raw") != 0 && strcmp(value, "json") != 0) {
+    if (strcmp(value, "raw") != 0 && strcmp(value, "json") != 0 && !flat_format_exists(value)) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"format\": \"%s\"", value),
-                        errhint("Valid values are \"raw\" and \"json\".")));
+                        errhint("Valid values are \"raw\", \"json\", \"csv\", \"jsonl\" and "
+                                "\"lines\".")));
     }
-    return value[0] == 'j' ? FORMAT_JSON : FORMAT_RAW;
+    return strcmp(value, "json") == 0 ? FORMAT_JSON : FORMAT_RAW;
 }
 
 static enum column_role parse_role(const char *value)
 {
+    /* These two are not in role_names, because a raw table must not recognize them by name. */
+    if (strcmp(value, "path") == 0 || strcmp(value, "line") == 0) {
+        return value[0] == 'p' ? ROLE_KEY : ROLE_LINE;
+    }
     for (size_t i = 0; i < lengthof(role_names); i++) {
         if (strcmp(role_names[i].name, value) == 0) {
             return role_names[i].role;
@@ -363,7 +382,7 @@ static enum column_role parse_role(const char *value)
         (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
          errmsg("invalid value for option \"role\": \"%s\"", value),
          errhint("Valid values are key, value, field, document, version, modified_at, expires_at, "
-                 "size, type.")));
+                 "size, type, path, line.")));
 }
 
 void server_options_get(Oid server_id, struct server_options *out)
@@ -496,6 +515,8 @@ struct table *table_describe(Relation relation)
             table->ignores_read_only = parse_on_read_only(defGetString(option));
         }
     }
+    table->flat = flat_options_parse(foreign->options);
+    table->updatable &= table->flat == NULL;
     table->column_count = desc->natts;
     table->columns = palloc0(sizeof *table->columns * (desc->natts + 1));
     for (int i = 0; i < desc->natts; i++) {
@@ -503,8 +524,12 @@ struct table *table_describe(Relation relation)
             describe_column(table, TupleDescAttr(desc, i), key_orders);
         }
     }
-    describe_keys(table, key_orders);
-    check_fields(table);
+    if (table->flat != NULL) {
+        flat_describe_path(table);
+    } else {
+        describe_keys(table, key_orders);
+        check_fields(table);
+    }
     describe_values(table, desc);
     table->is_dumped = dump_is_running();
     pfree(key_orders);
@@ -557,11 +582,22 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
             column->role = ROLE_KEY;
             key_orders[attribute->attnum - 1] = parse_bounded("key", defGetString(option), 32);
             has_role = true;
+        } else if (strcmp(option->defname, "force_null") == 0) {
+            column->forces_null = defGetBoolean(option);
+        } else if (strcmp(option->defname, "force_not_null") == 0) {
+            column->forces_not_null = defGetBoolean(option);
         } else {
             column->field = pstrdup(defGetString(option));
         }
     }
-    if (!has_role && table->format == FORMAT_RAW) {
+    if (table->flat != NULL) {
+        flat_describe_role(table, column, has_role);
+    } else if (column->role == ROLE_LINE) {
+        ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+                        errmsg("role \"line\" of column \"%s\" of foreign table \"%s\" requires "
+                               "format 'csv', 'jsonl' or 'lines'",
+                               column->name, table->name)));
+    } else if (!has_role && table->format == FORMAT_RAW) {
         for (size_t i = 0; i < lengthof(role_names); i++) {
             if (role_names[i].role != ROLE_DOCUMENT &&
                 strcmp(role_names[i].name, column->name) == 0) {
@@ -582,7 +618,7 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
     }
     if ((column->role == ROLE_VALUE && table->format == FORMAT_JSON) ||
         ((column->role == ROLE_FIELD || column->role == ROLE_DOCUMENT) &&
-         table->format == FORMAT_RAW)) {
+         table->format == FORMAT_RAW && table->flat == NULL)) {
         ereport(
             ERROR,
             (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
@@ -643,6 +679,7 @@ static void check_column_type(const struct table *table, const struct column *co
         fits = column->type == TIMESTAMPTZOID;
         expected = "timestamp with time zone";
         break;
+    case ROLE_LINE:
     case ROLE_SIZE:
         fits = column->type == INT4OID || column->type == INT8OID;
         expected = "integer or bigint";

@@ -36,6 +36,7 @@ enum column_role {
     ROLE_EXPIRES_AT,
     ROLE_SIZE,
     ROLE_TYPE, /* the file type (enum cairn_type) */
+    ROLE_LINE, /* file tables: the number of the row's first line */
 };
 
 struct column {
@@ -49,6 +50,7 @@ struct column {
     Oid declared;   /* the type as declared */
     int32 typmod;
     Oid collation;
+    bool forces_null, forces_not_null; /* csv: COPY's options force_null and force_not_null */
     void *state; /* cached conversion functions (member.c) */
     bool has_default;     /* it is NOT NULL and has a default, which an absent member may read as */
     Const *absent;        /* that value, once it was needed (column_default.c) */
@@ -63,6 +65,9 @@ struct table {
     const char *prefix; /* UTF-8 */
     int prefix_size;
     enum table_format format;
+    /* NULL unless the rows are lines of files. `format` is then FORMAT_RAW, and the key is the path.
+     * If no column shows the path, the key column is a hidden one after the last. */
+    const struct flat_options *flat;
     enum on_invalid on_invalid;
     /* ignore writes to version, modified_at and size instead of refusing them */
     bool ignores_read_only;

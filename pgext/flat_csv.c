@@ -1,0 +1,314 @@
+/* flat_csv.c: splits the text of a CSV file into records and fields.
+ *
+ * COPY's parser cannot be used here. It cannot continue after a malformed record, which on_invalid
+ * and a half-written last line need. It refuses mixed line ends, and before PostgreSQL 18 it stops
+ * silently at a line of `\.`. This parser reads what COPY writes as COPY does. It differs where
+ * COPY would misread a file from another program:
+ *
+ * - A quote starts a quoted field only at the start of the field. In `5" disk` it is data.
+ * - Spaces around a quoted field are dropped. Other text after the closing quote is an error.
+ * - Empty lines are not records. Neither are lines of delimiters, which spreadsheets write.
+ *
+ * If a record's quotes are malformed, only its first line is consumed, so that an unclosed quote
+ * does not swallow the records after it.
+ *
+ * I1: The cost is linear. If malformed records have caused too much rereading, a record may not
+ *     span lines until the parser has caught up. */
+#include "flat_csv.h"
+
+#include "miscadmin.h"
+
+enum { FIELDS_MAX = 100000 };
+enum { REREAD_FACTOR = 4, REREAD_BYTES_FREE = 4096 };
+
+/* Bits of flat_csv.classes. */
+enum { ENDS_FIELD = 1, SPECIAL_IN_QUOTES = 2, PADDING = 4 };
+
+enum outcome { PARSED, NEEDS_TEXT, UNCLOSED, TEXT_AFTER_QUOTE, TOO_MANY_FIELDS };
+
+/* The position in one record. */
+struct parse {
+    const char *at, *end;
+    int line_breaks; /* inside quotes */
+    bool is_one_line;
+};
+
+void flat_csv_init(struct flat_csv *csv, const struct flat_options *options, struct flat_text *text)
+{
+    *csv = (struct flat_csv){ .options = options, .text = text, .capacity = 32 };
+    csv->fields = palloc(sizeof *csv->fields * csv->capacity);
+}
+
+static void set_delimiter(struct flat_csv *csv, char delimiter)
+{
+    csv->delimiter = delimiter;
+    csv->reread_bytes = 0;
+    memset(csv->classes, 0, sizeof csv->classes);
+    csv->classes[' '] = PADDING;
+    csv->classes['\n'] = csv->classes['\r'] = ENDS_FIELD | SPECIAL_IN_QUOTES;
+    csv->classes[(uint8)delimiter] = ENDS_FIELD;
+    csv->classes[(uint8)csv->options->quote] = SPECIAL_IN_QUOTES;
+    csv->classes[(uint8)csv->options->escape] |= SPECIAL_IN_QUOTES;
+}
+
+/* These two stop at the end of the text, because a line feed follows it. */
+static inline const char *skip_to(const struct flat_csv *csv, const char *at, int class)
+{
+    while ((csv->classes[(uint8)*at] & class) == 0) {
+        at++;
+    }
+    return at;
+}
+
+static inline const char *skip_padding(const struct flat_csv *csv, const char *at)
+{
+    while ((csv->classes[(uint8)*at] & PADDING) != 0) {
+        at++;
+    }
+    return at;
+}
+
+/* Parses from after the opening quote to the end of the field. */
+static enum outcome parse_quoted(const struct flat_csv *csv, struct parse *parse,
+                                 struct flat_field *field)
+{
+    const char quote = csv->options->quote, escape = csv->options->escape;
+    const char *at = parse->at;
+
+    *field = (struct flat_field){ .text = at, .is_quoted = true };
+    for (;; at++) {
+        parse->at = at = skip_to(csv, at, SPECIAL_IN_QUOTES);
+        if (at == parse->end) {
+            return csv->text->is_complete ? UNCLOSED : NEEDS_TEXT;
+        }
+        if (*at == escape && (at[1] == quote || at[1] == escape)) {
+            field->has_escapes = true;
+            at++;
+        } else if (*at == quote) {
+            break;
+        } else if (*at != escape && parse->is_one_line) {
+            return UNCLOSED;
+        } else {
+            parse->line_breaks += *at == '\n' || (*at == '\r' && at[1] != '\n');
+        }
+    }
+    field->size = (int)(at - field->text);
+    parse->at = skip_padding(csv, at + 1);
+    return (csv->classes[(uint8)*parse->at] & ENDS_FIELD) != 0 ? PARSED : TEXT_AFTER_QUOTE;
+}
+
+/* Parses up to the record's line end. */
+static enum outcome parse_record(struct flat_csv *csv, struct parse *parse)
+{
+    for (csv->count = 0;; parse->at++) {
+        const char *start = parse->at, *first = skip_padding(csv, start);
+        struct flat_field *field;
+
+        if (csv->count == csv->capacity) {
+            if (csv->count == FIELDS_MAX) {
+                return TOO_MANY_FIELDS;
+            }
+            csv->capacity = Min(2 * csv->capacity, FIELDS_MAX);
+            csv->fields = repalloc(csv->fields, sizeof *csv->fields * csv->capacity);
+        }
+        field = &csv->fields[csv->count++];
+        if (*first == csv->options->quote) {
+            enum outcome outcome;
+
+            parse->at = first + 1;
+            outcome = parse_quoted(csv, parse, field);
+            if (outcome != PARSED) {
+                return outcome;
+            }
+        } else {
+            parse->at = skip_to(csv, first, ENDS_FIELD);
+            *field = (struct flat_field){ .text = start, .size = (int)(parse->at - start) };
+        }
+        if (*parse->at != csv->delimiter) {
+            bool may_continue = parse->at + (*parse->at == '\r') >= parse->end;
+
+            return may_continue && !csv->text->is_complete ? NEEDS_TEXT : PARSED;
+        }
+    }
+}
+
+static const char *describe(enum outcome outcome, const struct flat_csv *csv, uint64 last_line,
+                            bool is_multiline)
+{
+    switch (outcome) {
+    case TOO_MANY_FIELDS:
+        return psprintf("it has more than %d fields", FIELDS_MAX);
+    case NEEDS_TEXT:
+        return psprintf("the quotes of field %d are not closed within %d MiB", csv->count,
+                        LINE_MEBIBYTES_MAX);
+    case TEXT_AFTER_QUOTE:
+        return is_multiline ? psprintf("the quotes of field %d end in the middle of a field, in "
+                                       "line " UINT64_FORMAT,
+                                       csv->count, last_line)
+                            : psprintf("field %d has text after its closing quote", csv->count);
+    default:
+        return psprintf("the quotes of field %d are not closed", csv->count);
+    }
+}
+
+static bool read_record(struct flat_csv *csv, struct flat_line *record)
+{
+    struct flat_text *text = csv->text;
+    struct parse parse;
+    enum outcome outcome;
+    const char *start;
+
+    do {
+        start = text->data + text->at;
+        parse = (struct parse){
+            .at = start,
+            .end = text->data + text->end,
+            .is_one_line =
+                csv->reread_bytes > REREAD_FACTOR * (text->offset + text->at) + REREAD_BYTES_FREE,
+        };
+        outcome = parse_record(csv, &parse);
+    } while (outcome == NEEDS_TEXT && flat_text_fill(text));
+    if (outcome != PARSED) {
+        csv->reread_bytes += parse.at - start;
+        flat_text_line(text, record);
+        if (record->problem == NULL) {
+            record->problem =
+                describe(outcome, csv, record->number + parse.line_breaks, parse.line_breaks > 0);
+        }
+        return true;
+    }
+    *record = (struct flat_line){ .text = start,
+                                  .size = (int)(parse.at - start),
+                                  .number = text->line,
+                                  .has_end = parse.at < parse.end };
+    parse.at += parse.at + 1 < parse.end && parse.at[0] == '\r' && parse.at[1] == '\n';
+    text->at = (int)(parse.at - text->data) + record->has_end;
+    text->line += 1 + parse.line_breaks;
+    return start < parse.end;
+}
+
+bool flat_csv_next(struct flat_csv *csv, struct flat_line *record)
+{
+    /* With another marker for NULL, a line of delimiters is a row of empty strings. */
+    const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
+
+    while (read_record(csv, record)) {
+        if (!flat_line_has_only(record, blank)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Excel reads and some programs write a first line such as `sep=;`, with or without quotes. */
+static char named_delimiter(const struct flat_line *line)
+{
+    int quotes = line->size == 7 && line->text[0] == '"' && line->text[6] == '"';
+
+    if (line->size != 5 + 2 * quotes || pg_strncasecmp(line->text + quotes, "sep=", 4) != 0) {
+        return '\0';
+    }
+    return line->text[quotes + 4];
+}
+
+void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
+                   void *arg)
+{
+    static const char usual[] = ",;\t|";
+    const struct flat_options *options = csv->options;
+    const char *blank = options->delimiter == '\0' && options->null_size == 0 ? " ,;\t|" : " ";
+    struct flat_text *text = csv->text;
+    char delimiter = options->delimiter;
+    struct flat_line line;
+    int best = -1;
+
+    while (flat_text_line(text, &line)) {
+        char named = named_delimiter(&line);
+
+        if (line.text == NULL) {
+            ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                            errmsg("the first line of a CSV file is longer than %d MiB",
+                                   LINE_MEBIBYTES_MAX)));
+        }
+        if (named != '\0' && named != options->quote) {
+            delimiter = named;
+        } else if (!flat_line_has_only(&line, blank)) {
+            flat_text_unread(text, &line);
+            break;
+        }
+    }
+    if (delimiter != '\0') {
+        set_delimiter(csv, delimiter);
+        return;
+    }
+    delimiter = usual[options->quote == usual[0]];
+    for (const char *candidate = usual; *candidate != '\0'; candidate++) {
+        set_delimiter(csv, *candidate);
+        if (*candidate != options->quote && read_record(csv, &line)) {
+            int points = line.problem == NULL ? score(arg, csv) : 0;
+
+            if (points > best) {
+                best = points;
+                delimiter = *candidate;
+            }
+            flat_text_unread(text, &line);
+        }
+    }
+    set_delimiter(csv, delimiter);
+}
+
+const char *flat_csv_value(const struct flat_csv *csv, const struct flat_field *field, int *size)
+{
+    const char quote = csv->options->quote, escape = csv->options->escape;
+    const char *end = field->text + field->size;
+    char *out;
+
+    *size = field->size;
+    if (!field->has_escapes) {
+        return field->text;
+    }
+    out = palloc(field->size);
+    *size = 0;
+    for (const char *at = field->text; at < end; at++) {
+        at += *at == escape && at + 1 < end && (at[1] == quote || at[1] == escape);
+        out[(*size)++] = *at;
+    }
+    return out;
+}
+
+char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *field)
+{
+    int size;
+    const char *name = flat_csv_value(csv, field, &size);
+
+    for (; size > 0 && name[0] == ' '; size--) {
+        name++;
+    }
+    while (size > 0 && name[size - 1] == ' ') {
+        size--;
+    }
+    return pnstrdup(name, size);
+}
+
+char *flat_csv_fold_name(const char *name)
+{
+    char *out = palloc(strlen(name) + 1);
+    bool has_gap = false;
+    int size = 0;
+
+    for (; *name != '\0'; name++) {
+        char c = (char)pg_ascii_tolower((unsigned char)*name);
+
+        if (!IS_HIGHBIT_SET(c) && !(c >= 'a' && c <= 'z') && !(c >= '0' && c <= '9')) {
+            has_gap = size > 0;
+            continue;
+        }
+        if (has_gap) {
+            out[size++] = '_';
+        }
+        out[size++] = c;
+        has_gap = false;
+    }
+    out[size] = '\0';
+    return out;
+}
