@@ -10,14 +10,17 @@
  *
  * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
- * import_sample.c guesses each table's columns. If a guess is wrong, the user can alter the table
- * or define it by hand. A NOTICE reports whatever the import leaves out.
+ * import_flat.c guesses the tables for a directory of CSV files or logs, and import_sample.c the
+ * table for any other. If a guess is wrong, the user can alter the table or define it by hand. A
+ * NOTICE reports whatever the import leaves out.
  *
  * import_init installs import_schema, which PostgreSQL calls for the statement. It only reads from
  * the cluster, and returns palloc'd CREATE FOREIGN TABLE commands that PostgreSQL then runs. It
  * raises an error if a scan fails, an option is invalid, or the directory has no keys. */
 #include "cairn_fdw.h"
 #include "connection.h"
+#include "flat_csv.h"
+#include "import_flat.h"
 #include "import_sample.h"
 #include "segment.h"
 #include "text.h"
@@ -65,6 +68,17 @@ static void note_other(struct listing *listing, const struct cairn_entry *entry)
 {
     if (listing->other_count++ == 0) {
         listing->first_other = key_quote(entry->key, (int)entry->key_size);
+    }
+}
+
+static void report_others(unsigned long count, const char *first)
+{
+    if (count > 0) {
+        ereport(NOTICE,
+                (errmsg_plural("%lu file or directory is in none of the imported tables",
+                               "%lu files or directories are in none of the imported tables", count,
+                               count),
+                 errdetail("The first one is at key %s.", first)));
     }
 }
 
@@ -123,15 +137,7 @@ static List *find_directories(struct connection *connection, const char *prefix,
     if (listing.is_one_table || listing.directories == NIL) {
         return NIL;
     }
-    if (listing.other_count > 0) {
-        unsigned long count = listing.other_count;
-
-        ereport(NOTICE,
-                (errmsg_plural("%lu file or directory is in none of the imported tables",
-                               "%lu files or directories are in none of the imported tables", count,
-                               count),
-                 errdetail("The first one is at key %s.", listing.first_other)));
-    }
+    report_others(listing.other_count, listing.first_other);
     return listing.directories;
 }
 
@@ -273,95 +279,253 @@ static char *write_command(const struct guess *guess, const char *server, const 
     return out.data;
 }
 
-/* Returns the CREATE FOREIGN TABLE command for the keys below the prefix, or NULL if there are
- * none. The sample is freed, because an import may define many tables. */
-static char *define_table(struct connection *connection, const char *server, const char *prefix,
-                          const char *name)
+/* Appends the columns of a file table. Fields are named first, as in append_json. */
+static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
+{
+    int count = list_length(guess->members);
+    List *wanted = NIL;
+    ListCell *cell;
+    char **names;
+
+    foreach (cell, guess->members) {
+        char *name = ((struct member_guess *)lfirst(cell))->name;
+        char *folded = guess->format == FLAT_CSV ? flat_csv_fold_name(name) : name;
+
+        wanted = lappend(wanted, folded[0] != '\0' ? folded : name);
+    }
+    names = choose_names(lappend(lappend(wanted, "path"), "line"), true);
+    appendStringInfo(out,
+                     "\n    %s text OPTIONS (role 'path') COLLATE \"C\","
+                     "\n    %s bigint OPTIONS (role 'line')%s",
+                     quote_identifier(names[count]), quote_identifier(names[count + 1]),
+                     guess->format == FLAT_LINES ? ",\n    value text" : "");
+    foreach (cell, guess->members) {
+        const struct member_guess *member = lfirst(cell);
+
+        appendStringInfo(out, ",\n    %s %s OPTIONS (field %s)",
+                         quote_identifier(names[foreach_current_index(cell)]),
+                         member->type != NULL ? member->type : "text",
+                         quote_literal_cstr(member->name));
+    }
+}
+
+/* Hidden files are always excluded, because programs such as rsync create them at any time. */
+static char *write_flat_command(const struct flat_guess *guess, const char *server,
+                                const char *prefix, const char *name)
+{
+    const char *problem;
+    StringInfoData out;
+    int size;
+
+    initStringInfo(&out);
+    appendStringInfo(&out, "CREATE FOREIGN TABLE %s (", quote_identifier(name));
+    append_flat_columns(&out, guess);
+    prefix = text_from_cluster(prefix, (int)strlen(prefix), &size, &problem);
+    appendStringInfo(&out,
+                     "\n) SERVER %s OPTIONS (prefix %s, format '%s', pattern %s, exclude '.*'",
+                     quote_identifier(server), quote_literal_cstr(pnstrdup(prefix, size)),
+                     flat_format_name(guess->format), quote_literal_cstr(guess->pattern));
+    if (guess->has_header) {
+        appendStringInfoString(&out, ", header 'true'");
+    } else if (guess->format == FLAT_CSV) {
+        appendStringInfo(&out, ", delimiter '%c'", guess->delimiter);
+    }
+    if (guess->is_legacy_text) {
+        appendStringInfoString(&out, ", encoding 'WIN1252'");
+        ereport(NOTICE, (errmsg("foreign table \"%s\" reads its files as WIN1252", name),
+                         errdetail("They are not valid UTF-8."),
+                         errhint("If that is wrong, change the table's option \"encoding\".")));
+    }
+    appendStringInfoChar(&out, ')');
+    return out.data;
+}
+
+/* --- The statement */
+
+struct import {
+    const ImportForeignSchemaStmt *statement;
+    struct connection *connection;
+    char tables;       /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
+    bool splits_files; /* the option `files` is not 'whole' */
+    bool has_directories; /* each subdirectory has tables of its own */
+    List *names;          /* char *: the table names that are taken */
+    List *commands;
+    MemoryContext context; /* of those two lists */
+};
+
+static void add_command(struct import *import, const char *command)
+{
+    MemoryContext old = MemoryContextSwitchTo(import->context);
+
+    import->commands = lappend(import->commands, pstrdup(command));
+    MemoryContextSwitchTo(old);
+}
+
+/* Returns a free name for one of several tables in the directory. */
+static const char *take_name(struct import *import, const char *directory, const char *name)
+{
+    MemoryContext old = MemoryContextSwitchTo(import->context);
+    char *wanted = import->has_directories ? psprintf("%s_%s", directory, name) : pstrdup(name);
+    int count = list_length(import->names);
+
+    wanted = choose_names(lappend(list_copy(import->names), wanted), false)[count];
+    import->names = lappend(import->names, wanted);
+    MemoryContextSwitchTo(old);
+    return wanted;
+}
+
+/* Returns false if the files below the prefix do not call for file tables. */
+static bool define_flat_tables(struct import *import, const char *prefix, const char *directory)
+{
+    struct flat_guesses guesses =
+        import_flat_guess(import->connection, prefix, import->tables == 'o');
+    bool is_name_free = true;
+    ListCell *cell;
+
+    foreach (cell, guesses.tables) {
+        const struct flat_guess *guess = lfirst(cell);
+        const char *name =
+            guess->name == NULL && is_name_free
+                ? directory
+                : take_name(import, directory, guess->name != NULL ? guess->name : "rows");
+
+        is_name_free &= name != directory;
+        add_command(import,
+                    write_flat_command(guess, import->statement->server_name, prefix, name));
+    }
+    if (guesses.tables != NIL) {
+        report_others(guesses.other_count, guesses.first_other);
+    }
+    return guesses.tables != NIL;
+}
+
+/* Adds the commands for the keys below the prefix, if there are any. The sample is freed, because an
+ * import may define many tables. */
+static void define_tables(struct import *import, const char *prefix, const char *name)
 {
     MemoryContext sample =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw sample", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(sample);
     struct guess guess;
-    char *command = NULL;
 
-    if (sample_guess(connection, prefix, &guess)) {
-        command = MemoryContextStrdup(old, write_command(&guess, server, prefix, name));
+    if (!(import->splits_files && define_flat_tables(import, prefix, name)) &&
+        sample_guess(import->connection, prefix, &guess)) {
+        add_command(import, write_command(&guess, import->statement->server_name, prefix, name));
     }
     MemoryContextSwitchTo(old);
     MemoryContextDelete(sample);
-    return command;
 }
 
-/* Returns the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set. */
-static char read_options(List *options)
+/* Returns the first letter of the option's value, which must be one of the two. */
+static char read_choice(DefElem *option, const char *first, const char *second, const char *hint)
 {
-    char tables = 0;
+    const char *value = defGetString(option);
+
+    if (strcmp(value, first) != 0 && strcmp(value, second) != 0) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("invalid value for option \"%s\": \"%s\"", option->defname, value),
+                        errhint("%s", hint)));
+    }
+    return value[0];
+}
+
+static void read_options(struct import *import)
+{
     ListCell *cell;
 
-    foreach (cell, options) {
+    import->splits_files = true;
+    foreach (cell, import->statement->options) {
         DefElem *option = lfirst_node(DefElem, cell);
-        const char *value = defGetString(option);
 
-        if (strcmp(option->defname, "tables") != 0) {
+        if (strcmp(option->defname, "tables") == 0) {
+            import->tables =
+                read_choice(option, "one", "each",
+                            "Valid values are \"one\" (a single table) and \"each\" (a "
+                            "table per subdirectory).");
+        } else if (strcmp(option->defname, "files") == 0) {
+            import->splits_files =
+                read_choice(option, "split", "whole",
+                            "Valid values are \"split\" (a row per line of CSV files and logs) and "
+                            "\"whole\" (a row per file).") == 's';
+        } else {
             ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_OPTION_NAME),
                             errmsg("invalid option \"%s\"", option->defname),
-                            errhint("Valid options in this context are: tables")));
+                            errhint("Valid options in this context are: tables, files")));
         }
-        if (strcmp(value, "one") != 0 && strcmp(value, "each") != 0) {
-            ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                            errmsg("invalid value for option \"tables\": \"%s\"", value),
-                            errhint("Valid values are \"one\" (a single table) and \"each\" (a "
-                                    "table per subdirectory).")));
-        }
-        tables = value[0];
     }
-    return tables;
+}
+
+/* Returns true if the statement may want a table of the directory. PostgreSQL itself then drops the
+ * commands for the tables that it does not want. */
+static bool is_wanted(const ImportForeignSchemaStmt *statement, const char *directory)
+{
+    size_t size = strlen(directory);
+    ListCell *cell;
+
+    foreach (cell,
+             statement->list_type == FDW_IMPORT_SCHEMA_LIMIT_TO ? statement->table_list : NIL) {
+        const char *name = lfirst_node(RangeVar, cell)->relname;
+
+        if (strncmp(name, directory, size) == 0 && name[size] == '_') {
+            return true;
+        }
+    }
+    return IsImportableForeignTable(directory, (ImportForeignSchemaStmt *)statement);
+}
+
+static void import_directories(struct import *import, const char *prefix, const List *directories)
+{
+    char **names = choose_names(directories, false);
+    ListCell *cell;
+    int size;
+
+    import->has_directories = true;
+    for (int i = 0; i < list_length(directories); i++) {
+        import->names = lappend(import->names, names[i]);
+    }
+    foreach (cell, directories) {
+        const char *directory = lfirst(cell), *name = names[foreach_current_index(cell)];
+
+        if (is_wanted(import->statement, name)) {
+            directory = text_to_cluster(directory, (int)strlen(directory), &size);
+            define_tables(import, psprintf("%s%s/", prefix, directory), name);
+        }
+    }
 }
 
 static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
 {
-    struct connection *connection = connection_get(server_id, GetUserId());
-    char tables = read_options(statement->options);
-    char *directory = pstrdup(statement->remote_schema), *command, *name;
-    List *directories = NIL, *commands = NIL;
+    struct import import = { .statement = statement,
+                             .connection = connection_get(server_id, GetUserId()),
+                             .context = CurrentMemoryContext };
+    char *directory = pstrdup(statement->remote_schema), *name;
+    List *directories = NIL;
     const char *prefix;
-    char **table_names;
-    ListCell *cell;
     int size = strlen(directory);
 
+    read_options(&import);
     while (size > 0 && directory[size - 1] == '/') {
         directory[--size] = '\0';
     }
     prefix = size > 0 ? psprintf("%s/", directory) : "";
     prefix = text_to_cluster(prefix, strlen(prefix), &size);
-    if (tables != 'o') {
-        directories = find_directories(connection, prefix, tables == 'e',
+    if (import.tables != 'o') {
+        directories = find_directories(import.connection, prefix, import.tables == 'e',
                                        statement->list_type == FDW_IMPORT_SCHEMA_LIMIT_TO);
     }
-    table_names = choose_names(directories, false);
-    foreach (cell, directories) {
-        const char *table_name = table_names[foreach_current_index(cell)];
-
-        name = lfirst(cell);
-        if (!IsImportableForeignTable(table_name, statement)) {
-            continue;
-        }
-        command = define_table(
-            connection, statement->server_name,
-            psprintf("%s%s/", prefix, text_to_cluster(name, strlen(name), &size)), table_name);
-        commands = command != NULL ? lappend(commands, command) : commands;
+    if (directories != NIL) {
+        import_directories(&import, prefix, directories);
+        return import.commands;
     }
-    if (directories == NIL) {
-        name = strrchr(directory, '/') != NULL ? strrchr(directory, '/') + 1 : directory;
-        command = define_table(connection, statement->server_name, prefix, name[0] ? name : "kv");
-        commands = command != NULL ? lappend(commands, command) : commands;
-    }
-    if (commands == NIL && directories == NIL) {
+    name = strrchr(directory, '/') != NULL ? strrchr(directory, '/') + 1 : directory;
+    import.names = list_make1(name[0] != '\0' ? name : "kv");
+    define_tables(&import, prefix, linitial(import.names));
+    if (import.commands == NIL) {
         ereport(ERROR, (errcode(ERRCODE_FDW_SCHEMA_NOT_FOUND),
                         errmsg("server \"%s\" has no keys below %s", statement->server_name,
                                key_quote(prefix, strlen(prefix)))));
     }
-    return commands;
+    return import.commands;
 }
 
 void import_init(FdwRoutine *routine)

@@ -73,9 +73,7 @@ Oid sample_key_type(const char *text, int size)
     return TEXTOID;
 }
 
-/* Returns the column type that reads this JSON value and writes it back unchanged, or NULL for
- * null. Timestamps stay text, because their formats vary. */
-static const char *type_of_member(const char *json, int size)
+const char *sample_member_type(const char *json, int size)
 {
     switch (json[0]) {
     case 'n':
@@ -102,11 +100,11 @@ static bool type_is_number(const char *type)
 
 static bool type_is_string(const char *type)
 {
-    return strcmp(type, "uuid") == 0 || strcmp(type, "date") == 0 || strcmp(type, "text") == 0;
+    return strcmp(type, "uuid") == 0 || strcmp(type, "date") == 0 || strcmp(type, "text") == 0 ||
+           strncmp(type, "timestamp", 9) == 0;
 }
 
-/* Returns the narrowest type that holds the values of both. */
-static const char *join_types(const char *a, const char *b)
+const char *sample_join_types(const char *a, const char *b)
 {
     if (a == NULL || b == NULL || strcmp(a, b) == 0) {
         return a != NULL ? a : b;
@@ -279,35 +277,46 @@ static enum walk_step visit_entry(void *arg, const struct cairn_entry *entry, in
 
 /* --- Guessing */
 
-static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
+struct member_guess *sample_find_member(struct guess *guess, const char *name, int size)
 {
-    struct guess *guess = arg;
-    const char *problem, *type = type_of_member(value, size);
-    const char *text = memchr(name, '\\', name_size) != NULL
-                           ? json_unescape(name, name_size, &name_size, &problem)
-                           : name;
+    const char *problem, *text = text_from_cluster(name, size, &size, &problem);
     struct member_guess *member;
     ListCell *cell;
 
-    text = text != NULL ? text_from_cluster(text, name_size, &name_size, &problem) : NULL;
-    if (text == NULL || name_size == 0 || guess->has_more_members) {
-        return;
+    if (text == NULL || size == 0 || guess->has_more_members) {
+        return NULL;
     }
     foreach (cell, guess->members) {
         member = lfirst(cell);
-        if (strlen(member->name) == (size_t)name_size &&
-            memcmp(member->name, text, name_size) == 0) {
-            member->type = join_types(member->type, type);
-            return;
+        if (strlen(member->name) == (size_t)size && memcmp(member->name, text, size) == 0) {
+            return member;
         }
     }
     if (list_length(guess->members) == MEMBERS_MAX) {
         guess->has_more_members = true;
-        return;
+        return NULL;
     }
     member = palloc(sizeof *member);
-    *member = (struct member_guess){ pnstrdup(text, name_size), type };
+    *member = (struct member_guess){ pnstrdup(text, size), NULL };
     guess->members = lappend(guess->members, member);
+    return member;
+}
+
+void sample_add_member(struct guess *guess, const char *name, int size, const char *type)
+{
+    const char *problem;
+    struct member_guess *member;
+
+    name = memchr(name, '\\', size) != NULL ? json_unescape(name, size, &size, &problem) : name;
+    member = name != NULL ? sample_find_member(guess, name, size) : NULL;
+    if (member != NULL) {
+        member->type = sample_join_types(member->type, type);
+    }
+}
+
+static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
+{
+    sample_add_member(arg, name, name_size, sample_member_type(value, size));
 }
 
 /* Returns the most common depth of the JSON objects, or 0 if the table should be raw. */

@@ -1,6 +1,6 @@
 /* import_sample.h: reads the first keys below a directory and guesses a table for them.
  *
- * import.c is the only caller. Results are allocated in the current memory context, and a failed
+ * import.c and import_flat.c call it. Results are allocated in the current memory context, and a failed
  * read raises an error. */
 #ifndef PGEXT_IMPORT_SAMPLE_H
 #define PGEXT_IMPORT_SAMPLE_H
@@ -48,6 +48,16 @@ extern void sample_walk(struct connection *connection, const char *prefix, bool 
 extern bool sample_guess(struct connection *connection, const char *prefix, struct guess *guess);
 /* Returns the narrowest type of a key column that accepts this segment; TEXTOID accepts any. */
 extern Oid sample_key_type(const char *text, int size);
+/* Returns the column type that reads this JSON value and writes it back unchanged, or NULL for
+ * null. Timestamps stay text, because their formats vary. */
+extern const char *sample_member_type(const char *json, int size);
+/* Returns the narrowest type that holds the values of both. Either may be NULL. */
+extern const char *sample_join_types(const char *a, const char *b);
+/* Returns the member with this name in UTF-8, and adds it if it is new. Returns NULL if no column
+ * can have the name, or if there are too many. */
+extern struct member_guess *sample_find_member(struct guess *guess, const char *name, int size);
+/* Notes a value of this type for the member, whose name is escaped as in JSON. */
+extern void sample_add_member(struct guess *guess, const char *name, int size, const char *type);
 /* If the name is that of a hidden file, an editor's backup or a temporary file, returns a pattern
  * that matches it. Otherwise returns NULL. */
 extern const char *sample_stray_pattern(const char *name, int size);
