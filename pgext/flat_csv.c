@@ -42,6 +42,7 @@ void flat_csv_init(struct flat_csv *csv, const struct flat_options *options, str
 static void set_delimiter(struct flat_csv *csv, char delimiter)
 {
     csv->delimiter = delimiter;
+    csv->is_padded = false;
     csv->reread_bytes = 0;
     memset(csv->classes, 0, sizeof csv->classes);
     csv->classes[' '] = PADDING;
@@ -121,6 +122,7 @@ static enum outcome parse_record(struct flat_csv *csv, struct parse *parse)
                 return outcome;
             }
         } else {
+            start = csv->is_padded ? first : start;
             parse->at = skip_to(csv, first, ENDS_FIELD);
             *field = (struct flat_field){ .text = start, .size = (int)(parse->at - start) };
         }
@@ -245,7 +247,9 @@ void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct fl
     for (const char *candidate = usual; *candidate != '\0'; candidate++) {
         set_delimiter(csv, *candidate);
         if (*candidate != options->quote && read_record(csv, &line)) {
-            int points = line.problem == NULL ? score(arg, csv) : 0;
+            /* A delimiter that does not occur can only be the default. */
+            bool is_possible = line.problem == NULL && (csv->count > 1 || candidate == usual);
+            int points = is_possible ? 2 * score(arg, csv) + (csv->count > 1) : 0;
 
             if (points > best) {
                 best = points;

@@ -18,7 +18,8 @@ struct flat_csv {
     const struct flat_options *options;
     struct flat_text *text;
     char delimiter;
-    uint8 classes[256];        /* what each byte means to the parser */
+    bool is_padded;     /* spaces at the start of a field are not data; the caller may set this */
+    uint8 classes[256]; /* what each byte means to the parser */
     struct flat_field *fields; /* of the last record */
     int count, capacity;
     uint64 reread_bytes; /* of this file: text that was parsed as part of a malformed record */

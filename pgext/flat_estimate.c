@@ -13,7 +13,6 @@
 #include "access/htup_details.h"
 #include "miscadmin.h"
 #include "utils/sampling.h"
-#include "utils/timestamp.h"
 
 enum { LISTED_KEYS_MAX = 2048, LISTING_TIMEOUT_MS = 500 };
 
@@ -55,7 +54,7 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
     struct cairn_entry entry;
     struct key_range range;
     volatile double bytes = 0;
-    volatile int status = 0, listed = 0, found = 0;
+    volatile int status = 0, listed = 0, found = 0, links = 0;
     double keys;
 
     if (set->range_count == 0 && set->key_count == 0) {
@@ -63,7 +62,6 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
     }
     range = range_around(set);
     options = flat_listing_options(&range);
-    options.references = false; /* a hard link's own record has no size */
     options.limit = LISTED_KEYS_MAX;
     options.consistency = CAIRN_STALE;
     options.timeout_ms = LISTING_TIMEOUT_MS;
@@ -71,14 +69,14 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
     connection->scans++;
     PG_TRY();
     {
-        TimestampTz start = GetCurrentTimestamp();
-
-        while (!TimestampDifferenceExceeds(start, GetCurrentTimestamp(), LISTING_TIMEOUT_MS) &&
-               (status = connection_scan_next_quiet(connection, scan, &entry)) == 1) {
+        while ((status = connection_scan_next_quiet(connection, scan, &entry)) == 1) {
             listed++;
             if (set_contains(set, entry.key, (int)entry.key_size) &&
                 flat_has_file(table, entry.key, (int)entry.key_size)) {
-                bytes += (double)entry.meta.size;
+                bool is_link = entry.meta.attributes.form == CAIRN_NAME;
+
+                bytes += is_link ? 0 : (double)entry.meta.size;
+                links += is_link;
                 found++;
             }
         }
@@ -90,6 +88,13 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
     }
     PG_END_TRY();
     connection_rethrow(connection, NULL);
+    /* A hard link's own record has no size, so it counts as a file of average size. */
+    if (links > 0 && bytes == 0) {
+        return -1;
+    }
+    if (links > 0) {
+        bytes = bytes / (found - links) * found;
+    }
     if (status == 0 && listed < LISTED_KEYS_MAX) {
         return bytes;
     }

@@ -95,6 +95,17 @@ static const char *check_match(const struct flat_layout *layout, const struct ta
     return NULL;
 }
 
+/* Returns true if a space follows each delimiter of the record that was just read. */
+static bool is_padded(const struct flat_csv *csv)
+{
+    for (int k = 1; k < csv->count; k++) {
+        if (csv->fields[k].text[csv->fields[k].is_quoted ? -2 : 0] != ' ') {
+            return false;
+        }
+    }
+    return csv->count > 1 && csv->delimiter != ' ';
+}
+
 static const char *use_names(struct flat_layout *layout, const struct table *table,
                              const struct flat_csv *csv)
 {
@@ -137,6 +148,7 @@ const char *flat_layout_read(struct flat_layout *layout, const struct table *tab
     if (header->problem != NULL) {
         return header->problem;
     }
+    csv->is_padded = table->flat->header == HEADER_NAMES && is_padded(csv);
     header->text = memcpy(palloc(header->size), header->text, header->size);
     return table->flat->header == HEADER_MATCH   ? check_match(layout, table, csv)
            : table->flat->header == HEADER_NAMES ? use_names(layout, table, csv)

@@ -167,7 +167,7 @@ static void note(struct flat_rows *rows, enum notice notice, const char *problem
 static void note_invalid(struct flat_rows *rows, enum notice notice, const char *problem)
 {
     const char *hint =
-        strstr(problem, "UTF-8") != NULL || strstr(problem, "encoding") != NULL
+        strstr(problem, "not valid UTF-8") != NULL || strstr(problem, "'s encoding") != NULL
             ? "Set the table's option \"encoding\" to that of the file, such as 'WIN1252', or set "
               "\"on_invalid\" to 'skip' or 'null'."
         : notice == NOTICE_SKIPPED_FILE

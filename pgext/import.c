@@ -48,22 +48,6 @@ struct listing {
     char *first_other;
 };
 
-/* Returns true for a file that describes a directory and is no row of it. */
-static bool is_note(const char *name, int size)
-{
-    static const char *const beginnings[] = { "readme", "license", "changelog" };
-
-    for (size_t i = 0; i < lengthof(beginnings); i++) {
-        int length = (int)strlen(beginnings[i]);
-
-        if (size >= length && pg_strncasecmp(name, beginnings[i], length) == 0 &&
-            (size == length || name[length] == '.')) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void note_other(struct listing *listing, const struct cairn_entry *entry)
 {
     if (listing->other_count++ == 0) {
@@ -117,7 +101,7 @@ static enum walk_step visit_child(void *arg, const struct cairn_entry *entry, in
         return listing->is_one_table ? WALK_STOP : WALK_SKIP_DIRECTORY;
     }
     if (size > 0 && sample_stray_pattern(name, size) == NULL) { /* 0: the directory's marker */
-        listing->is_one_table = !listing->is_forced && !is_note(name, size);
+        listing->is_one_table = !listing->is_forced && !sample_is_note(name, size);
         note_other(listing, entry);
     }
     return listing->is_one_table ? WALK_STOP : WALK_NEXT;
@@ -329,6 +313,11 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
         appendStringInfoString(&out, ", header 'true'");
     } else if (guess->format == FLAT_CSV) {
         appendStringInfo(&out, ", delimiter '%c'", guess->delimiter);
+    }
+    if (guess->has_invalid_lines) {
+        appendStringInfoString(&out, ", on_invalid 'skip'");
+        ereport(NOTICE, (errmsg("foreign table \"%s\" skips invalid lines", name),
+                         errdetail("Some lines of its files are not JSON objects.")));
     }
     if (guess->is_legacy_text) {
         appendStringInfoString(&out, ", encoding 'WIN1252'");

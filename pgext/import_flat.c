@@ -1,6 +1,6 @@
 /* import_flat.c: guesses file tables for a directory of CSV files, JSON lines or logs.
  *
- * The files' extensions decide: at least half of the files must have one of `extensions`. Files with
+ * The files' extensions decide: most of the files must have one of `extensions`. Files with
  * the same extension and the same name up to the first digit form a *series*, such as
  * sales-2026-01.csv and sales-2026-02.csv. If all series of an extension have nearly the same
  * columns, they are one table. Otherwise each series is a table.
@@ -44,7 +44,8 @@ struct series {
 };
 
 struct survey {
-    int prefix_size, keys, flat_files;
+    int prefix_size, keys;
+    int majority; /* files with one of the extensions, minus other files that are not notes */
     List *series; /* struct series * */
     struct flat_guesses result;
 };
@@ -77,7 +78,7 @@ static struct series *find_series(struct survey *survey, const char *name, int s
     if (name == NULL) {
         return NULL;
     }
-    survey->flat_files++;
+    survey->majority++;
     size -= (int)strlen(extension->suffix);
     stem = pnstrdup(name, size);
     stem_size = (int)strcspn(stem, "0123456789");
@@ -117,6 +118,7 @@ static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int 
         return WALK_NEXT;
     }
     series = find_series(survey, name, (int)(end - name));
+    survey->majority -= series == NULL && !sample_is_note(name, (int)(end - name));
     if (series == NULL && survey->result.other_count++ == 0) {
         survey->result.first_other = key_quote(key, (int)entry->key_size);
     }
@@ -420,6 +422,7 @@ static struct flat_guess *guess_of(const struct series *series)
     guess->format = format_of(series);
     guess->members = guess->format != FLAT_LINES ? series->columns.members : NIL;
     guess->has_header = series->has_header;
+    guess->has_invalid_lines = guess->format == FLAT_JSONL && series->objects < series->lines;
     guess->delimiter = series->delimiter;
     guess->is_legacy_text = series->is_legacy_text;
     return guess;
@@ -453,6 +456,7 @@ static struct flat_guess *guess_of_all(const List *all)
     {
         const struct series *series = lfirst(cell);
 
+        guess->has_invalid_lines |= guess->format == FLAT_JSONL && series->objects < series->lines;
         foreach (inner, guess->format != FLAT_LINES ? series->columns.members : NIL) {
             struct member_guess *member = lfirst(inner);
             struct member_guess *known = find_member(guess->format, guess->members, member->name);
@@ -520,7 +524,7 @@ struct flat_guesses import_flat_guess(struct connection *connection, const char 
     const struct extension *commonest = extensions;
 
     sample_walk(connection, prefix, false, visit_key, &survey);
-    if (survey.flat_files < Max(survey.result.other_count, 1)) {
+    if (survey.majority <= 0) {
         return survey.result;
     }
     for (const struct extension *at = extensions; at < extensions + lengthof(extensions); at++) {

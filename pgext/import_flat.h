@@ -17,7 +17,8 @@ struct flat_guess {
     List *members; /* struct member_guess *: the fields of CSV, or the members of JSON */
     bool has_header;
     char delimiter;
-    bool is_legacy_text; /* the files are not UTF-8 */
+    bool has_invalid_lines; /* some lines of JSON are not objects */
+    bool is_legacy_text;    /* the files are not UTF-8 */
 };
 
 struct flat_guesses {

@@ -131,6 +131,21 @@ const char *sample_stray_pattern(const char *name, int size)
     return NULL;
 }
 
+bool sample_is_note(const char *name, int size)
+{
+    static const char *const beginnings[] = { "readme", "license", "changelog" };
+
+    for (size_t i = 0; i < lengthof(beginnings); i++) {
+        int length = (int)strlen(beginnings[i]);
+
+        if (size >= length && pg_strncasecmp(name, beginnings[i], length) == 0 &&
+            (size == length || name[length] == '.')) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Runs one scan of sample_walk. Returns true if another must follow, starting at `from`. */
 static bool walk_from(struct connection *connection, const struct cairn_scan_options *options,
                       enum walk_step (*visit)(void *arg, const struct cairn_entry *entry,

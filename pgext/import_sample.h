@@ -58,6 +58,8 @@ extern const char *sample_join_types(const char *a, const char *b);
 extern struct member_guess *sample_find_member(struct guess *guess, const char *name, int size);
 /* Notes a value of this type for the member, whose name is escaped as in JSON. */
 extern void sample_add_member(struct guess *guess, const char *name, int size, const char *type);
+/* Returns true for a file that describes a directory and is no row of it. */
+extern bool sample_is_note(const char *name, int size);
 /* If the name is that of a hidden file, an editor's backup or a temporary file, returns a pattern
  * that matches it. Otherwise returns NULL. */
 extern const char *sample_stray_pattern(const char *name, int size);

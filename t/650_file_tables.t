@@ -7,9 +7,9 @@ use warnings;
 use lib 't/lib';
 use Encode qw(decode encode);
 use Test::More;
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::FileTables qw(answer define_table put_files);
-use Cairn::Mount qw(write_bytes);
+use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
 
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
@@ -33,6 +33,7 @@ subtest 'files as people save them' => sub {
         tabs        => $clean =~ tr/,/\t/r,
         sep         => "sep=:\r\n" . $clean =~ tr/,/:/r,
         empty_rows  => "\n,,\n" . $clean =~ s/\n/\n\n,,\n \n/gr,
+        padded      => $clean =~ s/,/, /gr,
         trailing    => $clean =~ s/\n/,\n/gr,
         utf16le     => "\xff\xfe" . encode('UTF-16LE', $text),
         utf16be     => "\xfe\xff" . encode('UTF-16BE', $text),
@@ -233,7 +234,9 @@ subtest 'IMPORT FOREIGN SCHEMA' => sub {
         'im/shop/prices-1.tsv'  => "1\t2.5\n",
         'im/shop/stock_01.csv'  => "item,count\nnut,3\n",
         'im/events/web.log'     => qq({"at":"2026-01-02T03:04:05Z","path":"/"}\n{"at":),
+        'im/noisy/a.jsonl'      => qq({"n":1}\npanic\n),
         'im/syslog/kernel.log'  => "boot\n",
+        'im/users/export.csv'   => "name\nAnn\n",
         'im/users/1'            => '{"name":"Ann"}',
     );
     my $columns = <<'END';
@@ -245,6 +248,7 @@ END
         qr/"im\/sales\/README".*"shop_people" reads its files as WIN1252/s, 'notices');
     is(answer($columns =~ s/SCHEMA/im/r) . "\n", <<'END', 'columns');
 events: path_2 text, line bigint, at timestamp with time zone, path text
+noisy: path text, line bigint, n bigint
 sales: path text, line bigint, order_id bigint, day date, total numeric, zip text, paid boolean, note text
 shop_people: path text, line bigint, name text, city text
 shop_stock: path text, line bigint, item text, count bigint
@@ -253,19 +257,38 @@ syslog: path text, line bigint, value text
 users: id bigint, name text
 END
     is(answer('SET client_min_messages = error; SELECT sum(total) FROM im.sales; SELECT path FROM im.events;'
-        . 'TABLE im.shop_people; TABLE im.shop_stock; TABLE im.shop_tsv; TABLE im.syslog') . "\n", <<"END", 'rows');
+        . 'TABLE im.shop_people; TABLE im.shop_stock; TABLE im.shop_tsv; TABLE im.syslog; TABLE im.noisy') . "\n", <<"END", 'rows');
 6.5
 /
 people.csv|2|Zo\xc3\xab|K\xc3\xb6ln
 stock_01.csv|2|nut|3
 prices-1.tsv|1|1|2.5
 kernel.log|1|boot
+a.jsonl|1|1
 END
     is(answer("SET client_min_messages = error; CREATE SCHEMA two;"
         . "IMPORT FOREIGN SCHEMA im LIMIT TO (shop_stock) FROM SERVER cairn INTO two;"
         . "IMPORT FOREIGN SCHEMA im LIMIT TO (syslog) FROM SERVER cairn INTO two OPTIONS (files 'whole');"
         . $columns =~ s/SCHEMA/two/r) =~ s/ \w+ text, .*//gr, "shop_stock:\nsyslog:", 'LIMIT TO');
     is(answer('SELECT key FROM two.syslog'), 'kernel.log', "files 'whole'");
+};
+
+# This comes last, because it leaves the cluster closed to anonymous clients.
+subtest 'users' => sub {
+    my %tokens = map { $_ => "$postgres->{folder}/$_.token" } qw(root web);
+    my @as_root = ('--token-file', $tokens{root}, 'user');
+    $cluster->cairn(qw(user add root --admin --save), $tokens{root});
+    $cluster->cairn(@as_root, qw(add web --read logs/web/ --read logs/hard --save), $tokens{web});
+    $cluster->cairn(@as_root, qw(remove anonymous));
+    my ($token) = read_bytes($tokens{web}) =~ /(\S+)/;
+    define_table('logs', 'path text, value text', "prefix 'logs/', format 'lines'");
+    answer("CREATE USER MAPPING FOR reader SERVER cairn OPTIONS (token '$token');"
+        . 'GRANT SELECT ON logs, txn, everything TO reader');
+    my $paths = "SET ROLE reader; SELECT string_agg(path, ' ') FROM";
+    wait_until('the grants to apply', sub { answer("$paths txn") =~ /ERR_DENIED/ });
+    is(answer("$paths logs"), 'hard.log web/c.log web/old/d.log', 'only the files that the user may read');
+    is(answer("$paths everything"), 'logs/hard.log logs/web/c.log logs/web/old/d.log', 'without a prefix');
+    like(answer("$paths logs WHERE path = 'a.log'"), qr/ERR_DENIED/, 'another file is refused');
 };
 
 done_testing;
