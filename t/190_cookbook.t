@@ -10,18 +10,22 @@ use IPC::Open2 qw(open2);
 use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(run_command bin);
+use Cairn::Postgres;
 
 my @pages = grep { basename($_) ne 'README.md' } glob 'docs/interfaces/cookbook/*.md';
 my $index = do { local (@ARGV, $/) = 'docs/interfaces/cookbook/README.md'; <> };
 my $dir = tempdir('cairn-cookbook-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my ($home, $owner) = (getcwd(), $$);
+my $postgres;
 my $cairn = bin('cairn');
 $cairn = "$home/$cairn" if $cairn !~ m{^/};
 
 END {
     if ($$ == $owner) {
         my $status = $?;
+        run_command([$cairn, 'umount', $_], timeout => 60) for glob "$dir/web?";
         run_command([$cairn, 'dev', 'destroy', '--dir', "$dir/.cairn"], timeout => 60);
+        $postgres->destroy if $postgres;
         chdir '/';
         $? = $status;
     }
@@ -76,6 +80,8 @@ sub is_so {
 
 my ($exit, undef, $err) = run_command([$cairn, 'dev', 'up', '--mount', '--dir', "$dir/.cairn"], timeout => 120);
 is($exit, 0, 'a cluster with a mount') or BAIL_OUT($err);
+my ($endpoints) = do { local (@ARGV, $/) = "$dir/.cairn/env"; <> } =~ /CAIRN_ENDPOINTS='(.*)'/;
+$postgres = Cairn::Postgres->new(endpoints => $endpoints);    # for psql, which `make run` provides
 for my $page (@pages) {
     my $name = basename($page);
     like($index, qr/\]\(\Q$name\E\)/, "$name stands in the index");
