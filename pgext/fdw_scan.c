@@ -30,7 +30,6 @@
 #include "serial.h"
 #include "write_buffer.h"
 
-#include "access/parallel.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/pg_type.h"
@@ -152,21 +151,6 @@ static bool is_of_change_alone(ForeignScanState *node, const struct scan_state *
            outerPlan(top) == node->ss.ps.plan && !IsolationUsesXactSnapshot();
 }
 
-/* A parallel worker has neither the leader's buffered writes nor its read snapshot. The planner
- * gives it no scan, so it gets here only in a function that is marked PARALLEL SAFE. The command id
- * shows whether the transaction may have written. */
-static void check_parallel(const struct table *table)
-{
-    if (IsParallelWorker() &&
-        (IsolationUsesXactSnapshot() || GetCurrentCommandId(false) != FirstCommandId)) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("cannot read foreign table \"%s\" in a parallel worker", table->name),
-                 errdetail("The worker would not see the transaction's writes or its snapshot."),
-                 errhint("Mark the function that reads the table as PARALLEL RESTRICTED.")));
-    }
-}
-
 void scan_begin(ForeignScanState *node, int eflags)
 {
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
@@ -188,7 +172,7 @@ void scan_begin(ForeignScanState *node, int eflags)
     if (eflags & EXEC_FLAG_EXPLAIN_ONLY) {
         return;
     }
-    check_parallel(state->table);
+    reading_check_parallel(state->table);
     state->connection =
         connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
     key_filter_init(&state->key_filter, state->table, node);

@@ -11,8 +11,6 @@
 #include "repeat.h"
 #include "segment.h"
 
-#include "access/parallel.h"
-#include "access/xact.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "utils/lsyscache.h"
@@ -34,19 +32,6 @@ struct flat_scan {
     bool is_started;
     uint64 files_removed;
 };
-
-/* A worker gets here only in a function that is marked PARALLEL SAFE. */
-static void check_parallel(const struct table *table)
-{
-    if (IsParallelWorker() &&
-        (IsolationUsesXactSnapshot() || GetCurrentCommandId(false) != FirstCommandId)) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("cannot read foreign table \"%s\" in a parallel worker", table->name),
-                 errdetail("The worker would not see the transaction's writes or its snapshot."),
-                 errhint("Mark the function that reads the table as PARALLEL RESTRICTED.")));
-    }
-}
 
 static void begin(ForeignScanState *node, int eflags)
 {
@@ -70,7 +55,7 @@ static void begin(ForeignScanState *node, int eflags)
                           errhint("Use \"cairn backup\" to back up its files.")));
         return;
     }
-    check_parallel(scan->table);
+    reading_check_parallel(scan->table);
     connection =
         connection_get(scan->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
     scan->reading = reading_join(connection, statement_estate(estate), false);

@@ -23,6 +23,7 @@
 #include "connection.h"
 #include "sharing.h"
 
+#include "access/parallel.h"
 #include "access/xact.h"
 #include "lib/ilist.h"
 #include "miscadmin.h"
@@ -205,6 +206,21 @@ static struct reading *find(const struct connection *connection, const EState *e
         }
     }
     return NULL;
+}
+
+/* A parallel worker has neither the leader's buffered writes nor its read snapshot. The planner
+ * gives it no scan, so it gets here only in a function that is marked PARALLEL SAFE. The command id
+ * shows whether the transaction may have written. */
+void reading_check_parallel(const struct table *table)
+{
+    if (IsParallelWorker() &&
+        (IsolationUsesXactSnapshot() || GetCurrentCommandId(false) != FirstCommandId)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot read foreign table \"%s\" in a parallel worker", table->name),
+                 errdetail("The worker would not see the transaction's writes or its snapshot."),
+                 errhint("Mark the function that reads the table as PARALLEL RESTRICTED.")));
+    }
 }
 
 struct reading *reading_join(struct connection *connection, EState *estate, bool is_single)

@@ -18,6 +18,8 @@ extern void reading_init(void);
 /* Registers a scan that is about to begin. `is_single` says that the scan reads one key, once.
  * Returns the statement's read state, which lives as long as the statement. */
 extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
+/* Raises feature_not_supported (0A000) in a parallel worker that must not read the table. */
+extern void reading_check_parallel(const struct table *table);
 /* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
  * (0A000) if the cluster cannot provide the isolation level. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
