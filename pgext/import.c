@@ -334,8 +334,8 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
 struct import {
     const ImportForeignSchemaStmt *statement;
     struct connection *connection;
-    char tables;       /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
-    bool splits_files; /* the option `files` is not 'whole' */
+    char tables; /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
+    char files;  /* the option `files`: 's' for split, 'w' for whole, or 0 for both */
     bool has_directories; /* each subdirectory has tables of its own */
     List *names;          /* char *: the table names that are taken */
     List *commands;
@@ -350,11 +350,13 @@ static void add_command(struct import *import, const char *command)
     MemoryContextSwitchTo(old);
 }
 
-/* Returns a free name for one of several tables in the directory. */
+/* Returns a free name for one of several tables in the directory. `name` may be NULL. */
 static const char *take_name(struct import *import, const char *directory, const char *name)
 {
     MemoryContext old = MemoryContextSwitchTo(import->context);
-    char *wanted = import->has_directories ? psprintf("%s_%s", directory, name) : pstrdup(name);
+    char *wanted = import->has_directories || name == NULL
+                       ? psprintf("%s_%s", directory, name != NULL ? name : "rows")
+                       : pstrdup(name);
     int count = list_length(import->names);
 
     wanted = choose_names(lappend(list_copy(import->names), wanted), false)[count];
@@ -363,26 +365,27 @@ static const char *take_name(struct import *import, const char *directory, const
     return wanted;
 }
 
-/* Returns false if the files below the prefix do not call for file tables. */
+/* Returns false if the files below the prefix do not call for file tables. Unless the user asks for
+ * file tables only, the directory's own name stays with the table that has a row per file, which
+ * existing scripts expect. */
 static bool define_flat_tables(struct import *import, const char *prefix, const char *directory)
 {
     struct flat_guesses guesses =
         import_flat_guess(import->connection, prefix, import->tables == 'o');
-    bool is_name_free = true;
+    bool is_name_free = import->files == 's';
     ListCell *cell;
 
     foreach (cell, guesses.tables) {
         const struct flat_guess *guess = lfirst(cell);
         const char *name =
-            guess->name == NULL && is_name_free
-                ? directory
-                : take_name(import, directory, guess->name != NULL ? guess->name : "rows");
+            guess->name == NULL && is_name_free ? directory
+                                                : take_name(import, directory, guess->name);
 
         is_name_free &= name != directory;
         add_command(import,
                     write_flat_command(guess, import->statement->server_name, prefix, name));
     }
-    if (guesses.tables != NIL) {
+    if (guesses.tables != NIL && import->files == 's') {
         report_others(guesses.other_count, guesses.first_other);
     }
     return guesses.tables != NIL;
@@ -395,10 +398,10 @@ static void define_tables(struct import *import, const char *prefix, const char 
     MemoryContext sample =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw sample", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(sample);
+    bool has_flat = import->files != 'w' && define_flat_tables(import, prefix, name);
     struct guess guess;
 
-    if (!(import->splits_files && define_flat_tables(import, prefix, name)) &&
-        sample_guess(import->connection, prefix, &guess)) {
+    if (!(has_flat && import->files == 's') && sample_guess(import->connection, prefix, &guess)) {
         add_command(import, write_command(&guess, import->statement->server_name, prefix, name));
     }
     MemoryContextSwitchTo(old);
@@ -422,7 +425,6 @@ static void read_options(struct import *import)
 {
     ListCell *cell;
 
-    import->splits_files = true;
     foreach (cell, import->statement->options) {
         DefElem *option = lfirst_node(DefElem, cell);
 
@@ -432,10 +434,10 @@ static void read_options(struct import *import)
                             "Valid values are \"one\" (a single table) and \"each\" (a "
                             "table per subdirectory).");
         } else if (strcmp(option->defname, "files") == 0) {
-            import->splits_files =
+            import->files =
                 read_choice(option, "split", "whole",
                             "Valid values are \"split\" (a row per line of CSV files and logs) and "
-                            "\"whole\" (a row per file).") == 's';
+                            "\"whole\" (a row per file).");
         } else {
             ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_OPTION_NAME),
                             errmsg("invalid option \"%s\"", option->defname),

@@ -244,7 +244,7 @@ SELECT relname || ': ' || string_agg(attname || ' ' || atttypid::regtype, ', ' O
 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
 WHERE relnamespace = 'SCHEMA'::regnamespace AND attnum > 0 GROUP BY relname ORDER BY relname
 END
-    like(answer('CREATE SCHEMA im; IMPORT FOREIGN SCHEMA im FROM SERVER cairn INTO im'),
+    like(answer("CREATE SCHEMA im; IMPORT FOREIGN SCHEMA im FROM SERVER cairn INTO im OPTIONS (files 'split')"),
         qr/"im\/sales\/README".*"shop_people" reads its files as WIN1252/s, 'notices');
     is(answer($columns =~ s/SCHEMA/im/r) . "\n", <<'END', 'columns');
 events: path_2 text, line bigint, at timestamp with time zone, path text
@@ -271,6 +271,9 @@ END
         . "IMPORT FOREIGN SCHEMA im LIMIT TO (syslog) FROM SERVER cairn INTO two OPTIONS (files 'whole');"
         . $columns =~ s/SCHEMA/two/r) =~ s/ \w+ text, .*//gr, "shop_stock:\nsyslog:", 'LIMIT TO');
     is(answer('SELECT key FROM two.syslog'), 'kernel.log', "files 'whole'");
+    answer('CREATE SCHEMA three; IMPORT FOREIGN SCHEMA "im/syslog" FROM SERVER cairn INTO three');
+    is(answer('SELECT key FROM three.syslog; SELECT path, line FROM three.syslog_rows'),
+        "kernel.log\nkernel.log|1", 'by default the table of whole files keeps its name');
 };
 
 # This comes last, because it leaves the cluster closed to anonymous clients.

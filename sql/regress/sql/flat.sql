@@ -20,7 +20,7 @@ INSERT INTO events VALUES (7);
 DELETE FROM events;
 TRUNCATE events;
 CREATE SCHEMA flat;
-IMPORT FOREIGN SCHEMA flat FROM SERVER cairn INTO flat;
+IMPORT FOREIGN SCHEMA flat FROM SERVER cairn INTO flat OPTIONS (files 'split');
 SELECT * FROM flat.flat WHERE path = 'b.csv';
 DELETE FROM files;
 DROP FOREIGN TABLE files, people, events, texts;
