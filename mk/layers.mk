@@ -11,18 +11,19 @@ SEES_proto   :=
 SEES_env     := base
 SEES_wire    := env base tbl proto
 SEES_cluster := base tbl proto
+SEES_query   := wire base
 SEES_raft    := base
 SEES_log     := raft env base tbl
 SEES_store   := raft env base tbl
 SEES_replica := log raft store cluster env base tbl
 SEES_peer    := replica raft wire env base tbl proto
-SEES_request := peer replica raft store cluster wire env base tbl proto
+SEES_request := peer replica raft store query cluster wire env base tbl proto
 SEES_node    := request peer replica log raft store cluster wire env base tbl proto
 SEES_server  := node request wire env base tbl proto
 SEES_health  := base
 SEES_door    := health client env base tbl proto
 SEES_daemon  := door client server node wire env base tbl
-SEES_client  := wire cluster base tbl proto
+SEES_client  := query wire cluster base tbl proto
 SEES_fsformat := client base
 SEES_tools   := health fsformat client log cluster wire env base tbl proto
 SEES_fuse    := fsformat client base
@@ -42,7 +43,7 @@ SIBLINGS_tools/backup     := cli transfer
 SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/dev        := cli
 
-LAYERS := base proto env wire cluster raft log store replica peer request node server client fsformat health door daemon tools
+LAYERS := base proto env wire cluster query raft log store replica peer request node server client fsformat health door daemon tools
 
 # The layers that a program must link if it uses layer $(1), direct and indirect.
 needs = $(sort $(filter-out tbl,$(foreach layer,$(SEES_$(1)),$(layer) $(call needs,$(layer)))))

@@ -20,6 +20,27 @@ enum {
     LIMIT_SCAN_PAGE_ENTRIES = 4096,
     /* Keys that a scan which only counts them looks at before it answers: two or three milliseconds of the loop. */
     LIMIT_SCAN_COUNTED = 1 << 15,
+    /* The work after which the page of a scan with a query ends, in bytes scanned: about 700 records
+     * of 200 bytes. Other requests wait that long, some 0.15 ms. */
+    LIMIT_QUERY_PAGE_WORK = 256 << 10,
+    /* A query's program, which is sent and validated with every page. Beyond any of these it is
+     * refused; SQL then evaluates that part itself. */
+    LIMIT_QUERY_BYTES = 64 << 10,
+    LIMIT_QUERY_FIELDS = 64,
+    LIMIT_QUERY_STEPS = 256,
+    LIMIT_QUERY_CONSTANTS = 1024,
+    LIMIT_QUERY_COLUMNS = 16, /* of each: groups, aggregates and the order */
+    LIMIT_QUERY_TOP = 4096,
+    LIMIT_QUERY_PATH_BYTES = 255,
+    LIMIT_QUERY_PATH_NAMES = 8,
+    /* The text of a filter, and its nested parentheses. More: ERR_USAGE. */
+    LIMIT_QUERY_WHERE_BYTES = 16 << 10,
+    LIMIT_QUERY_WHERE_DEPTH = 32,
+    /* Arrays and objects within each other in a record. A deeper record is undecided: SQL reads it
+     * itself, and a scan with a filter fails with ERR_LIMIT. */
+    LIMIT_QUERY_JSON_DEPTH = 256,
+    /* A text in a group's key, or a minimum or maximum. A record with a longer one is sent. */
+    LIMIT_QUERY_TEXT_BYTES = 256,
     /* Requests unanswered on one client connection; more: reading pauses. */
     LIMIT_CONN_REQUESTS = 4096,
     /* Values of the requests unanswered on one client connection; more: reading pauses. */

@@ -1,0 +1,44 @@
+/* Evaluates a program's fields and condition for one record at a time. */
+#ifndef QUERY_QUERY_ROW_H
+#define QUERY_QUERY_ROW_H
+
+#include "query/json_scan.h"
+#include "query/query_program.h"
+
+enum query_verdict {
+    QUERY_NO,
+    QUERY_YES,
+    QUERY_UNDECIDED, /* the caller's own rules must judge the record, and may reject it loudly */
+};
+
+/* A path with dots needs two top-level names: all of it, and its first name. */
+enum { QUERY_NAMES_MAX = 2 * LIMIT_QUERY_FIELDS };
+
+struct query_row {
+    const struct query_program *program;
+    struct mem_gate *gate;
+    struct json_names wanted;                   /* refers to `names` */
+    struct span names[QUERY_NAMES_MAX];         /* the top-level members that fields need */
+    uint8_t whole_name[LIMIT_QUERY_FIELDS];     /* by field: its path's index in `names` */
+    uint8_t first_name[LIMIT_QUERY_FIELDS];     /* the same for its first name */
+    struct json_member members[QUERY_NAMES_MAX]; /* of the last record, by name */
+    struct query_value values[LIMIT_QUERY_FIELDS]; /* of the last record, by field */
+    struct buf decoded;     /* its strings that had escapes */
+    size_t scanned_bytes;   /* a running total, as a measure of the work done */
+    bool is_too_deep;       /* why the last record was undecided */
+};
+
+/* The program must outlive the row. `gate` may be NULL. */
+void query_row_init(struct query_row *row, const struct query_program *program,
+                    struct mem_gate *gate);
+void query_row_fini(struct query_row *row);
+
+/* Judges a record. After QUERY_YES, row->values are valid for as long as key and value are, or until
+ * the next call. An exact program is undecided only for row->is_too_deep, or without memory. */
+enum query_verdict query_row_judge(struct query_row *row, struct span key, struct span value);
+
+/* After QUERY_YES: writes a JSON object with the members that the fields refer to, and returns its
+ * size. That is at most the size of the value. */
+size_t query_row_project(const struct query_row *row, uint8_t *out);
+
+#endif
