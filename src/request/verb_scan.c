@@ -14,11 +14,15 @@
  * last key is known.
  *
  * Who wants to know how many keys there are names their shape; if all parts are here, they are counted
- * (count_page.h). Else the page is a usual one: the asker counts for himself. */
+ * (count_page.h). Else the page is a usual one: the asker counts for himself.
+ *
+ * A query (query_page.h) runs on the merged entries, so it is never forwarded. If the client needs
+ * no order and all parts are here, they are read one after another instead. */
 #include "base/check.h"
 #include "base/merge.h"
 #include "base/name.h"
 #include "request/count_page.h"
+#include "request/query_page.h"
 #include "request/request_private.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
@@ -60,6 +64,7 @@ struct scan {
     size_t page_count;
     uint64_t staleness_ms; /* of the parts read here */
     struct span next;      /* where the next keys begin that the asker may read; size 0: nowhere */
+    struct query_program *program; /* NULL without a query */
 };
 
 static void scan_dispatch(struct request *request);
@@ -121,6 +126,19 @@ static int narrow(struct request *request)
     return status;
 }
 
+/* A program of a later release is ignored, as nodes without queries ignore all. */
+static int take_query(struct request *request, struct err *err)
+{
+    const Cairn__V1__ScanRequest *asked = request->scan->asked;
+    if (asked->keys_only || asked->meta_only || (asked->unordered && asked->reverse) ||
+        asked->first_from.len > LIMIT_KEY_BYTES + 1) {
+        return err_set(err, ERR_BAD_REQUEST, "the scan's options cannot be used with a query");
+    }
+    int status = query_program_unpack(span_of(asked->query.data, asked->query.len), &request->arena,
+                                      &request->scan->program, err);
+    return status == ERR_UNSUPPORTED ? 0 : status;
+}
+
 static void scan_start(struct request *request, const struct frame *frame)
 {
     request_set_kind(request, MEM_SCAN);
@@ -144,6 +162,11 @@ static void scan_start(struct request *request, const struct frame *frame)
         return;
     }
     request->scan->asked = asked;
+    struct err err;
+    if (asked->query.len > 0 && take_query(request, &err) != 0) {
+        request_fail(request, err.code, err.text);
+        return;
+    }
     int status = narrow(request);
     status = status ? status : add_parts(request);
     if (status != 0) {
@@ -254,6 +277,11 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     struct scan *scan = request->scan;
     Cairn__V1__ScanRequest message = *scan->asked;
     message.shape = (char *)protobuf_c_empty_string; /* to be merged with others' pages */
+    if (message.query.len > 0) {
+        message.query.len = message.top_bound.len = message.first_from.len = 0;
+        message.unordered = false;
+        message.page_bytes = LIMIT_QUERY_PAGE_WORK / 2; /* no more would be examined */
+    }
     message.groups = request_try_alloc(request, scan->part_count * sizeof *message.groups);
     message.n_groups = 0;
     struct scan_source *source = request_try_alloc(request, sizeof *source);
@@ -477,11 +505,10 @@ static int add_source(struct merging *merging, struct scan_source *source, struc
 }
 
 static int open_cursor(struct request *request, struct merging *merging, struct store_replica *from,
-                       struct err *err)
+                       struct span begin, struct err *err)
 {
     const Cairn__V1__ScanRequest *asked = request->scan->asked;
     struct scan_source *source = request_try_alloc(request, sizeof *source);
-    struct span begin = span_of(asked->from.data, asked->from.len);
     struct span end = span_of(asked->to.data, asked->to.len);
     struct store_snapshot *moment =
         is_of_snapshot(request->scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL;
@@ -514,7 +541,8 @@ static int open_sources(struct request *request, struct merging *merging, struct
     for (size_t i = 0; i < scan->part_count; i++) {
         if (scan->parts[i].state == PART_READABLE) {
             struct replica *replica = find_here(request, scan->parts[i].group);
-            int status = open_cursor(request, merging, replica_store(replica), err);
+            struct span begin = span_of(scan->asked->from.data, scan->asked->from.len);
+            int status = open_cursor(request, merging, replica_store(replica), begin, err);
             if (status < 0) {
                 return status;
             }
@@ -789,11 +817,92 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     return status;
 }
 
+/* Examines the source's head and moves on. Returns as `advance` does. */
+static int query_head(struct query_page *query, struct scan_source *source, struct err *err)
+{
+    struct scan_page_entry entry;
+    make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
+    int status = query_page_add(query, &entry, err);
+    return status < 0 ? status : advance(source, err);
+}
+
+/* Examines the merged entries. Returns 1 if more are left, 0 if not, or an error. */
+static int query_merged(struct request *request, struct merging *merging, struct query_page *query,
+                        struct err *err)
+{
+    int status = open_sources(request, merging, err);
+    uint32_t at;
+    while (status == 0 && (at = merge_first(&merging->merge)) != MERGE_NONE) {
+        struct scan_source *first = merging->sources[at];
+        status = query_head(query, first, err);
+        if (status == 1) {
+            merge_next(&merging->merge, first->key);
+            status = query_page_is_full(query);
+        } else if (status == 0) {
+            merge_end(&merging->merge);
+            status = first->page_has_more ||
+                     (query_page_is_full(query) && merge_first(&merging->merge) != MERGE_NONE);
+        }
+    }
+    return status;
+}
+
+/* Examines one part after another, and counts the complete ones in *done. Returns 1 if it stopped
+ * within a part, 0 if not, or an error. */
+static int query_unordered(struct request *request, struct merging *merging,
+                           struct query_page *query, uint32_t *done, struct err *err)
+{
+    struct scan *scan = request->scan;
+    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
+    struct span first = span_of(scan->asked->first_from.data, scan->asked->first_from.len);
+    /* `from` is within the user's rights, so no part may begin before it. */
+    struct span begin = span_compare(first, from) > 0 ? first : from;
+    for (; *done < scan->part_count && !query_page_is_full(query); ++*done, begin = from) {
+        struct replica *replica = find_here(request, scan->parts[*done].group);
+        size_t at = merging->count;
+        int status = open_cursor(request, merging, replica_store(replica), begin, err);
+        query_page_note_cursor(query);
+        if (status == 0 && merging->count > at) {
+            do {
+                status = query_head(query, merging->sources[at], err);
+            } while (status == 1 && !query_page_is_full(query));
+        }
+        if (status != 0) {
+            return status;
+        }
+    }
+    return 0;
+}
+
+/* The page of a scan with a query. Returns as merge_page does. */
+static int query_parts(struct request *request, struct buf *page, Cairn__V1__ScanResponse *response,
+                       struct err *err)
+{
+    struct scan *scan = request->scan;
+    bool is_unordered = scan->asked->unordered && scan->page_count == 0 && scan->next.size == 0;
+    struct merging *merging = merging_new(request);
+    struct query_page *query = query_page_begin(request, scan->asked, scan->program,
+                                                is_unordered ? 0 : scan->part_count, page);
+    if (!merging || !query) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    int status = is_unordered
+                     ? query_unordered(request, merging, query, &response->groups_done, err)
+                     : query_merged(request, merging, query, err);
+    status = query_page_end(query, status, response, err);
+    close_sources(merging);
+    response->is_unordered = is_unordered;
+    return is_unordered && status == 1 ? 0 : status;
+}
+
 static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanResponse *response,
                      struct err *err)
 {
     if (!buf_begin_blob(page, env_gate(request->host->env, MEM_SCAN), PAGE_BYTES_FIRST)) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
+    }
+    if (request->scan->program) {
+        return query_parts(request, page, response, err);
     }
     int status = is_countable(request) ? count_parts(request, page, response, err) : ERR_LIMIT;
     return status == ERR_LIMIT ? merge_page(request, page, err) : status;

@@ -1,0 +1,32 @@
+/* Builds the page of a scan that has a query (query/README.md). verb_scan.c reads the records and
+ * passes each to query_page_add, until the page is full.
+ *
+ * A page is full after a fixed amount of work, however few records matched. So a scan holds up the
+ * node's other requests no longer than that. The page lives in the request's arena. */
+#ifndef REQUEST_QUERY_PAGE_H
+#define REQUEST_QUERY_PAGE_H
+
+#include "query/query_program.h"
+#include "request/request_private.h"
+#include "wire/scan_page.h"
+
+struct query_page;
+
+/* Begins a page that appends its entries to `payload`. `cursor_count` is the number of cursors that
+ * are merged for it. Returns NULL if there is no memory. */
+struct query_page *query_page_begin(struct request *request, const Cairn__V1__ScanRequest *asked,
+                                    const struct query_program *program, size_t cursor_count,
+                                    struct buf *payload);
+bool query_page_is_full(const struct query_page *page);
+/* Counts the work of opening one more cursor. */
+void query_page_note_cursor(struct query_page *page);
+/* Examines an entry that has its value. Its bytes must stay valid until query_page_end. Returns 0
+ * or ERR_NO_MEMORY. */
+int query_page_add(struct query_page *page, const struct scan_page_entry *entry, struct err *err);
+/* Completes the payload and the response, and frees the page's memory. Call it even after an error.
+ * `status` is negative for an error, 1 if the scan continues after the last entry examined, and
+ * otherwise 0. Returns `status` or ERR_NO_MEMORY. */
+int query_page_end(struct query_page *page, int status, Cairn__V1__ScanResponse *response,
+                   struct err *err);
+
+#endif
