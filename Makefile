@@ -165,6 +165,11 @@ FUZZ_SECONDS ?= 60
 FUZZ_TARGETS := $(patsubst t/fuzz/%.c,%,$(wildcard t/fuzz/fuzz_*.c))
 FUZZ_SOURCES  = $(wildcard src/base/*.c) src/wire/frame.c src/wire/gets_page.c $(wildcard src/log/log*.c)
 FUZZ_LIBS     = -lxxhash -lprotobuf-c
+QUERY_SOURCES = $(wildcard src/query/*.c) src/wire/key_shape.c
+
+fuzz_json fuzz_program fuzz_where: FUZZ_SOURCES = $(wildcard src/base/*.c) $(QUERY_SOURCES)
+fuzz_json fuzz_program fuzz_where: FUZZ_SAMPLES = t/fuzz/query
+fuzz_json: FUZZ_LIBS += $(JSON_LIBS)
 
 .PHONY: fuzz $(FUZZ_TARGETS)
 fuzz: $(FUZZ_TARGETS) ## run each fuzz target (FUZZ_SECONDS=60)

@@ -840,6 +840,170 @@ uint64_t cairn_scan_counted_bytes(const struct cairn_scan *scan);
  * called. */
 void cairn_scan_close(struct cairn_scan *scan);
 
+/* --- Queries
+ *
+ * A query lets the nodes filter, trim, aggregate or rank the JSON objects that a scan reads. It has
+ * one of two forms.
+ *
+ * A *filter* is a text such as "age >= 18 and addr.city = 'Oslo'". The scan returns exactly the
+ * keys whose value is a JSON object that matches. docs/interfaces/command-line.md has the syntax.
+ * A value that is nested more than 256 deep fails the scan with CAIRN_LIMIT.
+ *
+ * A *typed query* is for callers with their own rules for converting JSON, such as a database. It
+ * only saves work: the scan omits a record if all the query's fields are in the plainest form of
+ * their types, and the record does not match, is included in a group, or is not among the first
+ * `top`. Any other record may be returned, and the caller must evaluate the query on it. */
+
+enum {
+    CAIRN_QUERY_FIELDS_MAX = 64,
+    CAIRN_QUERY_STEPS_MAX = 256,
+    CAIRN_QUERY_CONSTANTS_MAX = 1024,      /* in all steps together */
+    CAIRN_QUERY_TEXT_BYTES_MAX = 24 << 10, /* of all constants together */
+    CAIRN_QUERY_COLUMNS_MAX = 16,          /* each of group_by, aggregates and sort_by */
+    CAIRN_QUERY_TOP_MAX = 4096,
+    CAIRN_QUERY_PATH_BYTES_MAX = 255,
+    CAIRN_QUERY_PATH_NAMES_MAX = 8,
+};
+
+enum cairn_datum_kind { CAIRN_DATUM_NULL, CAIRN_DATUM_BOOLEAN, CAIRN_DATUM_NUMBER, CAIRN_DATUM_TEXT };
+
+struct cairn_datum {
+    enum cairn_datum_kind kind;
+    uint32_t scale; /* a number is number / 10^scale; at most 18 */
+    int64_t number; /* a boolean is 0 or 1 */
+    const void *text;
+    size_t text_size;
+};
+
+enum cairn_field_source {
+    CAIRN_FROM_MEMBER, /* the last member called `path`, or else the nested one that its dots name */
+    CAIRN_FROM_KEY,    /* the part number `segment` of the query's `shape`, counted from 0 */
+    CAIRN_FROM_VALUE,  /* the whole object, as CAIRN_FIELD_JSON */
+};
+
+enum cairn_field_type {
+    CAIRN_FIELD_BOOLEAN,
+    CAIRN_FIELD_INTEGER,    /* of `size` bits, signed */
+    CAIRN_FIELD_DECIMAL,    /* `size` digits, of which `scale` follow the point; size 0: any */
+    CAIRN_FIELD_TEXT,       /* at most `size` bytes, unless that is 0; compared by bytes */
+    CAIRN_FIELD_UUID,       /* as text in lower case */
+    CAIRN_FIELD_DATE,       /* ISO 8601, as a number of days since 1970 */
+    CAIRN_FIELD_LOCAL_TIME, /* ISO 8601 without a zone, as microseconds since 1970 */
+    CAIRN_FIELD_TIME,       /* the same with a zone */
+    CAIRN_FIELD_FLOAT,      /* this and the next are only for IS_NULL and COUNT */
+    CAIRN_FIELD_JSON,       /* any value; null only if the member is absent */
+};
+
+struct cairn_field {
+    enum cairn_field_source source;
+    enum cairn_field_type type;
+    const char *path;
+    uint32_t segment, size, scale;
+    bool required; /* a record that lacks the member is returned; otherwise the field is null */
+};
+
+enum cairn_step_op {
+    CAIRN_STEP_EQ, /* these six compare the field with one constant */
+    CAIRN_STEP_NE,
+    CAIRN_STEP_LT,
+    CAIRN_STEP_LE,
+    CAIRN_STEP_GT,
+    CAIRN_STEP_GE,
+    CAIRN_STEP_IN,
+    CAIRN_STEP_IS_NULL,
+    CAIRN_STEP_AND, /* these three combine earlier results, and their `field` is 0 */
+    CAIRN_STEP_OR,
+    CAIRN_STEP_NOT,
+};
+
+/* One step of a condition in postfix order. Nulls behave as in SQL. */
+struct cairn_step {
+    enum cairn_step_op op;
+    uint32_t field; /* here and below: an index into cairn_query.fields */
+    const struct cairn_datum *constants;
+    size_t constant_count;
+};
+
+enum cairn_aggregate_function {
+    CAIRN_AGGREGATE_COUNT_ROWS, /* its `field` is 0 */
+    CAIRN_AGGREGATE_COUNT,
+    CAIRN_AGGREGATE_SUM, /* of integers or decimals; its count gives the average */
+    CAIRN_AGGREGATE_MIN,
+    CAIRN_AGGREGATE_MAX,
+};
+
+struct cairn_aggregate {
+    enum cairn_aggregate_function function;
+    uint32_t field;
+};
+
+struct cairn_sort {
+    uint32_t field;
+    bool descending, nulls_first;
+};
+
+enum cairn_query_order {
+    CAIRN_IN_ORDER,  /* entries are returned in key order, as they arrive */
+    CAIRN_UNORDERED, /* in any order, which is less work for the nodes */
+    /* In key order, but as fast as CAIRN_UNORDERED if few entries are returned: the scan reads the
+     * whole range first, and sorts. Beyond 8 MiB it starts over as CAIRN_IN_ORDER. */
+    CAIRN_GATHERED,
+};
+
+struct cairn_query {
+    enum cairn_query_order order; /* a reverse scan is always CAIRN_IN_ORDER */
+    const char *where;            /* a filter; the members after where_size must then be zero */
+    size_t where_size;
+
+    const struct cairn_field *fields;
+    size_t field_count;
+    const struct cairn_step *steps;
+    size_t step_count;
+    /* Values may be cut down to the members that the fields need. meta.size then shrinks too. */
+    bool project;
+    const char *shape; /* as in cairn_scan_options: keys of another shape are returned; may be NULL */
+    uint32_t shape_from;
+    const uint32_t *group_by;
+    size_t group_count;
+    const struct cairn_aggregate *aggregates;
+    size_t aggregate_count;
+    /* Without aggregates: only the first `top` records of this order are needed. The key breaks
+     * ties, unless with_ties is set. The entries are not returned in this order. */
+    const struct cairn_sort *sort_by;
+    size_t sort_count;
+    uint32_t top;
+    bool with_ties;
+};
+
+/* Like cairn_scan_open, with a query, which is copied. options->shape and `references` must not be
+ * set, nor keys_only and meta_only for a typed query. Returns CAIRN_USAGE or CAIRN_LIMIT for an
+ * invalid query. Nodes of 0.1.0 send all records, and the result is the same. */
+int cairn_scan_query(struct cairn *cairn, const struct cairn_scan_options *options,
+                     const struct cairn_query *query, struct cairn_scan **out);
+
+/* Checks a filter. With CAIRN_USAGE, *message (static) says what is wrong at byte *offset. */
+int cairn_where_check(const char *where, size_t size, const char **message, size_t *offset);
+
+/* The aggregates of some records of one group. A scan may return several for the same group. */
+struct cairn_partial {
+    const struct cairn_datum *keys;   /* one for each of group_by */
+    const uint64_t *counts;           /* for each aggregate: its rows, or values that are not null */
+    const struct cairn_datum *values; /* for each aggregate: the sum, minimum or maximum, or null */
+};
+
+/* A scan with groups or aggregates also returns entries whose key is NULL. This function returns
+ * what such an entry stands for, borrowed as the entry is. */
+const struct cairn_partial *cairn_scan_partial(const struct cairn_scan *scan);
+
+struct cairn_query_counts {
+    uint64_t examined; /* records that the nodes have read */
+    uint64_t sent;     /* records that they have sent */
+    uint64_t groups;   /* partial aggregates that the scan has returned */
+};
+
+/* Returns the counts so far. They are zero for a scan without a query. */
+struct cairn_query_counts cairn_scan_query_counts(const struct cairn_scan *scan);
+
 /* --- Range conditions
  *
  * A range condition makes a transaction depend on a whole key range. It holds if the range has the

@@ -7,11 +7,14 @@
  * blocking …_next functions do the same in a loop. The scan or watch owns every key and value that
  * it returns, and they are valid until the next call on it. An error ends a scan. A large value
  * whose chunks are already gone does not end a watch: the change is returned without its value. */
+#include <stdio.h>
 #include <string.h>
 
 #include "base/name.h"
 #include "client/client_private.h"
+#include "client/client_query.h"
 #include "client/features/content.h"
+#include "client/features/scan_query.h"
 
 /* The fetch of a large value for which a scan or a watch returned only the reference. */
 struct fetching {
@@ -45,6 +48,11 @@ struct cairn_scan {
     struct cairn_entry entry; /* the entry whose value is being fetched */
     struct fetching fetching;
     struct asking asking;
+    /* With a query. The limit applies after a filter, which needs the values even if the caller does
+     * not. */
+    struct cairn_query_counts first_counts; /* of the first scan, once it has ended */
+    uint64_t query_limit, query_given;
+    bool has_query, has_filter, hides_values, hides_meta;
 };
 
 struct cairn_watch {
@@ -167,6 +175,57 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
     return 0;
 }
 
+int cairn_scan_query(struct cairn *cairn, const struct cairn_scan_options *options,
+                     const struct cairn_query *query, struct cairn_scan **out)
+{
+    bool hides_values = options->keys_only || options->meta_only;
+    if (options->shape || options->references || (hides_values && !query->where) ||
+        (unsigned)query->order > CAIRN_GATHERED) {
+        return ERR_USAGE;
+    }
+    struct cairn_scan_options whole = *options;
+    whole.keys_only = whole.meta_only = false;
+    whole.limit = 0;
+    struct arena arena = { 0 };
+    struct span packed;
+    struct cairn_scan *scan = NULL;
+    int status = client_query_pack(query, &arena, &packed);
+    status = status ? status : cairn_scan_open(cairn, &whole, &scan);
+    status = status ? status : core_scan_set_query(scan->scan, packed, query->order);
+    if (status == 0 && scan->rest) {
+        status = core_scan_set_query(scan->rest, packed, query->order);
+    }
+    arena_fini(&arena);
+    if (status == 0) {
+        scan->query_limit = options->limit;
+        scan->has_query = true;
+        scan->has_filter = query->where != NULL;
+        scan->hides_values = hides_values;
+        scan->hides_meta = options->keys_only;
+        *out = scan;
+    } else if (scan) {
+        cairn_scan_close(scan);
+    }
+    return status;
+}
+
+const struct cairn_partial *cairn_scan_partial(const struct cairn_scan *scan)
+{
+    return scan->has_query ? &core_scan_query(scan->scan)->group : NULL;
+}
+
+struct cairn_query_counts cairn_scan_query_counts(const struct cairn_scan *scan)
+{
+    struct cairn_query_counts counts = scan->first_counts;
+    if (scan->has_query) {
+        const struct cairn_query_counts *more = &core_scan_query(scan->scan)->counts;
+        counts.examined += more->examined;
+        counts.sent += more->sent;
+        counts.groups += more->groups;
+    }
+    return counts;
+}
+
 /* Continues the fetch. Returns 1 when the value is complete, ERR_BUSY, or another error. */
 static int go_on_fetching(struct fetching *fetching)
 {
@@ -250,6 +309,7 @@ static int next_of_both(struct cairn_scan *scan, struct cairn_entry *entry)
     int status = core_scan_try(scan->scan, entry);
     if ((status == 0 || status == ERR_DENIED) && scan->rest) {
         scan->may_be_denied = status == ERR_DENIED;
+        scan->first_counts = cairn_scan_query_counts(scan);
         scan->counted += core_scan_counted(scan->scan);
         scan->counted_bytes += core_scan_counted_bytes(scan->scan);
         core_scan_close(scan->scan);
@@ -290,7 +350,8 @@ static int next_entry(struct cairn_scan *scan, struct cairn_entry *entry)
     }
 }
 
-int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
+/* Returns the next entry with its whole value. */
+static int next_resolved(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     struct fetching *fetching = &scan->fetching;
     int status;
@@ -317,6 +378,59 @@ int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
     entry->value = fetching->value;
     entry->value_size = fetching->size;
     return status;
+}
+
+/* Returns 1 if the entry passes the scan's filter, 0 if not, or an error. */
+static int apply_filter(struct cairn_scan *scan, const struct cairn_entry *entry)
+{
+    struct query_row *row = &core_scan_query(scan->scan)->run.row;
+    enum query_verdict verdict = query_row_judge(row, span_of(entry->key, entry->key_size),
+                                                 span_of(entry->value, entry->value_size));
+    if (verdict != QUERY_UNDECIDED) {
+        return verdict == QUERY_YES;
+    }
+    int status = row->is_too_deep ? ERR_LIMIT : ERR_NO_MEMORY;
+    char detail[LIMIT_KEY_BYTES + 80];
+    snprintf(detail, sizeof detail, "the JSON of key %.*s is nested more than %d deep",
+             (int)entry->key_size, (const char *)entry->key, LIMIT_QUERY_JSON_DEPTH);
+    core_scan_fail_with(scan->scan, status, row->is_too_deep ? detail : NULL);
+    return status;
+}
+
+/* A filter need not wait for the rest of a large value that begins like no JSON object. */
+static bool is_fetch_useless(const struct cairn_scan *scan)
+{
+    const struct fetching *fetching = &scan->fetching;
+    return scan->has_filter && fetching->content &&
+           !json_may_be_object(span_of(fetching->value, fetching->filled));
+}
+
+static int next_of_query(struct cairn_scan *scan, struct cairn_entry *entry)
+{
+    int status = 0;
+    while (status == 0 && (scan->query_limit == 0 || scan->query_given < scan->query_limit)) {
+        status = next_resolved(scan, entry);
+        if (status == ERR_BUSY && is_fetch_useless(scan)) {
+            end_fetching(&scan->fetching);
+            status = 0;
+        } else if (status != 1) {
+            return status;
+        } else if (scan->has_filter) {
+            status = apply_filter(scan, entry);
+        }
+    }
+    if (status == 1 && scan->hides_values) {
+        entry->value = NULL;
+        entry->value_size = 0;
+        entry->meta = scan->hides_meta ? (struct cairn_meta){ 0 } : entry->meta;
+    }
+    scan->query_given += status == 1;
+    return status;
+}
+
+int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
+{
+    return scan->has_query ? next_of_query(scan, entry) : next_resolved(scan, entry);
 }
 
 /* If only one of the two scans is denied, that is not an error: cairn_scan_try continues. */

@@ -164,6 +164,11 @@ void core_cache_access(struct core *core, struct span key, uint64_t now_us);
 struct core_scan;
 int core_scan_open(struct core *core, const struct cairn_scan_options *options, uint64_t now_us,
                    struct core_scan **out);
+/* Gives a scan that was just opened, reads values and has no limit, a packed program.
+ * Returns 0, ERR_USAGE or ERR_NO_MEMORY. */
+int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_query_order order);
+/* Returns NULL for a scan without a query. See features/scan_query.h. */
+struct scan_query *core_scan_query(const struct core_scan *scan);
 /* 1 and *entry, 0 at the end, ERR_BUSY when a page is missing, or why the scan failed. */
 int core_scan_try(struct core_scan *scan, struct cairn_entry *entry);
 /* After core_scan_try gave an entry: the next step has a page to ask for. */
@@ -178,6 +183,8 @@ uint64_t core_scan_counted(const struct core_scan *scan);
 uint64_t core_scan_counted_bytes(const struct core_scan *scan);
 /* Ends it with this status; a fetch under way is forgotten. */
 void core_scan_fail(struct core_scan *scan, int status);
+/* Like core_scan_fail, and sets the last error. `detail` may be NULL. */
+void core_scan_fail_with(struct core_scan *scan, int status, const char *detail);
 void core_scan_close(struct core_scan *scan);
 
 /* --- Watches; see cairn.h */

@@ -838,6 +838,13 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
     return 0;
 }
 
+/* Queries are tested against real nodes. */
+int cairn_scan_query(struct cairn *cairn, const struct cairn_scan_options *options,
+                     const struct cairn_query *query, struct cairn_scan **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
 static bool scan_wants(const struct cairn_scan *scan, const struct item *item)
 {
     const struct cairn_scan_options *o = &scan->options;

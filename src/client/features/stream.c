@@ -8,6 +8,10 @@
  * seems to want all) as soon as it has the present one: the nodes work while he does. When a page fails, the source's groups are dealt out anew by the
  * primaries known by then: each part goes on where the source stood.
  *
+ * A scan with a query (scan_query.h) may be unordered. A node then reads a source's groups one after
+ * another, and entries are taken from any source that has some. A node that cannot do that answers
+ * with a merged page, and the source asks for merged pages from then on.
+ *
  * Invariants
  *   M1  Every group belongs to one source, and a source's entries lie in [from, to) of its last
  *       request, in strict order: so the merged keys are in strict order too. Servers that break
@@ -24,6 +28,7 @@
 #include "base/merge.h"
 #include "base/reference.h"
 #include "client/core_private.h"
+#include "client/features/scan_query.h"
 #include "client/features/ticket_cache.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
@@ -34,6 +39,7 @@ enum {
     STREAM_PAGE_ENTRIES_FIRST = 256,
     AWAY_US = 200 * 1000,
     SILENCES_MAX = 10,
+    PARTIALS_BYTES = 1 << 20, /* with more that are not merged yet, no page is requested */
 };
 
 struct page {
@@ -58,6 +64,9 @@ struct source {
     uint32_t silences; /* nodes that were left in this page because they were silent */
     uint64_t avoid, retry_us, deadline_us; /* deadline_us 0: no page is being asked for */
     struct page *current, *next;
+    bool is_unordered;     /* it asks for its first `window` groups, one after another */
+    size_t window;         /* may exceed group_count */
+    struct buf first_from; /* where the first group then continues; empty: at `from` */
 };
 
 struct core_scan {
@@ -90,6 +99,8 @@ struct core_scan {
     void (*done)(void *arg, int status);
     void *arg;
     uint64_t called_step;
+    struct scan_query *query; /* NULL without a query */
+    bool is_unordered;
 };
 
 static void source_timer_fired(struct core *core, struct timer *timer);
@@ -207,7 +218,10 @@ static struct source *source_new(struct core_scan *scan, struct span from, struc
     source->groups =
         mem_try_alloc(core->gate, core->topology->partition_count * sizeof *source->groups);
     if (!source->groups || !range_reserve(core, &source->from) ||
-        !range_reserve(core, &source->to) || !timers_reserve(core, 1)) {
+        !range_reserve(core, &source->to) ||
+        (scan->is_unordered && !range_reserve(core, &source->first_from)) ||
+        !timers_reserve(core, 1)) {
+        buf_fini(&source->first_from);
         buf_fini(&source->from);
         buf_fini(&source->to);
         mem_free(source->groups);
@@ -219,6 +233,8 @@ static struct source *source_new(struct core_scan *scan, struct span from, struc
     source->question.answered = source_answered;
     source->timer.fire = source_timer_fired;
     source->page_entries = scan->page_entries;
+    source->is_unordered = scan->is_unordered;
+    source->window = SIZE_MAX;
     range_set(&source->from, from);
     range_set(&source->to, to);
     list_append(&scan->sources, &source->node);
@@ -235,6 +251,7 @@ static void source_free(struct core_scan *scan, struct source *source)
     timers_release(scan->core, 1);
     page_retire(scan, source->current);
     page_free(source->next);
+    buf_fini(&source->first_from);
     buf_fini(&source->from);
     buf_fini(&source->to);
     list_remove(&source->node);
@@ -324,9 +341,9 @@ static void scan_build(struct core_scan *scan)
         source_free(scan, container_of(scan->sources.next, struct source, node));
     }
     timer_clear(core, &scan->timer);
-    if (scan->counted > 0) { /* nobody knows which keys those were */
+    if (scan->counted > 0 || (scan->query && scan->is_built)) { /* no key says how far it got */
         snprintf(core->trouble, sizeof core->trouble,
-                 "the partitions changed while keys were being counted");
+                 "the partitions changed while keys were being counted or queried");
         scan_fail(scan, ERR_UNAVAILABLE);
         return;
     }
@@ -343,6 +360,9 @@ static void scan_build(struct core_scan *scan)
     range_set(&from, buf_span(&scan->from));
     struct span to = buf_span(&scan->to);
     bool is_over = range_is_empty(&scan->from, &scan->to);
+    if (scan->query) {
+        scan->query->partitions = count;
+    }
     if (scan->has_last && scan->is_reverse) {
         to = scan->last;
     } else if (scan->has_last) {
@@ -361,9 +381,15 @@ static void scan_build(struct core_scan *scan)
 
 /* --- Asking for a page */
 
+static size_t scan_partials_size(const struct core_scan *scan)
+{
+    return scan->query ? scan->query->partials.size : 0;
+}
+
 static bool source_wants_page(const struct source *source)
 {
-    if (source->is_done || source->next || source->question.link || source->is_paused) {
+    if (source->is_done || source->next || source->question.link || source->is_paused ||
+        scan_partials_size(source->scan) > PARTIALS_BYTES) {
         return false;
     }
     const struct page *page = source->current;
@@ -428,6 +454,17 @@ static uint32_t source_page_entries(const struct source *source)
     return left < most ? (uint32_t)(left ? left : 1) : most;
 }
 
+static size_t source_asked_groups(const struct source *source)
+{
+    return source->is_unordered && source->window < source->group_count ? source->window
+                                                                        : source->group_count;
+}
+
+static ProtobufCBinaryData bytes_of(struct span span)
+{
+    return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
+}
+
 static void source_send(struct core *core, struct question *question, uint64_t request_id)
 {
     struct source *source = container_of(question, struct source, question);
@@ -451,7 +488,13 @@ static void source_send(struct core *core, struct question *question, uint64_t r
         request.shape_from = scan->shape_from;
     }
     request.groups = source->groups;
-    request.n_groups = source->group_count;
+    request.n_groups = source_asked_groups(source);
+    if (scan->query) {
+        request.query = bytes_of(scan->query->packed);
+        request.top_bound = bytes_of(query_top_bound(&scan->query->run.top));
+        request.unordered = source->is_unordered;
+        request.first_from = bytes_of(buf_span(&source->first_from));
+    }
     uint64_t left_ms =
         source->deadline_us > core->now_us ? (source->deadline_us - core->now_us) / 1000 : 0;
     struct frame frame = { .type = FRAME_REQUEST,
@@ -465,7 +508,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
 
 /* In strict order and within the bounds, and each entry with what was asked for. *count: entries;
  * *last: the last one's key. */
-static int page_check(const struct source *source, struct span page, size_t *count,
+static int page_check(const struct source *source, struct span page, bool is_ordered, size_t *count,
                       struct span *last)
 {
     const struct core_scan *scan = source->scan;
@@ -478,7 +521,7 @@ static int page_check(const struct source *source, struct span page, size_t *cou
     for (; scan_page_next(&page, &entry); ++*count) {
         int order = *count ? span_compare(*last, entry.key) : 0;
         if ((entry.flags & ~SCAN_PAGE_ATTRIBUTES) != wanted ||
-            (*count && (scan->is_reverse ? order <= 0 : order >= 0))) {
+            (is_ordered && *count && (scan->is_reverse ? order <= 0 : order >= 0))) {
             return ERR_PROTOCOL;
         }
         first = *count ? first : entry.key;
@@ -531,6 +574,60 @@ static void note_counted(struct core_scan *scan, const Cairn__V1__ScanResponse *
     }
 }
 
+/* Whether the response fits the request, as far as a query is concerned. */
+static bool source_expects(const struct source *source, const Cairn__V1__ScanResponse *response)
+{
+    struct span resume = span_of(response->resume.data, response->resume.len);
+    size_t asked = source_asked_groups(source);
+    if (!response->is_unordered) {
+        return source->scan->query || (!response->is_queried && response->partials.len == 0);
+    }
+    return source->is_unordered && resume.size <= LIMIT_KEY_BYTES + 1 &&
+           response->groups_done <= asked - (resume.size > 0) &&
+           (response->groups_done > 0 || span_compare(resume, buf_span(&source->first_from)) > 0);
+}
+
+/* The node has answered an unordered request with a merged page. Returns false if the page is of no
+ * use, because it lacks some groups or repeats a part of the first. */
+static bool source_turn_ordered(struct source *source)
+{
+    struct core_scan *scan = source->scan;
+    bool is_usable =
+        source->first_from.size == 0 && source_asked_groups(source) == source->group_count;
+    if (source->first_from.size > 0) {
+        sources_deal(scan, source->groups + 1, source->group_count - 1, buf_span(&source->from),
+                     buf_span(&source->to));
+        source->group_count = 1;
+        range_set(&source->from, buf_span(&source->first_from));
+        buf_clear(&source->first_from);
+    }
+    source->is_unordered = false;
+    return is_usable;
+}
+
+/* After an unordered page. The next request names only about as many groups as a page completes,
+ * because the node does some work for each. */
+static void source_pass_groups(struct source *source, const Cairn__V1__ScanResponse *response)
+{
+    size_t done = response->groups_done;
+    source->group_count -= done;
+    memmove(source->groups, source->groups + done, source->group_count * sizeof *source->groups);
+    range_set(&source->first_from, span_of(response->resume.data, response->resume.len));
+    source->window = 2 * done + 2;
+    source->is_done = source->group_count == 0;
+    source->scan->query->partitions_done += done;
+}
+
+static void note_queried(struct scan_query *query, const Cairn__V1__ScanResponse *response,
+                         size_t count)
+{
+    query->counts.examined += response->is_queried ? response->examined : count;
+    query->counts.sent += count;
+    if (response->partials.len > 0) {
+        buf_append(&query->partials, response->partials.data, response->partials.len);
+    }
+}
+
 static int source_take_page(struct core *core, struct source *source, const struct frame *frame)
 {
     struct arena arena = { .gate = core->gate };
@@ -539,13 +636,22 @@ static int source_take_page(struct core *core, struct source *source, const stru
         message_unpack(&cairn__v1__scan_response__descriptor, &allocator, frame->message);
     size_t count = 0;
     struct span last = { 0 };
-    int status = response ? page_check(source, frame->payload, &count, &last) : ERR_PROTOCOL;
+    int status = response && source_expects(source, response)
+                     ? page_check(source, frame->payload, !response->is_unordered, &count, &last)
+                     : ERR_PROTOCOL;
+    if (status == 0 && source->is_unordered && !response->is_unordered &&
+        !source_turn_ordered(source)) {
+        arena_fini(&arena);
+        return 0;
+    }
     bool has_more = frame->flags & FRAME_MORE;
     if (status == 0 && response->counted > 0 && !source->scan->shape) {
         status = ERR_PROTOCOL;
     }
     struct page *page = status == 0 && count ? page_new(core, frame->payload, count) : NULL;
-    if ((!response && arena.has_refused) || (status == 0 && count && !page)) {
+    if ((!response && arena.has_refused) || (status == 0 && count && !page) ||
+        (status == 0 && response->partials.len > 0 &&
+         !buf_try_reserve(&source->scan->query->partials, core->gate, response->partials.len))) {
         status = ERR_NO_MEMORY; /* nothing was taken: the page is asked for again */
     }
     if (status == 0) {
@@ -555,15 +661,20 @@ static int source_take_page(struct core *core, struct source *source, const stru
         if (response->staleness_ms > source->scan->staleness_ms) {
             source->scan->staleness_ms = response->staleness_ms;
         }
-        if (has_more && (!count || response->counted > 0)) {
+        if (response->is_unordered) {
+            source_pass_groups(source, response);
+        } else if (has_more && (!count || response->counted > 0 || response->is_queried)) {
             status = source_resume(source, span_of(response->resume.data, response->resume.len));
         } else if (count) {
             source_continue(source, last);
         }
-        source->is_done = source->is_done || !has_more;
+        source->is_done = source->is_done || (!has_more && !response->is_unordered);
     }
     if (status == 0) {
         note_counted(source->scan, response);
+    }
+    if (status == 0 && source->scan->query) {
+        note_queried(source->scan->query, response, count);
     }
     if (status == 0 && page) {
         *(source->current ? &source->next : &source->current) = page;
@@ -752,15 +863,21 @@ static bool scan_is_ready(const struct core_scan *scan)
     if (!scan->is_built) {
         return false;
     }
+    bool has_any = false, lacks_any = false;
     LIST_FOR(at, &scan->sources)
     {
         const struct source *source = container_of(at, struct source, node);
         bool has_entry = (source->current && !page_is_used_up(source->current)) || source->next;
-        if (!has_entry && !source->is_done) {
-            return false;
-        }
+        has_any = has_any || has_entry;
+        lacks_any = lacks_any || (!has_entry && !source->is_done);
     }
-    return true;
+    return !lacks_any || (has_any && scan->is_unordered);
+}
+
+/* Whether core_scan_try has something to say, or to do. */
+static bool scan_has_news(const struct core_scan *scan)
+{
+    return scan_partials_size(scan) > 0 || scan_is_ready(scan);
 }
 
 void stream_drive(struct core *core)
@@ -773,7 +890,7 @@ void stream_drive(struct core *core)
     {
         struct core_scan *scan = container_of(at, struct core_scan, node);
         scan_drive(core, scan);
-        if (scan->done && scan_is_ready(scan)) { /* nothing to ask for, or fetched again in its
+        if (scan->done && scan_has_news(scan)) { /* nothing to ask for, or fetched again in its
                                                     callback: the next step calls back */
             core->streams_dirty = true;
         }
@@ -785,7 +902,7 @@ static struct core_scan *stream_find_ready(struct core *core)
     LIST_FOR(at, &core->streams)
     {
         struct core_scan *scan = container_of(at, struct core_scan, node);
-        if (scan->done && scan->called_step != core->steps && scan_is_ready(scan)) {
+        if (scan->done && scan->called_step != core->steps && scan_has_news(scan)) {
             return scan;
         }
     }
@@ -887,6 +1004,19 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
     return 0;
 }
 
+int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_query_order order)
+{
+    CHECK(!scan->query && !scan->is_built && !scan->limit && !scan->keys_only && !scan->meta_only);
+    scan->is_unordered = order != CAIRN_IN_ORDER && !scan->is_reverse;
+    return scan_query_new(packed, scan->is_unordered && order == CAIRN_GATHERED, scan->core->gate,
+                          &scan->query);
+}
+
+struct scan_query *core_scan_query(const struct core_scan *scan)
+{
+    return scan->query;
+}
+
 static void scan_free_retired(struct core_scan *scan)
 {
     if (!list_is_empty(&scan->retired) && scan->last.data != scan->last_kept.data) {
@@ -974,9 +1104,9 @@ static void entry_meta(const struct scan_page_entry *from, struct cairn_meta *to
     }
 }
 
-static void scan_hand_out(struct core_scan *scan, struct page *page, struct cairn_entry *entry)
+static void entry_for_caller(struct core_scan *scan, const struct scan_page_entry *from,
+                             struct cairn_entry *entry)
 {
-    const struct scan_page_entry *from = &page->head;
     memset(entry, 0, sizeof *entry);
     entry->key = from->key.data;
     entry->key_size = from->key.size;
@@ -988,24 +1118,25 @@ static void scan_hand_out(struct core_scan *scan, struct page *page, struct cair
         entry->meta.size =
             from->attributes.form == FORM_INLINE ? from->size : reference_size(from->value);
     }
-    scan->last = from->key;
-    scan->has_last = true;
-    scan->handed_out++;
-    page_advance(page);
 }
 
-int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
+/* Finds the source whose entry is next. Returns 1, 0 at the end, or an error such as ERR_BUSY. */
+static inline int scan_find_source(struct core_scan *scan, struct source **out)
 {
-    if (scan->status) {
-        return scan->status;
-    }
-    if (scan_is_full(scan)) {
-        return 0;
-    }
     scan_free_retired(scan);
     if (!scan->is_merging && !scan_is_ready(scan)) {
         scan->core->streams_dirty = true;
         return ERR_BUSY;
+    }
+    if (scan->is_unordered) {
+        LIST_FOR(at, &scan->sources)
+        {
+            *out = container_of(at, struct source, node);
+            if (source_has_entry(scan, *out)) {
+                return 1;
+            }
+        }
+        return 0;
     }
     if (!scan->is_merging && !merge_sources(scan)) {
         scan_starve(scan);
@@ -1015,12 +1146,77 @@ int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
     if (first == MERGE_NONE) {
         return 0;
     }
-    struct source *source = scan->merged[first];
-    scan_hand_out(scan, source->current, entry);
-    merge_move_on(scan, source);
+    *out = scan->merged[first];
+    return 1;
+}
+
+/* The head of the source was taken. */
+static inline void scan_move_on(struct core_scan *scan, struct source *source)
+{
+    scan->last = page_key(source->current);
+    scan->has_last = true;
+    scan->handed_out++;
+    page_advance(source->current);
+    if (scan->is_unordered) {
+        source_has_entry(scan, source);
+    } else {
+        merge_move_on(scan, source);
+    }
     scan->wants_page = source_wants_page(source);
     scan->core->streams_dirty = scan->core->streams_dirty || scan->wants_page;
-    return 1;
+}
+
+static int scan_next_for_query(void *arg, struct scan_page_entry *entry)
+{
+    struct source *source;
+    int status = scan_find_source(arg, &source);
+    if (status == 1) {
+        *entry = source->current->head;
+        scan_move_on(arg, source);
+    }
+    return status;
+}
+
+static int scan_try_query(struct core_scan *scan, struct cairn_entry *entry)
+{
+    struct scan_page_entry next;
+    int status = scan_query_next(scan->query, scan_next_for_query, scan, &next);
+    if (status == SCAN_QUERY_RESTART) {
+        while (!list_is_empty(&scan->sources)) {
+            source_free(scan, container_of(scan->sources.next, struct source, node));
+        }
+        scan->is_unordered = scan->is_built = scan->has_last = false;
+        scan->core->streams_dirty = true;
+        return ERR_BUSY;
+    }
+    if (status == SCAN_QUERY_ENTRY) {
+        entry_for_caller(scan, &next, entry);
+    } else if (status == SCAN_QUERY_GROUP) {
+        *entry = (struct cairn_entry){ 0 };
+    } else if (status < 0 && status != ERR_BUSY) {
+        scan_fail(scan, status);
+    }
+    return status > 0 ? 1 : status;
+}
+
+int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
+{
+    struct source *source;
+    if (scan->status) {
+        return scan->status;
+    }
+    if (scan_is_full(scan)) {
+        return 0;
+    }
+    if (scan->query) {
+        return scan_try_query(scan, entry);
+    }
+    int status = scan_find_source(scan, &source);
+    if (status == 1) {
+        entry_for_caller(scan, &source->current->head, entry);
+        scan_move_on(scan, source);
+    }
+    return status;
 }
 
 bool core_scan_wants_page(const struct core_scan *scan)
@@ -1074,6 +1270,12 @@ void core_scan_fail(struct core_scan *scan, int status)
     scan->status = scan->status ? scan->status : status;
 }
 
+void core_scan_fail_with(struct core_scan *scan, int status, const char *detail)
+{
+    core_set_error(scan->core, status, detail);
+    core_scan_fail(scan, status);
+}
+
 void core_scan_close(struct core_scan *scan)
 {
     while (!list_is_empty(&scan->sources)) {
@@ -1086,6 +1288,7 @@ void core_scan_close(struct core_scan *scan)
     buf_fini(&scan->to);
     buf_fini(&scan->last_kept);
     list_remove(&scan->node);
+    scan_query_free(scan->query);
     mem_free(scan->merged);
     mem_free(scan->merge_room);
     mem_free(scan);

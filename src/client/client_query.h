@@ -1,0 +1,12 @@
+/* Turns the queries of cairn.h into the programs that nodes run. */
+#ifndef CLIENT_CLIENT_QUERY_H
+#define CLIENT_CLIENT_QUERY_H
+
+#include "base/mem.h"
+#include "client/cairn.h"
+
+/* Packs the query's program into the arena. Returns 0, ERR_USAGE, ERR_LIMIT or ERR_NO_MEMORY. The
+ * result still has to be validated by unpacking it. */
+int client_query_pack(const struct cairn_query *query, struct arena *arena, struct span *packed);
+
+#endif
