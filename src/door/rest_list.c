@@ -3,6 +3,8 @@
  * With delimiter=/, all keys that have another slash after the prefix are folded into one entry for
  * each directory. A directory with a million keys below it is thus listed by its direct children.
  *
+ * With where=FILTER, only the keys whose values match are listed, or folded.
+ *
  * A page ends at its limit or at the last key. If more entries follow, its `next` member is the
  * path of the next page.
  *
@@ -31,6 +33,7 @@ struct listing {
     struct rest_reading reading;
     struct buf prefix, from; /* `from` is the first key that the next scan may return */
     struct buf last;         /* the page's last entry: a key or a directory */
+    struct buf where;        /* empty if there is no filter */
     bool is_folded, last_is_directory;
     uint64_t limit;
     size_t skipped; /* consecutive keys skipped in the last directory */
@@ -46,6 +49,7 @@ static void listing_free(struct listing *listing)
     buf_fini(&listing->prefix);
     buf_fini(&listing->from);
     buf_fini(&listing->last);
+    buf_fini(&listing->where);
     mem_free(listing);
 }
 
@@ -86,7 +90,11 @@ static int scan_begin(struct listing *listing)
         listing->scan = NULL;
     }
     listing->skipped = 0;
-    return cairn_scan_open(listing->exchange->principal->cairn, &options, &listing->scan);
+    struct cairn *cairn = listing->exchange->principal->cairn;
+    struct cairn_query query = { .where = (const char *)listing->where.data,
+                                 .where_size = listing->where.size };
+    return query.where_size > 0 ? cairn_scan_query(cairn, &options, &query, &listing->scan)
+                                : cairn_scan_open(cairn, &options, &listing->scan);
 }
 
 /* Returns the directory directly below the prefix that contains the key. Returns an empty span if
@@ -137,6 +145,10 @@ static json_t *next_of(const struct listing *listing)
     http_text_encode(buf_span(&listing->prefix), &text);
     buf_printf(&text, "&start_after=");
     http_text_encode(buf_span(&listing->last), &text);
+    if (listing->where.size > 0) {
+        buf_printf(&text, "&where=");
+        http_text_encode(buf_span(&listing->where), &text);
+    }
     if (listing->reading.consistency != CAIRN_LINEARIZABLE) {
         buf_printf(&text, "&consistency=%s",
                    listing->reading.consistency == CAIRN_LEASE ? "lease" : "stale");
@@ -196,6 +208,27 @@ static void list_gone(struct exchange *exchange)
     listing_free(listing);
 }
 
+/* Returns false after sending an error. */
+static bool take_filter(struct listing *listing)
+{
+    struct exchange *exchange = listing->exchange;
+    const char *message;
+    size_t offset;
+
+    if (!http_text_parameter(exchange->query, "where").data) {
+        return true;
+    }
+    if (!rest_parameter(exchange, "where", &listing->where)) {
+        return false;
+    }
+    if (cairn_where_check((const char *)listing->where.data, listing->where.size, &message,
+                          &offset) == CAIRN_USAGE) {
+        exchange_refuse(exchange, 400, "invalid where at byte %zu: %s", offset + 1, message);
+        return false;
+    }
+    return true;
+}
+
 /* Parses the query. Returns false after sending an error. */
 static bool take_options(struct listing *listing)
 {
@@ -218,7 +251,7 @@ static bool take_options(struct listing *listing)
         exchange_refuse(exchange, 400, "the only supported delimiter is /");
         return false;
     }
-    if (!rest_reading_of(exchange, &listing->reading) ||
+    if (!rest_reading_of(exchange, &listing->reading) || !take_filter(listing) ||
         !rest_parameter(exchange, "prefix", &listing->prefix) ||
         !rest_parameter(exchange, "start_after", &after)) {
         buf_fini(&after);

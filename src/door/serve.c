@@ -33,7 +33,7 @@ static const struct route routes[] = {
       "key, " READ_PARAMETERS },
     { "/v1/kv", "key", false, EXCHANGE_PUT | EXCHANGE_DELETE, &rest_kv_write, "key, ack" },
     { "/v1/kv", NULL, false, EXCHANGE_GET, &rest_list,
-      "prefix, delimiter, limit, start_after, " READ_PARAMETERS },
+      "prefix, delimiter, where, limit, start_after, " READ_PARAMETERS },
     { "/v1/watch", NULL, false, EXCHANGE_GET, &rest_watch, "prefix, key, since, initial" },
     { "/v1/txn", NULL, false, EXCHANGE_POST, &rest_commit, "" },
     { "/v1/txn/outcome", NULL, false, EXCHANGE_POST, &rest_outcome, "" },

@@ -105,12 +105,15 @@ static bool read_limit(const struct ctl *ctl, uint64_t *limit)
     return !text || ctl_parse_u64("--limit", text, limit);
 }
 
-/* All entries of the scan. */
-static int list_all(struct listing *listing, const struct cairn_scan_options *options)
+/* Prints all entries of the scan. `where` is a valid filter, or NULL. */
+static int list_all(struct listing *listing, const struct cairn_scan_options *options,
+                    const char *where)
 {
+    struct cairn_query query = { .where = where, .where_size = where ? strlen(where) : 0 };
     struct cairn_scan *scan;
     struct cairn_entry entry;
-    int status = cairn_scan_open(ctl_open(listing->ctl), options, &scan);
+    int status = where ? cairn_scan_query(ctl_open(listing->ctl), options, &query, &scan)
+                       : cairn_scan_open(ctl_open(listing->ctl), options, &scan);
     if (status) {
         return ctl_fail(status, "%s", cairn_error(status)->text);
     }
@@ -234,7 +237,39 @@ int ctl_ls(struct ctl *ctl)
     if (ctl->output == CTL_JSON) {
         listing.list = json_array();
     }
-    return is_recursive ? list_all(&listing, &options) : list_folded(&listing, options);
+    return is_recursive ? list_all(&listing, &options, NULL) : list_folded(&listing, options);
+}
+
+/* Prints the line of the filter that has the byte at `offset`, and a caret below that byte. Of a
+ * long line it prints only the part around it. */
+static void point_at(const char *filter, size_t offset)
+{
+    enum { CONTEXT_BYTES = 36 };
+    size_t begin = offset, end = offset;
+    int column = 0;
+    while (begin > 0 && (unsigned char)filter[begin - 1] >= ' ' &&
+           (offset - begin < CONTEXT_BYTES || (filter[begin] & 0xc0) == 0x80)) {
+        column += (filter[--begin] & 0xc0) != 0x80;
+    }
+    while ((unsigned char)filter[end] >= ' ' &&
+           (end - offset < CONTEXT_BYTES || (filter[end] & 0xc0) == 0x80)) {
+        end++;
+    }
+    fprintf(stderr, "  %.*s\n  %*s^\n", (int)(end - begin), filter + begin, column, "");
+}
+
+/* Returns 0, or the exit code after reporting what is wrong with the filter. */
+static int check_filter(const char *filter)
+{
+    const char *message;
+    size_t offset;
+    int status = cairn_where_check(filter, strlen(filter), &message, &offset);
+    if (status != CAIRN_USAGE) {
+        return status ? ctl_fail(status, "%s", cairn_error(status)->text) : 0;
+    }
+    int exit_code = ctl_fail(status, "invalid --where at byte %zu: %s", offset + 1, message);
+    point_at(filter, offset);
+    return exit_code;
 }
 
 int ctl_scan(struct ctl *ctl)
@@ -254,7 +289,9 @@ int ctl_scan(struct ctl *ctl)
                                           .reverse = ctl_flag(ctl, "reverse"),
                                           .limit = listing.limit,
                                           .keys_only = !listing.has_values };
-    int exit_code = ctl_open_snapshot(ctl);
+    const char *where = ctl_option(ctl, "where");
+    int exit_code = where ? check_filter(where) : 0;
+    exit_code = exit_code ? exit_code : ctl_open_snapshot(ctl);
     if (exit_code) {
         return exit_code;
     }
@@ -262,5 +299,5 @@ int ctl_scan(struct ctl *ctl)
     if (ctl->output == CTL_JSON) {
         listing.list = json_array();
     }
-    return list_all(&listing, &options);
+    return list_all(&listing, &options, where);
 }

@@ -243,14 +243,18 @@ const struct ctl_command ctl_commands[] = {
             { "reverse", 0, NULL, "list in descending order" },
             { "limit", 0, "N", "print at most N keys (default: no limit)" },
             { "keys-only", 0, NULL, "omit the values" },
+            { "where", 0, "FILTER", "print only the JSON objects that match FILTER" },
             SNAPSHOT,
         },
         .details =
             "Prints a line KEY<TAB>VALUE for each key that begins with PREFIX (default: all "
             "keys), in byte order. Tab, newline, carriage return, backslash and bytes that are "
             "not printable UTF-8 are escaped as \\t, \\n, \\r, \\\\ and \\xHH. Use -o raw to turn "
-            "escaping off.",
-        .examples = { "cairn scan config/", "cairn scan --snapshot --limit 100 -o jsonl config/" },
+            "escaping off.\n\n"
+            "FILTER compares members, such as addr.city, with numbers, 'strings', true or false. "
+            "It may use =, !=, <, <=, >, >=, IN (...), IS NULL, NOT, AND, OR and parentheses.",
+        .examples = { "cairn scan config/", "cairn scan --snapshot --limit 100 -o jsonl config/",
+                      "cairn scan --where \"age >= 18 and addr.city = 'Oslo'\" users/" },
     },
     {
         .name = "mget",
