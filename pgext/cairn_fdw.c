@@ -7,6 +7,7 @@
 #include "fdw_commit.h"
 #include "flat_table.h"
 #include "key_lock.h"
+#include "node_plan.h"
 #include "reading.h"
 #include "repeat.h"
 
@@ -27,6 +28,7 @@ void _PG_init(void)
     key_lock_init();
     repeat_init();
     lookahead_init();
+    node_plan_init();
     unique_init();
     upsert_init();
     copy_freeze_init();

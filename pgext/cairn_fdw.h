@@ -12,6 +12,9 @@
  *   column_default.c  DEFAULT and GENERATED expressions
  *   pushdown.c      which clauses become keys or ranges (planner)
  *   key_set.c       which keys or ranges those are (executor)
+ *   node_plan.c     what the nodes filter, aggregate or rank (planner); node_query.c (executor)
+ *   node_condition.c  expressions -> the fields and steps of such a query
+ *   node_aggregate.c  the nodes' partial aggregates -> PostgreSQL's transition states
  *   estimate.c      how many rows there are; ANALYZE
  *   connection.c    one handle per server and credentials; waiting on the latch; errors
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction

@@ -140,6 +140,16 @@ static inline bool compat_join_precheck(RelOptInfo *rel, const JoinCostWorkspace
 #endif
 }
 
+/* Returns GROUP BY as an Agg node needs it. From 16 on, that is without redundant columns. */
+static inline List *compat_group_clause(PlannerInfo *root)
+{
+#if PG_VERSION_NUM >= 160000
+    return root->processed_groupClause;
+#else
+    return root->parse->groupClause;
+#endif
+}
+
 /* Returns a list with the expression's pathkey, or NIL if the query has no use for that order. */
 static inline List *compat_expression_pathkey(PlannerInfo *root, Expr *expression, Oid operator_id,
                                               Relids relids)

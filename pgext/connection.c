@@ -607,11 +607,19 @@ char *connection_status(struct connection *connection)
 struct cairn_scan *connection_scan_open(struct connection *connection,
                                         const struct cairn_scan_options *options)
 {
+    return connection_scan_query(connection, options, NULL);
+}
+
+struct cairn_scan *connection_scan_query(struct connection *connection,
+                                         const struct cairn_scan_options *options,
+                                         const struct cairn_query *query)
+{
     struct cairn_scan *scan = NULL;
     int status;
 
     library_enter(connection);
-    status = cairn_scan_open(connection->handle, options, &scan);
+    status = query != NULL ? cairn_scan_query(connection->handle, options, query, &scan)
+                           : cairn_scan_open(connection->handle, options, &scan);
     library_leave(connection);
     connection->round_trips--; /* opening asks nothing */
     if (status < 0) {

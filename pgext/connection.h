@@ -109,6 +109,10 @@ extern void connection_snapshot_close(struct connection *connection,
 extern void connection_load_abandon(struct connection *connection, struct cairn_load *load);
 extern struct cairn_scan *connection_scan_open(struct connection *connection,
                                                const struct cairn_scan_options *options);
+/* `query` may be NULL. */
+extern struct cairn_scan *connection_scan_query(struct connection *connection,
+                                                const struct cairn_scan_options *options,
+                                                const struct cairn_query *query);
 extern int connection_scan_next(struct connection *connection, struct cairn_scan *scan,
                                 struct cairn_entry *entry);
 /* Like connection_scan_next, but returns the status instead of raising an error. An error that the

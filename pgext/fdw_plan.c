@@ -8,6 +8,7 @@
 #include "fdw_plan.h"
 #include "estimate.h"
 #include "key_set.h"
+#include "node_plan.h"
 #include "option.h"
 #include "pushdown.h"
 #include "segment.h"
@@ -37,6 +38,8 @@
 
 /* What an entry costs that a node counts, of one that it sends. */
 #define COUNTED_SHARE 0.1
+/* The same for an entry that a node aggregates. */
+#define AGGREGATED_SHARE 0.3
 #define TUPLES_DEFAULT 100000.0
 /* So few keys are looked up whatever else the table has: its rows need no counting. */
 #define FEW_KEYS 100.0
@@ -49,8 +52,9 @@ struct plan_info {
     struct table *table;
     struct access access;
     double entries;      /* keys that the access reads, negative: not counted */
-    RelOptInfo *counted; /* the plan is count(*) over this table; else NULL */
+    RelOptInfo *counted; /* the plan aggregates over this table; else NULL */
     List *totals;        /* enum total, of its columns */
+    struct node_aggregation aggregation; /* used instead if `totals` is NIL */
 };
 
 /* One way to read the table. */
@@ -485,8 +489,8 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
 {
     struct plan_info *info = rel->fdw_private;
     RelOptInfo *counted = info->counted;
-    List *counts = counted != NULL ? count_calls(rel->reltarget->exprs) : NIL;
-    List *local, *private, *wanted;
+    List *counts = info->totals != NIL ? count_calls(rel->reltarget->exprs) : NIL;
+    List *local, *private, *wanted, *node_query = NIL;
     struct access_lists lists;
     struct access access;
     bool has_ctid;
@@ -505,6 +509,14 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
     handle = !has_ctid                                                                ? 0
              : root->parse->commandType == CMD_UPDATE || root->parse->rowMarks != NIL ? 2
                                                                                       : 1;
+    if (counted != NULL && info->totals == NIL) {
+        node_query = info->aggregation.private;
+        wanted = info->aggregation.wanted;
+        counts = info->aggregation.target->exprs;
+        local = NIL; /* the scan evaluates them, before it aggregates */
+    } else if (counted == NULL && access.strategy > STRATEGY_MULTI) {
+        node_query = node_plan_rows(root, rel, info->table, &path->path, wanted, local, has_ctid);
+    }
     private = list_make5(makeInteger(access.strategy), lists.kinds, lists.key_numbers,
                          lists.branches, wanted);
     private = lappend(private, linitial(path->fdw_private));
@@ -517,6 +529,7 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
     private = lappend(private, makeInteger(lock_strength(root, rel)));
     private =
         lappend(private, makeInteger(bms_is_member((int)rel->relid, root->all_result_relids)));
+    private = lappend(private, node_query);
     return make_foreignscan(tlist, local, counted != NULL ? 0 : rel->relid, lists.expressions,
                             private, add_to_flat_tlist(NIL, counts),
                             counted != NULL ? NIL : extract_actual_clauses(access.exact, false),
@@ -565,44 +578,99 @@ static enum total total_of(const struct table *table, RelOptInfo *rel, Node *nod
                                                                      : TOTAL_NONE;
 }
 
-/* count(*) over one table, when keys and ranges say all that the query asks of the rows. */
+/* Returns the query's aggregates as enum total, or NIL if it needs more than counting keys. */
+static List *choose_totals(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output)
+{
+    const struct plan_info *info = input->fdw_private;
+    const Query *parse = root->parse;
+    List *totals = NIL;
+    ListCell *cell;
+
+    if (parse->groupClause != NIL || parse->groupingSets != NIL || parse->havingQual != NULL ||
+        !parse->hasAggs ||
+        list_difference_ptr(input->baserestrictinfo, info->access.exact) != NIL) {
+        return NIL;
+    }
+    foreach (cell, count_calls(output->reltarget->exprs)) {
+        enum total total = total_of(info->table, input, lfirst(cell));
+
+        if (total == TOTAL_NONE) {
+            return NIL;
+        }
+        totals = lappend_int(totals, total);
+    }
+    return totals;
+}
+
+/* Orders clauses as create_plan does for a scan: by security level, then by cost. */
+static List *in_evaluation_order(PlannerInfo *root, List *rinfos)
+{
+    List *ordered = NIL, *levels = NIL;
+    ListCell *cell;
+
+    foreach (cell, rinfos) {
+        RestrictInfo *rinfo = lfirst(cell);
+        int at = list_length(ordered), level;
+        QualCost cost, other;
+
+        cost_qual_eval_node(&cost, (Node *)rinfo, root);
+        level = rinfo->leakproof && cost.per_tuple < 10 * cpu_operator_cost
+                    ? 0
+                    : (int)rinfo->security_level;
+        for (; at > 0 && list_nth_int(levels, at - 1) >= level; at--) {
+            cost_qual_eval_node(&other, list_nth(ordered, at - 1), root);
+            if (list_nth_int(levels, at - 1) == level && other.per_tuple <= cost.per_tuple) {
+                break;
+            }
+        }
+        ordered = list_insert_nth(ordered, at, rinfo);
+        levels = list_insert_nth_int(levels, at, level);
+    }
+    return extract_actual_clauses(ordered, false);
+}
+
+/* Aggregates over one table. The nodes count keys if that is enough, and otherwise compute partial
+ * aggregates if they can. */
 static void get_upper_paths(PlannerInfo *root, UpperRelationKind stage, RelOptInfo *input,
                             RelOptInfo *output, void *extra)
 {
     const struct plan_info *info = input->fdw_private;
+    struct node_aggregation *aggregation;
     struct plan_info *counting;
-    Query *parse = root->parse;
-    List *calls, *totals = NIL;
-    ListCell *cell;
     struct path_cost cost;
+    List *clauses;
+    Node *having;
+    Path *scan;
 
     if (stage != UPPERREL_GROUP_AGG || input->reloptkind != RELOPT_BASEREL || info == NULL ||
-        output->fdw_private != NULL || parse->groupClause != NIL || parse->groupingSets != NIL ||
-        parse->havingQual != NULL || !parse->hasAggs || parse->hasTargetSRFs ||
-        list_difference_ptr(input->baserestrictinfo, info->access.exact) != NIL) {
-        return;
-    }
-    calls = count_calls(output->reltarget->exprs);
-    foreach (cell, calls) {
-        enum total total = total_of(info->table, input, lfirst(cell));
-
-        if (total == TOTAL_NONE) {
-            return;
-        }
-        totals = lappend_int(totals, total);
-    }
-    if (calls == NIL) {
+        output->fdw_private != NULL || root->parse->hasTargetSRFs) {
         return;
     }
     counting = palloc(sizeof *counting);
     *counting = *info;
     counting->counted = input;
-    counting->totals = totals;
-    output->fdw_private = counting;
+    counting->totals = choose_totals(root, input, output);
     cost = cost_of(root, input, &info->access, info->entries, 1);
-    cost.total = cost.startup + (cost.total - cost.startup) * COUNTED_SHARE;
-    add_path(output, compat_upper_path(root, output, 1, cost.total, cost.total,
-                                       list_make1(makeInteger(0))));
+    cost.total = cost.startup + (cost.total - cost.startup) *
+                                    (counting->totals != NIL ? COUNTED_SHARE : AGGREGATED_SHARE);
+    if (counting->totals != NIL) {
+        output->fdw_private = counting;
+        add_path(output, compat_upper_path(root, output, 1, cost.total, cost.total,
+                                           list_make1(makeInteger(0))));
+        return;
+    }
+    aggregation = &counting->aggregation;
+    having = ((GroupPathExtraData *)extra)->havingQual;
+    clauses =
+        in_evaluation_order(root, list_difference_ptr(input->baserestrictinfo, info->access.exact));
+    if (info->access.strategy > STRATEGY_MULTI &&
+        node_plan_aggregates(root, input, output, info->table, clauses, having, aggregation)) {
+        output->fdw_private = counting;
+        scan = compat_upper_path(root, output, aggregation->groups, cost.total, cost.total,
+                                 list_make1(makeInteger(0)));
+        scan->pathtarget = aggregation->target;
+        add_path(output, node_plan_finalize(root, output, scan, having));
+    }
 }
 
 void plan_init(FdwRoutine *routine)

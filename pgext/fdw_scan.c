@@ -10,6 +10,8 @@
  * (wire/key_shape.h): as many empty rows follow those that were delivered, or one row with the sum if the plan
  * is count(*).
  *
+ * Nodes may also filter the rows, keep only the first N, or aggregate them (node_query.h).
+ *
  * I1: a key shows once: own writes hide what is stored under the same key, visible by command id
  *     (write_visible).
  * I2: rows come in key order, descending if the plan says so.
@@ -19,6 +21,7 @@
 #include "fdw_plan.h"
 #include "key_filter.h"
 #include "key_set.h"
+#include "node_plan.h"
 #include "option.h"
 #include "pushdown.h"
 #include "read_set.h"
@@ -53,6 +56,19 @@ enum { OWN_KEYS_APART = 16 };
 
 /* --- Begin and end */
 
+static void end_range_scan(struct scan_state *state, struct cairn_scan *scan)
+{
+    if (state->node_query != NULL) {
+        node_query_add_counts(&state->node_query->counts, scan);
+    }
+    connection_scan_close(state->connection, scan);
+}
+
+static bool returns_partials(const struct scan_state *state)
+{
+    return state->node_query != NULL && state->node_query->aggregator != NULL;
+}
+
 static void close_run(struct scan_state *state)
 {
     for (int i = 0; i < state->result_count; i++) {
@@ -61,7 +77,7 @@ static void close_run(struct scan_state *state)
     state->result_count = 0;
     cairn_result_free(&state->sparse);
     while (state->scan_count > 0) {
-        connection_scan_close(state->connection, state->scans[--state->scan_count]);
+        end_range_scan(state, state->scans[--state->scan_count]);
     }
 }
 
@@ -163,6 +179,9 @@ void scan_begin(ForeignScanState *node, int eflags)
     node->fdw_state = state;
     state->plan_state = &node->ss.ps;
     read_plan(state, plan);
+    state->node_query =
+        node_query_new(node, state->table, list_nth(plan->fdw_private, SCAN_NODE_QUERY),
+                       list_nth(plan->fdw_private, SCAN_WANTED));
     state->expressions = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
     state->run_context =
         AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw run", ALLOCSET_DEFAULT_SIZES);
@@ -175,10 +194,16 @@ void scan_begin(ForeignScanState *node, int eflags)
     reading_check_parallel(state->table);
     state->connection =
         connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
-    key_filter_init(&state->key_filter, state->table, node);
+    if (returns_partials(state)) {
+        key_filter_init_with(&state->key_filter, state->table, node,
+                             list_nth(state->node_query->private, NODE_CLAUSES),
+                             intVal(list_nth(state->node_query->private, NODE_VARNO)));
+    } else {
+        key_filter_init(&state->key_filter, state->table, node);
+    }
     depends = depends_on_plan((Node *)plan->fdw_exprs);
-    state->is_repeatable =
-        !depends && !state->key_filter.depends && state->handle == 0 && state->totals == NIL;
+    state->is_repeatable = !depends && !state->key_filter.depends && state->handle == 0 &&
+                           state->totals == NIL && !returns_partials(state);
     state->reading = reading_join(state->connection, statement_estate(estate),
                                   state->strategy == STRATEGY_POINT && !depends &&
                                       !depends_on_plan((Node *)plan->scan.plan.qual));
@@ -322,6 +347,10 @@ static uint32 page_entries(const struct scan_state *state)
 static struct cairn_scan *open_range(struct scan_state *state, const struct key_range *range)
 {
     const struct cairn_snapshot *snapshot = snapshot_of(state);
+    bool is_widened = range->from.len > CAIRN_KEY_BYTES_MAX || range->to.len > CAIRN_KEY_BYTES_MAX;
+    const struct cairn_query *query =
+        range->is_sparse ? NULL
+                         : node_query_get(state->node_query, !is_widened && !has_own(state, range));
     struct cairn_scan_options options = {
         .from = range->from.data,
         .from_size = Min(range->from.len, CAIRN_KEY_BYTES_MAX),
@@ -346,7 +375,7 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         options.shape_from = state->table->prefix_size;
     }
 
-    if (options.from_size < range->from.len || options.to_size > CAIRN_KEY_BYTES_MAX) {
+    if (is_widened) {
         options.shape = NULL;
     }
     if (options.to_size >
@@ -357,7 +386,7 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         options.to_size = prefix_successor(bound, CAIRN_KEY_BYTES_MAX);
         options.to = bound;
     }
-    return connection_scan_open(state->connection, &options);
+    return connection_scan_query(state->connection, &options, query);
 }
 
 static const struct key_range *nth_range(struct scan_state *state, int n)
@@ -372,7 +401,7 @@ static void next_range(struct scan_state *state)
     int ahead = state->limit_hint > 0 ? 1 : RANGES_AHEAD;
 
     if (state->range != NULL) {
-        connection_scan_close(state->connection, state->scans[0]);
+        end_range_scan(state, state->scans[0]);
         memmove(state->scans, state->scans + 1, sizeof *state->scans * --state->scan_count);
         state->next_range++;
     }
@@ -608,6 +637,8 @@ static void peek_entry(struct scan_state *state)
             state->counted = state->range->is_sparse ? 0 : cairn_scan_counted(state->scans[0]);
             state->counted_bytes = cairn_scan_counted_bytes(state->scans[0]);
             state->keys_read += state->counted;
+        } else if (state->entry.key == NULL) {
+            state->has_entry = true; /* partial aggregates; there are no own writes to merge with */
         } else {
             state->keys_read++;
             serial_range_reach(state->serial_range, &state->entry);
@@ -800,6 +831,27 @@ static TupleTableSlot *count_rows(ForeignScanState *node)
     return ExecStoreVirtualTuple(slot);
 }
 
+/* The next row of a scan below a Finalize Aggregate. */
+static TupleTableSlot *next_partial(ForeignScanState *node)
+{
+    struct scan_state *state = node->fdw_state;
+    struct node_aggregator *aggregator = state->node_query->aggregator;
+    struct stored_row row;
+    uint64 counted;
+
+    ExecClearTuple(node->ss.ss_ScanTupleSlot);
+    while (scan_next(node, &row, &counted)) {
+        if (row.key == NULL) {
+            node_aggregator_store_partial(aggregator, cairn_scan_partial(state->scans[0]));
+            break;
+        }
+        if (node_aggregator_store_row(aggregator, state->row_slot)) {
+            break;
+        }
+    }
+    return node->ss.ss_ScanTupleSlot;
+}
+
 static TupleTableSlot *iterate(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
@@ -815,6 +867,9 @@ static TupleTableSlot *iterate(ForeignScanState *node)
     }
     if (state->totals != NIL) {
         return count_rows(node);
+    }
+    if (returns_partials(state)) {
+        return next_partial(node);
     }
     if (!scan_next(node, &row, &counted)) {
         replay_note(state, slot);

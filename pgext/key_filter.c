@@ -46,11 +46,18 @@ bool depends_on_plan(Node *node)
 void key_filter_init(struct key_filter *filter, const struct table *table, ForeignScanState *node)
 {
     Scan *scan = &((ForeignScan *)node->ss.ps.plan)->scan;
+
+    key_filter_init_with(filter, table, node, scan->plan.qual, scan->scanrelid);
+}
+
+void key_filter_init_with(struct key_filter *filter, const struct table *table,
+                          ForeignScanState *node, List *conditions, Index varno)
+{
     List *clauses = NIL;
     ListCell *cell;
 
-    foreach (cell, scan->plan.qual) {
-        if (needs_key_alone(table, lfirst(cell), scan->scanrelid)) {
+    foreach (cell, conditions) {
+        if (needs_key_alone(table, lfirst(cell), varno)) {
             clauses = lappend(clauses, lfirst(cell));
         }
     }

@@ -23,6 +23,9 @@ extern bool depends_on_plan(Node *node);
 /* Builds the filter from those conditions of the scan's plan that use only key columns. */
 extern void key_filter_init(struct key_filter *filter, const struct table *table,
                             ForeignScanState *node);
+/* The same for other conditions, in which the table's columns have this varno. */
+extern void key_filter_init_with(struct key_filter *filter, const struct table *table,
+                                 ForeignScanState *node, List *conditions, Index varno);
 /* Returns true if the row passes the filter. The caller must have set the slot's key columns. The
  * slot is marked empty on return, but keeps its values. */
 extern bool key_filter_passes(const struct key_filter *filter, TupleTableSlot *slot);

@@ -105,6 +105,14 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
         ExplainPropertyText("Key Order", "descending", es);
     }
     explain_filter(node, es);
+    if (state->node_query != NULL) {
+        struct cairn_query_counts counts = state->node_query->counts;
+
+        for (int i = 0; i < state->scan_count; i++) {
+            node_query_add_counts(&counts, state->scans[i]);
+        }
+        node_query_explain(state->node_query, es->analyze ? &counts : NULL, es);
+    }
     if (state->limit_hint > 0 && state->strategy > STRATEGY_MULTI) {
         ExplainPropertyInteger("Page Size", NULL, state->limit_hint, es);
     }

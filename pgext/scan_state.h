@@ -12,6 +12,7 @@
 #include "connection.h"
 #include "key_filter.h"
 #include "key_set.h"
+#include "node_query.h"
 #include "option.h"
 #include "pushdown.h"
 #include "read_set.h"
@@ -67,6 +68,7 @@ struct scan_state {
     char sparse_shape[KEY_SHAPE_SIZE]; /* sparse ranges skip keys of this shape */
     TupleTableSlot *row_slot;          /* a slot of the table's row type */
     struct key_filter key_filter;
+    struct node_query *node_query; /* NULL if the nodes only send the records */
     int argument_count;
     struct key_argument *arguments;
     List *expressions; /* ExprState * */
