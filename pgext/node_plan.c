@@ -91,7 +91,34 @@ static List *make_private(const struct choice *choice)
     return private;
 }
 
+static List *used_columns(const struct table *table, Index varno, List *expressions)
+{
+    Bitmapset *used = NULL;
+    List *wanted = NIL;
+
+    pull_varattnos((Node *)expressions, varno, &used);
+    for (int attnum = 1; attnum <= table->column_count; attnum++) {
+        if (bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, used)) {
+            wanted = lappend_int(wanted, attnum);
+        }
+    }
+    return wanted;
+}
+
 /* --- Rows */
+
+/* Conditions on the key alone are mostly served by the scan's ranges already. */
+static bool tests_value(const struct table *table, Index varno, List *clauses)
+{
+    ListCell *cell;
+
+    foreach (cell, used_columns(table, varno, clauses)) {
+        if (column_is_of_value(table_column(table, lfirst_int(cell)))) {
+            return true;
+        }
+    }
+    return false;
+}
 
 /* Returns true if the scan's rows go straight into a Sort and a Limit. */
 static bool is_below_limit(PlannerInfo *root, const RelOptInfo *rel, const Path *path)
@@ -184,8 +211,11 @@ List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *tab
                             : list_make1(query->limitCount);
         choice.has_ties = list_length(choice.sorts) < list_length(query->sortClause) ||
                           query->limitOption == LIMIT_OPTION_WITH_TIES;
-    } else if (choice.clauses == NIL && (unwanted <= members || !reads_all)) {
-        return NIL; /* trimming alone pays only if it drops most members of many rows */
+    } else if (!tests_value(table, rel->relid, choice.clauses)) {
+        if (unwanted <= members || !reads_all) {
+            return NIL; /* trimming alone pays only if it drops most members of many rows */
+        }
+        choice.clauses = NIL;
     }
     choice.projects = unwanted > 0 && choice.sorts == NIL;
     choice.gathers = choice.sorts != NIL || (choice.clauses != NIL && reads_all);
@@ -225,20 +255,6 @@ static PathTarget *partial_target(PlannerInfo *root, const RelOptInfo *output, N
         }
     }
     return set_pathtarget_cost_width(root, target);
-}
-
-static List *used_columns(const struct table *table, Index varno, List *expressions)
-{
-    Bitmapset *used = NULL;
-    List *wanted = NIL;
-
-    pull_varattnos((Node *)expressions, varno, &used);
-    for (int attnum = 1; attnum <= table->column_count; attnum++) {
-        if (bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, used)) {
-            wanted = lappend_int(wanted, attnum);
-        }
-    }
-    return wanted;
 }
 
 bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output,
