@@ -16,6 +16,7 @@ enum { NUMBER_BYTES_PLAIN = 100, EXPONENT_DIGITS_PLAIN = 3, ESCAPE_BYTES = 6 };
 struct scanner {
     const uint8_t *end;
     bool has_escape, is_exotic, is_too_deep;
+    const uint8_t *integer_end; /* where the integer part of the last number ends */
 };
 
 #define HOT static inline __attribute__((always_inline))
@@ -187,6 +188,15 @@ size_t json_decode_string(struct span text, uint8_t *out)
 HOT const uint8_t *skip_digits(const uint8_t *at, const uint8_t *end)
 {
     const uint8_t *first = at;
+#ifdef __SSE2__
+    if (end - at >= 16) { /* the length of a number is hard for the processor to predict */
+        __m128i bytes = _mm_loadu_si128((const __m128i *)at);
+        int digits =
+            _mm_movemask_epi8(_mm_and_si128(_mm_cmpgt_epi8(bytes, _mm_set1_epi8('0' - 1)),
+                                            _mm_cmplt_epi8(bytes, _mm_set1_epi8('9' + 1))));
+        at += __builtin_ctz(~(unsigned)digits);
+    }
+#endif
     while (at < end && (uint8_t)(*at - '0') <= 9) {
         at++;
     }
@@ -198,6 +208,7 @@ HOT const uint8_t *skip_number(struct scanner *scanner, const uint8_t *at, const
     const uint8_t *first = at;
     at += *at == '-';
     at = at < end && *at == '0' ? at + 1 : skip_digits(at, end);
+    scanner->integer_end = at;
     if (at && at < end && *at == '.') {
         at = skip_digits(at + 1, end);
     }
@@ -283,7 +294,19 @@ static const uint8_t *skip_container(struct scanner *scanner, const uint8_t *at)
 
 /* --- The top level */
 
-/* Returns the index of the name, or names->count. Names are short, so a loop beats memcmp. */
+/* Like memcmp, which is too slow to call for names of a few bytes. */
+HOT bool are_equal(const uint8_t *a, const uint8_t *b, size_t size)
+{
+    if (size > 8) {
+        return get_u64(a) == get_u64(b) && memcmp(a + 8, b + 8, size - 8) == 0;
+    }
+    if (size >= 4) {
+        return get_u32(a) == get_u32(b) && get_u32(a + size - 4) == get_u32(b + size - 4);
+    }
+    return size == 0 || (a[0] == b[0] && a[size / 2] == b[size / 2] && a[size - 1] == b[size - 1]);
+}
+
+/* Returns the index of the name, or names->count. */
 HOT size_t find_name(const struct json_names *names, struct span name)
 {
     if (!(names->sizes & json_size_bit(name.size))) {
@@ -291,14 +314,7 @@ HOT size_t find_name(const struct json_names *names, struct span name)
     }
     for (size_t i = 0; i < names->count; i++) {
         const struct span *wanted = &names->names[i];
-        size_t same = 0;
-        if (wanted->size != name.size) {
-            continue;
-        }
-        while (same < name.size && wanted->data[same] == name.data[same]) {
-            same++;
-        }
-        if (same == name.size) {
+        if (wanted->size == name.size && are_equal(wanted->data, name.data, name.size)) {
             return i;
         }
     }
@@ -335,7 +351,7 @@ HOT const uint8_t *scan_member(struct scanner *scanner, const uint8_t *at, const
                                         : skip_scalar(scanner, value, end);
     if (at && index < names->count) {
         members[index] = (struct json_member){ name - 1, span_of(value, (size_t)(at - value)),
-                                               scanner->has_escape };
+                                               scanner->has_escape, scanner->integer_end == at };
     }
     return at;
 }

@@ -22,6 +22,7 @@ struct json_member {
     const uint8_t *start; /* the name's opening quote; NULL if the object has no such member */
     struct span value;    /* JSON text */
     bool has_escape;      /* the value contains a backslash */
+    bool is_integer;      /* it is a number without a fraction or an exponent */
 };
 
 static inline uint64_t json_size_bit(size_t size)

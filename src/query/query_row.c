@@ -195,6 +195,12 @@ static bool convert_member(struct query_row *row, uint32_t index)
                convert_string(field, text, value);
     }
     if (first <= '9') {
+        /* Ten bits hold three digits. */
+        if (!field->is_used && member->is_integer && field->type == QUERY_TYPE_INTEGER &&
+            member->value.size * 10 <= (field->size - 1) * 3) {
+            *value = (struct query_value){ .kind = QUERY_OPAQUE };
+            return true;
+        }
         return convert_number(field, member->value, value);
     }
     if (first == 't' || first == 'f') {
