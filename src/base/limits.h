@@ -21,8 +21,9 @@ enum {
     /* Keys that a scan which only counts them looks at before it answers: two or three milliseconds of the loop. */
     LIMIT_SCAN_COUNTED = 1 << 15,
     /* The work after which the page of a scan with a query ends, in bytes scanned: about 700 records
-     * of 200 bytes. Other requests wait that long, some 0.15 ms. */
+     * of 200 bytes, or 90 while the node serves other requests, which wait that long. */
     LIMIT_QUERY_PAGE_WORK = 256 << 10,
+    LIMIT_QUERY_SHORT_PAGE_WORK = 32 << 10,
     /* A query's program, which is sent and validated with every page. Beyond any of these it is
      * refused; SQL then evaluates that part itself. */
     LIMIT_QUERY_BYTES = 64 << 10,

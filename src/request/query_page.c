@@ -1,5 +1,9 @@
 /* The page of a scan with a query; see query_page.h.
  *
+ * A get passes through the loops of two nodes, three times in all, and can wait for a page each
+ * time. So pages are short while the node has other operations to serve. Otherwise they are long
+ * enough to make their round trips cheap.
+ *
  * Work is measured in units of about one byte scanned. Entries go straight into the payload, except
  * for a program that wants the first N: a later record of the page may still displace them. */
 #include "request/query_page.h"
@@ -10,9 +14,10 @@
 enum {
     RECORD_WORK = 128,
     STEP_WORK = 8,
-    CURSOR_WORK = 1024,
+    CURSOR_WORK = 512,
     /* A merged page opens all its cursors first. It is made long enough to be worth that. */
-    MERGED_CURSOR_WORK = 6 * CURSOR_WORK,
+    MERGED_CURSOR_WORK = 12 * CURSOR_WORK,
+    SHORT_PAGES_US = 10 * 1000, /* after a page before which the node served other operations */
 };
 
 struct query_page {
@@ -35,6 +40,21 @@ static size_t at_most(size_t asked, size_t limit)
     return asked > 0 && asked < limit ? asked : limit;
 }
 
+static size_t choose_work(struct request *request, size_t cursor_count)
+{
+    const struct counters *counters = request->host->counters;
+    struct requests *requests = request_owner(request);
+    uint64_t operations = counters->gets + counters->puts + counters->deletes + counters->txns;
+    if (operations != requests->query_pace.operations) {
+        requests->query_pace.operations = operations;
+        requests->query_pace.short_until_us = request->started_us + SHORT_PAGES_US;
+    }
+    bool is_short = request->started_us < requests->query_pace.short_until_us;
+    size_t work = is_short ? LIMIT_QUERY_SHORT_PAGE_WORK : LIMIT_QUERY_PAGE_WORK;
+    size_t merged_work = cursor_count * MERGED_CURSOR_WORK / (is_short ? 2 : 1);
+    return merged_work > work ? merged_work : work;
+}
+
 struct query_page *query_page_begin(struct request *request, const Cairn__V1__ScanRequest *asked,
                                     const struct query_program *program, size_t cursor_count,
                                     struct buf *payload)
@@ -43,13 +63,12 @@ struct query_page *query_page_begin(struct request *request, const Cairn__V1__Sc
     if (!page) {
         return NULL;
     }
-    size_t merged_work = cursor_count * MERGED_CURSOR_WORK;
     page->request = request;
     page->program = program;
     page->payload = payload;
     page->gate = env_gate(request->host->env, MEM_SCAN);
     page->is_reverse = asked->reverse;
-    page->work_max = merged_work > LIMIT_QUERY_PAGE_WORK ? merged_work : LIMIT_QUERY_PAGE_WORK;
+    page->work_max = choose_work(request, cursor_count);
     page->record_work = RECORD_WORK + STEP_WORK * (program->field_count + program->step_count +
                                                    program->group_count + program->aggregate_count);
     page->entries_max = at_most(asked->limit, LIMIT_SCAN_PAGE_ENTRIES);

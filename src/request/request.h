@@ -126,6 +126,10 @@ struct requests {
     } slow;
     struct snapshots *snapshots;     /* snapshot.h */
     struct count_memos *count_memos; /* count_memo.h */
+    struct {                         /* query_page.c */
+        uint64_t operations;         /* the node's gets and writes, as of the last page */
+        uint64_t short_until_us;     /* until then, pages are short */
+    } query_pace;
     struct access access;            /* set by the owner with access_take */
     /* 0, or the error with which new requests are refused, and its message. The error is
      * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */

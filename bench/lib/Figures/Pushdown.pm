@@ -71,25 +71,29 @@ sub measure_query {
         node => anonymous_of(@{ $cairn->{pids} }) / 2**20 }, number($ms) . ' ms');
 }
 
-# Measures the p99 of one client's gets, alone and while a session repeats a query.
+# Measures the latency of gets, alone and while a session repeats a query.
 sub measure_gets {
     my ($run, $cairn) = @_;
     my @loads = ({ name => 'alone' }, map { { name => "beside the filter on $_->[0]", table => $_->[1] } }
         ["Cairn's table", 'orders'], ['the native table', 'native']);
     $cairn->{preload}->(1000);
-    my $results = in_turn($run, \@loads, [{ name => 'gets' }], sub {
-        my ($load) = @_;
+    my @clients = map { { name => $_ } } 1, 50;
+    my $results = in_turn($run, \@loads, \@clients, sub {
+        my ($load, $clients) = @_;
         my @session = !$load->{table} ? () : spawn("$run->{scratch}/pgbench.log", qw(pgbench -n -T 60 -f),
             write_file("$run->{scratch}/loop.sql", $QUERIES[0]{sql} =~ s/TABLE/$load->{table}/r));
-        my $latency = run_json([@{ $cairn->{cairn} }, qw(bench --clients 1 --keys 1000 --read-share 1),
-            '--warmup', '300ms', '--duration', $run->{smoke} ? '200ms' : '2s'], scratch => $run->{scratch})->{get_latency_us};
+        my $latency = run_json([@{ $cairn->{cairn} }, qw(bench --keys 1000 --read-share 1 --warmup 300ms),
+            '--clients', $clients->{name}, '--duration', $run->{smoke} ? '200ms' : '1500ms'], scratch => $run->{scratch})->{get_latency_us};
         stop_children(@session);
         return ($latency, "p50 $latency->{p50} µs, p99 $latency->{p99} µs");
     });
-    my $of = sub { my ($load, $key) = @_; median(map { $_->{$key} } @{ $results->{ $load->{name} }{gets} }) };
-    return table(1, ['Gets of one client', 'p50, µs', 'p99, µs', 'p99 ÷ alone'], map {
-        [$_->{name}, map { number($_) } $of->($_, 'p50'), $of->($_, 'p99'), $of->($_, 'p99') / $of->($loads[0], 'p99')];
-    } @loads);
+    my @rows;
+    for my $count (map { $_->{name} } @clients) {
+        my $of = sub { my ($load, $key) = @_; median(map { $_->{$key} } @{ $results->{ $load->{name} }{$count} }) };
+        push @rows, map { [$_->{name}, $count, map { number($_) } $of->($_, 'p50'), $of->($_, 'p99'),
+            $of->($_, 'p99') / $of->($loads[0], 'p99')] } @loads;
+    }
+    return table(1, ['Gets', 'Clients', 'p50, µs', 'p99, µs', 'p99 ÷ alone'], @rows);
 }
 
 sub measure {
