@@ -12,6 +12,9 @@
  *   column_default.c  DEFAULT and GENERATED expressions
  *   pushdown.c      which clauses become keys or ranges (planner)
  *   key_set.c       which keys or ranges those are (executor)
+ *   node_plan.c     what the nodes filter, aggregate or rank (planner); node_query.c (executor)
+ *   node_condition.c  expressions -> the fields and steps of such a query
+ *   node_aggregate.c  the nodes' partial aggregates -> PostgreSQL's transition states
  *   estimate.c      how many rows there are; ANALYZE
  *   connection.c    one handle per server and credentials; waiting on the latch; errors
  *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
@@ -32,7 +35,8 @@
  *   conflict.c      ON CONFLICT (key): what an inserted row meets
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique
- *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c guesses one table's columns
+ *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c and import_flat.c guess the columns
+ *   flat_table.c    file tables (CSV, JSON lines, lines); README.md lists the other flat_ files
  *   dump_loss.c     warns of what pg_dump leaves out
  *   copy_freeze.c   accepts COPY … FREEZE
  *   lookahead.c     joins that look keys up by hundreds

@@ -109,6 +109,10 @@ extern void connection_snapshot_close(struct connection *connection,
 extern void connection_load_abandon(struct connection *connection, struct cairn_load *load);
 extern struct cairn_scan *connection_scan_open(struct connection *connection,
                                                const struct cairn_scan_options *options);
+/* `query` may be NULL. */
+extern struct cairn_scan *connection_scan_query(struct connection *connection,
+                                                const struct cairn_scan_options *options,
+                                                const struct cairn_query *query);
 extern int connection_scan_next(struct connection *connection, struct cairn_scan *scan,
                                 struct cairn_entry *entry);
 /* Like connection_scan_next, but returns the status instead of raising an error. An error that the
@@ -117,6 +121,14 @@ extern int connection_scan_next_quiet(struct connection *connection, struct cair
                                       struct cairn_entry *entry);
 /* Does nothing if the process is exiting from inside a library call. */
 extern void connection_scan_close(struct connection *connection, struct cairn_scan *scan);
+/* These read the large value whose reference is in `from`, and raise an error if that fails. A read
+ * returns less than `size` only at the end. Closing accepts NULL, and does nothing if the process is
+ * exiting from inside a library call. */
+extern struct cairn_content *connection_content_open(struct connection *connection,
+                                                     const struct cairn_result *from);
+extern int connection_content_read(struct connection *connection, struct cairn_content *content,
+                                   uint64 offset, char *out, int size);
+extern void connection_content_close(struct connection *connection, struct cairn_content *content);
 /* Returns the status of cairn_watch_next and never raises an error. */
 extern int connection_watch_next(struct connection *connection, struct cairn_watch *watch,
                                  struct cairn_change *change, int timeout_ms);
