@@ -29,6 +29,11 @@ static bool is_keyless(const struct mount *mount, const struct inode *inode)
     return inode->parent == NULL && mount->mapping.prefix_size == 0;
 }
 
+static bool is_open(const struct inode *inode)
+{
+    return inode->data != NULL || inode->drafts != NULL;
+}
+
 /* --- Reading */
 
 static void refresh_again(struct op *op, int error)
@@ -54,9 +59,9 @@ static void conclude(struct op *op, struct refresh *self, int error)
         op->awaited = self;
         return;
     }
-    bool is_stale = now_us < inode->stale_until_us && (inode->is_directory || is_missing);
+    bool is_stale = now_us < inode->stale_until_us && (!is_open(inode) || is_missing);
     if ((error == 0 || is_missing) && is_stale) {
-        if (inode->is_directory && op_is_retry(op, inode->number)) {
+        if ((inode->is_directory || !is_missing) && op_is_retry(op, inode->number)) {
             op_sleep(op, inode->stale_until_us - now_us, refresh_again);
             op->awaited = self;
             return;
@@ -95,7 +100,7 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step)
 {
     struct mount *mount = op->mount;
     struct inode *inode = refresh->inode;
-    bool is_followed = inode->id != 0 && (inode->is_directory || inode->references > 0 ||
+    bool is_followed = inode->id != 0 && (inode->is_directory || is_open(inode) ||
                                           inode->is_apart || inode->parent == mount->inodes.linked);
     refresh->refreshed = step;
     op->awaited = refresh;

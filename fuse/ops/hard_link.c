@@ -56,7 +56,7 @@ static int link_errno(int status)
         return EPERM;
     case CAIRN_LIMIT:
         return EMLINK;
-    case CAIRN_CONDITION_FAILED: /* the directory has moved: the kernel tries again */
+    case CAIRN_CONDITION_FAILED: /* the directory or the file has moved: the kernel tries again */
         return ESTALE;
     default:
         return data_errno(status);
@@ -84,7 +84,7 @@ static void link_send(struct op *op, int error)
     struct link *self = OP_STATE(struct link, op);
     const struct mapping_target *name = &self->name.found.target;
     struct mapping_target file, marker;
-    struct cairn_check check;
+    struct cairn_check checks[2];
     error = error != 0 ? error : name_check_new(&self->name, op->mount, false);
     error = error != 0 ? error : inode_key(&op->mount->inodes, self->file.inode, &file);
     if (error == 0 && name->key[name->key_size - 1] == '/') {
@@ -97,13 +97,20 @@ static void link_send(struct op *op, int error)
         op_fail(op, error);
         return;
     }
+    const struct inode *inode = self->file.inode;
+    size_t count = name_check_directory(&self->name, op->mount, checks, &marker);
+    if (file_is_open(inode) && inode->meta.id != 0) { /* it may have been followed to this key */
+        checks[count++] = (struct cairn_check){
+            .key = file.key, .key_size = file.key_size, .condition = CAIRN_IF_ID, .id = inode->id
+        };
+    }
     struct cairn_linking linking = {
         .key = file.key,
         .key_size = file.key_size,
         .name = name->key,
         .name_size = name->key_size,
-        .checks = &check,
-        .check_count = name_check_directory(&self->name, op->mount, &check, &marker),
+        .checks = checks,
+        .check_count = count,
         .timeout_ms = op_left_ms(op),
     };
     op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
