@@ -166,7 +166,7 @@ static void set_path(struct inode_table *table, struct inode *inode, const char 
     inode->path = path;
     inode->path_size = size;
     inode->name = path + start;
-    inode->meta.version = inode->pages_version = 0; /* versions of different keys are unrelated */
+    inode->meta.version = 0; /* versions of different keys are unrelated */
     LIST_FOR(link, &inode->children)
     {
         struct inode *child = container_of(link, struct inode, sibling);

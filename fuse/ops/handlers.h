@@ -6,6 +6,10 @@
 
 /* lookup.c */
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
+/* For the name that a rename or rmdir is about to remove. Sets name->known from the caller's last
+ * lookup, in case that inode has been followed elsewhere since. */
+struct name;
+void lookup_recall(struct op *op, struct name *name);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 

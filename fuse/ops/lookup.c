@@ -1,6 +1,8 @@
 /* LOOKUP and FORGET. */
 #include <errno.h>
+#include <string.h>
 
+#include "base/hash.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_name.h"
@@ -25,10 +27,28 @@ static struct last_lookup *last_lookup(const struct op *op)
     return &op->mount->last_lookups[(unsigned)fuse_req_ctx(op->request)->pid % LAST_LOOKUPS];
 }
 
+static uint64_t hash_name(const struct name *name)
+{
+    return hash_bytes(name->text, strlen(name->text)) + name->directory->number;
+}
+
+void lookup_recall(struct op *op, struct name *name)
+{
+    struct last_lookup *last = last_lookup(op);
+    if (last->thread == fuse_req_ctx(op->request)->pid) {
+        if (name->known == 0 && last->name_hash == hash_name(name) &&
+            op->started_us < last->us + HELD_US) {
+            name->known = last->number;
+        }
+        last->number = 0;
+    }
+}
+
 static void lookup_reply(struct op *op, struct inode *inode)
 {
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    *last_lookup(op) = (struct last_lookup){ caller, inode->number, inode->turn, clock_now_us() };
+    *last_lookup(op) = (struct last_lookup){ caller, inode->number, inode->turn, clock_now_us(),
+                                             hash_name(&OP_STATE(struct lookup, op)->name) };
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(op->mount, inode, caller, &meta);
     reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);

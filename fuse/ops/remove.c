@@ -272,6 +272,7 @@ void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
     if (error != 0) {
         op_fail(&self->op, error);
     } else {
+        lookup_recall(&self->op, &self->name);
         const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
         self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);
         op_find_name(&self->op, &self->name, rmdir_found);

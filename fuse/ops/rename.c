@@ -191,7 +191,6 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     move_inode(op->mount, &self->from, &self->to);
     correct_kernel(op->mount, &self->from, false);
     correct_kernel(op->mount, &self->to, !is_exchange(self));
-    op->mount->last_lookups[(unsigned)fuse_req_ctx(op->request)->pid % LAST_LOOKUPS].number = 0;
     parent_left(op->mount, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory);
@@ -549,6 +548,9 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
     const struct mapping_target *target = &self->to.name.found.target;
     self->flags = flags;
     int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
+    if (error == 0) {
+        lookup_recall(&self->op, &self->to.name);
+    }
     const struct inode *known = inode_find(&self->op.mount->inodes, self->to.name.known);
     self->had_unstored =
         known != NULL && known->is_directory && file_has_unstored_below(self->op.mount, known);
