@@ -14,6 +14,7 @@
 #include "fake_cairn.h"
 #include "fuse/file/data.h"
 #include "fuse/file/ranges.h"
+#include "fuse/file/writeback.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/spill.h"
 
@@ -45,6 +46,7 @@ static int tear_down(void **state)
     cairn_close(world->other);
     assert_int_equal(world->mount.pool.budget.bytes, 0);
     inode_table_fini(&world->mount.inodes);
+    free(world->mount.cache); /* it was never enabled, so it holds nothing */
     free(world);
     return 0;
 }
@@ -561,6 +563,20 @@ static void test_readers_follow_a_renamed_log(void **state)
     assert_bytes(world->data, "1\n2\n3\n");
 }
 
+static void test_idle_files_are_located_every_minute(void **state)
+{
+    struct world *world = *state;
+    hold(world, "log", "1\n");
+    rename_theirs(world, "log", "log.1", true);
+    writeback_tick(&world->mount, clock_now_us() + 30000000);
+    assert_int_equal(fake_cairn_pending(world->cairn), 0);
+    writeback_tick(&world->mount, clock_now_us() + 60000000);
+    while (fake_cairn_pending(world->cairn) > 0) {
+        cairn_step(world->cairn);
+    }
+    assert_string_equal(world->data->inode->path, "log.1");
+}
+
 /* --- Races */
 
 static void append_theirs(void *ctx, const struct cairn_request *request)
@@ -1011,6 +1027,7 @@ int main(void)
         TEST(test_a_copy_gets_no_lines),
         TEST(test_a_failed_attempt_to_follow_loses_no_lines),
         TEST(test_readers_follow_a_renamed_log),
+        TEST(test_idle_files_are_located_every_minute),
         TEST(test_an_append_that_loses_the_race_is_repeated),
         TEST(test_a_changed_file_that_another_changed_is_stale),
         TEST(test_a_changed_file_whose_mode_another_set),
