@@ -86,6 +86,15 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     is($wrong, 0, 'whoever opens a file reads what others have just stored');
 }
 
+# The kernel's pages stay with the inode when another host changes a file and then renames it.
+{
+    write_bytes($m->path('d/before'), 'old');
+    read_bytes($n->path('d/before')) for 1 .. 3;
+    write_bytes($m->path('d/before'), 'new', POSIX::O_WRONLY);
+    rename $m->path('d/before'), $m->path('d/after') or die "rename: $!";
+    is(read_bytes($n->path('d/after')), 'new', 'a file that was changed and renamed is read anew');
+}
+
 # A file that is open on this host keeps its inode, and the kernel may still find that inode by the
 # name.
 {

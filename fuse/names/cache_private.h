@@ -10,7 +10,7 @@
 #include "values.h"
 
 enum {
-    CACHE_NAMES_MAX = 131072, /* about 50 MiB; beyond it the least recently used are evicted */
+    CACHE_NAMES_MAX = 131072, /* about 70 MiB; beyond it the least recently used are evicted */
     CACHE_CHANGED_SLOTS = 64,
 };
 

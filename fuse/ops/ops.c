@@ -1,14 +1,4 @@
-/* The kernel's operations: the table, looking up, and what fits nowhere else.
- *
- * Every attribute and every name is asked for afresh, unless it is kept (kept.c): the kernel is given zero timeouts. Three
- * moments are bridged, because otherwise one stat(2) would cost two round trips, and `ls -l` one
- * for each name: what a lookup has read of a file answers the getattr that follows it within 10 ms;
- * what a listing has read of it answers one lookup within 100 ms; what is known of a directory is
- * good for 100 ms, and only of that the kernel is told a timeout (op_told_s): else each step of a path costs two questions to this process. open() always asks, and
- * what it hears counts from then on, for fstat until the file is read.
- *
- * Thread: one. Locks: none.
- */
+/* The table of handlers, and the features that the mount agrees with the kernel. */
 #include "fuse/op/op.h"
 #include "fuse/ops/tick.h"
 
