@@ -265,8 +265,24 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
     my @lines = split /\n/, read_bytes("$there/calm/log");
     is(join(' ', @lines), join(' ', 0 .. $#lines), 'and no line is missing between');
     is(sh('ls'), "calm\n", 'the old folder is gone');
+
+    # The same with a writer that never walks the path again.
+    $writer = in_child(sub {
+        sysopen my $log, "$there/calm/synced", POSIX::O_WRONLY() | POSIX::O_CREAT() | POSIX::O_APPEND() or return 1;
+        for (my $i = 0; $i < 20000; $i++) {
+            syswrite $log, "$i\n" and $log->sync or return 2;
+            return 0 if $i % 50 == 49 && -e "$there/still";
+        }
+        return 3;
+    });
+    wait_until('the log to be written', sub { -s "$root/calm/synced" });
+    ok(rename("$root/calm", "$root/still"), 'so is one with a descriptor that syncs all the time') or diag $!;
+    waitpid $writer, 0;
+    is($?, 0, 'its writer goes on');
+    @lines = split /\n/, read_bytes("$root/still/synced");
+    is(join(' ', @lines), join(' ', 0 .. $#lines), 'and loses no line');
     # Removing 3,000 files with rm can take over a minute on a busy machine.
-    $cluster->cairn('del', '--prefix', 'calm/');
+    $cluster->cairn('del', '--prefix', 'still/');
 }
 
 # --- Many files, and too many

@@ -32,6 +32,8 @@
 
 enum {
     ATTEMPTS_MAX = 64,             /* then EBUSY */
+    YIELDS_MAX = 300,
+    YIELD_US = 10 * 1000,
     GUESSES_MAX = 8,               /* of the version to replace; then the id is the condition */
     WRITTEN_LATELY_US = 10 * 1000, /* the time of the commit will do as the time of the write */
 };
@@ -415,6 +417,11 @@ static void rival_read(void *arg, struct cairn_result *result)
         read_rival(data); /* moved, or written to, since the request */
     } else if (data->is_created) {
         meet_first_creator(data, result);
+    } else if (data_is_found(data, result) && task->yields++ < YIELDS_MAX &&
+               meta_asks_to_yield(&result->meta, clock_wall_us(data->mount))) {
+        task->yields_until_us = clock_now_us() + YIELD_US; /* another mount is renaming the file */
+        data->mount->pool.due_us = 0;
+        mount_tick_at(data->mount, 0);
     } else if (data_is_found(data, result)) {
         meet_version(data, result);
     } else if (!task->is_gone) {
@@ -426,6 +433,13 @@ static void rival_read(void *arg, struct cairn_result *result)
         task->is_gone = false;
         meet_nothing(data);
     }
+}
+
+void commit_resume(struct data *data)
+{
+    data->task->yields_until_us = 0;
+    data->task->attempts = 0;
+    read_rival(data);
 }
 
 static void read_rival(struct data *data)

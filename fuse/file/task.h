@@ -14,6 +14,8 @@ struct task {
     bool has_moved;    /* the file was found under another key */
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
+    uint64_t yields_until_us; /* monotonic: commit_resume is due then; or 0 */
+    unsigned yields;
     /* A put in flight. */
     bool is_sending;
     struct buffer_digest sent;
@@ -59,6 +61,7 @@ void changes_clear(struct changes *changes);
 
 void load_start(struct data *data);
 void commit_start(struct data *data);
+void commit_resume(struct data *data);
 
 /* --- pause.c */
 

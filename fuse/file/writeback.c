@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "description.h"
 #include "fuse/names/locate.h"
+#include "task.h"
 
 enum {
     STORE_AFTER_US = 5 * 1000 * 1000,
@@ -103,6 +104,12 @@ static void start_check(struct data *data)
 static void commit_if_due(struct data *data, uint64_t now_us)
 {
     struct data_pool *pool = &data->mount->pool;
+    uint64_t resume_us = data->task != NULL ? data->task->yields_until_us : 0;
+    if (resume_us > now_us) {
+        pool->due_us = resume_us < pool->due_us ? resume_us : pool->due_us;
+    } else if (resume_us != 0) {
+        commit_resume(data);
+    }
     if (data->due_us > now_us) {
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "fsformat/xattr_list.h"
 #include "meta.h"
 
@@ -34,6 +35,7 @@ void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual
 struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *directory, mode_t mode)
 {
     const struct fuse_ctx *caller = fuse_req_ctx(request);
+    CHECK(directory != NULL);
     struct stat parent; /* current, since the kernel has just checked its permissions */
     mount_stat(mount_of(request), directory, &directory->meta, &parent);
     bool is_inherited = parent.st_mode & S_ISGID;

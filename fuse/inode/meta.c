@@ -44,9 +44,9 @@ uint64_t meta_mtime_us(const struct cairn_meta *meta)
     return us != 0 ? us : meta->time_us;
 }
 
-uint64_t meta_yield_mark(const struct cairn_meta *marker)
+uint64_t meta_yield_mark(const struct cairn_meta *meta)
 {
-    return meta_mtime_us(marker) ^ (uint64_t)1 << 62;
+    return meta_mtime_us(meta) ^ (uint64_t)1 << 62;
 }
 
 bool meta_asks_to_yield(const struct cairn_meta *meta, uint64_t wall_us)

@@ -12,10 +12,12 @@
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/op_request.h"
+#include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 
 /* Other hosts know no id of an implicit directory, so each of its records gets a note. */
 enum { IMPLICIT_NOTES_MAX = 1024 };
+enum { BUSY_US = 100 * 1000 }; /* a file that was written so shortly before the rename, or since */
 
 struct tree_item {
     struct cairn_meta meta; /* version 0: a marker that does not exist yet */
@@ -154,10 +156,13 @@ void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
 {
     struct cairn_request *writes = calloc(tree->count + 1, sizeof *writes);
+    uint64_t started_us = clock_wall_us(op->mount) - (clock_now_us() - op->started_us);
     size_t count = 0;
     for (size_t i = 0; writes != NULL && i < tree->count; i++) {
         const struct tree_item *item = tree->items[i];
-        if (key_is_marker(&item->meta) && item->meta.version != 0) {
+        bool is_busy = item->meta.id != 0 && !meta_is_name(&item->meta) &&
+                       item->meta.time_us + BUSY_US > started_us;
+        if ((key_is_marker(&item->meta) || is_busy) && item->meta.version != 0) {
             writes[count++] = (struct cairn_request){
                 .verb = CAIRN_SETATTR,
                 .key = item->bytes,
@@ -337,7 +342,7 @@ int plan_init(struct plan *plan, const struct mount *mount, const struct tree *f
         .mount = mount,
         .writes = calloc(2 * count + PLAN_SPARE_WRITES, sizeof *plan->writes),
         .moves = calloc(count + 1, sizeof *plan->moves),
-        .replaced = calloc(is_exchange ? 2 * count : 1, sizeof *plan->replaced),
+        .replaced = calloc(is_exchange ? 2 * count + 1 : 1, sizeof *plan->replaced),
         .keys = malloc(from->count * from_longest + to->count * to_longest + 1),
     };
     plan->next_key = plan->keys;
@@ -352,6 +357,7 @@ int plan_init(struct plan *plan, const struct mount *mount, const struct tree *f
         const struct tree_item *a = i < from->count ? from->items[i] : NULL;
         const struct tree_item *b = j < to->count ? to->items[j] : NULL;
         int order = compare(from, a, to, b);
+        CHECK((order > 0 || a != NULL) && (order < 0 || b != NULL));
         i += order <= 0;
         j += order >= 0;
         if (order < 0) {

@@ -30,7 +30,7 @@ int tree_add_value(struct tree *tree, const struct cairn_meta *meta, const void 
  * `is_absent`, nothing is read and the range requires that there are no keys. */
 void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step);
 
-/* Asks other mounts to stay out of the tree's directories (meta_yield_mark). */
+/* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark). */
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome);
 
 struct plan {
