@@ -79,7 +79,7 @@ struct mount {
     /* The inode that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
-        uint64_t number, turn, us, name_hash;
+        uint64_t number, us, name_hash;
     } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;
 };

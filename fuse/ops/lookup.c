@@ -47,7 +47,7 @@ void lookup_recall(struct op *op, struct name *name)
 static void lookup_reply(struct op *op, struct inode *inode)
 {
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    *last_lookup(op) = (struct last_lookup){ caller, inode->number, inode->turn, clock_now_us(),
+    *last_lookup(op) = (struct last_lookup){ caller, inode->number, clock_now_us(),
                                              hash_name(&OP_STATE(struct lookup, op)->name) };
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(op->mount, inode, caller, &meta);
@@ -75,7 +75,7 @@ static bool is_refused(struct lookup *self, const struct inode *inode)
     struct last_lookup *last = last_lookup(op);
     pid_t caller = fuse_req_ctx(op->request)->pid;
     bool is_held = last->thread == caller && last->number == inode->number &&
-                   last->turn != inode->turn && op->started_us < last->us + HELD_US;
+                   last->name_hash != hash_name(&self->name) && op->started_us < last->us + HELD_US;
     bool may_be_cached = op->started_us < inode->stale_until_us && !op_is_retry(op, 0) &&
                          !repeat_is_due(op->mount, caller);
     if ((!is_held && !may_be_cached) || name_is_link(&self->name)) {
@@ -98,7 +98,9 @@ static void lookup_fail(struct lookup *self, int error)
     if (known != NULL && known->is_directory && known->id != 0 && known->turn <= self->name.turn) {
         inode_displace(table, known); /* the kernel drops its dentry too */
     }
-    last_lookup(&self->op)->number = 0;
+    if (last_lookup(&self->op)->name_hash == hash_name(&self->name)) {
+        last_lookup(&self->op)->number = 0;
+    }
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
                                                    &self->name.found.target);
