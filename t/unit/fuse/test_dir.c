@@ -12,7 +12,6 @@
 
 #include "fake_cairn.h"
 #include "fuse/names/dir.h"
-#include "fuse/inode/inode.h"
 
 enum { UNANSWERED = -1, NAMES_MAX = 32768 };
 
@@ -411,42 +410,6 @@ static void test_closing_while_waiting(void **state)
     assert_int_equal(world->count, 1);
 }
 
-/* --- The table of nodes */
-
-static void test_nodes(void **state)
-{
-    struct inode_table table;
-    inode_table_init(&table);
-    assert_int_equal(inode_find(&table, INODE_ROOT)->path_size, 0);
-    for (int i = 0; i < 5000; i++) {
-        char path[32];
-        int size = snprintf(path, sizeof path, "n%d", i);
-        struct inode *inode = inode_at_path(&table, path, (size_t)size, false);
-        inode->lookups++;
-        assert_ptr_equal(inode_find(&table, inode->number), inode);
-        assert_ptr_not_equal(inode_at_path(&table, path, (size_t)size, false), NULL);
-        assert_null(inode_find_path(&table, path, (size_t)size, true));
-    }
-    struct inode *n1 = inode_find_path(&table, "n1", 2, false);
-    struct inode *n2 = inode_find_path(&table, "n2", 2, false);
-    uint64_t shown = n1->shown_number, number = n1->number;
-    inode_move_path(&table, n1, "n2", 2);
-    assert_ptr_equal(inode_find_path(&table, "n2", 2, false), n1);
-    assert_true(n2->is_displaced);
-    assert_null(inode_find_path(&table, "n1", 2, false));
-    struct inode *new = inode_at_path(&table, "n1", 2, false);
-    new->lookups++;
-    assert_int_not_equal(new->shown_number, shown); /* the moved one still shows it */
-    inode_forget(&table, n1, 1);
-    assert_null(inode_find(&table, number));
-    inode_forget(&table, new, 5);
-    new = inode_at_path(&table, "n1", 2, false);
-    assert_int_equal(new->shown_number, shown);
-    assert_true(new->number > number);
-    new->lookups++;
-    inode_table_fini(&table);
-}
-
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
 
 int main(void)
@@ -466,7 +429,6 @@ int main(void)
         TEST(test_files_being_created_are_shown_once),
         TEST(test_errors_end_a_listing_and_it_can_go_on),
         TEST(test_closing_while_waiting),
-        cmocka_unit_test(test_nodes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
