@@ -440,6 +440,11 @@ bool core_cache_is_absent(struct core_cache *cache, struct span path, uint64_t n
     if (!directory || parent.size == path.size) {
         return false;
     }
+    /* Under a partial lease, the listing omitted the names that the user may not read. */
+    if (covered_until(cache, directory, CACHE_LEASE_DIRECTORY, directory->complete,
+                      CAIRN_KEEP_WRITTEN, now_us) == 0) {
+        return false;
+    }
     struct span component = span_of(path.data + parent.size, path.size - parent.size);
     const struct cache_name *name = child_of(cache, directory, component, false);
     return !name || name->exists == 0;
