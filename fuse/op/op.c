@@ -109,6 +109,7 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     op->finish = finish;
     op->mount = mount_of(request);
     op->request = request;
+    op->thread = fuse_req_ctx(request)->pid;
     op->link = &op->mount->ops;
     op->next = op->mount->ops;
     if (op->next != NULL) {
@@ -151,20 +152,30 @@ void op_expect_retry(struct op *op, uint64_t number)
 {
     struct mount *mount = op->mount;
     mount->refusals[mount->refusal_next++ % REFUSALS_MAX] =
-        (struct refusal){ fuse_req_ctx(op->request)->pid, number, clock_now_us() + RETRY_US };
+        (struct refusal){ op->thread, number, clock_now_us() + RETRY_US };
+    op->expects_retry = true;
 }
 
 bool op_is_retry(struct op *op, uint64_t number)
 {
     for (size_t i = 0; i < REFUSALS_MAX; i++) {
         struct refusal *refusal = &op->mount->refusals[i];
-        if (refusal->thread == fuse_req_ctx(op->request)->pid &&
+        if (refusal->thread == op->thread &&
             op->started_us < refusal->until_us && (number == 0 || refusal->number == number)) {
             refusal->number = number != 0 ? 0 : refusal->number; /* a retry comes only once */
             return true;
         }
     }
     return false;
+}
+
+void op_end_retry(struct op *op)
+{
+    for (size_t i = 0; i < REFUSALS_MAX && !op->expects_retry; i++) {
+        if (op->mount->refusals[i].thread == op->thread) {
+            op->mount->refusals[i].until_us = 0;
+        }
+    }
 }
 
 /* --- Waiting */

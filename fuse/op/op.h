@@ -54,6 +54,8 @@ struct op {
     enum op_until until;
     /* Private. */
     struct op *next, **link;
+    pid_t thread;
+    bool expects_retry;
     struct op_queue *queue;
     struct op *next_queued;
     uint64_t check_us; /* when to check again whether an interrupted caller is being killed; or 0 */
@@ -92,9 +94,11 @@ void op_queue_wake(struct op_queue *queue);
 
 /* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
  * the caller gets ESTALE for an inode. op_is_retry tells whether it got one within the last second,
- * for that inode or, with `number` 0, for any. The end of a system call cannot be seen. */
+ * for that inode or, with `number` 0, for any. op_end_retry is for the finish hook of a request
+ * that is the last one of its system call. */
 void op_expect_retry(struct op *op, uint64_t number);
 bool op_is_retry(struct op *op, uint64_t number);
+void op_end_retry(struct op *op);
 
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);

@@ -25,6 +25,7 @@ struct link {
 
 static void link_finish(struct op *op)
 {
+    op_end_retry(op);
     struct link *self = OP_STATE(struct link, op);
     file_resume(op->mount, &self->pause);
     refresh_fini(&self->file);

@@ -30,6 +30,7 @@ struct make {
 
 static void make_finish(struct op *op)
 {
+    op_end_retry(op);
     name_fini(&OP_STATE(struct make, op)->name);
 }
 

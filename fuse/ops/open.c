@@ -62,6 +62,7 @@ struct open {
 
 static void open_finish(struct op *op)
 {
+    op_end_retry(op);
     data_close(OP_STATE(struct open, op)->data);
 }
 

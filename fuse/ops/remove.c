@@ -36,6 +36,7 @@ static void release(struct removal *self)
 
 static void removal_finish(struct op *op)
 {
+    op_end_retry(op);
     struct removal *self = OP_STATE(struct removal, op);
     release(self);
     name_fini(&self->name);

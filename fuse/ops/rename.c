@@ -79,6 +79,7 @@ static void side_fini(struct side *side, struct mount *mount)
 
 static void rename_finish(struct op *op)
 {
+    op_end_retry(op);
     struct rename *self = OP_STATE(struct rename, op);
     release_found(self);
     side_fini(&self->from, op->mount);
