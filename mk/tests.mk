@@ -6,7 +6,7 @@ numbered = $(foreach number,$(1),$(wildcard t/$(number)_*.t))
 # What `make check` runs, longest first so that the jobs end together: released data (910), SQL (6xx),
 # TLS (152, 155), the mount (500), HTTP and gRPC (7xx), fixed seeds (05x), one value through several
 # interfaces (130), a cluster (100), the command line (010, 131), layers and documentation (00x).
-QUICK_TESTS := $(call numbered,910 600 152 500 700 050 130 100 131 610 730 001 010 155 720 051 002 003) \
+QUICK_TESTS := $(call numbered,910 600 152 500 700 050 054 130 100 131 610 730 001 010 155 720 051 002 003) \
                $(UNIT_TESTS)
 
 # Tests that use every core by themselves. They run one at a time.

@@ -88,7 +88,7 @@ static bool read_lines(struct log_state *log, struct actor *actor, const char *p
                      actor->process.pid, at, path);
             return false;
         }
-        if (seen[number] && log->lines[number].acknowledged_us != 0) {
+        if (seen[number]) {
             run_fail(actor->run, "log: pid %d read line %u twice, again in %s", actor->process.pid,
                      number, path);
         }

@@ -148,11 +148,23 @@ static void visit_list(struct visit *visit)
     }
 }
 
+/* Lists one directory of /top after the other, which makes the mount prefetch the tree. */
+static void visit_tree(const struct visit *first)
+{
+    for (int i = 0; i < TOP_NAMES; i++) {
+        struct visit visit = *first;
+        go_through_top(&visit, i);
+        visit_list(&visit);
+    }
+}
+
 static void visit_look(struct visit *visit)
 {
     uint64_t draw = random_below(&visit->actor->random, 10);
     bool is_file = visit->kind == GROUP_SPOOL || visit->kind == GROUP_REWRITE;
-    if (draw < 2) {
+    if (draw < 1 && visit->top_name >= 0) {
+        visit_tree(visit);
+    } else if (draw < 2) {
         visit_list(visit);
     } else if (draw < 6 && is_file) {
         visit_read(visit);
