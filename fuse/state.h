@@ -73,7 +73,7 @@ struct mount {
     /* Threads that were told to look a name up again (op/op.c). */
     struct refusal {
         pid_t thread;
-        uint64_t number, until_us;
+        uint64_t turn, until_us;
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     /* The inode that each thread has looked up last (lookup.c). */

@@ -61,12 +61,12 @@ static void conclude(struct op *op, struct refresh *self, int error)
     }
     bool is_stale = now_us < inode->stale_until_us && (!is_open(inode) || is_missing);
     if ((error == 0 || is_missing) && is_stale) {
-        if ((inode->is_directory || !is_missing) && op_is_retry(op, inode->number)) {
+        if ((inode->is_directory || !is_missing) && op_is_retry(op, inode->turn)) {
             op_sleep(op, inode->stale_until_us - now_us, refresh_again);
             op->awaited = self;
             return;
         }
-        op_expect_retry(op, inode->number);
+        op_expect_retry(op, inode->turn);
         self->is_refused = true;
         error = ESTALE;
     }
@@ -104,8 +104,10 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step)
                                           inode->is_apart || inode->parent == mount->inodes.linked);
     refresh->refreshed = step;
     op->awaited = refresh;
-    if (is_keyless(mount, inode) || (inode->is_detached && !inode->is_apart)) {
-        step(op, inode->is_detached ? ENOENT : 0);
+    if (is_keyless(mount, inode)) {
+        step(op, 0);
+    } else if (inode->is_detached && !inode->is_apart) {
+        conclude(op, refresh, ENOENT);
     } else if (is_followed) {
         op_locate(op, &refresh->name.locate, inode, located);
     } else if (inode->is_displaced) {

@@ -148,21 +148,21 @@ void op_fail(struct op *op, int error)
     op_free(op);
 }
 
-void op_expect_retry(struct op *op, uint64_t number)
+void op_expect_retry(struct op *op, uint64_t turn)
 {
     struct mount *mount = op->mount;
     mount->refusals[mount->refusal_next++ % REFUSALS_MAX] =
-        (struct refusal){ op->thread, number, clock_now_us() + RETRY_US };
+        (struct refusal){ op->thread, turn, clock_now_us() + RETRY_US };
     op->expects_retry = true;
 }
 
-bool op_is_retry(struct op *op, uint64_t number)
+bool op_is_retry(struct op *op, uint64_t turn)
 {
     for (size_t i = 0; i < REFUSALS_MAX; i++) {
         struct refusal *refusal = &op->mount->refusals[i];
         if (refusal->thread == op->thread &&
-            op->started_us < refusal->until_us && (number == 0 || refusal->number == number)) {
-            refusal->number = number != 0 ? 0 : refusal->number; /* a retry comes only once */
+            op->started_us < refusal->until_us && (turn == 0 || refusal->turn == turn)) {
+            refusal->turn = turn != 0 ? 0 : refusal->turn; /* a retry comes only once */
             return true;
         }
     }

@@ -93,11 +93,11 @@ void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, o
 void op_queue_wake(struct op_queue *queue);
 
 /* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
- * the caller gets ESTALE for an inode. op_is_retry tells whether it got one within the last second,
- * for that inode or, with `number` 0, for any. op_end_retry is for the finish hook of a request
- * that is the last one of its system call. */
-void op_expect_retry(struct op *op, uint64_t number);
-bool op_is_retry(struct op *op, uint64_t number);
+ * the caller gets ESTALE for an inode under one name (inode->turn). op_is_retry tells whether it got
+ * one within the last second, for that or, with `turn` 0, for anything. op_end_retry is for the
+ * finish hook of a request that is the last one of its system call. */
+void op_expect_retry(struct op *op, uint64_t turn);
+bool op_is_retry(struct op *op, uint64_t turn);
 void op_end_retry(struct op *op);
 
 /* The timeout for the operation's next request. */

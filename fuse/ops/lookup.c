@@ -82,7 +82,7 @@ static bool is_refused(struct lookup *self, const struct inode *inode)
         return false;
     }
     if (self->name.known == 0 || self->name.known == inode->number) {
-        op_expect_retry(op, inode->is_directory ? 0 : inode->number); /* for its GETATTR */
+        op_expect_retry(op, inode->is_directory ? 0 : inode->turn); /* for its GETATTR */
         last->number = 0;
     }
     return true;

@@ -130,6 +130,7 @@ void file_removed(struct mount *mount, struct file_keep *keep, struct inode *ino
     struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
     if (inode != NULL) {
         inode_detach(&mount->inodes, inode);
+        inode->told_until_us = 0; /* the kernel drops the name itself */
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;
         }

@@ -195,6 +195,7 @@ static void rmdir_gone(struct removal *self)
     if (self->inode != NULL) {
         mount_set_virtual(mount, self->inode, false);
         inode_detach(&mount->inodes, self->inode);
+        self->inode->told_until_us = 0; /* the kernel drops the name itself */
     }
     struct inode *mistaken = name_mistaken(&self->name, mount, self->inode);
     if (mistaken != NULL) {

@@ -88,7 +88,7 @@ struct cairn {
     unsigned delay_ms;
     unsigned fail_skip, fail_count;
     int fail_code;
-    bool fail_applied, refuses_transactions;
+    bool fail_applied;
     void (*hook)(void *ctx, const struct cairn_request *request);
     void *hook_ctx;
     struct fake_cairn_counts counts;
@@ -965,7 +965,6 @@ static void pending_finish_transaction(struct cairn *cairn, struct pending *pend
     cairn->counts.transactions++;
     outcome.status = pending->is_cancelled           ? CAIRN_CANCELLED
                      : pending->is_timed_out         ? CAIRN_TIMEOUT
-                     : cairn->refuses_transactions   ? CAIRN_UNSUPPORTED
                      : fails && !cairn->fail_applied ? cairn->fail_code
                                                      : 0;
     for (size_t i = 0; i < pending->count && outcome.status == 0; i++) {
@@ -1028,8 +1027,7 @@ static void pending_finish(struct cairn *cairn, struct pending *pending)
     } else if (pending->done_transaction != NULL) {
         pending_finish_transaction(cairn, pending);
     } else if (pending->checked != NULL) {
-        int status = cairn->refuses_transactions ? CAIRN_UNSUPPORTED : 0;
-        pending->checked(pending->arg, pending->is_cancelled ? CAIRN_CANCELLED : status);
+        pending->checked(pending->arg, pending->is_cancelled ? CAIRN_CANCELLED : 0);
     } else if (pending->is_snapshot) {
         struct cairn_result result = { .status = pending->is_cancelled ? CAIRN_CANCELLED : 0,
                                        .meta.version = SNAPSHOT_ID };
@@ -1275,11 +1273,6 @@ void fake_cairn_hook(struct cairn *cairn,
 {
     cairn->hook = hook;
     cairn->hook_ctx = ctx;
-}
-
-void fake_cairn_refuse_transactions(struct cairn *cairn)
-{
-    cairn->refuses_transactions = true;
 }
 
 void fake_cairn_counts(const struct cairn *cairn, struct fake_cairn_counts *out)

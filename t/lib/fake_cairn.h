@@ -19,8 +19,6 @@ void fake_cairn_delay_ms(struct cairn *cairn, unsigned delay_ms);
 void fake_cairn_hook(struct cairn *cairn,
                      void (*hook)(void *ctx, const struct cairn_request *request), void *ctx);
 
-/* As a cluster in which not all nodes know transactions yet, nor file ids. */
-void fake_cairn_refuse_transactions(struct cairn *cairn);
 
 struct fake_cairn_counts {
     uint64_t gets, get_metas, puts, deletes, setattrs, transactions, scan_pages, scan_entries, follows;
