@@ -4,7 +4,8 @@
 # faults and then while nodes are killed. The simulator's checker verifies their combined history.
 #
 # Each client that uses files has its own mount, as if on its own host. Clients that share a mount
-# may see a new value before others do, as on a local disk, but they see only whole values.
+# may see a new value before others do, as on a local disk, and they may see a new file while it is
+# still empty. Everything else that anybody reads is a whole value.
 #
 # SEED=n repeats the same operations, and FAULTS_SECONDS=n sets the duration of each part.
 use strict;

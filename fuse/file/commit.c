@@ -31,7 +31,7 @@
 #include "fuse/op/errors.h"
 
 enum {
-    ATTEMPTS_MAX = 64,             /* then EBUSY */
+    ATTEMPTS_MAX = 64, /* then EBUSY */
     YIELDS_MAX = 300,
     YIELD_US = 10 * 1000,
     GUESSES_MAX = 8,               /* of the version to replace; then the id is the condition */
@@ -175,6 +175,10 @@ static void send(struct data *data)
     struct task *task = data->task;
     struct cairn_content *content = data->buffer.content;
     uint64_t ancestors[INODE_DEPTH_MAX];
+    if (task->was_replaced) {
+        task_end(data, 0); /* the changes are superseded, and their replacement is not whole yet */
+        return;
+    }
     if (!data_is_dirty(data) || data->torn_error != 0 || ++task->attempts > ATTEMPTS_MAX) {
         task_end(data, !data_is_dirty(data) ? 0 : data->torn_error != 0 ? data->torn_error : EBUSY);
         return;
@@ -188,7 +192,6 @@ static void send(struct data *data)
         cairn_content_rename(content, data->key, data->key_size) != 0) {
         task->other_meta.version = 0; /* its chunks were uploaded for another key */
         task->offset = 0;
-        task->was_replaced = false;
         rebase(data);
         return;
     }
@@ -224,8 +227,6 @@ static void send(struct data *data)
                                             .id = request.id,
                                             .ctime_us = request.ctime_us };
     task->is_sending = true;
-    task->was_replaced = false;
-    buffer_clear(&task->retired);
     task_submit(data, request, sent);
 }
 
@@ -288,7 +289,6 @@ static void rebase_on(struct data *data, struct cairn_result *result)
     struct task *task = data->task;
     task->other_meta = result->meta;
     task->offset = task->range = 0;
-    task->was_replaced = false;
     int error = buffer_take(&task->other, result);
     if (error != 0) {
         task_end(data, error);

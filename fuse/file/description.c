@@ -129,6 +129,7 @@ void description_truncate(struct description *description, bool is_opening)
 {
     pid_t opener = description->holders.opener;
     description->has_truncated = description->is_used = true;
+    description->is_stale &= !is_opening; /* O_TRUNC means the name, whichever file has it now */
     description->is_blind = !holders_are_visible(opener);
     if (description->is_blind && is_opening) {
         host_log_once(
@@ -150,8 +151,7 @@ void description_begin_change(struct description *description)
     struct data *data = description->data;
     /* A file that was created with O_TRUNC may have been stored while it was blank. Its first write
      * still replaces what other hosts have stored since. */
-    if (description->has_truncated && !description->is_used && !description->is_append &&
-        !data->is_created) {
+    if (description->has_truncated && !description->is_used && !description->is_append) {
         if (!data->is_new) {
             description_truncate(description, false);
         } else if (data_size(data) == 0) {

@@ -88,10 +88,10 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 {
     struct description *description = description_of(file);
     struct data *data = data_ref(description->data);
-    bool could_write = description->can_write;
+    bool has_written = description->is_used;
     lock_release(file);
     description_close(description);
-    if (data_is_dirty(data) && (could_write || data->writers == 0)) {
+    if (data_is_dirty(data) && (has_written || data->writers == 0)) {
         if (!data->is_conflicted && data->torn_error == 0) {
             writeback_start(data);
         } else if (data->writers == 0) {

@@ -85,6 +85,7 @@ sub strangers {
             next if /^#/;
             my (undef, $kind, $key, undef, $value, undef, undef, undef, $outcome) = split;
             $written{"$key $value"} = 1 if $kind eq 'put';
+            next if /^files\d+ get \S+ - \(empty\) /;    # a new file exists on its own host from open on
             push @reads, ["$key $value", $_] if $kind eq 'get' && $outcome eq 'ok';
         }
     }
