@@ -73,13 +73,13 @@ struct mount {
     /* Threads that were told to look a name up again (op/op.c). */
     struct refusal {
         pid_t thread;
-        uint64_t number, until_us;
+        uint64_t turn, until_us;
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     /* The inode that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
-        uint64_t number, turn, us, name_hash;
+        uint64_t number, us, name_hash;
     } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;
 };

@@ -31,7 +31,9 @@
 #include "fuse/op/errors.h"
 
 enum {
-    ATTEMPTS_MAX = 64,             /* then EBUSY */
+    ATTEMPTS_MAX = 64, /* then EBUSY */
+    YIELDS_MAX = 300,
+    YIELD_US = 10 * 1000,
     GUESSES_MAX = 8,               /* of the version to replace; then the id is the condition */
     WRITTEN_LATELY_US = 10 * 1000, /* the time of the commit will do as the time of the write */
 };
@@ -173,6 +175,10 @@ static void send(struct data *data)
     struct task *task = data->task;
     struct cairn_content *content = data->buffer.content;
     uint64_t ancestors[INODE_DEPTH_MAX];
+    if (task->was_replaced) {
+        task_end(data, 0); /* the changes are superseded, and their replacement is not whole yet */
+        return;
+    }
     if (!data_is_dirty(data) || data->torn_error != 0 || ++task->attempts > ATTEMPTS_MAX) {
         task_end(data, !data_is_dirty(data) ? 0 : data->torn_error != 0 ? data->torn_error : EBUSY);
         return;
@@ -186,7 +192,6 @@ static void send(struct data *data)
         cairn_content_rename(content, data->key, data->key_size) != 0) {
         task->other_meta.version = 0; /* its chunks were uploaded for another key */
         task->offset = 0;
-        task->was_replaced = false;
         rebase(data);
         return;
     }
@@ -222,8 +227,6 @@ static void send(struct data *data)
                                             .id = request.id,
                                             .ctime_us = request.ctime_us };
     task->is_sending = true;
-    task->was_replaced = false;
-    buffer_clear(&task->retired);
     task_submit(data, request, sent);
 }
 
@@ -286,7 +289,6 @@ static void rebase_on(struct data *data, struct cairn_result *result)
     struct task *task = data->task;
     task->other_meta = result->meta;
     task->offset = task->range = 0;
-    task->was_replaced = false;
     int error = buffer_take(&task->other, result);
     if (error != 0) {
         task_end(data, error);
@@ -415,6 +417,11 @@ static void rival_read(void *arg, struct cairn_result *result)
         read_rival(data); /* moved, or written to, since the request */
     } else if (data->is_created) {
         meet_first_creator(data, result);
+    } else if (data_is_found(data, result) && task->yields++ < YIELDS_MAX &&
+               meta_asks_to_yield(&result->meta, clock_wall_us(data->mount))) {
+        task->yields_until_us = clock_now_us() + YIELD_US; /* another mount is renaming the file */
+        data->mount->pool.due_us = 0;
+        mount_tick_at(data->mount, 0);
     } else if (data_is_found(data, result)) {
         meet_version(data, result);
     } else if (!task->is_gone) {
@@ -426,6 +433,13 @@ static void rival_read(void *arg, struct cairn_result *result)
         task->is_gone = false;
         meet_nothing(data);
     }
+}
+
+void commit_resume(struct data *data)
+{
+    data->task->yields_until_us = 0;
+    data->task->attempts = 0;
+    read_rival(data);
 }
 
 static void read_rival(struct data *data)
