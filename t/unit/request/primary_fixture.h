@@ -84,6 +84,7 @@ static inline void primary_init(struct primary *primary)
                                                               .counters = &primary->counters,
                                                               .latencies = &primary->latencies,
                                                               .hlc = &world->hlc,
+                                                              .cache_leases = &world->cache_leases,
                                                               .node_id = NODE });
     requests_admit(&primary->requests, 0, NULL);
 }

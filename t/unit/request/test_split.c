@@ -97,6 +97,7 @@ static void open_requests(struct split *split)
                                  .counters = &split->counters,
                                  .latencies = &split->latencies,
                                  .hlc = &world->hlc,
+                                 .cache_leases = &world->cache_leases,
                                  .node_id = NODE };
     requests_init(&split->requests, &host);
     requests_admit(&split->requests, 0, NULL);
