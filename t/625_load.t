@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster;
+use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
 use Test::More;
 
@@ -59,9 +59,12 @@ subtest 'a value that is larger than a transaction takes' => sub {
     is(value("UPDATE t SET v = v + 1 WHERE id = 1; SELECT v FROM t; $whole"), "2\n10000000|t", 'UPDATE of another member');
     my $session = $postgres->session;
     $session->ask($_) for 'BEGIN', 'UPDATE t SET v = 9 WHERE id = 1';
-    is(value('UPDATE t SET v = 5 WHERE id = 1'), '', 'two clients');
+    my $second = $postgres->session->send('UPDATE t SET v = v + 5 WHERE id = 1');
+    wait_until('the second client to wait for the row',
+        sub { value('SELECT count(*) FROM pg_locks WHERE NOT granted') eq '1' });
     $session->ask('COMMIT');
-    is(value("SELECT v FROM t; $whole"), "9\n10000000|t", 'of whom the second begins anew');
+    unlike($second->receive, qr/ERROR/, 'a second client waits for the first');
+    is(value("SELECT v FROM t; $whole"), "14\n10000000|t", 'and changes what the first wrote');
     is(why("BEGIN; INSERT INTO t VALUES (2, 2, 'x'); INSERT INTO t VALUES (3, 3, $large); COMMIT"), '54000', 'beside others it is refused');
     is(why("INSERT INTO t SELECT i, i, CASE i WHEN 2 THEN $large ELSE repeat('x', 100000) END FROM generate_series(2, 200) i"), '54000', 'in a load, too');
     is(value("SELECT count(*) FROM t"), 1, 'and nothing is written');

@@ -50,7 +50,7 @@ sub value {
     my ($self, $sql) = @_;
     my ($exit, $out, $err) = $self->run($sql);
     chomp $out;
-    return $exit eq '0' ? $out : $err;
+    return $exit eq '0' ? $out : $exit eq 'timeout' ? "${err}psql did not end in time" : $err;
 }
 
 # pgbench with a script of one's own: (exit, stdout, stderr).
