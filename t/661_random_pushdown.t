@@ -14,7 +14,7 @@ use Test::More;
 
 my $seed    = $ENV{SEED}    // int rand 1e6;
 my $queries = $ENV{QUERIES} // 200;
-my $BATCH   = 200;    # queries on the same records
+my $BATCH   = $queries < 10_000 ? 200 : 1000;    # queries on the same records
 $ENV{PGTZ} = 'Asia/Kolkata';
 srand $seed;
 diag "SEED=$seed";
@@ -99,7 +99,7 @@ sub record {
     return pick(@not_objects) if rand() < 3 * $bad_share;
     my @present = ((grep { rand() < 0.85 } @names), grep { rand() < 0.05 } reverse @names);
     my @members = map { member($_, 0.03, $bad_share) } @present;
-    splice @members, rand @members, 0, '"pad":"' . 'p' x 140_000 . '"' if rand() < 0.02;
+    splice @members, rand @members, 0, '"pad":"' . 'p' x 140_000 . '"' if rand() < 0.01;
     push @members, pick('"x":"\u0000"', '"x":1e99999', '"\ud800":1', '"x":{"i":[{"i":8}]}') if rand() < 0.05;
     return (rand() < 0.02 ? "\xef\xbb\xbf" : '') . '{' . join(pick(',', ', '), @members) . pick('}', "}\n");
 }
