@@ -14,7 +14,7 @@ use Test::More;
 
 my $seed    = $ENV{SEED}    // int rand 1e6;
 my $queries = $ENV{QUERIES} // 200;
-my $BATCH   = $queries < 10_000 ? 200 : 1000;    # queries on the same records
+my $BATCH   = $queries < 5000 ? 200 : 1000;    # queries on the same records
 $ENV{PGTZ} = 'Asia/Kolkata';
 srand $seed;
 diag "SEED=$seed";
@@ -279,8 +279,8 @@ run_or_die("CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', 
 while ($count{queries} < $queries) {
     load_records();
     run_batch($BATCH);
+    note join ', ', map {"$_ $count{$_}"} sort keys %count;
 }
-note join ', ', map {"$_ $count{$_}"} sort keys %count;
 is($count{different}, 0, "$count{queries} queries agree, $count{local} of them also with a local table");
 cmp_ok($count{local},  '>', $count{queries} / 2, 'most are compared with a local table');
 cmp_ok($count{pushed}, '>', $count{queries} / 2, "most are pushed down ($count{pushed})");
