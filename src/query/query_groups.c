@@ -76,9 +76,9 @@ static bool add_numbers(struct query_value *sum, const struct query_value *more)
 
 /* Computes what the group's cells become with `cells`. Returns false if a sum does not fit. */
 static bool combine(const struct query_program *program, const struct query_group *group,
-                    const struct query_cell *cells, struct query_cell *out)
+                    const struct query_cell *cells, uint32_t count, struct query_cell *out)
 {
-    for (uint32_t i = 0; i < program->aggregate_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         enum query_function function = program->aggregates[i].function;
         const struct query_value *old = &group->cells[i].value, *more = &cells[i].value;
         out[i].count = group->cells[i].count + cells[i].count;
@@ -99,9 +99,9 @@ static bool combine(const struct query_program *program, const struct query_grou
 
 /* Copies those texts of the cells that the group (NULL allowed) does not have already. */
 static bool own_texts(struct query_groups *groups, const struct query_group *group,
-                      struct query_cell *cells)
+                      struct query_cell *cells, uint32_t count)
 {
-    for (uint32_t i = 0; i < groups->program->aggregate_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         struct span *text = &cells[i].value.text;
         if (text->size == 0 || (group && text->data == group->cells[i].value.text.data)) {
             continue;
@@ -133,7 +133,8 @@ static struct query_group *group_new(struct query_groups *groups, uint64_t hash,
 }
 
 /* Returns false, and changes no group, if there is no memory. */
-static bool add_partial(struct query_groups *groups, struct span key, struct query_cell *cells)
+static bool add_partial(struct query_groups *groups, struct span key, struct query_cell *cells,
+                        uint32_t count)
 {
     struct query_cell combined[LIMIT_QUERY_COLUMNS];
     uint64_t hash = hash_bytes(key.data, key.size);
@@ -141,12 +142,12 @@ static bool add_partial(struct query_groups *groups, struct span key, struct que
         return false;
     }
     struct query_group **slot = find_slot(groups, hash, key), *group = *slot;
-    if (group && combine(groups->program, group, cells, combined)) {
+    if (group && combine(groups->program, group, cells, count, combined)) {
         cells = combined;
     } else {
         group = NULL;
     }
-    if (!own_texts(groups, group, cells)) {
+    if (!own_texts(groups, group, cells, count)) {
         return false;
     }
     group = group ? group : group_new(groups, hash, key);
@@ -154,7 +155,7 @@ static bool add_partial(struct query_groups *groups, struct span key, struct que
         return false;
     }
     *slot = group;
-    for (uint32_t i = 0; i < groups->program->aggregate_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         group->cells[i] = cells[i];
     }
     return true;
@@ -164,6 +165,7 @@ bool query_groups_add_row(struct query_groups *groups, const struct query_value 
 {
     const struct query_program *program = groups->program;
     struct query_cell cells[LIMIT_QUERY_COLUMNS];
+    uint32_t count = program->aggregate_count;
     uint8_t key[KEY_BYTES_MAX], *at = key;
     key[0] = 0; /* compilers do not see that an empty key is not read */
     for (uint32_t i = 0; i < program->group_count; i++) {
@@ -173,7 +175,7 @@ bool query_groups_add_row(struct query_groups *groups, const struct query_value 
         }
         at = query_value_pack(value, at);
     }
-    for (uint32_t i = 0; i < program->aggregate_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         enum query_function function = program->aggregates[i].function;
         const struct query_value *value = &values[program->aggregates[i].field];
         cells[i].count = function == QUERY_COUNT_ROWS || value->kind != QUERY_NULL;
@@ -182,7 +184,7 @@ bool query_groups_add_row(struct query_groups *groups, const struct query_value 
             return false;
         }
     }
-    return add_partial(groups, span_of(key, (size_t)(at - key)), cells);
+    return add_partial(groups, span_of(key, (size_t)(at - key)), cells, count);
 }
 
 size_t query_groups_packed_size(const struct query_groups *groups)
@@ -224,6 +226,7 @@ static void unpack_of_field(struct reader *reader, const struct query_field *fie
 int query_groups_merge(struct query_groups *groups, struct span packed)
 {
     const struct query_program *program = groups->program;
+    uint32_t count = program->aggregate_count;
     struct reader reader = reader_of(packed);
     while (reader.left > 0) {
         struct query_cell cells[LIMIT_QUERY_COLUMNS];
@@ -233,7 +236,7 @@ int query_groups_merge(struct query_groups *groups, struct span packed)
             unpack_of_field(&reader, &program->fields[program->groups[i]], &value);
         }
         key.size = (size_t)(reader.at - key.data);
-        for (uint32_t i = 0; i < program->aggregate_count; i++) {
+        for (uint32_t i = 0; i < count; i++) {
             const struct query_aggregate *aggregate = &program->aggregates[i];
             cells[i].count = reader_u64(&reader);
             unpack_of_field(&reader, &program->fields[aggregate->field], &cells[i].value);
@@ -243,7 +246,7 @@ int query_groups_merge(struct query_groups *groups, struct span packed)
         if (reader.bad || !query_program_aggregates(program)) {
             return ERR_PROTOCOL;
         }
-        if (!add_partial(groups, key, cells)) {
+        if (!add_partial(groups, key, cells, count)) {
             return ERR_NO_MEMORY;
         }
     }

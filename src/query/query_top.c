@@ -84,7 +84,7 @@ static void push(struct query_top *top, const struct query_rank *rank)
             mem_try_grow(top->gate, &top->ranks, top->rank_capacity, top->count + 1, sizeof *rank);
         top->rank_capacity = capacity > 0 ? capacity : top->rank_capacity;
     }
-    if (top->count == top->rank_capacity) {
+    if (!top->heap || top->count == top->rank_capacity) {
         return;
     }
     size_t at = top->count++;

@@ -71,8 +71,11 @@ static bool hold(struct scan_query *query, const struct scan_page_entry *entry)
     }
     struct scan_page_entry *held = &query->held[query->held_count++];
     *held = *entry;
-    held->key.data = memcpy(copy, entry->key.data, entry->key.size);
-    held->value.data = memcpy(copy + entry->key.size, entry->value.data, entry->value.size);
+    struct buf room = { copy, 0, entry->key.size + entry->value.size };
+    buf_append_span(&room, entry->key);
+    buf_append_span(&room, entry->value);
+    held->key.data = copy;
+    held->value.data = copy + entry->key.size;
     return true;
 }
 
@@ -157,7 +160,7 @@ static int read_entry(struct scan_query *query,
 static int gather(struct scan_query *query, int (*next)(void *arg, struct scan_page_entry *entry),
                   void *arg)
 {
-    struct scan_page_entry entry;
+    struct scan_page_entry entry = { 0 };
     int status;
     while ((status = read_entry(query, next, arg, &entry)) > 0) {
         if ((status == SCAN_QUERY_ENTRY && !hold(query, &entry)) || has_gathered_too_much(query)) {
