@@ -156,7 +156,8 @@ sub atom {
     return "$name $operator " . constant($name) if $draw < 0.5;
     return constant($name) . " $operator $name" if $draw < 0.6;
     return $name . pick(' IN (', ' NOT IN (') . join(', ', some(4, sub { constant($name) })) . ')' if $draw < 0.75;
-    return $name . pick(' IS NULL', ' IS NOT NULL') if $draw < 0.87;
+    # From 17 on, the planner answers these from NOT NULL, although invalid values read as NULL.
+    return $name . pick(' IS NULL', ' IS NOT NULL') if $draw < 0.87 && $name ne 'r';
     return pick('b', 'NOT b', "t LIKE 'a%'", 'i = s', 'i % 2 = 0', "i = ANY ('{}')", "i <> ALL (NULL::int[])",
         'id BETWEEN 3 AND 300', "u COLLATE \"C\" < 'a'", "t COLLATE blind = 'A'", "z < now() - interval '1 day'",
         '6 / s > 1');
