@@ -2,7 +2,9 @@
  *
  * I1: A row that the nodes drop would have had no effect in the executor, not even an error. So a
  *     clause is pushed only if all clauses before it are pushed or harmless, and the first N rows
- *     only if the target list is harmless. */
+ *     only if the target list is harmless.
+ * I2: Under row security, a clause that is not leakproof never overtakes a clause that stays in the
+ *     executor. The number of rows sent, which EXPLAIN shows, would tell which hidden rows match. */
 #include "cairn_fdw.h"
 #include "node_plan.h"
 #include "node_aggregate.h"
@@ -54,12 +56,17 @@ static bool is_harmless(Node *node)
     return is_plain_like(node) || (!contain_leaked_vars(node) && !contain_volatile_functions(node));
 }
 
-static List *choose_clauses(struct translation *translation, List *clauses)
+static List *choose_clauses(const PlannerInfo *root, struct translation *translation, List *clauses)
 {
     List *chosen = NIL;
     ListCell *cell;
 
     foreach (cell, clauses) {
+        bool overtakes = list_length(chosen) < foreach_current_index(cell);
+
+        if (overtakes && root->qual_security_level > 0 && contain_leaked_vars(lfirst(cell))) {
+            break; /* I2 */
+        }
         if (translate_clause(translation, lfirst(cell))) {
             chosen = lappend(chosen, lfirst(cell));
         } else if (!is_harmless(lfirst(cell))) {
@@ -200,7 +207,7 @@ List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *tab
     }
     members = translation->field_count;
     unwanted = needs_handle ? 0 : count_unwanted(translation, wanted);
-    choice.clauses = choose_clauses(translation, clauses);
+    choice.clauses = choose_clauses(root, translation, clauses);
     if (list_length(choice.clauses) == list_length(clauses) && table->excluded == NIL &&
         is_below_limit(root, rel, path)) {
         choice.sorts = choose_sorts(root, translation, &choice.checked);
@@ -276,7 +283,7 @@ bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *outp
     translation = translation_new(table, input->relid, out->wanted, NULL);
     if (translation == NULL || outputs == NIL ||
         !node_columns_translate(translation, outputs, &columns) ||
-        list_length(choose_clauses(translation, clauses)) < list_length(clauses)) {
+        list_length(choose_clauses(root, translation, clauses)) < list_length(clauses)) {
         return false;
     }
     out->private = make_private(&(struct choice){

@@ -81,6 +81,22 @@ subtest 'the nodes do the work' => sub {
         "$ROWS|$ROWS", 'and when there are too many groups for one table');
 };
 
+subtest 'row security' => sub {
+    is($postgres->value(<<'END'), '', 'a policy that the nodes cannot evaluate hides most rows');
+CREATE TABLE guarded (id int, n numeric, g text) PARTITION BY RANGE (id);
+CREATE FOREIGN TABLE part PARTITION OF guarded DEFAULT SERVER cairn OPTIONS (prefix 't/', format 'json');
+ALTER FOREIGN TABLE part ALTER id OPTIONS (key '1');
+ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own ON guarded USING (g LIKE '%3');
+CREATE ROLE tenant;
+GRANT SELECT ON guarded TO tenant;
+END
+    my @query = ('SELECT id FROM guarded WHERE n = 5', 'SET ROLE tenant;');
+    like((plan_of(@query))[0], qr/Keys Read: $ROWS\n/, 'EXPLAIN does not count the hidden rows that match');
+    $postgres->value("ALTER POLICY own ON guarded USING (g = 'g3')");
+    is((plan_of(@query))[2], 3, 'behind a pushed policy, the condition is pushed too');
+};
+
 subtest 'transactions' => sub {
     my ($reader, $writer) = ($postgres->session, $postgres->session);
     $reader->ask('BEGIN ISOLATION LEVEL SERIALIZABLE');
