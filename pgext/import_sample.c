@@ -146,6 +146,19 @@ bool sample_is_note(const char *name, int size)
     return false;
 }
 
+/* Returns false at the end. A scan that starts after a skipped directory is denied if the user may
+ * read nothing beyond that directory, which is an end too. */
+static bool next_entry(struct connection *connection, struct cairn_scan *scan, bool is_resumed,
+                       struct cairn_entry *entry)
+{
+    int status = connection_scan_next_quiet(connection, scan, entry);
+
+    if (status < 0 && !(is_resumed && status == CAIRN_DENIED)) {
+        connection_raise(connection, status, NULL);
+    }
+    return status == 1;
+}
+
 /* Runs one scan of sample_walk. Returns true if another must follow, starting at `from`. */
 static bool walk_from(struct connection *connection, const struct cairn_scan_options *options,
                       enum walk_step (*visit)(void *arg, const struct cairn_entry *entry,
@@ -161,7 +174,7 @@ static bool walk_from(struct connection *connection, const struct cairn_scan_opt
         struct cairn_entry entry;
         int directory_end = 0;
 
-        while (step == WALK_NEXT && connection_scan_next(connection, scan, &entry) == 1) {
+        while (step == WALK_NEXT && next_entry(connection, scan, options->from != NULL, &entry)) {
             CHECK_FOR_INTERRUPTS();
             step = visit(arg, &entry, &directory_end);
             if (step == WALK_SKIP_DIRECTORY) {

@@ -292,6 +292,10 @@ subtest 'users' => sub {
     is(answer("$paths logs"), 'hard.log web/c.log web/old/d.log', 'only the files that the user may read');
     is(answer("$paths everything"), 'logs/hard.log logs/web/c.log logs/web/old/d.log', 'without a prefix');
     like(answer("$paths logs WHERE path = 'a.log'"), qr/ERR_DENIED/, 'another file is refused');
+    is(answer('CREATE SCHEMA own AUTHORIZATION reader; GRANT USAGE ON FOREIGN SERVER cairn TO reader; SET ROLE reader;'
+        . "IMPORT FOREIGN SCHEMA logs FROM SERVER cairn INTO own OPTIONS (tables 'each', files 'split');"
+        . 'SELECT DISTINCT path FROM own.web ORDER BY 1') =~ s/\nNOTICE.*//sr,
+        "c.log\nold/d.log", 'IMPORT covers what the user may read');
 };
 
 done_testing;
