@@ -306,9 +306,10 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
     append_flat_columns(&out, guess);
     prefix = text_from_cluster(prefix, (int)strlen(prefix), &size, &problem);
     appendStringInfo(&out,
-                     "\n) SERVER %s OPTIONS (prefix %s, format '%s', pattern %s, exclude '.*'",
+                     "\n) SERVER %s OPTIONS (prefix %s, format '%s', pattern %s, exclude %s",
                      quote_identifier(server), quote_literal_cstr(pnstrdup(prefix, size)),
-                     flat_format_name(guess->format), quote_literal_cstr(guess->pattern));
+                     flat_format_name(guess->format), quote_literal_cstr(guess->pattern),
+                     quote_literal_cstr(guess->exclude));
     if (guess->has_header) {
         appendStringInfoString(&out, ", header 'true'");
     } else if (guess->format == FLAT_CSV) {

@@ -3,7 +3,8 @@
  * The files' extensions decide: most of the files must have one of `extensions`. Files with
  * the same extension and the same name up to the first digit form a *series*, such as
  * sales-2026-01.csv and sales-2026-02.csv. If all series of an extension have nearly the same
- * columns, they are one table. Otherwise each series is a table.
+ * columns, they are one table. Otherwise each series is a table. A rotated file, such as app.log.1
+ * or app.log-20260102, belongs to the series of app.log, unless it has been compressed.
  *
  * I1: The sample is bounded: SERIES_MAX series, SERIES_FILES files of each, and FILE_BYTES of each
  *     file or its first line. */
@@ -34,6 +35,7 @@ struct series {
     const struct extension *extension;
     char *stem;       /* the name up to its first digit or its extension */
     bool is_numbered; /* a digit follows the stem */
+    bool is_rotated;  /* some file's name continues after the extension */
     int file_count;
     struct key_item keys[SERIES_FILES];
     /* What the sample shows. */
@@ -52,36 +54,33 @@ struct survey {
 
 /* --- Names */
 
-static const struct extension *find_extension(const char *name, int size)
+/* Returns the name's last known extension, or NULL. *rest is what follows it: nothing, or a suffix
+ * that begins with a dot or a hyphen. */
+static const struct extension *find_extension(const char *name, const char **rest)
 {
-    for (size_t i = 0; i < lengthof(extensions); i++) {
-        int length = (int)strlen(extensions[i].suffix);
+    for (const char *at = name + strlen(name) - 1; at > name; at--) {
+        for (size_t i = 0; *at == '.' && i < lengthof(extensions); i++) {
+            size_t length = strlen(extensions[i].suffix);
 
-        if (size > length && memcmp(name + size - length, extensions[i].suffix, length) == 0) {
-            return &extensions[i];
+            if (strncmp(at, extensions[i].suffix, length) == 0 &&
+                strchr(".-", at[length]) != NULL) {
+                *rest = at + length;
+                return &extensions[i];
+            }
         }
     }
     return NULL;
 }
 
-/* Returns the file's series, or NULL if it has none. */
-static struct series *find_series(struct survey *survey, const char *name, int size)
+/* Returns the series of a file, given its name without the extension. */
+static struct series *find_series(struct survey *survey, const struct extension *extension,
+                                  const char *name, int size)
 {
-    const struct extension *extension = find_extension(name, size);
+    char *stem = pnstrdup(name, size);
+    int stem_size = (int)strcspn(stem, "0123456789");
     struct series *series;
-    const char *problem;
     ListCell *cell;
-    int stem_size;
-    char *stem;
 
-    name = extension != NULL ? text_from_cluster(name, size, &size, &problem) : NULL;
-    if (name == NULL) {
-        return NULL;
-    }
-    survey->majority++;
-    size -= (int)strlen(extension->suffix);
-    stem = pnstrdup(name, size);
-    stem_size = (int)strcspn(stem, "0123456789");
     stem[stem_size] = '\0';
     foreach (cell, survey->series) {
         series = lfirst(cell);
@@ -94,6 +93,31 @@ static struct series *find_series(struct survey *survey, const char *name, int s
     *series =
         (struct series){ .extension = extension, .stem = stem, .is_numbered = stem_size < size };
     survey->series = lappend(survey->series, series);
+    return series;
+}
+
+/* Counts the file for or against the majority. Returns its series, or NULL if it has none. */
+static struct series *place_file(struct survey *survey, const char *name, int size)
+{
+    const char *problem, *rest;
+    bool is_note = sample_is_note(name, size);
+    const struct extension *extension;
+    struct series *series;
+
+    name = text_from_cluster(name, size, &size, &problem);
+    name = name != NULL ? pnstrdup(name, size) : "?";
+    extension = find_extension(name, &rest);
+    if (extension == NULL) {
+        survey->majority -= !is_note;
+        return NULL;
+    }
+    if (rest[0] != '\0' &&
+        (rest[strspn(rest, "0123456789.-_")] != '\0' || !isdigit((unsigned char)name[size - 1]))) {
+        return NULL; /* such as app.log.2.gz, which is at home among logs */
+    }
+    survey->majority++;
+    series = find_series(survey, extension, name, (int)(rest - name - strlen(extension->suffix)));
+    series->is_rotated |= rest[0] != '\0';
     return series;
 }
 
@@ -117,8 +141,7 @@ static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int 
         strcmp(cairn_type(&entry->meta), "file") != 0) {
         return WALK_NEXT;
     }
-    series = find_series(survey, name, (int)(end - name));
-    survey->majority -= series == NULL && !sample_is_note(name, (int)(end - name));
+    series = place_file(survey, name, (int)(end - name));
     if (series == NULL && survey->result.other_count++ == 0) {
         survey->result.first_other = key_quote(key, (int)entry->key_size);
     }
@@ -428,6 +451,15 @@ static struct flat_guess *guess_of(const struct series *series)
     return guess;
 }
 
+/* A pattern cannot make the suffix of rotated files optional, so it takes any suffix, and `exclude`
+ * removes those that do not end in a number. */
+static void set_pattern(struct flat_guess *guess, const char *stem, const char *suffix,
+                        bool is_rotated)
+{
+    guess->pattern = psprintf("%s%s%s", stem, suffix, is_rotated ? "*" : "");
+    guess->exclude = is_rotated ? psprintf(".* *~ *%s[.-]*[!0-9] *.bz2 *.lz4", suffix) : ".*";
+}
+
 static struct flat_guess *guess_of_series(const struct series *series)
 {
     struct flat_guess *guess = guess_of(series);
@@ -437,9 +469,8 @@ static struct flat_guess *guess_of_series(const struct series *series)
     for (const char *at = series->stem; *at != '\0'; at++) {
         appendStringInfo(&pattern, "%s%c", strchr("*?[\\", *at) != NULL ? "\\" : "", *at);
     }
-    appendStringInfo(&pattern, "%s%s", series->is_numbered ? "[0-9]*" : "",
-                     series->extension->suffix);
-    guess->pattern = pattern.data;
+    appendStringInfoString(&pattern, series->is_numbered ? "[0-9]*" : "");
+    set_pattern(guess, pattern.data, series->extension->suffix, series->is_rotated);
     guess->name = flat_csv_fold_name(series->stem);
     guess->name = guess->name[0] != '\0' ? guess->name : NULL;
     return guess;
@@ -449,13 +480,14 @@ static struct flat_guess *guess_of_all(const List *all)
 {
     const struct series *first = linitial(all);
     struct flat_guess *guess = guess_of(first);
+    bool is_rotated = first->is_rotated;
     ListCell *cell, *inner;
 
-    guess->pattern = psprintf("*%s", first->extension->suffix);
     for_each_from(cell, all, 1)
     {
         const struct series *series = lfirst(cell);
 
+        is_rotated |= series->is_rotated;
         guess->has_invalid_lines |= guess->format == FLAT_JSONL && series->objects < series->lines;
         foreach (inner, guess->format != FLAT_LINES ? series->columns.members : NIL) {
             struct member_guess *member = lfirst(inner);
@@ -468,6 +500,7 @@ static struct flat_guess *guess_of_all(const List *all)
             }
         }
     }
+    set_pattern(guess, "*", first->extension->suffix, is_rotated);
     return guess;
 }
 

@@ -12,7 +12,7 @@
 /* One table. Its strings are in the database's encoding. */
 struct flat_guess {
     char *name; /* from its files' names; NULL if it should be named after the directory */
-    char *pattern;
+    const char *pattern, *exclude;
     enum flat_format format;
     List *members; /* struct member_guess *: the fields of CSV, or the members of JSON */
     bool has_header;

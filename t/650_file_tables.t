@@ -274,6 +274,11 @@ END
     answer('CREATE SCHEMA three; IMPORT FOREIGN SCHEMA "im/syslog" FROM SERVER cairn INTO three');
     is(answer('SELECT key FROM three.syslog; SELECT path, line FROM three.syslog_rows'),
         "kernel.log\nkernel.log|1", 'by default the table of whole files keeps its name');
+
+    put_files((map { ("rotated/$_" => "x\n") } qw(app.log app.log.1 db.log-20260102 db.log.pos)),
+        map { ("rotated/app.log.$_" => "\x1f\x8b\x08") } qw(2.gz 3.gz 4.gz 5.bz2));
+    is(answer('IMPORT FOREIGN SCHEMA rotated FROM SERVER cairn INTO three; SELECT path FROM three.rotated_rows'),
+        "app.log\napp.log.1\ndb.log-20260102", 'rotated logs are included, unless they are compressed');
 };
 
 # This comes last, because it leaves the cluster closed to anonymous clients.
