@@ -13,6 +13,7 @@
 #include "cairn_fdw.h"
 #include "connection.h"
 #include "option.h"
+#include "segment.h"
 #include "write_buffer.h"
 
 #include "access/xact.h"
@@ -414,6 +415,17 @@ static bool is_answer(int status)
            status == CAIRN_CONDITION_FAILED;
 }
 
+/* A node's refusal of a single key does not name the key. */
+static void raise_if_denied(struct connection *connection, int status,
+                            const struct cairn_request *request)
+{
+    if (status == CAIRN_DENIED) {
+        connection_raise(connection, status,
+                         psprintf("%s: %s (ERR_DENIED)", cairn_last_error(connection->handle),
+                                  key_quote(request->key, (int)request->key_size)));
+    }
+}
+
 int connection_call(struct connection *connection, struct cairn_request *request,
                     struct cairn_result *result)
 {
@@ -422,6 +434,7 @@ int connection_call(struct connection *connection, struct cairn_request *request
     library_enter(connection);
     status = cairn_call(connection->handle, request, result);
     library_leave(connection);
+    raise_if_denied(connection, status, request);
     if (!is_answer(status)) {
         connection_raise(connection, status, NULL);
     }
@@ -436,6 +449,9 @@ int connection_call_many(struct connection *connection, struct cairn_request *re
     library_enter(connection);
     status = cairn_call_many(connection->handle, requests, count, results);
     library_leave(connection);
+    for (size_t i = 0; !quiet && status == CAIRN_DENIED && i < count; i++) {
+        raise_if_denied(connection, results[i].status, &requests[i]);
+    }
     if (!quiet && !is_answer(status)) {
         connection_raise(connection, status, NULL);
     }

@@ -173,6 +173,10 @@ static void note_invalid(struct flat_rows *rows, enum notice notice, const char 
         : notice == NOTICE_SKIPPED_FILE
             ? "Correct the file, or leave it out with the table's option \"pattern\" or "
               "\"exclude\"."
+        : rows->table->flat->format == FLAT_JSONL && rows->line.number == 1 &&
+                strstr(problem, "JSON") != NULL
+            ? "Each line must be one whole JSON object, as `jq -c` writes it. To pass over other "
+              "lines, set the table's option \"on_invalid\" to 'skip'."
             : "Correct the file, or set the table's option \"on_invalid\" to 'skip' or 'null'.";
     char *place;
 
@@ -482,6 +486,7 @@ static enum verdict decode_jsonl(struct flat_rows *rows, TupleTableSlot *slot, c
     if (*problem == NULL) {
         return LINE_VALID;
     }
+    (void)check_text(rows, problem); /* it tells a zero byte from a wrong encoding */
     return document_each(rows->line.text, rows->line.size, ignore_member, NULL) == NULL
                ? LINE_INVALID
                : malformed(rows);

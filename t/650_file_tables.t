@@ -62,6 +62,13 @@ subtest 'files as people save them' => sub {
     is(answer("$query 'latin1'; $query 'bom'"), "$rows\n$rows", 'a byte order mark overrides the option');
 };
 
+subtest 'files that are not JSON lines' => sub {
+    put_files('other/indented' => qq({\n  "a": 1\n}\n), 'other/hole' => qq(\0\0\0\0\0{"a":1}\n));
+    define_table('other', "$PLACE, a int", "prefix 'other/', format 'jsonl'");
+    like(answer("SELECT a FROM other WHERE path = 'indented'"), qr/HINT:  Each line must be/, 'indented JSON');
+    like(answer("SELECT a FROM other WHERE path = 'hole'"), qr/contains a zero byte/, 'a log that was truncated while open');
+};
+
 subtest 'headers' => sub {
     put_files('head/new' => "id,city\n1,Rome\n", 'head/old' => "id\n2\n", 'head/other' => "a,b\n3,Oslo\n");
     define_table('head', "$PLACE, id int, city text", "prefix 'head/', $CSV");
@@ -296,7 +303,9 @@ subtest 'users' => sub {
     wait_until('the grants to apply', sub { answer("$paths txn") =~ /ERR_DENIED/ });
     is(answer("$paths logs"), 'hard.log web/c.log web/old/d.log', 'only the files that the user may read');
     is(answer("$paths everything"), 'logs/hard.log logs/web/c.log logs/web/old/d.log', 'without a prefix');
-    like(answer("$paths logs WHERE path = 'a.log'"), qr/ERR_DENIED/, 'another file is refused');
+    like(answer("$paths logs WHERE path = 'a.log'"), qr/denied: "logs\/a.log" \(ERR_DENIED/, 'another file is refused');
+    like(answer("GRANT SELECT ON kv TO reader; SET ROLE reader; SELECT value FROM kv WHERE key = 'logs/a.log'"),
+        qr/denied: "logs\/a.log"/, 'a raw table names the key too');
     is(answer('CREATE SCHEMA own AUTHORIZATION reader; GRANT USAGE ON FOREIGN SERVER cairn TO reader; SET ROLE reader;'
         . "IMPORT FOREIGN SCHEMA logs FROM SERVER cairn INTO own OPTIONS (tables 'each', files 'split');"
         . 'SELECT DISTINCT path FROM own.web ORDER BY 1') =~ s/\nNOTICE.*//sr,
