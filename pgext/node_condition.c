@@ -306,6 +306,78 @@ static bool datum_to_node(Datum value, Oid type, struct cairn_datum *out)
     }
 }
 
+static bool type_is_time(Oid type)
+{
+    return type == DATEOID || type == TIMESTAMPOID || type == TIMESTAMPTZOID;
+}
+
+/* Returns true if the session's time zone changes its offset so close to the time that local times
+ * around it are skipped or repeated. */
+static bool is_near_zone_change(TimestampTz time)
+{
+    const int reach = 2 * SECS_PER_DAY; /* more than any change of offset */
+    pg_time_t seconds = timestamptz_to_time_t(time), from = seconds - reach, change;
+    long before, after;
+    int was_dst, is_dst, found;
+
+    while ((found = pg_next_dst_boundary(&from, &before, &was_dst, &change, &after, &is_dst,
+                                         session_timezone)) == 1 &&
+           change <= seconds + reach) {
+        if (Max(change - seconds, seconds - change) <= labs(after - before) + 1) {
+            return true;
+        }
+        from = change + 1;
+    }
+    return found < 0;
+}
+
+/* Converts a date or timestamp to a constant for a field of another of these types. PostgreSQL
+ * converts the less precise operand instead, so the constant must divide the field's values in the
+ * same place. Returns false if there may be no such constant. */
+static bool time_to_node(Datum value, Oid type, enum cairn_field_type field_type,
+                         struct cairn_datum *out)
+{
+    const int64 days_max = 700000; /* from 2000; no conversion overflows within them */
+    int64 days =
+        type == DATEOID ? DatumGetDateADT(value) : DatumGetTimestamp(value) / USECS_PER_DAY;
+
+    if (days < -days_max || days > days_max) {
+        return false;
+    }
+    if (field_type == CAIRN_FIELD_TIME) {
+        value =
+            DirectFunctionCall1(type == DATEOID ? date_timestamptz : timestamp_timestamptz, value);
+        return datum_to_node(value, TIMESTAMPTZOID, out);
+    }
+    if (type == TIMESTAMPTZOID && is_near_zone_change(DatumGetTimestampTz(value))) {
+        return false;
+    }
+    if (type != TIMESTAMPOID) {
+        value =
+            DirectFunctionCall1(type == DATEOID ? date_timestamp : timestamptz_timestamp, value);
+    }
+    if (field_type == CAIRN_FIELD_LOCAL_TIME) {
+        return datum_to_node(value, TIMESTAMPOID, out);
+    }
+    datum_to_node(DirectFunctionCall1(timestamp_date, value), DATEOID, out);
+    if (DatumGetTimestamp(value) % USECS_PER_DAY != 0) { /* between two dates */
+        out->number = out->number * 10 + 5;
+        out->scale = 1;
+    }
+    return true;
+}
+
+/* Converts a value that is compared with the field. */
+static bool constant_to_node(Datum value, Oid type, const struct cairn_field *field,
+                             struct cairn_datum *out)
+{
+    struct cairn_field own;
+
+    return type_is_time(type) && describe_type(type, -1, &own) && own.type != field->type
+               ? time_to_node(value, type, field->type, out)
+               : datum_to_node(value, type, out);
+}
+
 Datum datum_from_node(const struct cairn_datum *datum, Oid type)
 {
     char digits[32];
@@ -359,7 +431,8 @@ static bool add_constants(struct translation *translation, const Datum *values, 
     }
     constants = palloc0(sizeof *constants * (count + 1));
     for (int i = 0; i < count; i++) {
-        if (!isnull[i] && !datum_to_node(values[i], type, &constants[i])) {
+        if (!isnull[i] &&
+            !constant_to_node(values[i], type, &translation->fields[step->field], &constants[i])) {
             return false;
         }
         translation->text_bytes += constants[i].text_size;
@@ -370,8 +443,8 @@ static bool add_constants(struct translation *translation, const Datum *values, 
     return translation->text_bytes <= CAIRN_QUERY_TEXT_BYTES_MAX;
 }
 
-/* Matches a built-in comparison of two values that the nodes represent alike. *right is the type of
- * its right operand. */
+/* Matches a built-in comparison whose right operand can become a constant for the left one.
+ * *right is the type of the right operand. */
 static bool match_operator(Oid operator_id, enum cairn_step_op *op, Oid *right)
 {
     static const char *const names[] = { "=", "<>", "<", "<=", ">", ">=" }; /* by cairn_step_op */
@@ -387,7 +460,7 @@ static bool match_operator(Oid operator_id, enum cairn_step_op *op, Oid *right)
     for (*op = CAIRN_STEP_EQ; *op <= CAIRN_STEP_GE; (*op)++) {
         if (strcmp(name, names[*op]) == 0) {
             return describe_type(left, -1, &field) &&
-                   (left == *right ||
+                   (left == *right || (type_is_time(left) && type_is_time(*right)) ||
                     (segment_type_is_integer(left) && segment_type_is_integer(*right)));
         }
     }
@@ -467,6 +540,71 @@ static bool translate_null_test(struct translation *translation, const NullTest 
            (test->nulltesttype == IS_NULL || add_step(translation, CAIRN_STEP_NOT, 0));
 }
 
+static bool add_comparison(struct translation *translation, enum cairn_step_op op, int field,
+                           Datum value, Oid type)
+{
+    bool isnull = false;
+
+    return add_step(translation, op, field) && add_constants(translation, &value, &isnull, 1, type);
+}
+
+/* `b IS TRUE` is `b IS NOT NULL AND b = true`. */
+static bool translate_boolean_test(struct translation *translation, const BooleanTest *test)
+{
+    BoolTestType kind = test->booltesttype;
+    int field = translate_field(translation, (Node *)test->arg, USE_EQUALITY, InvalidOid);
+
+    if (!add_step(translation, CAIRN_STEP_IS_NULL, field) ||
+        (kind != IS_UNKNOWN && !add_step(translation, CAIRN_STEP_NOT, 0))) {
+        return false;
+    }
+    return kind == IS_UNKNOWN || kind == IS_NOT_UNKNOWN ||
+           (add_comparison(translation, CAIRN_STEP_EQ, field,
+                           BoolGetDatum(kind == IS_TRUE || kind == IS_NOT_TRUE), BOOLOID) &&
+            add_step(translation, CAIRN_STEP_AND, 0) &&
+            (kind == IS_TRUE || kind == IS_FALSE || add_step(translation, CAIRN_STEP_NOT, 0)));
+}
+
+/* `t LIKE 'ab%'` is `t >= 'ab' AND t < 'ac'` by bytes, under any deterministic collation. */
+static bool translate_like(struct translation *translation, const OpExpr *expression)
+{
+    const Const *pattern = lsecond(expression->args);
+    char *prefix;
+    size_t size;
+    int field;
+
+    if (!IsA(pattern, Const) || pattern->constisnull) {
+        return false;
+    }
+    prefix = TextDatumGetCString(pattern->constvalue);
+    size = strcspn(prefix, "%_\\");
+    if (size == 0 || strcmp(prefix + size, "%") != 0) {
+        return false;
+    }
+    prefix[size] = '\0';
+    field = translate_field(translation, linitial(expression->args), USE_EQUALITY,
+                            expression->inputcollid);
+    if (!add_comparison(translation, CAIRN_STEP_GE, field, CStringGetTextDatum(prefix), TEXTOID)) {
+        return false;
+    }
+    prefix[size - 1] = (char)((uint8)prefix[size - 1] + 1); /* UTF-8 has no byte 0xff */
+    return add_comparison(translation, CAIRN_STEP_LT, field, CStringGetTextDatum(prefix),
+                          TEXTOID) &&
+           add_step(translation, CAIRN_STEP_AND, 0);
+}
+
+static bool translate_operator(struct translation *translation, const OpExpr *expression)
+{
+    switch (get_opcode(expression->opno)) {
+    case F_TEXTLIKE:
+        return translate_like(translation, expression);
+    case F_TEXTNLIKE:
+        return translate_like(translation, expression) && add_step(translation, CAIRN_STEP_NOT, 0);
+    default:
+        return translate_comparison(translation, expression);
+    }
+}
+
 static bool translate_node(struct translation *translation, Node *node);
 
 static bool translate_logic(struct translation *translation, const BoolExpr *expression)
@@ -486,23 +624,22 @@ static bool translate_logic(struct translation *translation, const BoolExpr *exp
 
 static bool translate_node(struct translation *translation, Node *node)
 {
-    Datum truth = BoolGetDatum(true);
-    bool isnull = false;
-
     check_stack_depth();
     switch (nodeTag(node)) {
     case T_OpExpr:
-        return translate_comparison(translation, (OpExpr *)node);
+        return translate_operator(translation, (OpExpr *)node);
     case T_ScalarArrayOpExpr:
         return translate_list(translation, (ScalarArrayOpExpr *)node);
     case T_NullTest:
         return translate_null_test(translation, (NullTest *)node);
+    case T_BooleanTest:
+        return translate_boolean_test(translation, (BooleanTest *)node);
     case T_BoolExpr:
         return translate_logic(translation, (BoolExpr *)node);
     default: /* a boolean column */
-        return add_step(translation, CAIRN_STEP_EQ,
-                        translate_field(translation, node, USE_EQUALITY, InvalidOid)) &&
-               add_constants(translation, &truth, &isnull, 1, BOOLOID);
+        return add_comparison(translation, CAIRN_STEP_EQ,
+                              translate_field(translation, node, USE_EQUALITY, InvalidOid),
+                              BoolGetDatum(true), BOOLOID);
     }
 }
 

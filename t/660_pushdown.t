@@ -81,6 +81,37 @@ subtest 'the nodes do the work' => sub {
         "$ROWS|$ROWS", 'and when there are too many groups for one table');
 };
 
+subtest 'conditions that need a conversion' => sub {
+    is($postgres->value(<<'END'), '', 'times around changes of the offset are stored');
+CREATE TABLE local_times AS
+    SELECT (row_number() OVER ())::int AS id, w, w::date AS d, w AT TIME ZONE 'UTC' AS z, nullif(i % 3, 2) = 1 AS b
+    FROM unnest('{2018-02-18, 2018-11-04, 2011-12-30}'::timestamp[]) day, generate_series(-6, 6) i,
+        LATERAL (VALUES (day + i * interval '30 min'), (day + i * interval '12 hours')) v (w);
+CREATE FOREIGN TABLE times (id int OPTIONS (key '1'), w timestamp, d date, z timestamptz, b boolean)
+    SERVER cairn OPTIONS (prefix 'times/', format 'json');
+INSERT INTO times TABLE local_times;
+CREATE FUNCTION differences() RETURNS SETOF text LANGUAGE plpgsql AS $$
+DECLARE
+    test text;
+    differs boolean;
+BEGIN
+    FOR test IN SELECT DISTINCT format('%s %s %s', name, operator, constant)
+        FROM local_times, LATERAL (VALUES ('d', '>', z + '3 hours'), ('w', '<=', z + '2 hours'),
+            ('w', '>', z + '10 hours')) v (name, operator, at), format('timestamptz %L', at) constant
+    LOOP
+        EXECUTE format('SELECT (SELECT sum(id) FROM times WHERE %s) IS DISTINCT FROM '
+            '(SELECT sum(id) FROM local_times WHERE %1$s)', test) INTO differs;
+        IF differs THEN RETURN NEXT test; END IF;
+    END LOOP;
+END $$;
+END
+    is($postgres->value("SET timezone = '$_'; SELECT differences()"), '', "they compare as in a local table in $_")
+        for qw(America/Sao_Paulo Pacific/Apia);
+    is((plan_of("SELECT count(*) FROM times WHERE $_", "SET timezone = 'UTC';"))[2], 0, "the nodes evaluate $_")
+        for 'z >= current_date', "d > now() - interval '7 days'", 'w < now()', 'b IS NOT TRUE';
+    is((plan_of("SELECT id FROM t WHERE g LIKE 'g1%' AND n = 1"))[2], 3, 'and a prefix');
+};
+
 subtest 'row security' => sub {
     is($postgres->value(<<'END'), '', 'a policy that the nodes cannot evaluate hides most rows');
 CREATE TABLE guarded (id int, n numeric, g text) PARTITION BY RANGE (id);

@@ -158,7 +158,12 @@ sub atom {
     return $name . pick(' IN (', ' NOT IN (') . join(', ', some(4, sub { constant($name) })) . ')' if $draw < 0.75;
     # From 17 on, the planner answers these from NOT NULL, although invalid values read as NULL.
     return $name . pick(' IS NULL', ' IS NOT NULL') if $draw < 0.87 && $name ne 'r';
-    return pick('b', 'NOT b', "t LIKE 'a%'", 'i = s', 'i % 2 = 0', "i = ANY ('{}')", "i <> ALL (NULL::int[])",
+    return pick(qw(t u v k)) . pick(' LIKE ', ' NOT LIKE ') . pick(map {"'$_'"} qw(a% é% ab% % a_% a %b))
+        if $draw < 0.89;
+    return 'b IS ' . pick('', 'NOT ') . pick(qw(TRUE FALSE UNKNOWN)) if $draw < 0.91;
+    return pick(qw(d w z)) . " $operator " . pick(qw(date timestamp timestamptz)) . ' '
+        . constant(pick(qw(d w z))) =~ s/NULL|<<(.*)>>/$1 \/\/ "'epoch'"/er if $draw < 0.94;
+    return pick('b', 'NOT b', 'i = s', 'i % 2 = 0', "i = ANY ('{}')", "i <> ALL (NULL::int[])",
         'id BETWEEN 3 AND 300', "u COLLATE \"C\" < 'a'", "t COLLATE blind = 'A'", "z < now() - interval '1 day'",
         '6 / s > 1');
 }
