@@ -201,6 +201,9 @@ void node_query_explain(const struct node_query *query, const struct cairn_query
     List *clauses = item(query, NODE_CLAUSES), *members = NIL, *groups = NIL, *aggregates = NIL;
     ListCell *cell;
 
+    if (query->aggregator != NULL) { /* PostgreSQL names no table for such a scan */
+        ExplainPropertyText("Foreign Table", query->table->name, es);
+    }
     if (clauses != NIL) {
         ExplainPropertyText("Node Filter", describe(query, (Node *)make_ands_explicit(clauses)),
                             es);

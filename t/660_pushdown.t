@@ -63,7 +63,7 @@ subtest 'the nodes do the work' => sub {
     like($plan, qr/Node Filter: \(n = 5\)\s+Node Members: n\n/, 'EXPLAIN shows the filter and the members');
     is("@counts", "$ROWS 20", 'only matches are sent');
     ($plan, @counts) = plan_of('SELECT g, sum(n) FROM t WHERE n < 500 GROUP BY g');
-    like($plan, qr/rows=7 loops.*Node Group Key: g\s+Node Aggregates: sum\(n\)/s, 'groups are merged in the client');
+    like($plan, qr/rows=7 loops.*Foreign Table: t\n.*Node Group Key: g\s+Node Aggregates: sum\(n\)/s, 'groups are merged in the client');
     is("@counts", "$ROWS 0", 'and no row is sent');
     ($plan, @counts) = plan_of('SELECT * FROM t ORDER BY n DESC, id LIMIT 5');
     like($plan, qr/Node Top Rows By: n DESC, id/, 'the order is pushed');
