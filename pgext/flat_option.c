@@ -124,6 +124,16 @@ static List *parse_pattern(DefElem *option)
     if (pattern[0] == '\0' || pattern[strlen(pattern) - 1] == '/') {
         refuse_value(option, "Specify a pattern for files, such as '*.csv' or 'web*/app.log'.");
     }
+    /* These forms mean something in a shell or in .gitignore, and would silently match nothing. */
+    if (pattern[0] == '!') {
+        refuse_value(option, "Leave files out with the option \"exclude\", or write \\! for the "
+                             "character itself.");
+    }
+    if (fnmatch("*{*,*}*", pattern, 0) == 0 && strstr(pattern, "\\{") == NULL) {
+        refuse_value(option, "Alternatives in braces are not supported. Use a wider pattern with "
+                             "the option \"exclude\", or write \\{ for the character itself.");
+    }
+    pattern += strncmp(pattern, "./", 2) == 0;
     return strchr(pattern, '/') == NULL ? list_make2("**", pattern)
                                         : split_path(pattern + (pattern[0] == '/'));
 }

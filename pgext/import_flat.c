@@ -467,7 +467,7 @@ static struct flat_guess *guess_of_series(const struct series *series)
 
     initStringInfo(&pattern);
     for (const char *at = series->stem; *at != '\0'; at++) {
-        appendStringInfo(&pattern, "%s%c", strchr("*?[\\", *at) != NULL ? "\\" : "", *at);
+        appendStringInfo(&pattern, "%s%c", strchr("*?[{!\\", *at) != NULL ? "\\" : "", *at);
     }
     appendStringInfoString(&pattern, series->is_numbered ? "[0-9]*" : "");
     set_pattern(guess, pattern.data, series->extension->suffix, series->is_rotated);

@@ -149,6 +149,7 @@ subtest 'which files are read' => sub {
         '*.log'        => 'a.log hard.log web/c.log web/old/d.log',
         '/*.log'       => 'a.log hard.log',
         'web/*.log'    => 'web/c.log',
+        './web/*.log'  => 'web/c.log',
         'web/**/*.log' => 'web/c.log web/old/d.log',
         'b.txt'        => 'b.txt',
     );
@@ -223,6 +224,8 @@ subtest 'options' => sub {
         q{header 'true'}                => qr/option "header" requires format 'csv'/,
         q{format 'json', pattern '*'}   => qr/option "pattern" requires format 'csv', 'jsonl' or 'lines'/,
         q{format 'csv', delimiter '\t'} => qr/Write a tab as E'\\t'/,
+        q{format 'csv', pattern '!old'} => qr/Leave files out with the option "exclude"/,
+        q{format 'csv', pattern '{a,b}'} => qr/braces are not supported/,
         q{format 'csv', delimiter '"'}  => qr/must be different/,
         q{format 'csv', encoding 'x'}   => qr/invalid value for option "encoding"/,
         q{format 'csv', updatable 'on'} => qr/option "updatable" requires format 'raw' or 'json'/,
