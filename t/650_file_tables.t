@@ -62,6 +62,13 @@ subtest 'files as people save them' => sub {
     is(answer("$query 'latin1'; $query 'bom'"), "$rows\n$rows", 'a byte order mark overrides the option');
 };
 
+subtest 'files that are not JSON lines' => sub {
+    put_files('other/indented' => qq({\n  "a": 1\n}\n), 'other/hole' => qq(\0\0\0\0\0{"a":1}\n));
+    define_table('other', "$PLACE, a int", "prefix 'other/', format 'jsonl'");
+    like(answer("SELECT a FROM other WHERE path = 'indented'"), qr/HINT:  Each line must be/, 'indented JSON');
+    like(answer("SELECT a FROM other WHERE path = 'hole'"), qr/contains a zero byte/, 'a log that was truncated while open');
+};
+
 subtest 'headers' => sub {
     put_files('head/new' => "id,city\n1,Rome\n", 'head/old' => "id\n2\n", 'head/other' => "a,b\n3,Oslo\n");
     define_table('head', "$PLACE, id int, city text", "prefix 'head/', $CSV");
@@ -142,6 +149,7 @@ subtest 'which files are read' => sub {
         '*.log'        => 'a.log hard.log web/c.log web/old/d.log',
         '/*.log'       => 'a.log hard.log',
         'web/*.log'    => 'web/c.log',
+        './web/*.log'  => 'web/c.log',
         'web/**/*.log' => 'web/c.log web/old/d.log',
         'b.txt'        => 'b.txt',
     );
@@ -216,6 +224,8 @@ subtest 'options' => sub {
         q{header 'true'}                => qr/option "header" requires format 'csv'/,
         q{format 'json', pattern '*'}   => qr/option "pattern" requires format 'csv', 'jsonl' or 'lines'/,
         q{format 'csv', delimiter '\t'} => qr/Write a tab as E'\\t'/,
+        q{format 'csv', pattern '!old'} => qr/Leave files out with the option "exclude"/,
+        q{format 'csv', pattern '{a,b}'} => qr/braces are not supported/,
         q{format 'csv', delimiter '"'}  => qr/must be different/,
         q{format 'csv', encoding 'x'}   => qr/invalid value for option "encoding"/,
         q{format 'csv', updatable 'on'} => qr/option "updatable" requires format 'raw' or 'json'/,
@@ -274,6 +284,11 @@ END
     answer('CREATE SCHEMA three; IMPORT FOREIGN SCHEMA "im/syslog" FROM SERVER cairn INTO three');
     is(answer('SELECT key FROM three.syslog; SELECT path, line FROM three.syslog_rows'),
         "kernel.log\nkernel.log|1", 'by default the table of whole files keeps its name');
+
+    put_files((map { ("rotated/$_" => "x\n") } qw(app.log app.log.1 db.log-20260102 db.log.pos)),
+        map { ("rotated/app.log.$_" => "\x1f\x8b\x08") } qw(2.gz 3.gz 4.gz 5.bz2));
+    is(answer('IMPORT FOREIGN SCHEMA rotated FROM SERVER cairn INTO three; SELECT path FROM three.rotated_rows'),
+        "app.log\napp.log.1\ndb.log-20260102", 'rotated logs are included, unless they are compressed');
 };
 
 # This comes last, because it leaves the cluster closed to anonymous clients.
@@ -291,7 +306,13 @@ subtest 'users' => sub {
     wait_until('the grants to apply', sub { answer("$paths txn") =~ /ERR_DENIED/ });
     is(answer("$paths logs"), 'hard.log web/c.log web/old/d.log', 'only the files that the user may read');
     is(answer("$paths everything"), 'logs/hard.log logs/web/c.log logs/web/old/d.log', 'without a prefix');
-    like(answer("$paths logs WHERE path = 'a.log'"), qr/ERR_DENIED/, 'another file is refused');
+    like(answer("$paths logs WHERE path = 'a.log'"), qr/denied: "logs\/a.log" \(ERR_DENIED/, 'another file is refused');
+    like(answer("GRANT SELECT ON kv TO reader; SET ROLE reader; SELECT value FROM kv WHERE key = 'logs/a.log'"),
+        qr/denied: "logs\/a.log"/, 'a raw table names the key too');
+    is(answer('CREATE SCHEMA own AUTHORIZATION reader; GRANT USAGE ON FOREIGN SERVER cairn TO reader; SET ROLE reader;'
+        . "IMPORT FOREIGN SCHEMA logs FROM SERVER cairn INTO own OPTIONS (tables 'each', files 'split');"
+        . 'SELECT DISTINCT path FROM own.web ORDER BY 1') =~ s/\nNOTICE.*//sr,
+        "c.log\nold/d.log", 'IMPORT covers what the user may read');
 };
 
 done_testing;

@@ -14,7 +14,7 @@ use Test::More;
 
 my $seed    = $ENV{SEED}    // int rand 1e6;
 my $queries = $ENV{QUERIES} // 200;
-my $BATCH   = 200;    # queries on the same records
+my $BATCH   = $queries < 5000 ? 200 : 1000;    # queries on the same records
 $ENV{PGTZ} = 'Asia/Kolkata';
 srand $seed;
 diag "SEED=$seed";
@@ -99,7 +99,7 @@ sub record {
     return pick(@not_objects) if rand() < 3 * $bad_share;
     my @present = ((grep { rand() < 0.85 } @names), grep { rand() < 0.05 } reverse @names);
     my @members = map { member($_, 0.03, $bad_share) } @present;
-    splice @members, rand @members, 0, '"pad":"' . 'p' x 140_000 . '"' if rand() < 0.02;
+    splice @members, rand @members, 0, '"pad":"' . 'p' x 140_000 . '"' if rand() < 0.01;
     push @members, pick('"x":"\u0000"', '"x":1e99999', '"\ud800":1', '"x":{"i":[{"i":8}]}') if rand() < 0.05;
     return (rand() < 0.02 ? "\xef\xbb\xbf" : '') . '{' . join(pick(',', ', '), @members) . pick('}', "}\n");
 }
@@ -156,8 +156,14 @@ sub atom {
     return "$name $operator " . constant($name) if $draw < 0.5;
     return constant($name) . " $operator $name" if $draw < 0.6;
     return $name . pick(' IN (', ' NOT IN (') . join(', ', some(4, sub { constant($name) })) . ')' if $draw < 0.75;
-    return $name . pick(' IS NULL', ' IS NOT NULL') if $draw < 0.87;
-    return pick('b', 'NOT b', "t LIKE 'a%'", 'i = s', 'i % 2 = 0', "i = ANY ('{}')", "i <> ALL (NULL::int[])",
+    # From 17 on, the planner answers these from NOT NULL, although invalid values read as NULL.
+    return $name . pick(' IS NULL', ' IS NOT NULL') if $draw < 0.87 && $name ne 'r';
+    return pick(qw(t u v k)) . pick(' LIKE ', ' NOT LIKE ') . pick(map {"'$_'"} qw(a% é% ab% % a_% a %b))
+        if $draw < 0.89;
+    return 'b IS ' . pick('', 'NOT ') . pick(qw(TRUE FALSE UNKNOWN)) if $draw < 0.91;
+    return pick(qw(d w z)) . " $operator " . pick(qw(date timestamp timestamptz)) . ' '
+        . constant(pick(qw(d w z))) =~ s/NULL|<<(.*)>>/$1 \/\/ "'epoch'"/er if $draw < 0.94;
+    return pick('b', 'NOT b', 'i = s', 'i % 2 = 0', "i = ANY ('{}')", "i <> ALL (NULL::int[])",
         'id BETWEEN 3 AND 300', "u COLLATE \"C\" < 'a'", "t COLLATE blind = 'A'", "z < now() - interval '1 day'",
         '6 / s > 1');
 }
@@ -279,8 +285,8 @@ run_or_die("CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', 
 while ($count{queries} < $queries) {
     load_records();
     run_batch($BATCH);
+    note join ', ', map {"$_ $count{$_}"} sort keys %count;
 }
-note join ', ', map {"$_ $count{$_}"} sort keys %count;
 is($count{different}, 0, "$count{queries} queries agree, $count{local} of them also with a local table");
 cmp_ok($count{local},  '>', $count{queries} / 2, 'most are compared with a local table');
 cmp_ok($count{pushed}, '>', $count{queries} / 2, "most are pushed down ($count{pushed})");
