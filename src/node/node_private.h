@@ -76,6 +76,7 @@ struct node {
     bool lacks_replicas;       /* it names one here that could not be opened yet */
     bool has_surplus;          /* a replica here may be one that it doesn't name */
     uint64_t saved_epoch;      /* the newest that the folder has, or soon will */
+    uint64_t durable_epoch;    /* a restart begins with at least this epoch */
     struct replica **retired;  /* of groups that are gone; to be forgotten */
     size_t retired_count;
     uint64_t barred_us;        /* since when a replica waits for who reads snapshots of the last one of its group here; 0: none does */

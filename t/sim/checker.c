@@ -145,10 +145,21 @@ static bool lacks_replica(const struct node *of)
     return of->followed != topology;
 }
 
+/* Whether a restart would rightly report the old disk again. A node that has lost starts does so
+ * until it has adopted them, and must itself wait for its topology to be saved (R6 in rollback.c).
+ * Any other node may reopen a lost replica that the old disk's topology names, and then its peers
+ * remind it. */
+static bool would_report_again(const struct node *of)
+{
+    return of->counters.disks_older > 0 ? rollback_has_lost_starts(of->recall)
+                                        : of->durable_epoch < node_epoch(of);
+}
+
 bool checker_old_is_whole(const struct checker *checker, uint32_t node)
 {
     struct node *of = checker->nodes[node];
-    if (!of || !of->log || rollback_is_asleep(of->recall) || lacks_replica(of)) {
+    if (!of || !of->log || rollback_is_asleep(of->recall) || lacks_replica(of) ||
+        would_report_again(of)) {
         return false;
     }
     for (uint32_t i = 0; i < checker->group_count; i++) {

@@ -157,7 +157,7 @@ int identity_load_topology(struct node *node, struct err *err)
         files_load(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, &content, err);
     if (status == 0) {
         status = node_take_topology(node, buf_span(&content), err);
-        node->saved_epoch = node_epoch(node);
+        node->saved_epoch = node->durable_epoch = node_epoch(node);
     }
     buf_fini(&content);
     return status == ERR_NOT_FOUND ? 0 : status;
@@ -176,6 +176,7 @@ struct save {
     struct env *env;
     char *directory;
     struct buf content;
+    uint64_t epoch;
     struct err err;
     int status;
 };
@@ -197,8 +198,11 @@ static void save_topology_done(struct env_job *job)
             LOG_WARN(node->logger, "topology not saved: %s", save->err.text);
         } else if (save->status != 0) {
             node_fail(node, &save->err);
-        } else if (node->save_again) {
-            identity_save_topology(node);
+        } else {
+            node->durable_epoch = save->epoch;
+            if (node->save_again) {
+                identity_save_topology(node);
+            }
         }
     }
     buf_fini(&save->content);
@@ -218,6 +222,7 @@ void identity_save_topology(struct node *node)
     save->node = node;
     save->env = node->env;
     save->directory = mem_strdup(node->config.data);
+    save->epoch = node_epoch(node);
     save->job.work = save_topology_work;
     save->job.done = save_topology_done;
     buf_append_span(&save->content, buf_span(&node->groups.packed));

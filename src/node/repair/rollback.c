@@ -19,13 +19,17 @@
  *    the rollback again.
  * R3 An old disk may lack a replica that the node had. What peers remember of that replica is kept
  *    until it is opened again. A replica that the newest topology places here and the disk lacks is
- *    opened as suspect, before the step of R2.
+ *    opened as suspect, before the step of R2. That includes one that can be opened only after an
+ *    earlier replica of its group has left this node.
  * R4 A replica that was replaced by a newer one on this node does not vote. Otherwise another
  *    outdated replica might be elected.
  * R5 Equal epochs do not prove that the topology is the newest, because peers that have restarted
  *    may have an old one too. But their logs name the members. So the step of R2 also waits while a
  *    report names a replica on this node that is newer than the topology. If a peer first reports
- *    after that step and names such a replica, the replica becomes suspect then. */
+ *    after that step and names such a replica, the replica becomes suspect then.
+ * R6 The step of R2 also waits until that topology is saved. The old disk's topology may name a
+ *    lost replica that the newest one does not, and that is still a member of its group. A restart
+ *    would open that replica empty, and nothing would mark it suspect. */
 #include "node/repair/rollback.h"
 
 #include "base/check.h"
@@ -205,15 +209,19 @@ static bool are_starts(const struct buf *starts)
     return starts->size % 16 == 0 && starts->size / 16 <= STARTS_KEPT;
 }
 
-static uint64_t replica_on(const struct replica *replica, uint64_t node_id)
+static uint64_t id_on(const struct topology_partition *group, uint64_t node_id)
 {
-    const struct topology_partition *group = replica_topology(replica);
     for (int i = 0; i < group->replica_count; i++) {
         if (group->replicas[i].node_id == node_id) {
             return group->replicas[i].id;
         }
     }
     return 0;
+}
+
+static uint64_t replica_on(const struct replica *replica, uint64_t node_id)
+{
+    return id_on(replica_topology(replica), node_id);
 }
 
 static void pack_memories(const struct node *node, uint64_t node_id, struct buf *out)
@@ -381,19 +389,42 @@ static bool is_topology_outdated(const struct rollback *rollback)
     return false;
 }
 
-/* Adopts the lost starts once all replicas are open and durably marked suspect (R2, R3, R5). */
+/* Whether the topology places a replica here whose group still has a suspect earlier one on this
+ * node (R3). The wait ends when the earlier one leaves, or when a primary repairs it. In the second
+ * case the group has never removed it, so its successor was never opened. */
+static bool is_successor_waiting(const struct node *node)
+{
+    for (size_t i = 0; i < node->followed->partition_count; i++) {
+        const struct topology_partition *group = &node->followed->partitions[i];
+        const struct replica *replica = node->groups.replicas[group->group];
+        const struct raft *raft = replica ? replica_raft(replica) : NULL;
+        if (raft && raft->is_suspect && id_on(group, node->id) > raft->config.self) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Adopts the lost starts once all replicas are open and durably marked suspect, and the topology is
+ * saved (R2, R3, R5, R6). */
 static void adopt_when_done(struct rollback *rollback)
 {
     const struct node *node = rollback->node;
     bool is_current = node->log && node->followed == node->groups.topology &&
-                      !node->lacks_replicas && node->retired_count == 0;
+                      node->durable_epoch >= node_epoch(node) && !node->lacks_replicas &&
+                      node->retired_count == 0;
     for (size_t i = 0; i < node->links.count; i++) {
         is_current = is_current && node->links.items[i]->epoch <= node_epoch(node);
     }
     if (rollback->lost_count > 0 && rollback->suspicions == 0 && is_current &&
-        !is_topology_outdated(rollback)) {
+        !is_topology_outdated(rollback) && !is_successor_waiting(node)) {
         adopt(rollback);
     }
+}
+
+bool rollback_has_lost_starts(const struct rollback *rollback)
+{
+    return rollback->lost_count > 0;
 }
 
 void rollback_suspect_durable(struct rollback *rollback)

@@ -59,6 +59,9 @@ void rollback_link_lost(struct rollback *recall, const struct peer_link *link);
 void rollback_opened(struct rollback *recall, struct replica *replica);
 /* The suspicion of one replica is durable. */
 void rollback_suspect_durable(struct rollback *recall);
+/* Whether peers know starts that the boot history still lacks, so that a restart would detect the
+ * rollback again. */
+bool rollback_has_lost_starts(const struct rollback *rollback);
 void rollback_tick(struct rollback *recall);
 
 #endif

@@ -1,5 +1,6 @@
 /* Shows how long a starting node waits for its peers to report what they remember of it, before it
- * takes part in elections. */
+ * takes part in elections, and how long a node on an old disk waits before it adopts its lost
+ * starts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,8 +11,10 @@
 #include "../log/fake_env.h"
 
 #include "node/node_private.h"
+#include "replica/replica_private.h"
 
 enum { ELECTION_MS = 500, RUNNING_PEER_MS = 2000, PEERS = 2, FIRST_ID = 2, SECOND_ID = 3 };
+enum { OWN_ID = 1, EPOCH = 8, EARLIER_REPLICA = 12, LATER_REPLICA = 66 };
 
 /* Node 1 of three, without replicas. */
 struct fixture {
@@ -19,6 +22,10 @@ struct fixture {
     struct logger logger;
     struct node node;
     struct peer_link links[PEERS];
+    /* For lose_a_start: a topology with one group, and this node's replica of it. */
+    struct topology topology;
+    struct topology_partition group;
+    struct replica replica, *replicas[1];
 };
 
 static int start_node(void **state)
@@ -92,6 +99,77 @@ static void the_wait_for_a_running_peer_is_bounded(void **state)
     assert_false(waits_after(*state, 1));
 }
 
+static void discard_line(void *ctx, enum logger_level level, const char *line)
+{
+}
+
+/* A peer reports a start that the disk lacks. The newest topology is saved and places LATER_REPLICA
+ * here. The node has a suspect replica with the id `self`. */
+static void lose_a_start(struct fixture *f, uint64_t self)
+{
+    struct node *node = &f->node;
+    struct err err;
+    node->id = OWN_ID;
+    node->boot_id = 1;
+    node->config.data = "data";
+    assert_int_equal(env_dir_make(node->env, "data", &err), 0);
+    assert_int_equal(rollback_begin(node->recall, &err), 0);
+    f->logger.write = discard_line;
+    struct rollback_told told = { .known_start = 5, .known_boot_id = 2 };
+    assert_true(rollback_hear(node->recall, &f->links[0], &told, 1));
+
+    f->group = (struct topology_partition){ .replicas = { { LATER_REPLICA, OWN_ID } },
+                                            .replica_count = 1 };
+    f->topology = (struct topology){ .epoch = EPOCH,
+                                     .next_replica_id = LATER_REPLICA + 1,
+                                     .partitions = &f->group,
+                                     .partition_count = 1 };
+    f->replica.raft.config.self = self;
+    f->replica.raft.is_suspect = true;
+    f->replicas[0] = &f->replica;
+    node->groups.replicas = f->replicas;
+    node->groups.count = 1;
+    node->followed = node->groups.topology = &f->topology;
+    node->saved_epoch = node->durable_epoch = EPOCH;
+    node->log = (struct log *)f; /* only compared with NULL */
+    node->ticks = NODE_TELL_TICKS;
+}
+
+static bool adopts(struct fixture *f)
+{
+    assert_true(rollback_has_lost_starts(f->node.recall));
+    rollback_tick(f->node.recall);
+    return !rollback_has_lost_starts(f->node.recall);
+}
+
+static void lost_starts_wait_until_the_topology_is_durable(void **state)
+{
+    struct fixture *f = *state;
+    lose_a_start(f, LATER_REPLICA);
+    f->node.durable_epoch = EPOCH - 1;
+    assert_false(adopts(f));
+    f->node.durable_epoch = EPOCH;
+    assert_true(adopts(f));
+}
+
+static void lost_starts_wait_until_a_successor_is_open(void **state)
+{
+    struct fixture *f = *state;
+    lose_a_start(f, EARLIER_REPLICA);
+    assert_false(adopts(f));
+    f->replica.raft.config.self = LATER_REPLICA;
+    assert_true(adopts(f));
+}
+
+static void lost_starts_do_not_wait_for_the_successor_of_a_repaired_replica(void **state)
+{
+    struct fixture *f = *state;
+    lose_a_start(f, EARLIER_REPLICA);
+    assert_false(adopts(f));
+    f->replica.raft.is_suspect = false;
+    assert_true(adopts(f));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, start_node, free_node)
 
 int main(void)
@@ -101,6 +179,9 @@ int main(void)
         TEST(a_majority_does_not_wait_for_a_peer_that_is_down),
         TEST(it_waits_for_a_running_peer_until_that_peer_reports),
         TEST(the_wait_for_a_running_peer_is_bounded),
+        TEST(lost_starts_wait_until_the_topology_is_durable),
+        TEST(lost_starts_wait_until_a_successor_is_open),
+        TEST(lost_starts_do_not_wait_for_the_successor_of_a_repaired_replica),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
