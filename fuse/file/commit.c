@@ -405,6 +405,23 @@ static void meet_nothing(struct data *data)
     }
 }
 
+static void directory_located(struct data *data)
+{
+    data->task->is_gone = true;
+    data->task->has_moved = false;
+    read_rival(data);
+}
+
+/* A file that is gone can continue under its name, but only in its own directory. */
+static void file_located(struct data *data)
+{
+    if (data->task->is_gone && !data->task->has_moved) {
+        task_locate(data, data->inode->parent, directory_located);
+    } else {
+        read_rival(data);
+    }
+}
+
 static void rival_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
@@ -425,7 +442,7 @@ static void rival_read(void *arg, struct cairn_result *result)
     } else if (data_is_found(data, result)) {
         meet_version(data, result);
     } else if (!task->is_gone) {
-        task_locate(data, data->inode, read_rival);
+        task_locate(data, data->inode, file_located);
     } else if (result->status == 0 && !task->has_moved) {
         task->is_gone = false;
         meet_successor(data, result);

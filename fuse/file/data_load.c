@@ -147,11 +147,34 @@ static void check_blank(struct data *data, const struct cairn_result *result)
 }
 
 /* The first open of a name may get the file that has taken it since the lookup. */
-static bool may_rebind(const struct data *data, const struct cairn_result *result)
+static bool may_rebind(const struct data *data, const struct cairn_meta *meta)
 {
-    return result->status == 0 && !data->is_loaded && list_is_empty(&data->descriptions) &&
-           data->inode->drafts == NULL && !key_is_marker(&result->meta) &&
-           inode_may_rebind(data->inode, &result->meta);
+    return !data->is_loaded && list_is_empty(&data->descriptions) && data->inode->drafts == NULL &&
+           !key_is_marker(meta) && inode_may_rebind(data->inode, meta);
+}
+
+static void directory_located(struct data *data)
+{
+    struct task *task = data->task;
+    if (task->has_moved || task->is_gone || !may_rebind(data, &task->other_meta)) {
+        task_locate(data, data->inode, located);
+    } else {
+        inode_rebind(&data->mount->inodes, data->inode, &task->other_meta);
+        adopt(data);
+    }
+}
+
+/* The record belongs to the name only if no other directory has taken the place of the inode's. */
+static void take_successor(struct data *data, struct cairn_result *result)
+{
+    int error = buffer_take(&data->task->other, result);
+    data->task->other_meta = result->meta;
+    data->task->has_moved = false;
+    if (error != 0) {
+        task_end(data, error);
+    } else {
+        task_locate(data, data->inode->parent, directory_located);
+    }
 }
 
 /* The result has no value if it shows the base or another file. */
@@ -175,8 +198,12 @@ static void value_read(void *arg, struct cairn_result *result)
         }
     } else if (data->is_created) {
         check_blank(data, result);
-    } else if (!data_is_found(data, result) && !may_rebind(data, result)) {
-        task_locate(data, data->inode, located);
+    } else if (!data_is_found(data, result)) {
+        if (result->status == 0 && result->value != NULL && may_rebind(data, &result->meta)) {
+            take_successor(data, result);
+        } else {
+            task_locate(data, data->inode, located);
+        }
     } else if (data->is_loaded && result->meta.version == data->base_version) {
         data->meta = result->meta;
         data->is_outdated = false;

@@ -57,6 +57,7 @@ struct inode {
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
     uint64_t resized_us;    /* when this host last set the size; monotonic */
+    uint32_t resizes;       /* requests that are setting the size */
     uint64_t lock_place[2]; /* where this mount has locked it last (ops/file_lock.c) */
     /* Private. */
     struct list children, sibling;

@@ -33,7 +33,12 @@ struct attr {
 
 static void attr_finish(struct op *op)
 {
-    data_close(OP_STATE(struct attr, op)->data);
+    struct attr *self = OP_STATE(struct attr, op);
+    if (self->sets_size) {
+        self->inode->resizes--;
+        self->inode->resized_us = clock_now_us();
+    }
+    data_close(self->data);
 }
 
 static struct attr *attr_start(fuse_req_t request, struct inode *inode, struct fuse_file_info *file)
@@ -138,7 +143,6 @@ void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info
 static void setattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    self->inode->resized_us = self->sets_size ? clock_now_us() : self->inode->resized_us;
     if (error != 0) {
         op_fail(op, error);
     } else {
@@ -218,6 +222,7 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
     self->set = *set;
     if (size != NULL) {
         self->sets_size = true;
+        inode->resizes++;
         self->size = (uint64_t)*size;
         set_size(self);
         return;

@@ -16,6 +16,7 @@
 enum {
     OPEN_COVERS_US =
         10 * 1000, /* so soon after the open, the end of the file is not checked again */
+    RESIZE_SETTLES_US = 100 * 1000,
     ZEROS_BYTES = 64 << 10,
 };
 
@@ -60,12 +61,26 @@ static void reply_small(fuse_req_t request, struct description *description,
                    size < available ? size : (size_t)available);
 }
 
+/* From the request of a truncation until its caller runs again, the kernel keeps the old size. It
+ * would show a short read into its pages as zeros up to there. No event says when that is over. */
+static bool meets_resize(const struct description *description, uint64_t end)
+{
+    const struct inode *inode = description->data->inode;
+    return description->has_pages && end > data_size(description->data) &&
+           (inode->resizes > 0 ||
+            (inode->resized_us != 0 && clock_now_us() < inode->resized_us + RESIZE_SETTLES_US));
+}
+
 static void read_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     struct data *data = self->data;
     if (error == ESTALE && data->is_loaded) {
         error = 0; /* the file is gone, and its readers go on with what they have */
+    }
+    if (error == 0 && meets_resize(self->description, self->offset + self->size)) {
+        op_sleep(op, RESIZE_SETTLES_US, read_loaded);
+        return;
     }
     if (error == 0 && data->buffer.content == NULL) {
         reply_small(op->request, self->description, &data->buffer, self->offset, self->size);
@@ -107,7 +122,8 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         return;
     }
     bool must_ask = may_have_grown(description, (uint64_t)offset + size) || !data_is_ready(data);
-    if (!must_ask && data->buffer.content == NULL) {
+    if (!must_ask && data->buffer.content == NULL &&
+        !meets_resize(description, (uint64_t)offset + size)) {
         reply_small(request, description, &data->buffer, (uint64_t)offset, size);
         return;
     }

@@ -73,8 +73,8 @@ static uint64_t usable_pages(const struct open *self)
     const struct inode *inode = data->inode;
     bool is_only_read = (self->file.flags & O_ACCMODE) == O_RDONLY && data->writers == 0 &&
                         inode->drafts == NULL && !data_is_changed(data);
-    bool is_resized =
-        inode->resized_us != 0 && clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US;
+    bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
+                                             clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
     return is_only_read && !is_resized && !inode->is_detached && data->buffer.content == NULL &&
                    data_is_current(data)
                ? description_pages_version(data)
