@@ -80,6 +80,8 @@ struct mount {
     struct last_lookup {
         pid_t thread;
         uint64_t number, us, name_hash;
+        /* A refusal that may have ended only a revalidation, and the turn for op_expect_retry. */
+        uint64_t refused_hash, refused_turn;
     } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;
 };

@@ -59,10 +59,13 @@ static void conclude(struct op *op, struct refresh *self, int error)
         op->awaited = self;
         return;
     }
-    bool is_stale = now_us < inode->stale_until_us && (!is_open(inode) || is_missing);
+    uint64_t asked_us = self->has_waited ? now_us : op->started_us;
+    bool is_stale = asked_us < inode->stale_until_us && (!is_open(inode) || is_missing);
     if ((error == 0 || is_missing) && is_stale) {
         if ((inode->is_directory || !is_missing) && op_is_retry(op, inode->turn)) {
-            op_sleep(op, inode->stale_until_us - now_us, refresh_again);
+            self->has_waited = true;
+            op_sleep(op, inode->stale_until_us > now_us ? inode->stale_until_us - now_us : 0,
+                     refresh_again);
             op->awaited = self;
             return;
         }

@@ -8,6 +8,7 @@
 struct refresh {
     struct inode *inode; /* set by the caller; the kernel holds it */
     bool is_refused;     /* the ESTALE must reach the kernel, which came by an outdated name */
+    bool has_waited; /* for the dentry to expire */
     /* Private. */
     struct name name;
     struct cairn_attributes set;

@@ -47,8 +47,10 @@ void lookup_recall(struct op *op, struct name *name)
 static void lookup_reply(struct op *op, struct inode *inode)
 {
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    *last_lookup(op) = (struct last_lookup){ caller, inode->number, clock_now_us(),
-                                             hash_name(&OP_STATE(struct lookup, op)->name) };
+    *last_lookup(op) = (struct last_lookup){ .thread = caller,
+                                             .number = inode->number,
+                                             .us = clock_now_us(),
+                                             .name_hash = hash_name(&OP_STATE(struct lookup, op)->name) };
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(op->mount, inode, caller, &meta);
     reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);
@@ -81,11 +83,32 @@ static bool is_refused(struct lookup *self, const struct inode *inode)
     if ((!is_held && !may_be_cached) || name_is_link(&self->name)) {
         return false;
     }
+    uint64_t turn = inode->is_directory ? 0 : inode->turn; /* for its GETATTR */
     if (self->name.known == 0 || self->name.known == inode->number) {
-        op_expect_retry(op, inode->is_directory ? 0 : inode->turn); /* for its GETATTR */
+        op_expect_retry(op, turn);
         last->number = 0;
+    } else {
+        last->number = last->thread == caller ? last->number : 0;
+        last->thread = caller;
+        last->refused_hash = hash_name(&self->name);
+        last->refused_turn = turn;
     }
     return true;
+}
+
+/* After a failed revalidation the kernel looks the same name up next. Any other name shows that it
+ * had no dentry, and that the refusal has made it start the call again. */
+static void notice_retry(struct lookup *self)
+{
+    struct op *op = &self->op;
+    struct last_lookup *last = last_lookup(op);
+    if (last->thread == op->thread && last->refused_hash != 0) {
+        if (last->refused_hash != hash_name(&self->name)) {
+            op_expect_retry(op, last->refused_turn);
+            last->number = 0;
+        }
+        last->refused_hash = 0;
+    }
 }
 
 /* `error` is 0 if the name is absent. The kernel may cache that, as an entry without an inode. */
@@ -126,7 +149,9 @@ static void lookup_bind(struct op *op, int error)
         return;
     }
     if (inode->is_directory) {
-        inode->stale_until_us = 0; /* a directory has one dentry, which moves to this name */
+        /* A directory has one dentry, which moves to this name. Earlier requests used the old one. */
+        uint64_t now_us = clock_now_us();
+        inode->stale_until_us = inode->stale_until_us < now_us ? inode->stale_until_us : now_us;
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }
@@ -159,7 +184,10 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
     int error = name_init(&self->name, mount, parent, text);
     if (error != 0) {
         op_fail(&self->op, error);
-    } else if (!lookup_local(self)) {
+        return;
+    }
+    notice_retry(self);
+    if (!lookup_local(self)) {
         const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
         self->name.found.expects_directory = known != NULL && known->is_directory;
         self->name.found.is_kind_enough = true;
