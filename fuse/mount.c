@@ -25,11 +25,10 @@
 #include "fuse/sys/notifier.h"
 #include "handshake.h"
 #include "helper_options.h"
-#include "fuse/sys/holders.h"
+#include "fuse/sys/proc.h"
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"
-#include "mountpoint.h"
 #include "fuse/ops/tick.h"
 
 enum {
@@ -53,7 +52,6 @@ struct daemon {
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
      * path means from there. */
     char *mountpoint;
-    char device[MOUNTPOINT_DEVICE_MAX]; /* of the mount there */
 };
 
 static uint64_t now_us(void)
@@ -270,10 +268,9 @@ static int start(struct daemon *daemon)
         fprintf(stderr, "cairn-fuse: %s\n", strerror(-error));
         return EXIT_FAILED;
     }
-    daemon->mount.device = holders_find_device(daemon->mountpoint);
+    daemon->mount.device = proc_mount_device(0, daemon->mountpoint, 0);
     int fd = fuse_session_fd(daemon->session);
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-    mountpoint_device(daemon->mountpoint, daemon->device);
     daemon->mount.notifier = notifier_new(daemon->session);
     if (daemon->mount.notifier == NULL) {
         fprintf(stderr, "cairn-fuse: cannot start a thread\n");
@@ -432,9 +429,8 @@ static void detach(void)
 /* Only our own: an unmount by path takes what was mounted last. */
 static void unmount(struct daemon *daemon)
 {
-    char device[MOUNTPOINT_DEVICE_MAX];
-    mountpoint_device(daemon->mountpoint, device);
-    if (device[0] != 0 && strcmp(device, daemon->device) != 0) {
+    dev_t device = proc_mount_device(0, daemon->mountpoint, 0);
+    if (device != 0 && device != daemon->mount.device) {
         syslog(LOG_WARNING,
                "not unmounted path=%s advice=\"another file system is mounted over it: "
                "umount twice\"",

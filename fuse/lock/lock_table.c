@@ -1,16 +1,17 @@
-/* Locks of one file: see lock_table.h.
+/* The locks of one file.
  *
- * An owner has at most one kind of lock on a byte, so a new one cuts what he had there. Neighbours of the same kind become one, or a
- * program that locks record after record would fill the table.
+ * An owner has at most one kind of lock on a byte, so a new lock cuts its old ones. Adjacent locks of
+ * one kind are joined, or a program that locks record after record would fill the table.
  *
- * Text, for people who wonder who holds a file: "flock|fcntl read|write FIRST LAST PID SESSION OWNER".
- */
+ * Each lock is a line of text: "flock|fcntl read|write FIRST LAST PID SESSION OWNER". */
 #include "lock_table.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "base/check.h"
 
 enum { LINE_MAX_BYTES = 128 };
 
@@ -24,9 +25,7 @@ static void add(struct lock_table *table, const struct lock *lock)
     if (table->count == table->capacity) {
         table->capacity = table->capacity > 0 ? table->capacity * 2 : 4;
         table->locks = realloc(table->locks, table->capacity * sizeof *table->locks);
-        if (table->locks == NULL) {
-            abort();
-        }
+        CHECK(table->locks != NULL);
     }
     table->locks[table->count++] = *lock;
 }
@@ -62,17 +61,11 @@ bool lock_table_parse(struct lock_table *table, const char *text, size_t size)
 {
     table->count = 0;
     for (size_t done = 0; done < size;) {
-        char line[LINE_MAX_BYTES];
+        char line[LINE_MAX_BYTES] = "";
         const char *end = memchr(text + done, '\n', size - done);
         size_t line_size = end != NULL ? (size_t)(end - text) - done : sizeof line;
         struct lock lock = { 0 };
-        if (line_size >= sizeof line) {
-            table->count = 0;
-            return false;
-        }
-        memcpy(line, text + done, line_size);
-        line[line_size] = 0;
-        if (!parse_line(line, &lock)) {
+        if (line_size >= sizeof line || !parse_line(memcpy(line, text + done, line_size), &lock)) {
             table->count = 0;
             return false;
         }
@@ -85,9 +78,7 @@ bool lock_table_parse(struct lock_table *table, const char *text, size_t size)
 char *lock_table_print(const struct lock_table *table, size_t *size)
 {
     char *text = malloc(table->count * LINE_MAX_BYTES + 1);
-    if (text == NULL) {
-        abort();
-    }
+    CHECK(text != NULL);
     *size = 0;
     for (size_t i = 0; i < table->count; i++) {
         const struct lock *lock = &table->locks[i];
@@ -120,7 +111,7 @@ static void remove_at(struct lock_table *table, size_t at)
     table->locks[at] = table->locks[--table->count];
 }
 
-/* Cuts the range out of what the owner has. */
+/* Removes the range from the owner's locks. */
 static void cut(struct lock_table *table, const struct lock *range)
 {
     for (size_t i = table->count; i-- > 0;) {
@@ -141,7 +132,7 @@ static void cut(struct lock_table *table, const struct lock *range)
     }
 }
 
-/* Takes neighbours of the same kind into *lock. */
+/* Moves adjacent locks of the same kind into *lock. */
 static void join(struct lock_table *table, struct lock *lock)
 {
     for (size_t i = table->count; i-- > 0;) {
@@ -157,7 +148,7 @@ static void join(struct lock_table *table, struct lock *lock)
     }
 }
 
-/* Whether the owner has all of it already, or none of it. */
+/* Whether the request would change nothing. */
 static bool is_set(const struct lock_table *table, const struct lock *lock, bool is_unlock)
 {
     for (size_t i = 0; i < table->count; i++) {

@@ -1,4 +1,4 @@
-/* Who has locked what of one file, as all mounts share it: entries in memory, and as text. Pure functions. */
+/* The locks on one file, as all mounts share them: in memory, and as text. Pure functions. */
 #ifndef FUSE_LOCK_TABLE_H
 #define FUSE_LOCK_TABLE_H
 
@@ -6,14 +6,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A lock, or what somebody wants to have. */
+/* A lock that is held or requested. */
 struct lock {
-    uint64_t session; /* the mount's (locks.h) */
-    uint64_t owner;   /* the kernel's name of the program, or of the descriptor */
-    uint64_t first, last; /* bytes, both included; UINT64_MAX: whatever comes behind */
+    uint64_t session;     /* the mount's (locks.h) */
+    uint64_t owner;       /* the kernel's id of the process, or of the description */
+    uint64_t first, last; /* bytes, both included; UINT64_MAX: to the end of the file */
     int32_t pid;          /* on the mount's host */
-    bool is_write;        /* keeps everybody else out; else only writers */
-    bool is_flock;        /* flock(2) and fcntl(2) don't see each other, as on a disk */
+    bool is_write;        /* excludes all others; else only writers */
+    bool is_flock;        /* flock(2) and fcntl(2) locks never conflict, as on a disk */
 };
 
 enum { LOCK_TABLE_MAX = 10000 };
@@ -24,19 +24,19 @@ struct lock_table {
 };
 
 void lock_table_fini(struct lock_table *table);
-/* False: malformed, and the table is empty. */
+/* Returns false, with an empty table, if the text is malformed. */
 bool lock_table_parse(struct lock_table *table, const char *text, size_t size);
-/* A line for each lock; to be freed. */
+/* The caller frees the text. */
 char *lock_table_print(const struct lock_table *table, size_t *size);
 void lock_table_copy(struct lock_table *to, const struct lock_table *from);
 
-/* The first lock of somebody else that keeps this one out; NULL: it can be had. */
+/* The first conflicting lock of another owner, or NULL. */
 const struct lock *lock_table_find(const struct lock_table *table, const struct lock *wanted);
-/* The owner's locks become what he says: `lock` in its range, or none there (is_unlock). False: they were so already. */
+/* Locks or unlocks the range for its owner. Returns false if nothing changed. */
 bool lock_table_set(struct lock_table *table, const struct lock *lock, bool is_unlock);
-/* Takes out all of a session, or of one of its owners (0: all). */
+/* Removes the locks of one owner in a session, or of all its owners if `owner` is 0. */
 void lock_table_drop(struct lock_table *table, uint64_t session, uint64_t owner);
-/* How many the session has; owner 0: all together. */
+/* Counts the same locks. */
 size_t lock_table_count(const struct lock_table *table, uint64_t session, uint64_t owner);
 
 #endif

@@ -1,26 +1,21 @@
-/* Locks between hosts.
+/* Locks between hosts. Mounts of 0.1.0 use the same records.
  *
- * All locks on a file stand in one record (lock_table.h), and whoever takes or releases one replaces it, if it is what he has read. So a lock that
- * nobody else wants costs one write, without a read.
+ * All locks on a file are in one record (lock_table.h), which is replaced by a conditional put. So an
+ * uncontended lock costs one write and no read. A contended one is polled, at most every 100 ms.
  *
- * A mount that has locks says every two seconds that it lives: it writes its session's record again. Others that meet its locks look at that record. If it
- * is gone, so are the locks. If its version hasn't changed for twelve seconds by their own clock, they delete it, on the condition that it still
- * has this version. No two clocks are compared.
- *
- * The mount itself counts from when it sent the last sign of life that was confirmed, by a clock that goes on while the machine sleeps. After eight seconds its
- * locks are lost, and who had one gets EIO. So nobody writes under a lock that another one has by now, but for what was on its way for four seconds; and that
- * is stored only if the file is still what it rests on.
+ * A mount that has locks rewrites its *session* record every two seconds. If that record is gone, so
+ * are its locks. Another mount deletes it, conditionally, after it has seen the same version for twelve
+ * seconds by its own clock. The owner gives its locks up eight seconds after it sent the last
+ * heartbeat that was confirmed, by a clock that runs during suspend. A write that was in flight for the
+ * other four seconds is still conditional on the file's version.
  *
  * A user who may only read the file replaces the table by a transaction that names the old table
  * and the sessions that have ended, so that a node can check the change (request/lock_change.h).
- *
- * Records are folders' markers with a value: SQL and listings of files leave those out.
+ * All these records are directory markers with a value, which SQL and listings leave out.
  *
  * Invariants:
- *   I1  One request at a time for each file (is_busy), and its table is what that request found or wrote.
- *   I2  A session that is lost never lives again: its record is made once, and signs of life need it to be there.
- *
- * Thread: the mount's.
+ * I1. A file has at most one request in flight, and its table is what the last one read or wrote.
+ * I2. A lost session never returns: its record is created once, and heartbeats require it to exist.
  */
 #include "locks.h"
 
@@ -33,16 +28,17 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#include "base/check.h"
 #include "client/file_access.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
 
 enum {
     KEY_MAX = LOCKS_KEY_BYTES,
-    LOOK_FIRST_US = 1000, /* for a lock that somebody has; the pauses double */
+    LOOK_FIRST_US = 1000, /* between polls of a held lock; doubles each time */
     LOOK_LAST_US = 100 * 1000,
     PEER_LOOK_US = 1000 * 1000,
-    AGAIN_US = 1000 * 1000, /* a lock that couldn't be released */
+    AGAIN_US = 1000 * 1000, /* until a failed release is retried */
     PEERS_MAX = 64,
     DEADLOCK_STEPS_MAX = 12, /* as far as Linux looks */
 };
@@ -58,8 +54,8 @@ struct lock_file {
     struct lock_file *next;
     struct lock_id id;
     char key[KEY_MAX];
-    uint64_t version;                /* of the record; 0: none, or never looked */
-    struct lock_table table, wanted; /* wanted: is being written */
+    uint64_t version;                /* of the record; 0: there is none, or it was not read */
+    struct lock_table table, wanted; /* `wanted` is being written */
     char *text, *wanted_text;        /* the same two as stored; NULL: there is no record */
     size_t text_size, wanted_text_size;
     bool is_busy;
@@ -78,13 +74,13 @@ struct lock_task {
     enum task_state state;
     bool has_read, is_interrupted;
     bool is_reader; /* the user may not write the file */
-    bool must_read; /* nobody knows what became of its last write */
+    bool must_read; /* its last write has an unknown outcome */
     uint64_t pause_us, wake_us;
 };
 
-/* Another mount that has locks which somebody here wants. */
+/* Another mount that holds a lock which this one wants. */
 struct peer {
-    uint64_t session, version, since_us, looked_us; /* version: seen first at since_us */
+    uint64_t session, version, since_us, looked_us; /* `version` was first seen at since_us */
     bool is_gone;
 };
 
@@ -95,7 +91,7 @@ struct locks {
     void *wake_arg;
     struct lock_file *files;
     struct lock_task *tasks; /* the oldest first */
-    struct lock_task *ended; /* whoever has just worked on them may still look at them */
+    struct lock_task *ended; /* freed at the next tick, because callers may still use them */
     struct peer peers[PEERS_MAX];
     unsigned next_peer;
     /* The session: its record is made with the first lock. */
@@ -108,7 +104,7 @@ struct locks {
     unsigned requests;
 };
 
-/* --- Small things */
+/* --- Keys and files */
 
 struct lock_id lock_id_of(const void *key, size_t key_size)
 {
@@ -146,9 +142,7 @@ static struct lock_file *get_file(struct locks *locks, struct lock_id id)
     struct lock_file *file = find_file(locks, id);
     if (file == NULL) {
         file = calloc(1, sizeof *file);
-        if (file == NULL) {
-            abort();
-        }
+        CHECK(file != NULL);
         file->id = id;
         locks_key(id, file->key);
         file->next = locks->files;
@@ -166,7 +160,7 @@ static void free_file(struct lock_file *file)
     free(file);
 }
 
-/* What others have locked is known as long as it is of use. */
+/* A table is kept only while this mount has locks in it or waits for it. */
 static void drop_unused_files(struct locks *locks)
 {
     for (struct lock_file **at = &locks->files; *at != NULL;) {
@@ -206,16 +200,15 @@ static void submit(struct locks *locks, const char *key, struct cairn_request re
 {
     request = complete(key, request);
     locks->requests++;
-    if (cairn_submit(locks->cairn, &request, done, arg, NULL) != 0) {
-        abort(); /* keys and values are well below their limits */
-    }
+    int status = cairn_submit(locks->cairn, &request, done, arg, NULL);
+    CHECK(status == 0); /* keys and values are well below their limits */
 }
 
 /* --- Tasks */
 
 static void look(struct lock_task *task);
 
-/* The first that can go on. Without a session, that is one that makes it; the others wait. */
+/* The first task that can proceed. Without a session, one task creates it and the others wait. */
 static struct lock_task *find_ready(const struct locks *locks)
 {
     bool can_begin = locks->session == 0 && !locks->is_beating;
@@ -273,7 +266,7 @@ static void sleep_for(struct lock_task *task, uint64_t pause_us)
     task->locks->wake_at(task->locks->wake_arg, task->wake_us);
 }
 
-/* The cluster can't be asked. A lock that may have been taken is given back, one that is to be released will be. */
+/* A request has failed. A lock that may have been taken is released, and a release is retried. */
 static void fail(struct lock_task *task, int status)
 {
     int error = data_errno(status);
@@ -300,6 +293,7 @@ static void fail(struct lock_task *task, int status)
 static void ask(struct lock_task *task, const char *key, struct cairn_request request,
                 cairn_done done)
 {
+    CHECK(!task->file->is_busy); /* I1 */
     task->state = TASK_BUSY;
     task->file->is_busy = true;
     submit(task->locks, key, request, done, task);
@@ -330,19 +324,13 @@ static void table_read(void *arg, struct cairn_result *result)
     file->table.count = 0;
     free(file->text);
     file->text_size = is_there ? result->value_size : 0;
-    file->text = is_there ? malloc(file->text_size + 1) : NULL;
-    if (is_there && file->text == NULL) {
-        abort();
-    }
-    if (file->text_size > 0) {
-        memcpy(file->text, result->value, file->text_size);
-    }
+    file->text = is_there ? cairn_result_take_value(result) : NULL;
     task->has_read = true;
-    if (is_there && !lock_table_parse(&file->table, result->value, result->value_size)) {
+    if (is_there && !lock_table_parse(&file->table, file->text, file->text_size)) {
         host_log(LOG_ERR,
-               "not a table of locks key=%s advice=\"the key does not hold a valid lock table; "
-               "delete it\"",
-               file->key);
+                 "not a table of locks key=%s advice=\"the key does not hold a valid lock table; "
+                 "delete it\"",
+                 file->key);
         end(task, ENOLCK, NULL);
     }
     run(locks);
@@ -368,7 +356,7 @@ static void table_written(void *arg, struct cairn_result *result)
         file->text = file->wanted_text;
         file->text_size = file->wanted_text_size;
         file->wanted_text = NULL;
-        /* Lost while it was taken: it is taken anew. */
+        /* If the session was lost meanwhile, the lock is taken again. */
         if (task->wish.lock.session == locks->session) {
             end(task, 0, NULL);
         }
@@ -435,9 +423,8 @@ static void write_as_reader(struct lock_task *task, struct cairn_request request
     task->state = TASK_BUSY;
     file->is_busy = true;
     task->locks->requests++;
-    if (cairn_submit_transaction(task->locks->cairn, &transaction, table_transacted, task) != 0) {
-        abort(); /* as in submit */
-    }
+    int status = cairn_submit_transaction(task->locks->cairn, &transaction, table_transacted, task);
+    CHECK(status == 0);
 }
 
 static void write_table(struct lock_task *task)
@@ -512,8 +499,9 @@ static void peer_seen(void *arg, struct cairn_result *result)
     } else if (result->status == 0 && now_us >= peer->since_us + locks->times.dead_us) {
         char key[KEY_MAX];
         name_session(peer->session, key);
-        host_log(LOG_NOTICE, "released the locks of a mount that stopped responding session=%016llx",
-               (unsigned long long)peer->session);
+        host_log(LOG_NOTICE,
+                 "released the locks of a mount that stopped responding session=%016llx",
+                 (unsigned long long)peer->session);
         ask(task, key,
             (struct cairn_request){
                 .verb = CAIRN_DELETE, .condition = CAIRN_IF_VERSION, .version = peer->version },
@@ -522,14 +510,14 @@ static void peer_seen(void *arg, struct cairn_result *result)
     run(locks);
 }
 
-/* True when its locks don't count any more; false: they do, or the task goes on when that is known. */
+/* Whether the session has ended. If a check is due, returns false and makes the task busy. */
 static bool is_peer_gone(struct lock_task *task, uint64_t session)
 {
     struct peer *peer = get_peer(task->locks, session);
     if (!peer->is_gone && clock_now_us() >= peer->looked_us + PEER_LOOK_US) {
         char key[KEY_MAX];
         name_session(session, key);
-        task->wish.lock.session = session; /* whom the answer is about */
+        task->wish.lock.session = session; /* for peer_seen */
         ask(task, key, (struct cairn_request){ .verb = CAIRN_GET_META }, peer_seen);
     }
     return peer->is_gone;
@@ -537,7 +525,7 @@ static bool is_peer_gone(struct lock_task *task, uint64_t session)
 
 /* --- Locking */
 
-/* The program that had it has closed the file, or is just releasing it. */
+/* Whether the holder, on this host, is already releasing the lock. */
 static bool is_being_released(const struct lock_task *task, const struct lock *lock)
 {
     const struct lock_task *other = task->locks->tasks;
@@ -565,7 +553,8 @@ static const struct lock *find_awaited(const struct locks *locks, uint64_t owner
     return NULL;
 }
 
-/* Whoever has the lock waits, perhaps through others, for one that this task's owner has. What programs of other hosts wait for isn't known here. */
+/* Whether the holder waits, perhaps through others, for a lock of the task's owner. Waits on other
+ * hosts are unknown. */
 static bool is_deadlock(const struct lock_task *task, const struct lock *lock)
 {
     if (lock->is_flock || lock->session != task->locks->session || is_being_released(task, lock)) {
@@ -644,9 +633,7 @@ static void look(struct lock_task *task)
 void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done, void *arg)
 {
     struct lock_task **last = &locks->tasks, *task = calloc(1, sizeof *task);
-    if (task == NULL) {
-        abort();
-    }
+    CHECK(task != NULL);
     *task = (struct lock_task){
         .locks = locks, .file = get_file(locks, wish->file), .wish = *wish, .done = done, .arg = arg
     };
@@ -693,7 +680,7 @@ static void ignore(void *arg, struct cairn_result *result)
     locks->requests--;
 }
 
-/* Others needn't wait for its end. */
+/* Deletes the record, so that other mounts need not wait for it to time out. */
 static void end_session(struct locks *locks)
 {
     submit(locks, locks->session_key, (struct cairn_request){ .verb = CAIRN_DELETE }, ignore,
@@ -707,9 +694,9 @@ static void lose(struct locks *locks)
     size_t count = count_all(locks);
     if (count > 0) {
         host_log(LOG_ERR,
-               "locks lost count=%zu advice=\"the cluster didn't answer for %llu s; programs get "
-               "EIO until they close the files\"",
-               count, (unsigned long long)locks->times.lost_us / 1000000);
+                 "locks lost count=%zu advice=\"the cluster didn't answer for %llu s; programs get "
+                 "EIO until they close the files\"",
+                 count, (unsigned long long)locks->times.lost_us / 1000000);
         locks->generation++;
     }
     for (struct lock_file *file = locks->files; file != NULL; file = file->next) {
@@ -742,19 +729,19 @@ static void beaten(void *arg, struct cairn_result *result)
     run(locks);
 }
 
-/* Who holds the locks, for people. */
+/* The value tells an administrator which process holds the locks. */
 static void write_session(struct locks *locks, enum cairn_condition condition, cairn_done done)
 {
     char text[HOST_NAME_MAX + 32];
     size_t size = host_describe(text, sizeof text);
+    CHECK(condition == (locks->is_begun ? CAIRN_IF_PRESENT : CAIRN_IF_ABSENT)); /* I2 */
     locks->sent_us = clock_boot_us();
     locks->beat_us = clock_now_us() + locks->times.beat_us;
     locks->is_beating = true;
-    submit(
-        locks, locks->session_key,
-        (struct cairn_request){
-            .verb = CAIRN_PUT, .condition = condition, .value = text, .value_size = size },
-        done, locks);
+    submit(locks, locks->session_key,
+           (struct cairn_request){
+               .verb = CAIRN_PUT, .condition = condition, .value = text, .value_size = size },
+           done, locks);
 }
 
 static void begun(void *arg, struct cairn_result *result)
@@ -762,14 +749,15 @@ static void begun(void *arg, struct cairn_result *result)
     struct locks *locks = arg;
     locks->requests--;
     locks->is_beating = false;
-    /* It exists: an answer was lost. */
+    /* CAIRN_EXISTS means that the reply to an earlier attempt was lost. */
     locks->is_begun = result->status == 0 || result->status == CAIRN_EXISTS;
     locks->alive_us = locks->sent_us;
     if (!locks->is_begun) {
         locks->session = 0;
         if (result->status == CAIRN_DENIED) {
-            host_log(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
-                                "grant on " LOCKS_FOLDER "/\"");
+            host_log(LOG_WARNING,
+                     "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
+                     "grant on " LOCKS_FOLDER "/\"");
         }
     }
     while (!locks->is_begun && locks->tasks != NULL) {
@@ -794,9 +782,7 @@ struct locks *locks_new(struct cairn *cairn, const struct lock_times *times,
                         void (*wake_at)(void *arg, uint64_t us), void *arg)
 {
     struct locks *locks = calloc(1, sizeof *locks);
-    if (locks == NULL) {
-        abort();
-    }
+    CHECK(locks != NULL);
     locks->cairn = cairn;
     locks->times = *times;
     locks->wake_at = wake_at;

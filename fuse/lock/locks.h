@@ -1,4 +1,4 @@
-/* File locks that hold between hosts: what this mount has, waits for and may lose. */
+/* File locks that hold between hosts: those that this mount has, waits for, and may lose. */
 #ifndef FUSE_LOCKS_H
 #define FUSE_LOCKS_H
 
@@ -9,34 +9,34 @@
 #include "client/cairn.h"
 #include "lock_table.h"
 
-/* Where all of it stands: hidden from the listing of the top. */
+/* The directory of all lock records, which listings hide. */
 #define LOCKS_FOLDER ".cairn-locks"
 
 struct locks;
 
-/* Which file: a hash of a key that stands for it (lock_place.c). */
+/* A file's place: the hash of a key that stands for it (ops/file_lock.c). */
 struct lock_id {
     uint64_t low, high;
 };
 struct lock_id lock_id_of(const void *key, size_t key_size);
 bool lock_id_is_same(struct lock_id a, struct lock_id b);
-/* The key of the record that exists while somebody has a lock there; it ends in NUL. */
+/* The NUL-terminated key of the table, which exists while the place has locks. */
 enum { LOCKS_KEY_BYTES = 64 };
 void locks_key(struct lock_id id, char key[LOCKS_KEY_BYTES]);
 
-/* How long things take, µs. A mount that can't say that it lives gives its locks up before others may take them. */
+/* A mount gives its locks up (lost_us) before others may take them (dead_us). */
 struct lock_times {
-    uint64_t beat_us, /* between two signs of life */
-        lost_us,      /* without one that was confirmed: the locks are lost */
-        dead_us,      /* without one that is seen: others take them */
-        idle_us;      /* without locks: no signs any more */
+    uint64_t beat_us, /* between heartbeats */
+        lost_us,      /* without a confirmed heartbeat, until the locks are lost */
+        dead_us,      /* without a visible heartbeat, until others take the locks */
+        idle_us;      /* without locks, until the session ends */
 };
 extern const struct lock_times lock_times_usual;
 
-/* wake_at: locks_tick has something to do then (monotonic). */
+/* `wake_at` asks for a call of locks_tick at a monotonic time. */
 struct locks *locks_new(struct cairn *cairn, const struct lock_times *times,
                         void (*wake_at)(void *arg, uint64_t us), void *arg);
-/* Before the handle is closed, and after its requests have ended. NULL allowed. */
+/* Call it after all requests have ended and before the handle is closed. Accepts NULL. */
 void locks_free(struct locks *locks);
 
 struct lock_wish {
@@ -45,24 +45,24 @@ struct lock_wish {
     enum { LOCK_TAKE, LOCK_RELEASE, LOCK_TEST } verb;
     bool waits;
 };
-/* error: EAGAIN: somebody else has it; *lock is his then, for LOCK_TEST. ENOLCK: there can't be locks. EINTR: see below.
- * EDEADLK: programs of this mount would wait for each other's fcntl locks. */
+/* EAGAIN: another owner has a conflicting lock, which is *lock. ENOLCK: the user or the table cannot
+ * have more locks. EDEADLK: processes of this mount would wait for each other. EINTR: see below. */
 typedef void (*lock_done)(void *arg, int error, const struct lock *lock);
-/* Calls back, perhaps before it returns. What is to be released will be, whatever the answer: done may be NULL. */
+/* May call `done` before it returns. A release is retried until it succeeds, so `done` may be NULL. */
 void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done, void *arg);
-/* The caller got a signal: if he waits for somebody else's lock, done comes at once with EINTR. */
+/* Ends a wait for another owner's lock with EINTR. */
 void locks_interrupt(struct locks *locks, const void *arg);
 
-/* How many locks this mount has on a file; owner 0: all together. */
+/* How many locks an owner on this mount has on the file; all owners if it is 0. */
 size_t locks_count(const struct locks *locks, struct lock_id file, uint64_t owner);
 /* Keeps the tickets of all locked files (client/file_access.h). */
 void locks_keep_access(const struct locks *locks);
-/* Rises when locks were lost: who got his lock in an earlier one has none any more. */
+/* Rises when locks are lost. A lock from an earlier generation is no longer held. */
 uint32_t locks_generation(struct locks *locks);
 
-/* Goes on with what waits; returns when the next is due (monotonic, UINT64_MAX: nothing is). */
+/* Does what is due, and returns when the next call is due (monotonic; UINT64_MAX: never). */
 uint64_t locks_tick(struct locks *locks, uint64_t now_us);
-/* The mount ends: others needn't wait until it counts as dead. True while something is under way. */
+/* Ends the session before the mount ends. Returns true while requests are in flight. */
 bool locks_finish(struct locks *locks);
 
 #endif

@@ -1,11 +1,9 @@
-/* Is a caller being ended?
+/* Inspects the thread that waits for a reply.
  *
- * The kernel tells of every signal that reaches a waiting caller, also of those that it handles or
- * ignores: a child that ended, a timer, a resized terminal. On a disk none of them ends an
- * operation, and programs don't expect EINTR there. Only a caller that will never take the answer
- * may be let go. For most fatal signals the kernel puts SIGKILL to each thread; those that write a
- * core dump wait as they are until the thread looks, so they are judged here: pending, not blocked,
- * neither ignored nor caught, and deadly by default (signal(7)).
+ * The kernel reports every signal that reaches a waiting caller, also those that it handles or
+ * ignores. Programs do not expect EINTR from a disk, so only a caller that is being killed may be let
+ * go. For most fatal signals the kernel queues SIGKILL. Those that dump core stay pending, so they are
+ * judged here: pending, not blocked, ignored or caught, and fatal by default (signal(7)).
  */
 #include "caller.h"
 
@@ -16,59 +14,35 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
-#include <unistd.h>
+
+#include "proc.h"
 
 static uint64_t bit(int signal)
 {
     return (uint64_t)1 << (signal - 1);
 }
 
-/* The mask on the line "NAME:\t0123…"; 0 without such a line. */
-static uint64_t mask_of(const char *status, const char *name)
-{
-    const char *line = strstr(status, name);
-    return line != NULL ? strtoull(line + strlen(name), NULL, 16) : 0;
-}
-
 bool caller_status_says_dying(const char *status)
 {
     uint64_t harmless = bit(SIGCHLD) | bit(SIGCONT) | bit(SIGURG) | bit(SIGWINCH) | bit(SIGSTOP) |
                         bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU);
-    uint64_t pending = mask_of(status, "\nSigPnd:") | mask_of(status, "\nShdPnd:");
-    uint64_t survived = harmless | mask_of(status, "\nSigBlk:") | mask_of(status, "\nSigIgn:") |
-                        mask_of(status, "\nSigCgt:");
+    uint64_t pending = proc_number(status, "\nSigPnd:", 16) | proc_number(status, "\nShdPnd:", 16);
+    uint64_t survived = harmless | proc_number(status, "\nSigBlk:", 16) |
+                        proc_number(status, "\nSigIgn:", 16) | proc_number(status, "\nSigCgt:", 16);
     return (pending & ~survived) != 0;
-}
-
-/* What the thread's file of that name in /proc says; "": it can't be read. */
-static const char *read_about(pid_t thread, const char *name, char *text, size_t capacity)
-{
-    char path[64];
-    text[0] = 0;
-    if (thread <= 0) {
-        return text;
-    }
-    snprintf(path, sizeof path, "/proc/%ld/%s", (long)thread, name);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t size = fd >= 0 ? read(fd, text, capacity - 1) : -1;
-    if (fd >= 0) {
-        close(fd);
-    }
-    text[size > 0 ? size : 0] = 0;
-    return text;
 }
 
 bool caller_is_dying(pid_t thread)
 {
     char text[4096];
-    return caller_status_says_dying(read_about(thread, "status", text, sizeof text));
+    return caller_status_says_dying(proc_read(thread, "status", text, sizeof text));
 }
 
 bool caller_has_group(pid_t thread, gid_t group)
 {
     static const char label[] = "\nGroups:";
     char text[16384];
-    const char *at = strstr(read_about(thread, "status", text, sizeof text), label);
+    const char *at = strstr(proc_read(thread, "status", text, sizeof text), label);
     at = at != NULL ? at + strlen(label) : "";
     for (;;) {
         char *end;
@@ -83,9 +57,9 @@ bool caller_has_group(pid_t thread, gid_t group)
     }
 }
 
-/* --- What it asked by */
+/* --- The system call */
 
-/* Calls that may be given an empty name behind a descriptor say so in a flag. */
+/* Calls that accept a descriptor with an empty name have a flag for that. */
 static enum caller_gave judge(long call, const unsigned long given[])
 {
     unsigned long flags = 0;
@@ -132,5 +106,5 @@ enum caller_gave caller_call_gave(const char *call)
 enum caller_gave caller_gave(pid_t thread)
 {
     char text[256];
-    return caller_call_gave(read_about(thread, "syscall", text, sizeof text));
+    return caller_call_gave(proc_read(thread, "syscall", text, sizeof text));
 }

@@ -1,12 +1,11 @@
-/* The process that waits for an answer: is it being ended, and what did it ask by? */
+/* Inspects the thread that waits for a reply: its signals, its groups and its system call. */
 #ifndef FUSE_CALLER_H
 #define FUSE_CALLER_H
 
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* True when a signal that ends the process is under way to this thread. Where that can't be seen
- * (another pid namespace: thread 0) it is false. Reads /proc; not for every operation. */
+/* Whether a fatal signal is pending. False if /proc does not show the thread. */
 bool caller_is_dying(pid_t thread);
 
 /* The same from the text of /proc/TID/status. */
@@ -15,12 +14,12 @@ bool caller_status_says_dying(const char *status);
 /* Whether the thread has this supplementary group. False if the thread is gone or not visible. */
 bool caller_has_group(pid_t thread, gid_t group);
 
-/* By what a system call was given its file. */
+/* How the system call names its file. */
 enum caller_gave {
-    CALLER_GAVE_DESCRIPTOR, /* also where that can't be seen */
+    CALLER_GAVE_DESCRIPTOR, /* also if /proc does not show it */
     CALLER_GAVE_NAME,
     CALLER_OPENS_NAME,
-    CALLER_IS_BUSY, /* the thread hasn't come to wait yet: look again */
+    CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */
 };
 enum caller_gave caller_gave(pid_t thread);
 /* The same from the text of /proc/TID/syscall. */

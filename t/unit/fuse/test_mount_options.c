@@ -4,10 +4,11 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 #include <cmocka.h>
 
 #include "fuse/mount_options.h"
-#include "fuse/mountpoint.h"
+#include "fuse/sys/proc.h"
 
 static struct mount_options options;
 static char error[MOUNT_OPTIONS_ERROR_MAX];
@@ -119,17 +120,14 @@ static void test_wrong_ones_are_named(void **state)
 static void test_what_is_mounted(void **state)
 {
     static const char line[] = "45 27 0:40 / /mnt/a\\040b\\134 rw,nosuid - fuse.cairn h:1 rw\n";
-    char device[MOUNTPOINT_DEVICE_MAX] = "old";
-    assert_int_equal(mountpoint_read_line(line, "/mnt/a", device), 0);
-    assert_int_equal(mountpoint_read_line(line, "/mnt/a b\\c", device), 0);
-    assert_int_equal(mountpoint_read_line("45 27 0:40 /", "/", device), 0);
-    assert_string_equal(device, "old");
-    assert_int_equal(mountpoint_read_line(line, "/mnt/a b\\", device), 1);
-    assert_string_equal(device, "0:40");
-    mountpoint_device("/proc", device);
-    assert_string_not_equal(device, "");
-    mountpoint_device("/nothing/is/here", device);
-    assert_string_equal(device, "");
+    assert_int_equal(proc_match_mount(line, "/mnt/a", 0), 0);
+    assert_int_equal(proc_match_mount(line, "/mnt/a b\\c", 0), 0);
+    assert_int_equal(proc_match_mount("45 27 0:40 /", "/", 0), 0);
+    assert_int_equal(proc_match_mount(line, "/mnt/a b\\", 0), makedev(0, 40));
+    assert_int_equal(proc_match_mount(line, NULL, 45), makedev(0, 40));
+    assert_int_equal(proc_match_mount(line, NULL, 27), 0);
+    assert_int_not_equal(proc_mount_device(0, "/proc", 0), 0);
+    assert_int_equal(proc_mount_device(0, "/nothing/is/here", 0), 0);
 }
 
 int main(void)

@@ -1,0 +1,73 @@
+/* Reading /proc. A line of mountinfo is "ID PARENT MAJOR:MINOR ROOT MOUNTPOINT ...". Spaces, tabs,
+ * newlines and backslashes in its paths are written as "\ooo". */
+#include "proc.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+const char *proc_read(pid_t thread, const char *name, char *text, size_t capacity)
+{
+    char path[320];
+    snprintf(path, sizeof path, "/proc/%ld/%s", (long)thread, name);
+    int fd = thread > 0 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    ssize_t size = fd >= 0 ? read(fd, text, capacity - 1) : -1;
+    if (fd >= 0) {
+        close(fd);
+    }
+    text[size > 0 ? size : 0] = 0;
+    return text;
+}
+
+unsigned long long proc_number(const char *text, const char *label, int base)
+{
+    const char *found = strstr(text, label);
+    return found != NULL ? strtoull(found + strlen(label), NULL, base) : 0;
+}
+
+/* Compares an escaped word, which ends at a space, with a path. */
+static bool is_path(const char *word, const char *path)
+{
+    for (; *word != ' ' && *word != 0; path++) {
+        char letter = *word++;
+        if (letter == '\\' && word[0] >= '0' && word[0] <= '3' && word[1] != 0 && word[2] != 0) {
+            letter = (char)((word[0] - '0') * 64 + (word[1] - '0') * 8 + (word[2] - '0'));
+            word += 3;
+        }
+        if (letter != *path) {
+            return false;
+        }
+    }
+    return *path == 0;
+}
+
+dev_t proc_match_mount(const char *line, const char *path, unsigned long long id)
+{
+    unsigned long long found;
+    unsigned major, minor;
+    int start = 0;
+    bool is_match = sscanf(line, "%llu %*u %u:%u %*s %n", &found, &major, &minor, &start) == 3 &&
+                    start > 0 && (path != NULL ? is_path(line + start, path) : found == id);
+    return is_match ? makedev(major, minor) : 0;
+}
+
+dev_t proc_mount_device(pid_t process, const char *path, unsigned long long id)
+{
+    char name[64], *line = NULL;
+    size_t capacity = 0;
+    dev_t last = 0;
+    snprintf(name, sizeof name, "/proc/%ld/mountinfo", (long)process);
+    FILE *file = fopen(process != 0 ? name : "/proc/self/mountinfo", "re");
+    while (file != NULL && getline(&line, &capacity, file) > 0) {
+        dev_t device = proc_match_mount(line, path, id);
+        last = device != 0 ? device : last;
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+    free(line);
+    return last;
+}
