@@ -23,6 +23,7 @@ my @cases = (
     [close_keeps_mtime => 0, 'close keeps the time that fstat showed'],
     [tmpfile => "((b'temporary', 0, []), 'EEXIST', (b'temporary', '0o100640', 1), b'temporary no more')", 'O_TMPFILE and linkat'],
     [large_tmpfile => '(None, True)', 'the same for a large file'],
+    [locked_tmpfile => 'EAGAIN', 'a lock from before the link excludes other hosts'],
     [beyond_the_budget => "(True, b'other', True)", 'open files beyond the memory budget fail nobody'],
     [replaced => "[True, b'BBBB', True, b'BBBB']", 'a writer gets ESTALE and leaves a replacement alone'],
     [appender_continues => "(None, b'new line')", 'an appender continues in the replacement'],

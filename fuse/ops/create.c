@@ -69,7 +69,7 @@ static void create_stored(struct op *op, int error)
         op_fail(op, error == ESTALE ? ENOENT : error);
         return;
     }
-    data->is_tmpfile = false;
+    data->is_tmpfile = data->owns_xattrs = false;
     dir_time_touch(op->mount, self->name.directory);
     create_reply(self, false);
 }

@@ -43,6 +43,7 @@ struct locking {
     op_step placed;      /* follows find_place */
     bool is_by_key;      /* the place found last */
     unsigned attempts;   /* to give the file a number */
+    uint32_t number;     /* drawn last */
     struct lock_id held; /* where the lock was granted */
     uint32_t generation; /* of the mount's locks, at that time */
     int error;           /* of the commit before a release */
@@ -107,31 +108,54 @@ static void numbered(struct op *op, const struct cairn_outcome *outcome)
     read_record(op, 0);
 }
 
-/* An empty list of extended attributes keeps other clients from drawing the same number. */
+/* Draws a number. The write of its empty list of extended attributes reserves it. */
+static struct cairn_request draw_number(struct locking *self, char list[XATTR_KEY_BYTES])
+{
+    self->number = xattr_id_from_random((uint32_t)host_random());
+    xattr_key(self->number, list);
+    return (struct cairn_request){
+        .verb = CAIRN_PUT,
+        .key = list,
+        .key_size = strlen(list),
+        .condition = CAIRN_IF_ABSENT,
+        .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
+    };
+}
+
+/* A file of O_TMPFILE takes its number along when it is linked. */
+static void tmpfile_numbered(struct op *op, struct cairn_result *result)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    struct data *data = self->data;
+    struct cairn_meta meta = data_show(data);
+    if (result->status == 0 && xattr_id(&meta) == 0) {
+        meta.attributes =
+            (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number };
+        data_set_attributes(data, &meta.attributes);
+        data->owns_xattrs = data->is_tmpfile;
+    }
+    place_by_number(self, xattr_id(&meta));
+}
+
 static void give_number(struct locking *self, const struct mapping_target *file,
                         const struct cairn_meta *meta)
 {
     char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
-    uint32_t number = xattr_id_from_random((uint32_t)host_random());
-    xattr_key(number, list);
     locks_key(self->wish.file, table);
     struct cairn_check is_unlocked = { .key = table,
                                        .key_size = strlen(table),
                                        .condition = CAIRN_IF_ABSENT };
     struct cairn_request writes[] = {
-        { .verb = CAIRN_PUT,
-          .key = list,
-          .key_size = strlen(list),
-          .condition = CAIRN_IF_ABSENT,
-          .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY } },
+        draw_number(self, list),
         { .verb = CAIRN_SETATTR,
           .key = file->key,
           .key_size = file->key_size,
           .condition = CAIRN_IF_VERSION,
           .version = meta->version,
           .id = self->data->inode->id,
-          .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = number } },
+          .attributes.mask = CAIRN_ATTR_FLAGS },
     };
+    writes[1].attributes.flags = self->number;
     setattr_keep_time(&writes[1].attributes, meta);
     struct cairn_transaction transaction = {
         .checks = &is_unlocked, .check_count = 1, .writes = writes, .write_count = 2
@@ -207,6 +231,15 @@ static void find_place(struct locking *self, bool may_give_number, op_step place
     if (is_held) {
         self->is_by_key = false;
         placed(&self->op, 0);
+    } else if (data->is_tmpfile) {
+        char list[XATTR_KEY_BYTES];
+        struct cairn_request reservation = draw_number(self, list);
+        struct cairn_meta meta = data_show(data);
+        if (xattr_id(&meta) != 0 || !may_give_number) {
+            place_by_number(self, xattr_id(&meta));
+        } else {
+            op_request(&self->op, &reservation, tmpfile_numbered);
+        }
     } else if (xattr_id(&data->inode->meta) != 0) {
         place_by_number(self, xattr_id(&data->inode->meta));
     } else if (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS)) {

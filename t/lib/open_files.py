@@ -128,6 +128,13 @@ def tmpfile(m, n):
     return nameless, refused, linked, get(n + "/f")
 
 
+def locked_tmpfile(m, n):
+    fd = os.open(m, os.O_TMPFILE | os.O_RDWR)
+    fcntl.flock(fd, fcntl.LOCK_EX)
+    link_descriptor(fd, m + "/f")
+    return attempt(fcntl.flock, os.open(n + "/f", os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
 def large_tmpfile(m, n):
     fd, data = os.open(m, os.O_TMPFILE | os.O_WRONLY), os.urandom(MIB) * 11
     os.write(fd, data)
