@@ -14,7 +14,7 @@
 
 #include "base/check.h"
 
-enum { SPOOL_NAMES = 3, TOP_NAMES = 4 };
+enum { SPOOL_NAMES = 3, TOP_NAMES = 4, POLLS = 8, POLL_US = 400 };
 
 static const char *const fixed_paths[NAMES_FIXED] = { "/a/", "/b/" };
 
@@ -172,6 +172,17 @@ static void visit_look(struct visit *visit)
         visit_readlink(visit);
     } else {
         visit_stat(visit);
+    }
+}
+
+/* Asks for one name again and again, to catch a cache that is stale only for a moment. */
+static void visit_poll(const struct visit *first)
+{
+    struct actor *actor = first->actor;
+    for (int i = 0; i < POLLS; i++) {
+        struct visit visit = *first;
+        (visit.kind == GROUP_SYMLINK ? visit_readlink : visit_stat)(&visit);
+        fiber_sleep(&actor->process.fiber, random_delay(&actor->random, POLL_US));
     }
 }
 
@@ -416,6 +427,8 @@ static void names_step(void *state, struct actor *actor)
     uint32_t percent = actor->suggestion ? 10 : names->run->write_percent;
     if (random_percent(random, percent) && may_change(&visit)) {
         visit_change(&visit);
+    } else if (actor->suggestion && names->polls) {
+        visit_poll(&visit);
     } else {
         visit_look(&visit);
     }
@@ -468,6 +481,7 @@ static void draw_names(struct names *names, struct random *shape)
     names->edit_percent = random_one_in(shape, 2) ? 30 : 0;
     names->link_percent = random_one_in(shape, 4) ? 25 : 0;
     names->base_bytes = random_one_in(shape, 4) ? VFS_PAGE_BYTES - 30 : 16;
+    names->polls = random_one_in(shape, 2);
     names->next_value = NAMES_FIRST_VALUE;
     for (int kind = 0; kind < GROUP_KINDS; kind++) {
         names->kind_weights[kind] =
@@ -524,6 +538,8 @@ static void *names_prepare(struct actor *actor)
         visit.kind = GROUP_REWRITE;
         go_fixed(&visit, i);
         visit_overwrite(&visit);
+        visit.kind = GROUP_SYMLINK;
+        visit_replace(&visit);
     }
     return names;
 }

@@ -53,6 +53,7 @@ struct names {
     uint32_t moving_count;
     struct group top;
     bool is_nested; /* a moving directory's files are in its subdirectory `in` */
+    bool polls;     /* a process that is woken by a change asks for one name repeatedly */
     uint32_t fixed_percent, top_percent, edit_percent, link_percent;
     uint32_t kind_weights[GROUP_KINDS];
     uint16_t next_value;
