@@ -107,6 +107,7 @@ void machine_mount(struct machine *machine)
                                       .logger = machine->logger,
                                       .random = random_stream(random_u64(&machine->random), 0),
                                       .jiffy_us = machine->jiffy_us,
+                                      .preempted_every = machine->preempted_every,
                                       .wake_daemon = on_request,
                                       .violated = on_violation,
                                       .ctx = machine });

@@ -15,9 +15,9 @@ struct machine {
     struct machine *next;
     struct schedule_event wake;
     char name[8];
-    char source[300], options[64]; /* of the command line */
-    uint32_t jiffy_us;
-    bool stages_transactions; /* as if they were large */
+    char source[300], options[64];      /* of the command line */
+    uint32_t jiffy_us, preempted_every; /* see vfs_config */
+    bool stages_transactions;           /* as if they were large */
     struct random random;
     struct logger *logger;
     void (*violated)(void *ctx, const char *text);

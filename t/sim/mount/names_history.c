@@ -49,6 +49,7 @@ void visit_begin(struct visit *visit, bool is_change)
     visit->is_change = is_change;
     if (is_change) {
         count_change(visit, 1);
+        run_note_change(visit->names->run, visit->actor->machine);
         actor_rouse(visit->actor, visit_group(visit));
     }
 }
@@ -212,7 +213,10 @@ static void judge_group(struct run *run, const struct group *group)
         }
         log_history(run, group, culprit);
         describe(group, &group->ops[culprit], text, sizeof text);
-        run_fail(run, "not linearizable in %s: %s", place, text);
+        const struct order_op *op = &group->ops[culprit];
+        run_fail(run, "not linearizable in %s%s: %s", place,
+                 op->ended_us - op->began_us <= VFS_CALL_US ? ", from the kernel's cache" : "",
+                 text);
     }
 }
 

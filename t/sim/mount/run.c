@@ -26,7 +26,7 @@ enum {
     EMPTY_MAX_US = 20 * SECOND_US,  /* M3 */
     STEPS_PER_ACTOR = 200,          /* in a run, about */
     BURST_STEPS_MAX = 5,
-    SHRINK_EVERY = 60, /* steps */
+    SHRINK_EVERY = 30, /* steps */
 };
 
 static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names, &mount_log,
@@ -150,6 +150,7 @@ static void add_machine(struct run *run)
     snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s", run->timeout_ms,
              random_one_in(&run->shape, 8) ? "noac" : "ac");
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
+    machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
     machine->stages_transactions = random_one_in(&run->shape, 6);
     machine->logger = &world->logger;
     machine->violated = world_note_violation;

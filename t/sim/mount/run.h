@@ -86,5 +86,7 @@ int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, c
 void run_draw_faults(struct run *run);
 void run_begin_faults(struct run *run);
 void run_end_faults(struct run *run);
+/* A process on this host, or a plain client if it is NULL, begins a change. */
+void run_note_change(struct run *run, const struct machine *machine);
 
 #endif

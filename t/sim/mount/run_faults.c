@@ -7,6 +7,7 @@ enum host_fault {
     HOST_ISOLATE, /* from one node or all, in one direction or both */
     HOST_BREAK,   /* all its connections */
     HOST_CLOCK,   /* the wall clock jumps, and both clocks drift */
+    HOST_DEAF,    /* replies stop arriving just as a process begins a change */
     HOST_FAULTS
 };
 
@@ -14,6 +15,8 @@ enum {
     STRIKE_US = 1200 * 1000, /* typical interval */
     STOP_MAX_US = 3 * SECOND_US,
     LONG_US = 14 * SECOND_US, /* outlasts the host's locks */
+    DEAF_EVERY = 6,           /* changes */
+    DEAF_MAX_US = 300 * 1000,
     DRIFT_PPM = 20000,
 };
 
@@ -77,7 +80,7 @@ static void strike(struct run *run, struct machine *machine, enum host_fault fau
     } else if (fault == HOST_BREAK) {
         LOG_INFO(logger, "world: the connections of %s break", machine->name);
         machine_break_links(machine);
-    } else {
+    } else if (fault == HOST_CLOCK) {
         LOG_INFO(logger, "world: the clocks of %s go wrong", machine->name);
         env->wall_offset_us =
             (int64_t)random_below(&run->nemesis, 120ull * SECOND_US) - 60ll * SECOND_US;
@@ -108,6 +111,20 @@ static void run_strike(struct schedule_event *event)
     }
     schedule_add(&run->world->schedule, event,
                  run_now_us(run) + random_delay(&run->nemesis, STRIKE_US));
+}
+
+void run_note_change(struct run *run, const struct machine *machine)
+{
+    if (!machine || run->is_ending || !(run->host_faults >> HOST_DEAF & 1) || !run->heal.run ||
+        schedule_is_waiting(&run->heal) || !random_one_in(&run->nemesis, DEAF_EVERY)) {
+        return;
+    }
+    LOG_INFO(&run->world->logger, "world: %s hears nothing for a moment", machine->name);
+    for (uint32_t node = 0; node < run->world->node_count; node++) {
+        set_blocked(run, machine, node, 2);
+    }
+    schedule_add(&run->world->schedule, &run->heal,
+                 run_now_us(run) + random_below(&run->nemesis, DEAF_MAX_US));
 }
 
 void run_begin_faults(struct run *run)

@@ -23,6 +23,7 @@ enum {
     VFS_NAME_BYTES = 24,
     VFS_HELD_MAX = 32,
     VFS_FILES_MAX = 4,
+    VFS_CALL_US = 2, /* the duration of a system call that needs no request */
 };
 
 struct vfs;
@@ -35,6 +36,7 @@ struct vfs_config {
     struct logger *logger;
     struct random random;
     uint32_t jiffy_us;
+    uint32_t preempted_every;       /* one caller in so many runs late after its reply */
     void (*wake_daemon)(void *ctx); /* a request is waiting */
     void (*violated)(void *ctx, const char *text);
     void *ctx;

@@ -117,7 +117,7 @@ const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid)
 void vfs_begin_call(struct vfs_process *process, const char *call, bool has_path)
 {
     CHECK(!process->call);
-    fiber_sleep(&process->fiber, 2); /* so that time passes even if all is cached */
+    fiber_sleep(&process->fiber, VFS_CALL_US); /* so that time passes even if all is cached */
     process->call = call;
     process->has_path = has_path;
     process->is_retry = false;

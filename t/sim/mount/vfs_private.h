@@ -79,7 +79,8 @@ struct vfs_file {
     X(RMDIR)                                                                                       \
     X(RENAME)                                                                                      \
     X(LINK)                                                                                        \
-    X(OPEN) X(CREATE) X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS)      \
+    X(OPEN)                                                                                        \
+    X(CREATE) X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS)              \
         X(RELEASEDIR) X(SETLKW) X(FLOCK) X(SYMLINK) X(READLINK)
 #define X(name) VFS_##name,
 enum vfs_opcode { VFS_OPCODES(X) };

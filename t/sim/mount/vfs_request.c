@@ -9,8 +9,7 @@ extern const struct fuse_lowlevel_ops mount_operations;
 
 enum {
     WAKE_US = 20,            /* until a caller runs again after its reply */
-    PREEMPTED_MAX_US = 2000, /* the same, for one reply in PREEMPTED_EVERY */
-    PREEMPTED_EVERY = 30,
+    PREEMPTED_MAX_US = 5000, /* the same if the caller is preempted */
 };
 
 #define X(name) #name,
@@ -44,7 +43,7 @@ static void finish(struct fuse_req *request, int error)
     request->error = error;
     list_remove(&request->link);
     if (request->waiter) {
-        bool is_preempted = random_one_in(random, PREEMPTED_EVERY);
+        bool is_preempted = random_one_in(random, vfs->config.preempted_every);
         fiber_wake(request->waiter, is_preempted ? random_below(random, PREEMPTED_MAX_US)
                                                  : random_delay(random, WAKE_US));
     }
