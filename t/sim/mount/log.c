@@ -74,7 +74,8 @@ static bool read_lines(struct log_state *log, struct actor *actor, const char *p
     uint8_t bytes[VFS_FILE_BYTES], expected[LINE_BYTES];
     int size = vfs_open(&actor->process, path, O_RDONLY, &file);
     if (size == 0) {
-        size = actor_read_all(file, bytes);
+        /* One call: this host's unstored lines move when other hosts' lines are put before them. */
+        size = vfs_pread(file, bytes, sizeof bytes, 0);
         vfs_close(file);
     }
     if (size < 0) {
