@@ -545,15 +545,6 @@ static int try_next(struct dir *dir, struct cairn_entry *scanned)
 
 static void read_on(struct dir *dir);
 
-static void fetched(void *arg, int status)
-{
-    if (status != 0) {
-        finish(arg, data_errno(status));
-    } else {
-        read_on(arg);
-    }
-}
-
 static void scan_ended(struct dir *dir)
 {
     while (dir->stack_count > 0) {
@@ -563,6 +554,19 @@ static void scan_ended(struct dir *dir)
         cache_complete(dir->cache, prefix_of(dir), dir->turn);
     }
     dir->is_end = true;
+}
+
+static void fetched(void *arg, int status)
+{
+    struct dir *dir = arg;
+    if (status == CAIRN_DENIED && dir->passed_size > 0) {
+        dir->is_whole = false; /* the user may read no key behind those that were listed */
+        scan_ended(dir);
+    } else if (status != 0) {
+        finish(dir, data_errno(status));
+        return;
+    }
+    read_on(dir);
 }
 
 /* The page is used up. A new scan skips the rest of a collapsed directory, or gets a new turn after
