@@ -73,7 +73,8 @@ struct mount {
     /* Threads that were told to look a name up again (op/op.c). */
     struct refusal {
         pid_t thread;
-        uint64_t turn, until_us;
+        uint64_t turn, us, until_us;
+        bool has_returned; /* to the inode of that turn */
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     /* The inode that each thread has looked up last (lookup.c). */

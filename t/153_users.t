@@ -153,6 +153,7 @@ subtest 'a mount' => sub {
     plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
     my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=5s,credentials=$folder/alice");
     my $names = sub { opendir my $dir, $mount->path(@_) or return "$!"; return join ' ', sort grep { !/^\.\.?$/ } readdir $dir };
+    is((run_command(['ls', $mount->path]))[2], '', 'a listing ends without an error after the last grant');
     is($names->(), 'public users', 'folders above are there');
     is($names->('users'), 'alice', 'with the way down alone');
     is(read_bytes($mount->path('users/alice/1')), 'value of users/alice/1', 'a file');

@@ -100,12 +100,23 @@ for my $option ('ac', 'noac') {
         is(sh('cat $N/b $N/f/both'), "f\na\n");
     });
     $case->('a rename that another host has just done fails', sub {
-        sh('mkdir d; touch f');
+        sh('mkdir d; touch f l; ln l l2');
         open my $file, '<', "$M/f" or die;
-        for my $name ('d', 'f') {
+        for my $name ('d', 'f', 'l') {
             stat "$M/$name" or die;
             rename "$N/$name", "$N/$name.new" or die;
             is(error_of(sub { rename "$M/$name", "$M/$name.new" }), 'ENOENT');
+        }
+    });
+    $case->('calls on the descriptor of a renamed directory succeed', sub {
+        my %calls = (fstat => sub { stat $_[0] }, fchdir => sub { chdir $_[0] and chdir '/' },
+            fchmod => sub { chmod 0700, $_[0] }, futimens => sub { utime 1, 1, $_[0] });
+        for my $call (sort keys %calls) {
+            mkdir "$M/$call" or die;
+            sysopen my $directory, "$M/$call", 0 or die;
+            stat "$M/$call" or die;
+            rename "$N/$call", "$N/$call.new" or die;
+            ok(scalar $calls{$call}->($directory), $call) or diag $!;
         }
     });
     is($mount->unmount, 0, 'umount');

@@ -28,6 +28,7 @@
 #include "base/hash.h"
 #include "fuse/sys/host.h"
 #include "meta.h"
+#include "revoke.h"
 
 enum { BUCKETS_MIN = 256 };
 
@@ -308,7 +309,7 @@ void inode_follow(struct inode_table *table, struct inode *inode, struct inode *
                   const char *name)
 {
     if (directory != inode->parent || strcmp(name, inode->name) != 0) {
-        inode->stale_until_us = inode->told_until_us;
+        revoke_lost_name(table, inode);
     }
     inode_move(table, inode, directory, name);
 }
@@ -534,6 +535,8 @@ struct inode *inode_make_apart(struct inode_table *table, const struct inode *or
     inode->is_apart = true;
     inode->id = original->id;
     inode->shown_number = original->shown_number;
+    inode->type = original->type;
+    inode->device = original->device;
     inode->names = original->names;
     index_add(table, INODE_BY_ID, inode);
     inode_note(inode, original->has_meta ? &original->meta : NULL);

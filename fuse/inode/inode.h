@@ -53,6 +53,10 @@ struct inode {
     struct dir_time *dir_time; /* names/dir_time.c */
     uint64_t told_until_us;    /* the kernel may cache the name and attributes until then */
     uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
+    uint64_t expiring_us;      /* when the kernel was told to expire the name; 0 after a grant */
+    uint64_t expired_us;       /* when it confirmed that; 0 after a grant */
+    bool has_former_name;      /* a rename(2) in progress may have found it by a cached name */
+    uint32_t listings;         /* open descriptors of a directory */
     struct data *data;         /* while open; not a reference */
     struct data *drafts;
     uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */

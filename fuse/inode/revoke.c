@@ -5,7 +5,9 @@
  *     does not report that moment, so the invalidation is repeated.
  * R2  Expiring a name takes the directory's lock. Its holder may be waiting for a write that waits
  *     for another mount in the same position. So no wait for a name outlasts the name's timeout.
- * R3  A waiter is called only when everything before it in the queue is complete. */
+ * R3  A waiter is called only when everything before it in the queue is complete.
+ * R4  rename(2) holds that lock from its first lookup on. So once a name has expired, no rename in
+ *     progress has taken it from the kernel's cache, however long its caller was stopped. */
 #include "revoke.h"
 
 #include <errno.h>
@@ -25,6 +27,7 @@ struct revocation {
     uint64_t until_us; /* 0: complete */
     uint64_t number;   /* R1: the inode; otherwise 0 */
     bool is_expiring;  /* R2: the notifier refers to it */
+    uint64_t named, sent_us; /* R4: the inode that has the name, or 0; and its expiring_us */
     void (*done)(void *arg, uint64_t ticket);
     void *arg;
     uint64_t ticket;
@@ -64,8 +67,13 @@ void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_
 static void name_expired(void *arg, int error)
 {
     struct revocation *revocation = arg;
+    struct inode *inode = inode_find(&revocation->revocations->mount->inodes, revocation->named);
+    if (inode != NULL && inode->expiring_us == revocation->sent_us) {
+        inode->expired_us = clock_now_us();
+        inode->has_former_name = false; /* R4 */
+    }
     if (!list_is_linked(&revocation->link)) {
-        free(revocation); /* its timeout passed first */
+        free(revocation); /* nothing waits for it, or its timeout passed first */
         return;
     }
     revocation->is_expiring = false;
@@ -73,17 +81,43 @@ static void name_expired(void *arg, int error)
     mount_tick_at(revocation->revocations->mount, 0);
 }
 
+/* `inode` has the name, or is NULL. */
+static void expire(struct mount *mount, uint64_t parent, const char *name, struct inode *inode,
+                   uint64_t until_us)
+{
+    struct revocation *revocation = enqueue(
+        &mount->revocations, (struct revocation){ .until_us = until_us, .is_expiring = true });
+    if (inode != NULL && inode->expiring_us == 0) {
+        revocation->named = inode->number;
+        revocation->sent_us = inode->expiring_us = clock_now_us();
+    }
+    if (until_us != 0) {
+        mount_tick_at(mount, until_us);
+    } else {
+        list_remove(&revocation->link);
+    }
+    notifier_expire_name(mount->notifier, parent, name, strlen(name), name_expired, revocation);
+}
+
 void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
                  uint64_t until_us)
 {
-    struct revocation *revocation = NULL;
-    if (until_us != 0) {
-        revocation =
-            enqueue(revocations, (struct revocation){ .until_us = until_us, .is_expiring = true });
-        mount_tick_at(revocations->mount, until_us);
+    struct mount *mount = revocations->mount;
+    const struct inode *directory = inode_find(&mount->inodes, parent);
+    struct inode *inode = directory != NULL ? inode_child(&mount->inodes, directory, name) : NULL;
+    expire(mount, parent, name, inode, until_us);
+}
+
+void revoke_lost_name(struct inode_table *table, struct inode *inode)
+{
+    inode->stale_until_us = inode->told_until_us;
+    if (inode->told_until_us != 0 && inode->expired_us == 0 && inode->parent != NULL) {
+        inode->has_former_name = true;
+        if (inode->expiring_us == 0) {
+            expire(container_of(table, struct mount, inodes), inode->parent->number, inode->name,
+                   inode, 0);
+        }
     }
-    notifier_expire_name(revocations->mount->notifier, parent, name, strlen(name),
-                         revocation != NULL ? name_expired : NULL, revocation);
 }
 
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),

@@ -7,6 +7,8 @@
 
 #include "base/list.h"
 
+struct inode;
+struct inode_table;
 struct mount;
 
 /* Revocations in progress and their waiters, in order of arrival. */
@@ -23,6 +25,8 @@ void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_
 /* With `until_us` 0, nothing waits for the name. */
 void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
                  uint64_t until_us);
+/* Notes that the inode's name no longer leads to it, and expires the name if that is still due. */
+void revoke_lost_name(struct inode_table *table, struct inode *inode);
 
 /* Returns true if all revocations so far are complete. Otherwise calls `done` once they are. */
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),

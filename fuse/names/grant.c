@@ -168,6 +168,7 @@ double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_
     double seconds = give(cache, entry, inode->number);
     if (seconds > 0) {
         inode->told_until_us = entry->grant.until_us;
+        inode->expiring_us = inode->expired_us = 0;
     }
     return seconds;
 }

@@ -2,7 +2,8 @@
  * renamed directory by its old name, and asks for the attributes next. That request gets ESTALE,
  * and the kernel walks the path again without its cache. A thread that comes back to the same inode
  * has not come by the name, but from its working directory. It waits until the dentry has expired,
- * because the kernel retries a system call only once. */
+ * and is not refused again, because the kernel retries a system call only once. A call on a
+ * descriptor is not retried at all, and only /proc shows what the call is. */
 #include "refresh.h"
 
 #include <errno.h>
@@ -11,11 +12,13 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
+#include "fuse/sys/caller.h"
 
 enum {
     CTIME_GRAIN_US = 10 * 1000, /* as on a disk whose clock ticks at 100 Hz */
     BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
     ATTEMPTS_MAX = 32,
+    POLL_US = 1000, /* for a dentry to expire, or for the caller to block */
 };
 
 void refresh_fini(struct refresh *refresh)
@@ -46,35 +49,59 @@ static void refresh_again(struct op *op, int error)
     }
 }
 
+/* Where /proc is blind, the descriptors of an open directory must not fail. */
+static bool is_by_descriptor(const struct inode *inode, enum caller_gave gave)
+{
+    return gave == CALLER_GAVE_DESCRIPTOR || (gave == CALLER_IS_HIDDEN && inode->listings > 0);
+}
+
+/* Passes self->error on, or ESTALE if the kernel may have come by an outdated name. */
+static void check_name(struct op *op, int error)
+{
+    struct refresh *self = op->awaited;
+    const struct inode *inode = self->inode;
+    bool is_past = inode->expired_us != 0 && op_refused_us(op, inode->turn) > inode->expired_us;
+    bool is_expired = inode->expired_us != 0 || clock_now_us() >= inode->stale_until_us;
+    enum caller_gave gave = self->is_retry ? CALLER_GAVE_NAME : caller_gave(op->thread);
+    if (error != 0 || is_by_descriptor(inode, gave) || (inode->is_directory && is_past)) {
+        self->refreshed(op, error != 0 ? error : self->error);
+    } else if (gave == CALLER_IS_BUSY || (self->is_retry && !is_expired)) {
+        op_sleep(op, POLL_US, check_name);
+        op->awaited = self;
+    } else {
+        op_expect_retry(op, inode->turn); /* after a retry, this only makes is_past true */
+        self->is_refused = !self->is_retry;
+        if (self->is_retry) {
+            op_is_retry(op, inode->turn);
+        }
+        self->refreshed(op, self->is_refused ? ESTALE : self->error);
+    }
+}
+
 static void conclude(struct op *op, struct refresh *self, int error)
 {
     struct inode *inode = self->inode;
-    uint64_t now_us = clock_now_us();
     bool is_missing = error == ENOENT || error == ESTALE;
     if (is_missing) {
-        inode->stale_until_us = inode->told_until_us;
+        revoke_lost_name(&op->mount->inodes, inode);
     }
     /* Every path walk into a directory asks for its attributes, so this is where writers yield. */
     if (error == 0 && inode->is_directory && op_yield(op, &inode->meta, refresh_again)) {
         op->awaited = self;
         return;
     }
-    uint64_t asked_us = self->has_waited ? now_us : op->started_us;
-    bool is_stale = asked_us < inode->stale_until_us && (!is_open(inode) || is_missing);
-    if ((error == 0 || is_missing) && is_stale) {
-        if ((inode->is_directory || !is_missing) && op_is_retry(op, inode->turn)) {
-            self->has_waited = true;
-            op_sleep(op, inode->stale_until_us > now_us ? inode->stale_until_us - now_us : 0,
-                     refresh_again);
-            op->awaited = self;
-            return;
-        }
-        op_expect_retry(op, inode->turn);
-        self->is_refused = true;
-        error = ESTALE;
-    }
     op->awaited = self;
-    self->refreshed(op, error);
+    /* A request may have waited for a stopped mount, so a missing file has no time limit. */
+    uint64_t walked_us = is_missing && !inode->is_directory && !op_is_retry(op, 0)
+                             ? op_refused_us(op, 0)
+                             : op->started_us;
+    if (walked_us < inode->stale_until_us && (is_missing || (error == 0 && !is_open(inode)))) {
+        self->error = error;
+        self->is_retry |= (inode->is_directory || !is_missing) && op_is_retry(op, inode->turn);
+        check_name(op, 0);
+    } else {
+        self->refreshed(op, error);
+    }
 }
 
 static void located(struct op *op, int error)

@@ -8,7 +8,6 @@
 struct refresh {
     struct inode *inode; /* set by the caller; the kernel holds it */
     bool is_refused;     /* the ESTALE must reach the kernel, which came by an outdated name */
-    bool has_waited; /* for the dentry to expire */
     /* Private. */
     struct name name;
     struct cairn_attributes set;
@@ -16,7 +15,8 @@ struct refresh {
     uint64_t modified_us;
     op_step refreshed, changed;
     unsigned attempts;
-    bool is_strict;
+    int error;
+    bool is_strict, is_retry;
 };
 
 void refresh_fini(struct refresh *refresh);

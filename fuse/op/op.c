@@ -151,8 +151,10 @@ void op_fail(struct op *op, int error)
 void op_expect_retry(struct op *op, uint64_t turn)
 {
     struct mount *mount = op->mount;
-    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] =
-        (struct refusal){ op->thread, turn, clock_now_us() + RETRY_US };
+    uint64_t now_us = clock_now_us();
+    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] = (struct refusal){
+        .thread = op->thread, .turn = turn, .us = now_us, .until_us = now_us + RETRY_US
+    };
     op->expects_retry = true;
 }
 
@@ -160,13 +162,32 @@ bool op_is_retry(struct op *op, uint64_t turn)
 {
     for (size_t i = 0; i < REFUSALS_MAX; i++) {
         struct refusal *refusal = &op->mount->refusals[i];
-        if (refusal->thread == op->thread &&
-            op->started_us < refusal->until_us && (turn == 0 || refusal->turn == turn)) {
-            refusal->turn = turn != 0 ? 0 : refusal->turn; /* a retry comes only once */
+        if (refusal->thread == op->thread && op->started_us < refusal->until_us &&
+            (turn == 0 || (refusal->turn == turn && !refusal->has_returned))) {
+            refusal->has_returned |= turn != 0; /* a retry comes only once */
             return true;
         }
     }
     return false;
+}
+
+uint64_t op_refused_us(const struct op *op, uint64_t turn)
+{
+    uint64_t last_us = 0;
+    for (size_t i = 0; i < REFUSALS_MAX; i++) {
+        const struct refusal *refusal = &op->mount->refusals[i];
+        if (refusal->thread == op->thread && (turn == 0 || refusal->turn == turn) &&
+            refusal->us > last_us) {
+            last_us = refusal->us;
+        }
+    }
+    for (size_t i = 0; i < REPEATS_MAX && turn == 0; i++) {
+        const struct repeat *repeat = &op->mount->repeats[i];
+        if (repeat->thread == op->thread && repeat->refused_us > last_us) {
+            last_us = repeat->refused_us;
+        }
+    }
+    return last_us;
 }
 
 void op_end_retry(struct op *op)

@@ -6,15 +6,20 @@
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_name.h"
+#include "fuse/sys/caller.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
 
-enum { HELD_US = 500 * 1000 }; /* between the two lookups of one rename, at most */
+enum {
+    HELD_US = 500 * 1000, /* between the last lookup of a rename or rmdir and its request */
+    CALLER_BUSY_US = 300, /* until /proc is read again */
+};
 
 struct lookup {
     struct op op;
     struct name name;
+    enum caller_gave gave; /* known only for the second of two hard links */
 };
 
 static void lookup_finish(struct op *op)
@@ -67,33 +72,62 @@ static bool lookup_local(struct lookup *self)
     return inode != NULL;
 }
 
-/* The caller may be in rename(2) and hold the inode by its old name, although another host has just
- * done that same rename. The kernel would see one inode under both names and report success too. So
- * it has to start the call again. An error that only ends the revalidation of another inode under
- * this name does not make it do so, and does not count. */
-static bool is_refused(struct lookup *self, const struct inode *inode)
+/* --- Lookups by rename(2)
+ *
+ * The caller may hold the inode by its old name, although another host has just done that same
+ * rename. The kernel would see one inode under both names, and report success without asking. So a
+ * file is given a second inode. A directory cannot have two, so its lookup is refused, which makes
+ * the kernel start the call again. */
+
+/* When the caller got the inode from its previous lookup, under another name; or 0. */
+static uint64_t held_since_us(const struct lookup *self, const struct inode *inode)
+{
+    const struct last_lookup *last = last_lookup(&self->op);
+    bool is_held = last->thread == self->op.thread && last->number == inode->number &&
+                   last->name_hash != hash_name(&self->name);
+    return is_held ? last->us : 0;
+}
+
+/* Two hard links must share their inode, so only /proc can tell them from a renamed one. */
+static bool needs_twin(const struct lookup *self, const struct inode *file)
+{
+    if (name_is_link(&self->name)) {
+        return self->gave == CALLER_RENAMES;
+    }
+    return held_since_us(self, file) != 0 || file->has_former_name ||
+           self->op.started_us < file->stale_until_us;
+}
+
+/* The kernel retries a call only once, so a caller that cannot hold the directory must pass. */
+static bool may_hold(struct lookup *self, const struct inode *directory)
+{
+    struct op *op = &self->op;
+    uint64_t refused_us = op_refused_us(op, 0);
+    if (held_since_us(self, directory) > refused_us) {
+        return true;
+    }
+    if (directory->has_former_name) {
+        return refused_us <= directory->stale_until_us && op_refused_us(op, directory->turn) == 0;
+    }
+    /* A reply that was on its way may have renewed the expired name. */
+    return op->started_us < directory->stale_until_us && !op_is_retry(op, 0) &&
+           !repeat_is_due(op->mount, op->thread);
+}
+
+/* An error that only ends the revalidation of another inode under this name causes no retry. */
+static void refuse(struct lookup *self, const struct inode *directory)
 {
     struct op *op = &self->op;
     struct last_lookup *last = last_lookup(op);
-    pid_t caller = fuse_req_ctx(op->request)->pid;
-    bool is_held = last->thread == caller && last->number == inode->number &&
-                   last->name_hash != hash_name(&self->name) && op->started_us < last->us + HELD_US;
-    bool may_be_cached = op->started_us < inode->stale_until_us && !op_is_retry(op, 0) &&
-                         !repeat_is_due(op->mount, caller);
-    if ((!is_held && !may_be_cached) || name_is_link(&self->name)) {
-        return false;
-    }
-    uint64_t turn = inode->is_directory ? 0 : inode->turn; /* for its GETATTR */
-    if (self->name.known == 0 || self->name.known == inode->number) {
-        op_expect_retry(op, turn);
-        last->number = 0;
+    if (self->name.known == 0 || self->name.known == directory->number) {
+        op_expect_retry(op, directory->turn);
     } else {
-        last->number = last->thread == caller ? last->number : 0;
-        last->thread = caller;
+        last->number = last->thread == op->thread ? last->number : 0;
+        last->thread = op->thread;
         last->refused_hash = hash_name(&self->name);
-        last->refused_turn = turn;
+        last->refused_turn = directory->turn;
     }
-    return true;
+    op_fail(op, ESTALE);
 }
 
 /* After a failed revalidation the kernel looks the same name up next. Any other name shows that it
@@ -105,11 +139,12 @@ static void notice_retry(struct lookup *self)
     if (last->thread == op->thread && last->refused_hash != 0) {
         if (last->refused_hash != hash_name(&self->name)) {
             op_expect_retry(op, last->refused_turn);
-            last->number = 0;
         }
         last->refused_hash = 0;
     }
 }
+
+/* --- Requests */
 
 /* `error` is 0 if the name is absent. The kernel may cache that, as an entry without an inode. */
 static void lookup_fail(struct lookup *self, int error)
@@ -144,23 +179,36 @@ static void lookup_bind(struct op *op, int error)
         lookup_fail(self, error);
         return;
     }
-    if (is_refused(self, inode)) {
-        op_fail(op, ESTALE);
+    if (inode->is_directory && may_hold(self, inode)) {
+        refuse(self, inode);
         return;
     }
     if (inode->is_directory) {
         /* A directory has one dentry, which moves to this name. Earlier requests used the old one. */
         uint64_t now_us = clock_now_us();
         inode->stale_until_us = inode->stale_until_us < now_us ? inode->stale_until_us : now_us;
+        inode->has_former_name = false;
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }
-    } else if (inode->type == 0 && repeat_is_due(op->mount, fuse_req_ctx(op->request)->pid)) {
+    } else if (needs_twin(self, inode) ||
+               (inode->type == 0 && repeat_is_due(op->mount, op->thread))) {
         struct inode *original = inode_ref(inode);
         inode = inode_make_apart(&op->mount->inodes, original);
         inode_unref(&op->mount->inodes, original);
     }
     lookup_reply(op, inode);
+}
+
+static void lookup_found(struct op *op, int error);
+
+static void lookup_again(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else {
+        op_find_name(op, &OP_STATE(struct lookup, op)->name, lookup_found);
+    }
 }
 
 static void lookup_found(struct op *op, int error)
@@ -170,7 +218,11 @@ static void lookup_found(struct op *op, int error)
         return;
     }
     struct inode *inode = error == 0 ? name_match(&self->name, op->mount) : NULL;
-    if (inode != NULL && file_is_open(inode)) {
+    bool is_second = inode != NULL && name_is_link(&self->name) && held_since_us(self, inode) != 0;
+    self->gave = is_second ? caller_gave(op->thread) : CALLER_IS_HIDDEN;
+    if (self->gave == CALLER_IS_BUSY) {
+        op_sleep(op, CALLER_BUSY_US, lookup_again);
+    } else if (inode != NULL && file_is_open(inode)) {
         file_looked_up(op, inode, lookup_bind);
     } else {
         lookup_bind(op, error);

@@ -130,7 +130,8 @@ void file_removed(struct mount *mount, struct file_keep *keep, struct inode *ino
     struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
     if (inode != NULL) {
         inode_detach(&mount->inodes, inode);
-        inode->told_until_us = 0; /* the kernel drops the name itself */
+        /* The kernel drops the name itself, but only when the caller runs again. */
+        inode->told_until_us = file_is_open(inode) ? 0 : inode->told_until_us;
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;
         }

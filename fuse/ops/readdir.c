@@ -44,7 +44,7 @@ static struct dir *dir_of(const struct fuse_file_info *file)
 void ops_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct mount *mount = mount_of(request);
-    const struct inode *inode = mount_inode(request, number);
+    struct inode *inode = mount_inode(request, number);
     if (inode == NULL) {
         return;
     }
@@ -54,11 +54,17 @@ void ops_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         fuse_reply_err(request, ENAMETOOLONG);
     } else if (fuse_reply_open(request, file) != 0) {
         dir_close(dir);
+    } else {
+        inode->listings++;
     }
 }
 
 void ops_releasedir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
+    struct inode *inode = inode_find(&mount_of(request)->inodes, number);
+    if (inode != NULL) {
+        inode->listings--;
+    }
     dir_close(dir_of(file));
     fuse_reply_err(request, 0);
 }
@@ -104,7 +110,8 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
     }
     const struct cache_name *state = cache_find(mount->cache, &target);
     const struct inode *known = inode_child(&mount->inodes, directory, name);
-    if (state == NULL || (known != NULL && (file_is_open(known) || clock_now_us() < known->stale_until_us))) {
+    if (state == NULL || (known != NULL && (file_is_open(known) || known->has_former_name ||
+                                            clock_now_us() < known->stale_until_us))) {
         return false;
     }
     /* These need more than their record. */

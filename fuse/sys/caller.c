@@ -85,8 +85,27 @@ static enum caller_gave judge(long call, const unsigned long given[])
     case SYS_statx:
         flags = given[2];
         break;
-    default:
+#ifdef SYS_rename
+    case SYS_rename:
+#endif
+#ifdef SYS_renameat
+    case SYS_renameat:
+#endif
+    case SYS_renameat2:
+        return CALLER_RENAMES;
+    case SYS_utimensat:
+        return given[1] == 0 ? CALLER_GAVE_DESCRIPTOR : CALLER_DOES_OTHER;
+    case SYS_fstat:
+    case SYS_fchdir:
+    case SYS_fchmod:
+    case SYS_fchown:
+    case SYS_fgetxattr:
+    case SYS_flistxattr:
+    case SYS_fsetxattr:
+    case SYS_fremovexattr:
         return CALLER_GAVE_DESCRIPTOR;
+    default:
+        return CALLER_DOES_OTHER;
     }
     return flags & AT_EMPTY_PATH ? CALLER_GAVE_DESCRIPTOR : CALLER_GAVE_NAME;
 }
@@ -100,7 +119,7 @@ enum caller_gave caller_call_gave(const char *call)
     }
     bool is_call = sscanf(call, "%ld %lx %lx %lx %lx", &number, &given[0], &given[1], &given[2],
                           &given[3]) == 5;
-    return is_call ? judge(number, given) : CALLER_GAVE_DESCRIPTOR;
+    return is_call ? judge(number, given) : CALLER_IS_HIDDEN;
 }
 
 enum caller_gave caller_gave(pid_t thread)

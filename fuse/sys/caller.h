@@ -16,9 +16,12 @@ bool caller_has_group(pid_t thread, gid_t group);
 
 /* How the system call names its file. */
 enum caller_gave {
-    CALLER_GAVE_DESCRIPTOR, /* also if /proc does not show it */
-    CALLER_GAVE_NAME,
+    CALLER_GAVE_DESCRIPTOR,
+    CALLER_GAVE_NAME, /* to read attributes */
     CALLER_OPENS_NAME,
+    CALLER_RENAMES,
+    CALLER_DOES_OTHER,
+    CALLER_IS_HIDDEN, /* /proc does not show the call */
     CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */
 };
 enum caller_gave caller_gave(pid_t thread);

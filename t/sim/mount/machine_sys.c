@@ -100,9 +100,10 @@ enum caller_gave caller_gave(pid_t thread)
     if (!process || !process->call || !process->has_path) {
         return CALLER_GAVE_DESCRIPTOR;
     }
-    return strcmp(process->call, "open") == 0   ? CALLER_OPENS_NAME
-           : strcmp(process->call, "stat") == 0 ? CALLER_GAVE_NAME
-                                                : CALLER_GAVE_DESCRIPTOR;
+    return strcmp(process->call, "open") == 0         ? CALLER_OPENS_NAME
+           : strcmp(process->call, "stat") == 0       ? CALLER_GAVE_NAME
+           : strncmp(process->call, "rename", 6) == 0 ? CALLER_RENAMES
+                                                      : CALLER_DOES_OTHER;
 }
 
 void holders_note(struct holders *holders, pid_t opener)

@@ -73,12 +73,12 @@ static void test_names_and_descriptors(void **state)
     assert_true(has_name(SYS_statx, 0, AT_EMPTY_PATH));
     assert_false(has_name(SYS_statx, AT_EMPTY_PATH, 0));
     assert_int_equal(caller_call_gave("257 0xffffff9c 0x7ffd5b0 0x0 0x0 0x0 0x7f 0x7f 0x7f\n"),
-                     SYS_openat == 257 ? CALLER_OPENS_NAME : CALLER_GAVE_DESCRIPTOR);
+                     SYS_openat == 257 ? CALLER_OPENS_NAME : CALLER_DOES_OTHER);
     assert_false(has_name(SYS_fstat, 0, 0));
     assert_false(has_name(SYS_read, 0, 0));
     assert_int_equal(caller_call_gave("running\n"), CALLER_IS_BUSY);
-    assert_int_equal(caller_call_gave(""), CALLER_GAVE_DESCRIPTOR);
-    assert_int_equal(caller_gave(0), CALLER_GAVE_DESCRIPTOR);
+    assert_int_equal(caller_call_gave(""), CALLER_IS_HIDDEN);
+    assert_int_equal(caller_gave(0), CALLER_IS_HIDDEN);
 }
 
 int main(void)
