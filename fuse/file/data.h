@@ -47,7 +47,6 @@ struct data {
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
     uint32_t page_readers;     /* readers that use the kernel's pages */
     pid_t author;              /* the thread that opened the draft */
-    pid_t refused_for;         /* a thread that was told to look the name up again */
 
     struct buffer_owner owner;
     struct buffer buffer;

@@ -81,7 +81,6 @@ static void reply(struct attr *self, bool may_hide_truncation)
 static void getattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    struct data *data = self->data;
     const struct inode *inode = self->inode;
     pid_t caller = fuse_req_ctx(op->request)->pid;
     bool is_nameless = !inode->is_apart && (inode->is_detached || inode->is_displaced);
@@ -91,19 +90,16 @@ static void getattr_reply(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    enum caller_gave gave = may_be_stale && self->description == NULL &&
-                                    data->refused_for != caller && !repeat_is_due(op->mount, caller)
-                                ? caller_gave(caller)
-                                : CALLER_GAVE_DESCRIPTOR;
-    data->refused_for = gave == CALLER_GAVE_NAME      ? caller
-                        : data->refused_for == caller ? 0
-                                                      : data->refused_for;
+    bool must_check = may_be_stale && self->description == NULL &&
+                      !op_is_retry(op, inode->turn) && !repeat_is_due(op->mount, caller);
+    enum caller_gave gave = must_check ? caller_gave(caller) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, getattr_reply);
     } else if (gave == CALLER_OPENS_NAME) {
         repeat_open(op->request);
         op_free(op);
     } else if (gave == CALLER_GAVE_NAME) {
+        op_expect_retry(op, inode->turn);
         op_fail(op, ESTALE);
     } else {
         reply(self, self->description == NULL);
