@@ -60,10 +60,11 @@ static void check_name(struct op *op, int error)
 {
     struct refresh *self = op->awaited;
     const struct inode *inode = self->inode;
-    bool is_past = inode->expired_us != 0 && op_refused_us(op, inode->turn) >= inode->expired_us;
+    bool is_past = inode->expired_us != 0 && (inode->is_directory || self->error == 0) &&
+                   op_refused_us(op, inode->turn) >= inode->expired_us;
     bool is_expired = inode->expired_us != 0 || clock_now_us() >= inode->stale_until_us;
     enum caller_gave gave = self->is_retry ? CALLER_GAVE_NAME : caller_gave(op->thread);
-    if (error != 0 || is_by_descriptor(inode, gave) || (inode->is_directory && is_past)) {
+    if (error != 0 || is_by_descriptor(inode, gave) || is_past) {
         self->refreshed(op, error != 0 ? error : self->error);
     } else if (gave == CALLER_IS_BUSY || (self->is_retry && !is_expired)) {
         op_sleep(op, POLL_US, check_name);
