@@ -103,6 +103,16 @@ my $grep = sub { run('grep', '-r', 'text', $tree) =~ tr/\n// == @files or die 'g
 costs_at_most('a warm grep -r', sub { $grep->(); $grep },
     reads => 0, puts => 0, OPEN => 80, READ => 0, FLUSH => 0, LOOKUP => 2, GETATTR => 2 * 9);
 
+# git stores its packs by link and unlink, which leaves linked inodes.
+costs_at_most('warm reads of hard links', sub {
+    my @links = map { $mount->path("link$_[0]-$_") } 1, 2;
+    write_bytes($links[0], 'text');
+    link $links[0], $links[1] or die "link: $!";
+    my $code = sub { read_bytes($_) eq 'text' && (stat)[3] == 2 or die "wrong $_" for @links };
+    $code->() for 1, 2;
+    return $code;
+}, reads => 0);
+
 # The kernel's timeouts are shorter than a lease, so it may renew each of the 89 names once.
 my $stat = sub { stat "$tree/$_" or die "$_: $!" for (@files) x 5 };
 costs_at_most('400 warm stats', sub { $stat->(); $stat }, reads => 0, LOOKUP => 89, GETATTR => 0);

@@ -82,6 +82,11 @@ uint64_t cache_turn(struct cache *cache, struct span directory);
 /* Caches what was learned after `turn`; `flags` is 0 or CAIRN_KEEP_WRITTEN. NULL: not cached. */
 struct cache_entry *cache_fill(struct cache *cache, struct span name,
                                const struct cache_name *state, uint64_t turn, unsigned flags);
+/* For the keys of linked inodes, which have none below them. The value is borrowed from the cache. */
+void cache_put_result(struct cache *cache, const char *key, const struct cairn_result *result,
+                      uint64_t turn);
+bool cache_get_result(struct cache *cache, const char *key, bool needs_value,
+                      struct cairn_result *out);
 /* Declares that cache_fill was called for all names of the directory. */
 void cache_complete(struct cache *cache, struct span directory, uint64_t turn);
 /* Visits the names of a directory in byte order, if all of them are cached. */

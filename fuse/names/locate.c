@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 
 #include "base/check.h"
-#include "fuse/inode/meta.h"
+#include "cache_private.h"
 #include "fuse/op/errors.h"
 
 enum {
@@ -100,11 +100,26 @@ static void resolve_part(struct locate *locate, size_t size, bool expects_direct
 
 /* --- Linked inodes */
 
+/* The keys of the linked inode at locate->path, and of its link count. */
+static void linked_keys(const struct locate *locate, char keys[2][CAIRN_CONTENT_KEY_BYTES])
+{
+    uint64_t number = strtoull(locate->path.text + 2, NULL, 16);
+    struct cairn_meta link = { .attributes = { .uid = (uint32_t)(number >> 32),
+                                               .gid = (uint32_t)number } };
+    cairn_content_key(&link, keys[0]);
+    cairn_names_key(&link, keys[1]);
+}
+
 static void linked_answered(void *arg, struct cairn_result *results, size_t count)
 {
     struct locate *locate = arg;
     const struct cairn_result *file = &results[0], *links = &results[1];
     bool has_count = links->status == 0;
+    char keys[2][CAIRN_CONTENT_KEY_BYTES];
+    linked_keys(locate, keys);
+    for (size_t i = 0; i < 2 && locate->cache_turn != 0; i++) {
+        cache_put_result(locate->mount->cache, keys[i], &results[i], locate->cache_turn);
+    }
     locate->request_id = 0;
     locate->linked = (struct linked){
         .meta = file->meta,
@@ -122,20 +137,26 @@ static void linked_answered(void *arg, struct cairn_result *results, size_t coun
 static void read_linked(struct locate *locate, uint32_t type,
                         void (*done)(struct locate *locate, int error))
 {
-    char key[CAIRN_CONTENT_KEY_BYTES], count_key[CAIRN_CONTENT_KEY_BYTES];
-    uint64_t number = strtoull(locate->path.text + 2, NULL, 16);
-    struct cairn_meta link = { .attributes = { .uid = (uint32_t)(number >> 32),
-                                               .gid = (uint32_t)number } };
-    cairn_content_key(&link, key);
-    cairn_names_key(&link, count_key);
-    struct cairn_request reads[] = {
-        { .verb = S_ISCHR(type) || S_ISBLK(type) ? CAIRN_GET : CAIRN_GET_META,
-          .key = key,
-          .key_size = strlen(key),
-          .attributes.form = CAIRN_LARGE },
-        { .verb = CAIRN_GET, .key = count_key, .key_size = strlen(count_key) },
-    };
+    struct cache *cache = locate->mount->cache;
+    char keys[2][CAIRN_CONTENT_KEY_BYTES];
+    struct cairn_result cached[2];
+    bool is_device = S_ISCHR(type) || S_ISBLK(type);
+    linked_keys(locate, keys);
     locate->linked_read = done;
+    locate->cache_turn = 0;
+    if (cache_get_result(cache, keys[0], is_device, &cached[0]) &&
+        cache_get_result(cache, keys[1], true, &cached[1])) {
+        linked_answered(locate, cached, 2);
+        return;
+    }
+    struct cairn_request reads[] = {
+        { .verb = is_device ? CAIRN_GET : CAIRN_GET_META,
+          .key = keys[0],
+          .key_size = strlen(keys[0]),
+          .attributes.form = CAIRN_LARGE },
+        { .verb = CAIRN_GET, .key = keys[1], .key_size = strlen(keys[1]) },
+    };
+    locate->cache_turn = cache_turn(cache, span_of_string(CAIRN_NAMES_FOLDER));
     int status = cairn_submit_many(locate->mount->cairn, reads, 2, linked_answered, locate,
                                    &locate->request_id);
     if (status != 0) {

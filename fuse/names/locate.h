@@ -28,7 +28,7 @@ struct locate {
     struct resolve resolve;
     uint64_t *ancestors; /* of `path`; NULL before the first note */
     size_t ancestor_count;
-    uint64_t turn, request_id;
+    uint64_t turn, cache_turn, request_id;
     unsigned steps, misses;
     bool is_cancelled;
     void (*linked_read)(struct locate *locate, int error);

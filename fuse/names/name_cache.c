@@ -337,6 +337,30 @@ struct cache_entry *cache_fill(struct cache *cache, struct span name,
     return entry;
 }
 
+void cache_put_result(struct cache *cache, const char *key, const struct cairn_result *result,
+                      uint64_t turn)
+{
+    const struct cairn_meta *meta = &result->meta;
+    struct cache_name state = { .has_value = true, .value = *meta };
+    if (result->status == 0 && cache_fill(cache, span_of_string(key), &state, turn, 0) != NULL &&
+        meta->attributes.form == 0 && result->value_size == meta->size) {
+        values_put(&cache->values, span_of_string(key), meta->version,
+                   span_of(result->value, result->value_size));
+    }
+}
+
+bool cache_get_result(struct cache *cache, const char *key, bool needs_value,
+                      struct cairn_result *out)
+{
+    const struct cairn_meta *meta = cache_record(cache, key, strlen(key));
+    if (meta == NULL) {
+        return false;
+    }
+    struct span value = values_find(&cache->values, span_of_string(key), meta->version);
+    *out = (struct cairn_result){ .meta = *meta, .value = value.data, .value_size = value.size };
+    return value.data != NULL || !needs_value;
+}
+
 void cache_complete(struct cache *cache, struct span directory, uint64_t turn)
 {
     if (is_current(cache, turn)) {
