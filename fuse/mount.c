@@ -279,7 +279,8 @@ static int start(struct daemon *daemon)
     }
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
         cache_enable(daemon->mount.cache,
-                     daemon->options.caching == MOUNT_CACHES_ALWAYS ? UINT32_MAX : 0);
+                     daemon->options.caching == MOUNT_CACHES_ALWAYS ? UINT32_MAX : 0,
+                     CACHE_NAMES_MAX);
     }
     return 0;
 }

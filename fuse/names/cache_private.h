@@ -9,10 +9,7 @@
 #include "fuse/inode/meta.h"
 #include "values.h"
 
-enum {
-    CACHE_NAMES_MAX = 131072, /* about 70 MiB; beyond it the least recently used are evicted */
-    CACHE_CHANGED_SLOTS = 64,
-};
+enum { CACHE_CHANGED_SLOTS = 64 };
 
 /* What the kernel may cache of a name. */
 struct grant {
@@ -52,7 +49,7 @@ struct cache {
     struct cairn_keep *keep; /* NULL: disabled */
     uint64_t first_turn;     /* earlier turns are not cached; 0: none is */
     struct list used;        /* all entries, most recently used first */
-    size_t count;
+    size_t count, count_max;
     bool is_own_batch; /* the current drops are for a write of this mount */
     struct values values;
     /* grant.c */

@@ -68,8 +68,9 @@ struct cache *cache_new(struct mount *mount)
     return cache;
 }
 
-void cache_enable(struct cache *cache, uint32_t round_trip_max_us)
+void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_max)
 {
+    cache->count_max = names_max;
     struct cairn_keep_options options = {
         .events = { recalled, may_acknowledge },
         .arg = cache,
@@ -80,6 +81,11 @@ void cache_enable(struct cache *cache, uint32_t round_trip_max_us)
         cache->keep = NULL;
     }
     cache_suspend(cache, false);
+}
+
+size_t cache_count(const struct cache *cache)
+{
+    return cache->count;
 }
 
 bool cache_is_enabled(const struct cache *cache)
@@ -331,7 +337,7 @@ struct cache_entry *cache_fill(struct cache *cache, struct span name,
     memcpy(entry->name, name.data, name.size);
     touch(cache, entry);
     cache->count += is_new;
-    if (cache->count > CACHE_NAMES_MAX) {
+    if (cache->count > cache->count_max) {
         discard(cache, container_of(cache->used.prev, struct cache_entry, used), DROP_EVICTED);
     }
     return entry;

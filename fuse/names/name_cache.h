@@ -18,10 +18,14 @@ struct cache_wait;
 struct inode;
 struct mount;
 
+enum { CACHE_NAMES_MAX = 131072 }; /* about 70 MiB */
+
 /* The new cache is disabled: it knows nothing and passes every request on. */
 struct cache *cache_new(struct mount *mount);
-/* round_trip_max_us is as in struct cairn_keep_options. */
-void cache_enable(struct cache *cache, uint32_t round_trip_max_us);
+/* round_trip_max_us is as in struct cairn_keep_options. Beyond `names_max` names, the least recently
+ * used are evicted. */
+void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_max);
+size_t cache_count(const struct cache *cache);
 bool cache_is_enabled(const struct cache *cache);
 /* While reads may be stale, the cache takes nothing in. */
 void cache_suspend(struct cache *cache, bool is_suspended);

@@ -44,6 +44,7 @@ static void machine_turn(struct env_task *task)
     notifier_step(mount->notifier);
     cairn_step(mount->cairn);
     mount_tick(mount);
+    CHECK(cache_count(mount->cache) <= machine->names_max);
 
     uint64_t now_us = env_now_us(env), due_us = core_due_us(machine->caller.core);
     int timeout_ms = vfs_has_requests(machine->vfs) ? 0 : mount_timeout_ms(mount);
@@ -124,7 +125,7 @@ void machine_mount(struct machine *machine)
     mount->maps_direct = true;
     mount->notifier = notifier_new(NULL);
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
-        cache_enable(mount->cache, UINT32_MAX);
+        cache_enable(mount->cache, UINT32_MAX, machine->names_max);
     }
     daemon->first_inode_count = mount->inodes.count;
     vfs_handshake(machine->vfs, mount);

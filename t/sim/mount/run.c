@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/level.h"
+#include "fuse/names/name_cache.h"
 #include "sim/mount/order.h"
 
 enum {
@@ -152,6 +153,7 @@ static void add_machine(struct run *run)
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
     machine->stages_transactions = random_one_in(&run->shape, 6);
+    machine->names_max = (world->options->seed + (uint64_t)number) % 5 == 0 ? 12 : CACHE_NAMES_MAX;
     machine->logger = &world->logger;
     machine->violated = world_note_violation;
     machine->ctx = world;
