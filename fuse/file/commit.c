@@ -6,7 +6,7 @@
  * if the file is not there, and then decides by the kind of the changes:
  *
  *   changes      same file, other version      another file has the name    no file has it
- *   attributes   set them                      ESTALE                       ESTALE
+ *   attributes   set them                      set them in memory           set them in memory
  *   appended     append to that version        append to that file          ESTALE
  *   patched      copy the written ranges       ESTALE                       ESTALE
  *   edited       ESTALE if the bytes differ    ESTALE                       ESTALE
@@ -301,12 +301,22 @@ static void rebase_on(struct data *data, struct cairn_result *result)
 
 static void refuse(struct data *data)
 {
-    if (has_bytes_to_store(data)) {
-        data->is_conflicted = true;
-    } else {
-        changes_clear(&data->changes);
-    }
+    data->is_conflicted = true;
     task_end(data, ESTALE);
+}
+
+/* The file is gone. Its attributes can still be set, as those of an unlinked file on a disk. */
+static void refuse_bytes(struct data *data)
+{
+    if (has_bytes_to_store(data)) {
+        refuse(data);
+        return;
+    }
+    data_merge_attributes(&data->meta.attributes, &data->changes.attributes);
+    data->inode->meta.attributes = data->meta.attributes;
+    changes_clear(&data->changes);
+    data_lose_name(data);
+    task_end(data, 0);
 }
 
 /* Whether the value is the base. A put of ours with an unknown outcome that it shows to have been
@@ -353,7 +363,7 @@ static void meet_successor(struct data *data, struct cairn_result *result)
     enum data_change kind = data->changes.kind;
     if ((kind != DATA_APPENDED && kind != DATA_REPLACED) || meta_type(&result->meta) != 0 ||
         key_is_marker(&result->meta)) {
-        refuse(data);
+        refuse_bytes(data);
     } else if ((data->is_created || data->is_late) && !data_may_join(data, &result->meta)) {
         data_refuse_creator(data, EACCES);
         task_end(data, EACCES);
@@ -392,7 +402,7 @@ static void meet_nothing(struct data *data)
 {
     bool is_linked = data->inode->parent == data->mount->inodes.linked;
     if (data->changes.kind != DATA_REPLACED) {
-        refuse(data);
+        refuse_bytes(data);
     } else if (data_size(data) == 0 || is_linked || data->task->has_moved) {
         data->is_local = true; /* as if it had been deleted just after this commit */
         task_end(data, 0);

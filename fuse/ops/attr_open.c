@@ -146,6 +146,13 @@ static void setattr_reply(struct op *op, int error)
     }
 }
 
+/* If the file turned out to be gone, a call that came by its cached name must be repeated. */
+static void setattr_stored(struct op *op, int error)
+{
+    (error == 0 && OP_STATE(struct attr, op)->inode->is_detached ? getattr_reply
+                                                                 : setattr_reply)(op, error);
+}
+
 static void resize(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -231,6 +238,6 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
     if (is_deferred) {
         reply(self, false);
     } else {
-        op_data(&self->op, data, DATA_COMMIT, setattr_reply);
+        op_data(&self->op, data, DATA_COMMIT, setattr_stored);
     }
 }

@@ -171,6 +171,15 @@ def replaced(m, n):
     return seen
 
 
+def attributes_of_removed(m, n):
+    put(m + "/f", b"old")
+    fd = os.open(m + "/f", os.O_WRONLY)
+    put(n + "/t", b"new")
+    os.rename(n + "/t", n + "/f")
+    errors = attempt(os.fchmod, fd, 0o666), attempt(os.utime, fd)
+    return errors, oct(os.fstat(fd).st_mode), attempt(os.close, fd), oct(os.stat(n + "/f").st_mode)
+
+
 def appender_continues(m, n):
     put(m + "/log", b"old ")
     fd = os.open(m + "/log", os.O_WRONLY | os.O_APPEND)
