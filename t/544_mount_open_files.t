@@ -31,6 +31,7 @@ my @cases = (
     [renamed => "(None, ['e'], b'AaAA')", 'a writer follows renames of its file and its directory'],
     [large_renamed => "(None, ['g'], True)", 'so does one that has uploaded chunks'],
     [created_in_renamed_directory => "(None, ['e'], b'new')", 'and a file that is not stored yet'],
+    [created_in_removed_directory => "('ESTALE', [])", 'which does not bring a removed directory back'],
     [linked_and_removed => "(None, b'12')", 'an appender follows ln and rm'],
     [mapped_counter => 10, 'a lock protects a mapping, with and without msync'],
     [locked_ranges => "[None, None, b'ab', None, None, b'ab']", 'two hosts write different locked ranges'],

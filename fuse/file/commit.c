@@ -34,13 +34,14 @@ enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
     YIELDS_MAX = 300,
     YIELD_US = 10 * 1000,
-    GUESSES_MAX = 8,               /* of the version to replace; then the id is the condition */
-    WRITTEN_LATELY_US = 10 * 1000, /* the time of the commit will do as the time of the write */
+    GUESSES_MAX = 8,       /* of the version to replace; then the id is the condition */
+    LATELY_US = 10 * 1000, /* so soon after an open or a write, a commit counts as simultaneous */
 };
 
 static void send(struct data *data);
 static void read_rival(struct data *data);
 static void rebase(struct data *data);
+static void parent_located(struct data *data);
 
 static bool needs_base(const struct data *data)
 {
@@ -54,6 +55,12 @@ static bool has_bytes_to_store(const struct data *data)
 
 void commit_start(struct data *data)
 {
+    /* A new file must not bring back a directory that was removed since the open. */
+    if (data->is_created && !data->is_exclusive && data->task->locate == NULL &&
+        data->meta.time_us + LATELY_US < clock_wall_us(data->mount)) {
+        task_locate(data, data->inode->parent, parent_located);
+        return;
+    }
     if (data->is_created) {
         data->meta.version = 0;
     } else if (!needs_base(data) && data->inode->meta.version > data->meta.version) {
@@ -74,8 +81,7 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.expires_at_us = known->expires_at_us;
     }
     if (data->changed_us != 0 && clock_is_nodes(data->mount) &&
-        (data->is_time_shown ||
-         data->changed_us + WRITTEN_LATELY_US < clock_wall_us(data->mount))) {
+        (data->is_time_shown || data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;
         *ctime_us = data->is_time_shown ? data->changed_us : 0;

@@ -216,6 +216,16 @@ def created_in_renamed_directory(m, n):
     return attempt(os.close, fd), os.listdir(n), get(n + "/e/f")
 
 
+def created_in_removed_directory(m, n):
+    os.mkdir(m + "/d")
+    started, fd = time.monotonic(), os.open(m + "/d/f", CREATE)
+    os.write(fd, b"new")
+    if attempt(os.rmdir, n + "/d") and time.monotonic() > started + 5:
+        return "ESTALE", []  # the machine is so busy that the file was stored first
+    time.sleep(0.02)
+    return attempt(os.close, fd), os.listdir(n)
+
+
 def linked_and_removed(m, n):
     put(m + "/a", b"1")
     fd = os.open(n + "/a", os.O_WRONLY | os.O_APPEND)
