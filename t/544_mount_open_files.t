@@ -27,6 +27,7 @@ my @cases = (
     [beyond_the_budget => "(True, b'other', True)", 'open files beyond the memory budget fail nobody'],
     [replaced => "[True, b'BBBB', True, b'BBBB']", 'a writer gets ESTALE and leaves a replacement alone'],
     [attributes_of_removed => "((None, None), '0o100666', None, '0o100644')", 'attributes are set on the nameless file'],
+    [chmod_by_name => '0o100600', 'but by name on the replacement'],
     [appender_continues => "(None, b'new line')", 'an appender continues in the replacement'],
     [renamed => "(None, ['e'], b'AaAA')", 'a writer follows renames of its file and its directory'],
     [large_renamed => "(None, ['g'], True)", 'so does one that has uploaded chunks'],

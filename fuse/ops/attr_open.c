@@ -90,15 +90,16 @@ static void getattr_reply(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    bool must_check = may_be_stale && self->description == NULL &&
-                      !op_is_retry(op, inode->turn) && !repeat_is_due(op->mount, caller);
+    bool must_check = may_be_stale && self->description == NULL && !op_is_retry(op, inode->turn) &&
+                      !repeat_is_due(op->mount, caller);
     enum caller_gave gave = must_check ? caller_gave(caller) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, getattr_reply);
     } else if (gave == CALLER_OPENS_NAME) {
         repeat_open(op->request);
         op_free(op);
-    } else if (gave == CALLER_GAVE_NAME) {
+    } else if (gave == CALLER_GAVE_NAME ||
+               (self->set.mask != 0 && gave != CALLER_GAVE_DESCRIPTOR)) {
         op_expect_retry(op, inode->turn);
         op_fail(op, ESTALE);
     } else {
@@ -235,7 +236,7 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
                        (data->is_new && data_size(data) == 0 &&
                         description_find_opened(inode, fuse_req_ctx(request)->pid) != NULL);
     data_set_attributes(data, set);
-    if (is_deferred) {
+    if (is_deferred && !data->is_local) {
         reply(self, false);
     } else {
         op_data(&self->op, data, DATA_COMMIT, setattr_stored);

@@ -180,6 +180,17 @@ def attributes_of_removed(m, n):
     return errors, oct(os.fstat(fd).st_mode), attempt(os.close, fd), oct(os.stat(n + "/f").st_mode)
 
 
+def chmod_by_name(m, n):
+    put(m + "/f", b"old")
+    put(n + "/t", b"new")
+    for _ in range(20):
+        os.stat(m + "/f")  # lets the kernel cache the name
+    os.open(m + "/f", os.O_WRONLY)
+    os.rename(n + "/t", n + "/f")
+    os.chmod(m + "/f", 0o600)
+    return oct(os.stat(n + "/f").st_mode)
+
+
 def appender_continues(m, n):
     put(m + "/log", b"old ")
     fd = os.open(m + "/log", os.O_WRONLY | os.O_APPEND)
