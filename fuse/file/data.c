@@ -342,8 +342,8 @@ static int known_answer(struct data *data, enum data_goal goal)
         return data_is_ready(data) ? 0 : -1;
     }
     /* A blank file must not hide one that another host has stored. */
-    return data->changes.kind == DATA_CLEAN || data_is_mergeable(data) || data_is_blank(data) ? -1
-                                                                                              : 0;
+    return data->changes.kind == DATA_CLEAN || data_rests_on_base(data) || data_is_blank(data) ? -1
+                                                                                               : 0;
 }
 
 void data_pump(struct data *data)

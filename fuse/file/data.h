@@ -114,11 +114,11 @@ static inline bool data_is_changed(const struct data *data)
     return data != NULL && (data->is_local || data_is_dirty(data));
 }
 
-/* Whether the changes can be applied to another client's version. */
-static inline bool data_is_mergeable(const struct data *data)
+/* Whether there are changes that a newer version would be merged with, or would refuse. */
+static inline bool data_rests_on_base(const struct data *data)
 {
     return data_is_dirty(data) && !data->is_conflicted &&
-           (data->changes.kind == DATA_APPENDED || data->changes.kind == DATA_PATCHED);
+           data->changes.kind != DATA_CLEAN && data->changes.kind != DATA_REPLACED;
 }
 
 /* Whether the bytes can be used without data_load. */

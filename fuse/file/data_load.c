@@ -6,9 +6,8 @@
  *   only readers   They keep their bytes, so that none of them reads parts of two versions. They
  *                  follow a value that begins with those bytes, as tail -f expects. Otherwise the
  *                  file loses its name on this host.
- *   writers too    The newest version replaces the bytes, unless they have changes. Appends and
- *                  patches are committed, which merges them into it. Other changes meet it at their
- *                  own commit.
+ *   writers too    The newest version replaces the bytes, unless they have changes. Those are
+ *                  committed, which merges them into it or finds their conflict.
  */
 #include "task.h"
 
@@ -29,7 +28,7 @@ static void record_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
     if (data_is_found(data, result) && result->meta.version != data->base_version &&
-        !data_is_mergeable(data)) {
+        !data_rests_on_base(data)) {
         task_submit(data, (struct cairn_request){ .verb = CAIRN_GET }, value_read);
     } else {
         value_read(data, result);
@@ -45,7 +44,7 @@ static bool read_cache(struct data *data)
         return false;
     }
     struct cairn_result result = { .meta = *record };
-    if (!data->is_loaded || (record->version != data->base_version && !data_is_mergeable(data))) {
+    if (!data->is_loaded || (record->version != data->base_version && !data_rests_on_base(data))) {
         const void *bytes = result.meta.size == 0 ? ""
                                                   : cache_value(cache, data->key, data->key_size,
                                                                 result.meta.version);
@@ -181,13 +180,13 @@ static void take_successor(struct data *data, struct cairn_result *result)
 static void value_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
-    if (is_overtaken(data) && !data_is_mergeable(data)) {
+    if (is_overtaken(data) && !data_rests_on_base(data)) {
         task_end(data, 0);
     } else if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
         task_end(data, data_errno(result->status));
     } else if (data_follow_inode(data)) {
         load_start(data);
-    } else if (data_is_mergeable(data)) {
+    } else if (data_rests_on_base(data)) {
         bool is_base = data->is_created
                            ? result->status == CAIRN_NOT_FOUND
                            : result->status == 0 && result->meta.version == data->base_version;
