@@ -224,7 +224,7 @@ is($other->unmount, 0, 'umount: the daemon ends with 0');
 
 # --- The cluster goes
 $cluster->kill9($_) for $cluster->nodes;
-sleep 1 if ($ENV{MOUNT_OPTIONS} // '') =~ /\bac\b/;    # so long what is kept stays right without any node
+sleep 1;    # until its leases end, the mount rightly answers from its cache
 my $start = time;
 is(error_of(sub { open my $f, '<', "$root/f" }), 'EIO', 'no cluster: EIO');
 timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
