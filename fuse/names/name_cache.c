@@ -68,8 +68,9 @@ struct cache *cache_new(struct mount *mount)
     return cache;
 }
 
-void cache_enable(struct cache *cache, uint32_t round_trip_max_us)
+void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_max)
 {
+    cache->count_max = names_max;
     struct cairn_keep_options options = {
         .events = { recalled, may_acknowledge },
         .arg = cache,
@@ -80,6 +81,11 @@ void cache_enable(struct cache *cache, uint32_t round_trip_max_us)
         cache->keep = NULL;
     }
     cache_suspend(cache, false);
+}
+
+size_t cache_count(const struct cache *cache)
+{
+    return cache->count;
 }
 
 bool cache_is_enabled(const struct cache *cache)
@@ -331,10 +337,34 @@ struct cache_entry *cache_fill(struct cache *cache, struct span name,
     memcpy(entry->name, name.data, name.size);
     touch(cache, entry);
     cache->count += is_new;
-    if (cache->count > CACHE_NAMES_MAX) {
+    if (cache->count > cache->count_max) {
         discard(cache, container_of(cache->used.prev, struct cache_entry, used), DROP_EVICTED);
     }
     return entry;
+}
+
+void cache_put_result(struct cache *cache, const char *key, const struct cairn_result *result,
+                      uint64_t turn)
+{
+    const struct cairn_meta *meta = &result->meta;
+    struct cache_name state = { .has_value = true, .value = *meta };
+    if (result->status == 0 && cache_fill(cache, span_of_string(key), &state, turn, 0) != NULL &&
+        meta->attributes.form == 0 && result->value_size == meta->size) {
+        values_put(&cache->values, span_of_string(key), meta->version,
+                   span_of(result->value, result->value_size));
+    }
+}
+
+bool cache_get_result(struct cache *cache, const char *key, bool needs_value,
+                      struct cairn_result *out)
+{
+    const struct cairn_meta *meta = cache_record(cache, key, strlen(key));
+    if (meta == NULL) {
+        return false;
+    }
+    struct span value = values_find(&cache->values, span_of_string(key), meta->version);
+    *out = (struct cairn_result){ .meta = *meta, .value = value.data, .value_size = value.size };
+    return value.data != NULL || !needs_value;
 }
 
 void cache_complete(struct cache *cache, struct span directory, uint64_t turn)

@@ -81,7 +81,6 @@ static void reply(struct attr *self, bool may_hide_truncation)
 static void getattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    struct data *data = self->data;
     const struct inode *inode = self->inode;
     pid_t caller = fuse_req_ctx(op->request)->pid;
     bool is_nameless = !inode->is_apart && (inode->is_detached || inode->is_displaced);
@@ -91,19 +90,17 @@ static void getattr_reply(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    enum caller_gave gave = may_be_stale && self->description == NULL &&
-                                    data->refused_for != caller && !repeat_is_due(op->mount, caller)
-                                ? caller_gave(caller)
-                                : CALLER_GAVE_DESCRIPTOR;
-    data->refused_for = gave == CALLER_GAVE_NAME      ? caller
-                        : data->refused_for == caller ? 0
-                                                      : data->refused_for;
+    bool must_check = may_be_stale && self->description == NULL && !op_is_retry(op, inode->turn) &&
+                      !repeat_is_due(op->mount, caller);
+    enum caller_gave gave = must_check ? caller_gave(caller) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, getattr_reply);
     } else if (gave == CALLER_OPENS_NAME) {
         repeat_open(op->request);
         op_free(op);
-    } else if (gave == CALLER_GAVE_NAME) {
+    } else if (gave == CALLER_GAVE_NAME ||
+               (self->set.mask != 0 && gave != CALLER_GAVE_DESCRIPTOR)) {
+        op_expect_retry(op, inode->turn);
         op_fail(op, ESTALE);
     } else {
         reply(self, self->description == NULL);
@@ -148,6 +145,13 @@ static void setattr_reply(struct op *op, int error)
     } else {
         reply(self, true);
     }
+}
+
+/* If the file turned out to be gone, a call that came by its cached name must be repeated. */
+static void setattr_stored(struct op *op, int error)
+{
+    (error == 0 && OP_STATE(struct attr, op)->inode->is_detached ? getattr_reply
+                                                                 : setattr_reply)(op, error);
 }
 
 static void resize(struct op *op, int error)
@@ -232,9 +236,9 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
                        (data->is_new && data_size(data) == 0 &&
                         description_find_opened(inode, fuse_req_ctx(request)->pid) != NULL);
     data_set_attributes(data, set);
-    if (is_deferred) {
+    if (is_deferred && !data->is_local) {
         reply(self, false);
     } else {
-        op_data(&self->op, data, DATA_COMMIT, setattr_reply);
+        op_data(&self->op, data, DATA_COMMIT, setattr_stored);
     }
 }

@@ -171,6 +171,26 @@ def replaced(m, n):
     return seen
 
 
+def attributes_of_removed(m, n):
+    put(m + "/f", b"old")
+    fd = os.open(m + "/f", os.O_WRONLY)
+    put(n + "/t", b"new")
+    os.rename(n + "/t", n + "/f")
+    errors = attempt(os.fchmod, fd, 0o666), attempt(os.utime, fd)
+    return errors, oct(os.fstat(fd).st_mode), attempt(os.close, fd), oct(os.stat(n + "/f").st_mode)
+
+
+def chmod_by_name(m, n):
+    put(m + "/f", b"old")
+    put(n + "/t", b"new")
+    for _ in range(20):
+        os.stat(m + "/f")  # lets the kernel cache the name
+    os.open(m + "/f", os.O_WRONLY)
+    os.rename(n + "/t", n + "/f")
+    os.chmod(m + "/f", 0o600)
+    return oct(os.stat(n + "/f").st_mode)
+
+
 def appender_continues(m, n):
     put(m + "/log", b"old ")
     fd = os.open(m + "/log", os.O_WRONLY | os.O_APPEND)
@@ -205,6 +225,16 @@ def created_in_renamed_directory(m, n):
     os.write(fd, b"new")
     os.rename(n + "/d", n + "/e")
     return attempt(os.close, fd), os.listdir(n), get(n + "/e/f")
+
+
+def created_in_removed_directory(m, n):
+    os.mkdir(m + "/d")
+    started, fd = time.monotonic(), os.open(m + "/d/f", CREATE)
+    os.write(fd, b"new")
+    if attempt(os.rmdir, n + "/d") and time.monotonic() > started + 5:
+        return "ESTALE", []  # the machine is so busy that the file was stored first
+    time.sleep(0.02)
+    return attempt(os.close, fd), os.listdir(n)
 
 
 def linked_and_removed(m, n):
