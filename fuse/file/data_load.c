@@ -148,14 +148,15 @@ static void check_blank(struct data *data, const struct cairn_result *result)
 /* The first open of a name may get the file that has taken it since the lookup. */
 static bool may_rebind(const struct data *data, const struct cairn_meta *meta)
 {
-    return !data->is_loaded && list_is_empty(&data->descriptions) && data->inode->drafts == NULL &&
-           !key_is_marker(meta) && inode_may_rebind(data->inode, meta);
+    return !data->task->has_moved && !data->is_loaded && list_is_empty(&data->descriptions) &&
+           data->inode->drafts == NULL && !key_is_marker(meta) &&
+           inode_may_rebind(data->inode, meta);
 }
 
 static void directory_located(struct data *data)
 {
     struct task *task = data->task;
-    if (task->has_moved || task->is_gone || !may_rebind(data, &task->other_meta)) {
+    if (task->is_gone || !may_rebind(data, &task->other_meta)) {
         task_locate(data, data->inode, located);
     } else {
         inode_rebind(&data->mount->inodes, data->inode, &task->other_meta);
@@ -168,7 +169,6 @@ static void take_successor(struct data *data, struct cairn_result *result)
 {
     int error = buffer_take(&data->task->other, result);
     data->task->other_meta = result->meta;
-    data->task->has_moved = false;
     if (error != 0) {
         task_end(data, error);
     } else {
@@ -185,6 +185,7 @@ static void value_read(void *arg, struct cairn_result *result)
     } else if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
         task_end(data, data_errno(result->status));
     } else if (data_follow_inode(data)) {
+        data->task->has_moved = true;
         load_start(data);
     } else if (data_rests_on_base(data)) {
         bool is_base = data->is_created
