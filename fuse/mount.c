@@ -18,10 +18,10 @@
 #include <sys/signalfd.h>
 #include <sys/stat.h>
 #include <syslog.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/version.h"
+#include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 #include "handshake.h"
 #include "helper_options.h"
@@ -53,13 +53,6 @@ struct daemon {
      * path means from there. */
     char *mountpoint;
 };
-
-static uint64_t now_us(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
 
 /* --- Starting */
 
@@ -313,7 +306,7 @@ static void take_signals(struct daemon *daemon)
     while (read(daemon->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
         if (info.ssi_signo != SIGHUP && !daemon->is_ending) {
             daemon->is_ending = true;
-            daemon->end_us = now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+            daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
         }
     }
 }
@@ -321,7 +314,7 @@ static void take_signals(struct daemon *daemon)
 /* After a signal: waits, as long as a request may take, for what was written and not closed yet. */
 static bool may_end(struct daemon *daemon)
 {
-    return daemon->is_ending && (!mount_commit_all(&daemon->mount) || now_us() >= daemon->end_us);
+    return daemon->is_ending && (!mount_commit_all(&daemon->mount) || clock_now_us() >= daemon->end_us);
 }
 
 /* The sooner of two; negative: never. */
@@ -390,8 +383,8 @@ static void loop(struct daemon *daemon)
         }
     }
     /* Unmounted by others: commits of closed files may still be under way. */
-    uint64_t end_us = now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
-    while (!is_mounted && mount_commit_all(&daemon->mount) && now_us() < end_us) {
+    uint64_t end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+    while (!is_mounted && mount_commit_all(&daemon->mount) && clock_now_us() < end_us) {
         struct pollfd fd = { .fd = cairn_fd(cairn), .events = POLLIN };
         poll(&fd, 1, sooner_ms(cairn_timeout_ms(cairn), 100));
         cairn_step(cairn);

@@ -113,13 +113,14 @@ costs_at_most('warm reads of hard links', sub {
     return $code;
 }, reads => 0);
 
-# The kernel's timeouts are shorter than a lease, so it may renew each of the 89 names once.
+# The kernel's timeouts are shorter than a lease, so it may renew each of the 89 names once, and
+# the attributes of the root.
 my $stat = sub { stat "$tree/$_" or die "$_: $!" for (@files) x 5 };
-costs_at_most('400 warm stats', sub { $stat->(); $stat }, reads => 0, LOOKUP => 89, GETATTR => 0);
+costs_at_most('400 warm stats', sub { $stat->(); $stat }, reads => 0, LOOKUP => 89, GETATTR => 1);
 
 my $read = sub { read_bytes("$tree/$_") eq "text of $_\n" or die "wrong $_" for @files };
 costs_at_most('80 warm reads', sub { $read->(); $stat->(); $read },
-    reads => 0, OPEN => 80, READ => 0, FLUSH => 0, LOOKUP => 89, GETATTR => 0);
+    reads => 0, OPEN => 80, READ => 0, FLUSH => 0, LOOKUP => 89, GETATTR => 1);
 
 costs_at_most('500 lookups of an absent name', sub {
     names("$tree/d1");

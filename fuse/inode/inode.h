@@ -55,6 +55,7 @@ struct inode {
     uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
     uint64_t expiring_us;      /* when the kernel was told to expire the name; 0 after a grant */
     uint64_t expired_us;       /* when it confirmed that; 0 after a grant */
+    uint64_t uncached_until_us; /* the kernel gets no timeout until then */
     bool has_former_name;      /* a rename(2) in progress may have found it by a cached name */
     uint32_t listings;         /* open descriptors of a directory */
     struct data *data;         /* while open; not a reference */

@@ -23,7 +23,8 @@ struct cache_entry {
     struct list negative; /* in cache->negatives, if the kernel may cache the name's absence */
     struct cache_name state;
     struct grant grant;
-    bool was_missed; /* a lookup has found the name absent */
+    bool was_missed;  /* a lookup has found the name absent */
+    bool is_refilled; /* a write of this mount takes over the grant, or removes the name */
     size_t size;
     uint8_t name[];
 };

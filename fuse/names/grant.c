@@ -106,8 +106,10 @@ void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_caus
         revoke_absence(cache, entry, cause);
     } else if (grant->until_us != 0 && now_us < grant->until_us + LATE_US) {
         revoke_attributes(&cache->mount->revocations, grant->number, grant->until_us);
-        if (cause != DROP_WRITTEN) { /* otherwise the kernel changes the name itself */
+        if (cause != DROP_WRITTEN) {
             expire(cache, entry, is_symlink(&entry->state) ? grant->until_us : 0);
+        } else if (!entry->is_refilled) {
+            expire(cache, entry, 0); /* no later recall would find the grant */
         }
     }
 }

@@ -121,7 +121,7 @@ static void begin_write(struct refill *refill, const struct cairn_request *reque
 {
     struct cache *cache = refill->cache;
     struct span name = cache_name_of_key(span_of(request->key, request->key_size));
-    const struct cache_entry *old = cache_entry_find(cache, name);
+    struct cache_entry *old = cache_entry_find(cache, name);
     bool is_marker = name.size < request->key_size;
     if (old == NULL) {
         return;
@@ -130,6 +130,7 @@ static void begin_write(struct refill *refill, const struct cairn_request *reque
     if (!predict(request, is_marker, &refill->state)) {
         return;
     }
+    old->is_refilled = true;
     refill->turn = cairn_keep_turn(cache->keep);
     refill->name_size = name.size;
     refill->is_new_directory = is_marker && !old->state.has_below;

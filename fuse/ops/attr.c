@@ -57,6 +57,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         file_getattr(request, inode, file);
     } else if (inode != NULL) {
         struct attr *self = attr_start(request, inode);
+        lookup_notice_retry(&self->op);
         op_refresh_inode(&self->op, &self->refresh, getattr_refreshed);
     }
 }

@@ -10,6 +10,8 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
  * lookup, in case that inode has been followed elsewhere since. */
 struct name;
 void lookup_recall(struct op *op, struct name *name);
+/* For any other request of a thread whose LOOKUP was refused: its system call has restarted. */
+void lookup_notice_retry(struct op *op);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 

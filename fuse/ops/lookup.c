@@ -13,6 +13,7 @@
 
 enum {
     HELD_US = 500 * 1000, /* between the last lookup of a rename or rmdir and its request */
+    RETRY_WITHIN_US = 1000 * 1000,
     CALLER_BUSY_US = 300, /* until /proc is read again */
 };
 
@@ -114,32 +115,30 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
            !repeat_is_due(op->mount, op->thread);
 }
 
-/* An error that only ends the revalidation of another inode under this name causes no retry. */
+/* If the kernel had a dentry for the name, the error only ends its revalidation, and the same LOOKUP
+ * follows. A retry differs by asking for the parent's attributes first, once they are invalid. */
 static void refuse(struct lookup *self, const struct inode *directory)
 {
     struct op *op = &self->op;
     struct last_lookup *last = last_lookup(op);
-    if (self->name.known == 0 || self->name.known == directory->number) {
-        op_expect_retry(op, directory->turn);
-    } else {
-        last->number = last->thread == op->thread ? last->number : 0;
-        last->thread = op->thread;
-        last->refused_hash = hash_name(&self->name);
-        last->refused_turn = directory->turn;
+    struct inode *parent = self->name.directory;
+    last->number = last->thread == op->thread ? last->number : 0;
+    last->thread = op->thread;
+    last->refused_hash = hash_name(&self->name);
+    last->refused_turn = directory->turn;
+    if (op->thread == 0 && self->name.known == 0) {
+        op_expect_retry(op, directory->turn); /* threads of another PID namespace share one slot */
     }
+    parent->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    revoke_attributes(&op->mount->revocations, parent->number, parent->told_until_us);
     op_fail(op, ESTALE);
 }
 
-/* After a failed revalidation the kernel looks the same name up next. Any other name shows that it
- * had no dentry, and that the refusal has made it start the call again. */
-static void notice_retry(struct lookup *self)
+void lookup_notice_retry(struct op *op)
 {
-    struct op *op = &self->op;
     struct last_lookup *last = last_lookup(op);
     if (last->thread == op->thread && last->refused_hash != 0) {
-        if (last->refused_hash != hash_name(&self->name)) {
-            op_expect_retry(op, last->refused_turn);
-        }
+        op_expect_retry(op, last->refused_turn);
         last->refused_hash = 0;
     }
 }
@@ -238,7 +237,9 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
         op_fail(&self->op, error);
         return;
     }
-    notice_retry(self);
+    if (last_lookup(&self->op)->refused_hash != hash_name(&self->name)) {
+        lookup_notice_retry(&self->op);
+    }
     if (!lookup_local(self)) {
         const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
         self->name.found.expects_directory = known != NULL && known->is_directory;

@@ -131,9 +131,12 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
         return;
     }
     inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
-    inode->stale_until_us = 0;
+    /* The dentry takes its timeout along, and escapes an expiry that waits for the directory. */
+    inode->stale_until_us = inode->expiring_us = inode->expired_us = 0;
+    inode->has_former_name = false;
     if (cache_is_granted(inode)) { /* under the lease of its old name */
         revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
+        revoke_name(&mount->revocations, inode->parent->number, inode->name, 0);
     }
 }
 
@@ -146,6 +149,8 @@ static void correct_kernel(struct mount *mount, const struct side *side, bool is
         inode_detach(&mount->inodes, inode);
     } else if (inode != NULL && cache_is_granted(inode)) {
         inode->stale_until_us = inode->told_until_us;
+        inode->expiring_us = UINT64_MAX; /* its new name is not one that would be expired */
+        inode->expired_us = 0;
         revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
     }
 }

@@ -17,6 +17,7 @@ double reply_timeout(struct mount *mount, struct inode *inode, const struct cair
 {
     bool must_ask = inode->is_displaced || inode->has_former_name ||
                     clock_now_us() < inode->stale_until_us ||
+                    clock_now_us() < inode->uncached_until_us ||
                     (inode->is_directory && meta_asks_to_yield(&inode->meta, clock_wall_us(mount)));
     return must_ask ? 0 : cache_grant(mount->cache, inode, meta);
 }
