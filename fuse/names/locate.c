@@ -194,7 +194,9 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
                 : NULL;
         inode_follow(table, inode, directory, name);
         if (twin != NULL) {
+            uint64_t turn = twin->turn; /* it has had this name all along */
             inode_move(table, twin, directory, name);
+            twin->turn = turn;
         }
         if (was_apart) {
             inode_detach(table, inode);

@@ -115,6 +115,12 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
            !repeat_is_due(op->mount, op->thread);
 }
 
+static bool may_rename(const struct op *op)
+{
+    enum caller_gave gave = caller_gave(op->thread);
+    return gave == CALLER_RENAMES || gave == CALLER_IS_HIDDEN || gave == CALLER_IS_BUSY;
+}
+
 /* If the kernel had a dentry for the name, the error only ends its revalidation, and the same LOOKUP
  * follows. A retry differs by asking for the parent's attributes first, once they are invalid. */
 static void refuse(struct lookup *self, const struct inode *directory)
@@ -178,15 +184,18 @@ static void lookup_bind(struct op *op, int error)
         lookup_fail(self, error);
         return;
     }
-    if (inode->is_directory && may_hold(self, inode)) {
+    if (inode->is_directory && may_hold(self, inode) && may_rename(op)) {
         refuse(self, inode);
         return;
     }
     if (inode->is_directory) {
-        /* A directory has one dentry, which moves to this name. Earlier requests used the old one. */
-        uint64_t now_us = clock_now_us();
-        inode->stale_until_us = inode->stale_until_us < now_us ? inode->stale_until_us : now_us;
-        inode->has_former_name = false;
+        /* A directory has one dentry, which moves to this name unless the lookup only revalidates
+         * another inode. Earlier requests used the old name. */
+        if ((self->name.known == 0 || self->name.known == inode->number) &&
+            clock_now_us() < inode->stale_until_us) {
+            inode->stale_until_us = clock_now_us();
+        }
+        inode->has_former_name &= inode->expiring_us != UINT64_MAX;
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }

@@ -132,7 +132,8 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
     }
     inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
     /* The dentry takes its timeout along, and escapes an expiry that waits for the directory. */
-    inode->stale_until_us = inode->expiring_us = inode->expired_us = 0;
+    inode->expiring_us = inode->expired_us = 0;
+    inode->stale_until_us = cache_is_granted(inode) ? clock_now_us() : 0;
     inode->has_former_name = false;
     if (cache_is_granted(inode)) { /* under the lease of its old name */
         revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);

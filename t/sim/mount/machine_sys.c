@@ -103,6 +103,7 @@ enum caller_gave caller_gave(pid_t thread)
     return strcmp(process->call, "open") == 0         ? CALLER_OPENS_NAME
            : strcmp(process->call, "stat") == 0       ? CALLER_GAVE_NAME
            : strncmp(process->call, "rename", 6) == 0 ? CALLER_RENAMES
+           : strcmp(process->call, "exchange") == 0   ? CALLER_RENAMES
                                                       : CALLER_DOES_OTHER;
 }
 
