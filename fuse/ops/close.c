@@ -89,10 +89,13 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     struct description *description = description_of(file);
     struct data *data = data_ref(description->data);
     bool has_written = description->is_used;
+    /* The close has failed, but its put may have landed. Storing it again could undo a later write. */
+    bool may_be_stored =
+        description->is_closed && data->unknown_count > 0 && data->changes.kind == DATA_REPLACED;
     lock_release(file);
     description_close(description);
     if (data_is_dirty(data) && (has_written || data->writers == 0)) {
-        if (!data->is_conflicted && data->torn_error == 0) {
+        if (!data->is_conflicted && data->torn_error == 0 && !may_be_stored) {
             writeback_start(data);
         } else if (data->writers == 0) {
             data_abandon(data);
