@@ -78,7 +78,8 @@ static bool is_interrupted(struct locate *locate, int error)
         return true;
     }
     for (const struct inode *at = locate->inode; at != NULL; at = at->parent) {
-        if (at->turn > locate->turn) {
+        if (at->turn > locate->turn ||
+            (at == locate->inode && at->is_directory && at->is_detached)) {
             locate->steps++;
             start(locate);
             return true;

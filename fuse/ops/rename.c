@@ -45,6 +45,7 @@ struct rename {
     unsigned flags, attempts;
     uint64_t asks_again_us;
     bool replaces_any;
+    bool is_target_gone; /* the directory that the kernel has for the new name */
     bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
@@ -462,6 +463,20 @@ static bool yields(struct op *op, const struct name *name)
     return name->found.kind == RESOLVE_FILE && op_yield(op, &name->found.value_meta, yielded);
 }
 
+/* After a rename, the kernel treats the directory that it had for the new name as deleted. If that
+ * one has only been renamed, the call must fail, even if the kernel does not retry it any more. */
+static void mistaken_located(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (error == ESTALE) {
+        self->is_target_gone = true;
+        again(self);
+    } else {
+        op_expect_retry(op, 0);
+        op_fail(op, error != 0 ? error : ESTALE);
+    }
+}
+
 static void target_found(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -473,7 +488,15 @@ static void target_found(struct op *op, int error)
     if (self->from.name.found.kind != RESOLVE_NONE && !(self->flags & RENAME_NOREPLACE) &&
         is_same_file(&self->from.name, target)) {
         op_fail(op, 0); /* POSIX leaves both links in place */
-    } else if (!has_failed(op, check_names(self)) && !has_failed(op, check_kernel(self))) {
+        return;
+    }
+    if (has_failed(op, check_names(self)) || has_failed(op, check_kernel(self))) {
+        return;
+    }
+    struct inode *mistaken = name_mistaken(target, op->mount, self->to.inode);
+    if (mistaken != NULL && mistaken->id != 0 && !is_exchange(self) && !self->is_target_gone) {
+        op_locate(op, &self->to.name.locate, mistaken, mistaken_located);
+    } else {
         bool is_last = !name_is_link(target) || target->locate.linked.count <= 1;
         file_keep(op, &self->keep, !is_exchange(self) && is_last ? self->to.inode : NULL,
                   replaced_kept);
