@@ -485,19 +485,15 @@ void locate_start(struct locate *locate, struct mount *mount, struct inode *inod
     start(locate);
 }
 
-void locate_cancel(struct locate *locate)
+static void cancel(struct op *op)
 {
+    struct locate *locate = op->awaited;
     locate->is_cancelled = true;
     if (locate->request_id != 0) {
         cairn_cancel(locate->mount->cairn, locate->request_id);
     } else if (locate->resolve.is_running) {
         resolve_cancel(&locate->resolve);
     }
-}
-
-static void cancel(struct op *op)
-{
-    locate_cancel(op->awaited);
 }
 
 void op_locate(struct op *op, struct locate *locate, struct inode *inode, op_step step)

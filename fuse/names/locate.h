@@ -44,8 +44,6 @@ struct locate {
  * directory is then displaced, and a file is left as it is. */
 void locate_start(struct locate *locate, struct mount *mount, struct inode *inode,
                   void (*done)(void *arg, int error), void *arg);
-/* Makes `done` come soon, with EINTR. Does nothing if nothing is under way. */
-void locate_cancel(struct locate *locate);
 void op_locate(struct op *op, struct locate *locate, struct inode *inode, op_step step);
 
 /* Reads the linked inode that a hard link's own record points to. The error is ENOENT if it is

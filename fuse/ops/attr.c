@@ -74,16 +74,6 @@ static void setattr_done(struct op *op, int error)
     }
 }
 
-void attr_set(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set)
-{
-    struct attr *self = attr_start(request, inode);
-    if (set->mask == 0) {
-        op_refresh_inode(&self->op, &self->refresh, setattr_done);
-    } else {
-        op_change_inode(&self->op, &self->refresh, set, false, setattr_done);
-    }
-}
-
 /* 0 means "not set", so 1970 itself is stored a microsecond late. */
 static uint64_t time_us(struct timespec time)
 {
@@ -122,8 +112,13 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     if ((to_set & FUSE_SET_ATTR_SIZE) || file_is_open(inode)) {
         file_setattr(request, inode, &set, to_set & FUSE_SET_ATTR_SIZE ? &stat->st_size : NULL,
                      file);
+        return;
+    }
+    struct attr *self = attr_start(request, inode);
+    if (set.mask == 0) {
+        op_refresh_inode(&self->op, &self->refresh, setattr_done);
     } else {
-        attr_set(request, inode, &set);
+        op_change_inode(&self->op, &self->refresh, &set, false, setattr_done);
     }
 }
 

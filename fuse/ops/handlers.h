@@ -16,8 +16,6 @@ void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 
 /* attr.c */
-/* Handles a SETATTR by changing the stored record. */
-void attr_set(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set);
 void ops_readlink(fuse_req_t request, fuse_ino_t number);
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
