@@ -78,7 +78,8 @@ static bool is_interrupted(struct locate *locate, int error)
         return true;
     }
     for (const struct inode *at = locate->inode; at != NULL; at = at->parent) {
-        if (at->turn > locate->turn) {
+        if (at->turn > locate->turn ||
+            (at == locate->inode && at->is_directory && at->is_detached)) {
             locate->steps++;
             start(locate);
             return true;
@@ -194,7 +195,9 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
                 : NULL;
         inode_follow(table, inode, directory, name);
         if (twin != NULL) {
+            uint64_t turn = twin->turn; /* it has had this name all along */
             inode_move(table, twin, directory, name);
+            twin->turn = turn;
         }
         if (was_apart) {
             inode_detach(table, inode);
@@ -482,19 +485,15 @@ void locate_start(struct locate *locate, struct mount *mount, struct inode *inod
     start(locate);
 }
 
-void locate_cancel(struct locate *locate)
+static void cancel(struct op *op)
 {
+    struct locate *locate = op->awaited;
     locate->is_cancelled = true;
     if (locate->request_id != 0) {
         cairn_cancel(locate->mount->cairn, locate->request_id);
     } else if (locate->resolve.is_running) {
         resolve_cancel(&locate->resolve);
     }
-}
-
-static void cancel(struct op *op)
-{
-    locate_cancel(op->awaited);
 }
 
 void op_locate(struct op *op, struct locate *locate, struct inode *inode, op_step step)

@@ -10,12 +10,12 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
  * lookup, in case that inode has been followed elsewhere since. */
 struct name;
 void lookup_recall(struct op *op, struct name *name);
+/* For any other request of a thread whose LOOKUP was refused: its system call has restarted. */
+void lookup_notice_retry(struct op *op);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 
 /* attr.c */
-/* Handles a SETATTR by changing the stored record. */
-void attr_set(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set);
 void ops_readlink(fuse_req_t request, fuse_ino_t number);
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
