@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
-#include "fuse/ops/tick.h"
+#include "fuse/state.h"
 #include "fuse/sys/host.h"
 
 enum {

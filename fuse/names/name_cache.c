@@ -15,7 +15,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "fuse/ops/tick.h"
+#include "fuse/state.h"
 
 static void discard(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
 {

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "fuse/ops/tick.h"
+#include "fuse/state.h"
 
 enum { RENAME_WRITES_MAX = 3 };
 
