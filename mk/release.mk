@@ -20,7 +20,7 @@ STAGE_LDFLAGS = $(STAGE_LDFLAGS_$(STAGE))
 $(BUILD)/obj/t/%.o $(BUILD)/obj/bench/%.o: STAGE_CFLAGS =
 
 RELEASE      := $(BUILD)/release
-LEARN        := $(RELEASE)/learn
+TRAINING     := $(RELEASE)/learn
 RELEASE_SOURCES := $(shell find Makefile mk/release.mk mk/toolchain.mk src proto fuse pgext -type f) $(HOTPATH_SOURCES) $(wildcard t/sim/*.h)
 
 # ar and nm need gcc's plugin to read objects that were compiled with -flto.
@@ -43,9 +43,9 @@ RELEASE_OUTPUTS := $(addprefix $(RELEASE)/,bin bench/hotpath bench/scan lib obj 
 $(RELEASE)/learnt: $(RELEASE_SOURCES)
 	@rm -rf $(RELEASE_OUTPUTS)
 	@echo "  LEARN   $@"
-	+@$(PROFILED_MAKE) BUILD=$(LEARN) STAGE=learn $(LEARN)/bench/hotpath
-	@timeout 300 $(SAME_ADDRESSES) $(LEARN)/bench/hotpath --train
-	@cd $(LEARN) && find obj -name '*.gcda' -exec cp --parents -t .. {} +
+	+@$(PROFILED_MAKE) BUILD=$(TRAINING) STAGE=learn $(TRAINING)/bench/hotpath
+	@timeout 300 $(SAME_ADDRESSES) $(TRAINING)/bench/hotpath --train
+	@cd $(TRAINING) && find obj -name '*.gcda' -exec cp --parents -t .. {} +
 	@touch $@
 
 # Objects of the two kinds of build must not be mixed.
