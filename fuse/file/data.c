@@ -25,6 +25,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
+#include "pause.h"
 #include "writeback.h"
 
 enum {

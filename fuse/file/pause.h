@@ -20,5 +20,7 @@ struct file_pause {
  * operation may have several pauses, but must begin them one after the other. */
 void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step);
 void file_resume(struct mount *mount, struct file_pause *pause);
+/* Whether some pause holds the file's requests back. */
+bool pause_covers(const struct data *data);
 
 #endif

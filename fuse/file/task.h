@@ -65,7 +65,6 @@ void commit_resume(struct data *data);
 
 /* --- pause.c */
 
-bool pause_covers(const struct data *data);
 void pause_note_idle(struct mount *mount);
 
 #endif

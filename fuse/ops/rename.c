@@ -498,8 +498,12 @@ static void target_found(struct op *op, int error)
         op_locate(op, &self->to.name.locate, mistaken, mistaken_located);
     } else {
         bool is_last = !name_is_link(target) || target->locate.linked.count <= 1;
-        file_keep(op, &self->keep, !is_exchange(self) && is_last ? self->to.inode : NULL,
-                  replaced_kept);
+        struct inode *replaced = !is_exchange(self) && is_last ? self->to.inode : NULL;
+        /* Another host may have moved the paused file to the new name. Its load would never start. */
+        if (replaced != NULL && replaced->data != NULL && pause_covers(replaced->data)) {
+            file_resume(op->mount, &self->from.pause);
+        }
+        file_keep(op, &self->keep, replaced, replaced_kept);
     }
 }
 
