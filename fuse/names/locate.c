@@ -3,6 +3,7 @@
  *   check    read the record at the path. In the usual case it is cached and has the inode's id.
  *   follow   otherwise ask for a forwarding note, and check the path that it names.
  *   walk     look up the directories above the new path, so that the inode gets its true parent.
+ *            Then read the record once more: other directories may have taken those names.
  *
  * If this mount moves the inode in the meantime, locating starts again. */
 #include "locate.h"
@@ -214,6 +215,31 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
 
 static void walk(struct locate *locate, struct inode *directory);
 
+static void rechecked(struct resolve *found, int error)
+{
+    struct locate *locate = found->arg;
+    bool is_directory = locate->inode->is_directory;
+    const struct cairn_meta *meta = is_directory ? &found->marker_meta : &found->value_meta;
+    if (is_interrupted(locate, error)) {
+        return;
+    }
+    if ((is_directory ? found->has_marker : found->has_value) && !meta_is_name(meta) &&
+        meta->id == locate->meta.id) {
+        locate->meta = *meta;
+        arrive(locate, locate->directory, strrchr(locate->path.text, '/') + 1);
+    } else {
+        locate->steps++;
+        check(locate);
+    }
+}
+
+static void enter(struct locate *locate, struct inode *directory)
+{
+    struct inode *previous = locate->directory;
+    locate->directory = inode_ref(directory);
+    inode_unref(&locate->mount->inodes, previous);
+}
+
 static void walked(struct resolve *found, int error)
 {
     struct locate *locate = found->arg;
@@ -232,14 +258,17 @@ static void walked(struct resolve *found, int error)
         inode_get(table, locate->directory, found->path.text + parent_size + (parent_size > 0),
                   true, found->has_marker ? &found->marker_meta : NULL);
     locate->turn = table->turn; /* that may have moved the inode along */
-    walk(locate, directory);
+    if (locate->meta.id != 0 && strchr(locate->path.text + found->path.size + 1, '/') == NULL) {
+        enter(locate, directory);
+        resolve_part(locate, locate->path.size, locate->inode->is_directory, rechecked);
+    } else {
+        walk(locate, directory);
+    }
 }
 
 static void walk(struct locate *locate, struct inode *directory)
 {
-    struct inode *previous = locate->directory;
-    locate->directory = inode_ref(directory);
-    inode_unref(&locate->mount->inodes, previous);
+    enter(locate, directory);
     const char *rest = locate->path.text + directory->path_size + (directory->path_size > 0);
     const char *slash = strchr(rest, '/');
     if (slash == NULL) {
