@@ -157,6 +157,17 @@ static void correct_kernel(struct mount *mount, const struct side *side, bool is
     }
 }
 
+/* The same for a file: the kernel moves its dentry to the other name, with the timeout. */
+static void correct_kernel_file(struct mount *mount, const struct side *from, const struct side *to)
+{
+    struct inode *inode = inode_find(&mount->inodes, from->name.known);
+    if (inode != NULL && inode != from->inode && !inode->is_directory && cache_is_granted(inode)) {
+        inode->stale_until_us = inode->told_until_us;
+        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
+        revoke_name(&mount->revocations, to->name.directory->number, to->name.text, 0);
+    }
+}
+
 static void drop_replaced(struct rename *self)
 {
     struct mount *mount = self->op.mount;
@@ -199,6 +210,10 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     move_inode(op->mount, &self->from, &self->to);
     correct_kernel(op->mount, &self->from, false);
     correct_kernel(op->mount, &self->to, !is_exchange(self));
+    correct_kernel_file(op->mount, &self->from, &self->to);
+    if (is_exchange(self)) {
+        correct_kernel_file(op->mount, &self->to, &self->from);
+    }
     parent_left(op->mount, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory);
