@@ -315,6 +315,7 @@ static void refuse(struct data *data)
 static void refuse_bytes(struct data *data)
 {
     if (has_bytes_to_store(data)) {
+        data->is_orphan = true;
         refuse(data);
         return;
     }

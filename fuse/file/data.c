@@ -601,7 +601,7 @@ void data_replace(struct data *data)
     buffer_clear(&data->buffer);
     op_queue_wake(&data->progress);
     data->is_loaded = true;
-    data->is_outdated = data->is_conflicted = false;
+    data->is_outdated = data->is_conflicted = data->is_orphan = false;
     data->torn_error = 0;
     note_change(data, DATA_REPLACED, 0, 0);
 }
@@ -633,8 +633,13 @@ void data_abandon(struct data *data)
     }
     description_note_abandoned(data);
     changes_clear(&data->changes);
-    buffer_clear(&data->buffer);
-    data->is_loaded = data->is_conflicted = false;
+    if (data->is_orphan && data_is_held(data)) {
+        data_lose_name(data); /* its readers have nothing else to load */
+    } else {
+        buffer_clear(&data->buffer);
+        data->is_loaded = false;
+    }
+    data->is_conflicted = data->is_orphan = false;
     data->torn_error = 0;
     data->changed_us = data->unknown_count = 0;
 }

@@ -68,6 +68,7 @@ struct data {
     bool is_local;      /* has no name any more: nothing is read or stored */
     bool is_tmpfile;    /* local until it is linked */
     bool is_conflicted; /* the changes cannot be stored: ESTALE until truncated or closed */
+    bool is_orphan;     /* with is_conflicted: because the file is gone */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
