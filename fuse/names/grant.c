@@ -10,6 +10,8 @@
  * G4  The kernel moves absent names along with a renamed directory, but the nodes recall only keys
  *     that exist. So dropping a directory revokes the absent names below it.
  * G5  An open file is granted nothing, because its attributes depend on who asks.
+ * G6  A call that creates a name looks it up afresh, and then holds the directory's lock until the
+ *     write is answered. The absence could not be revoked in that time, so such a lookup gets none.
  *
  * Listings are not cached in the kernel (FOPEN_CACHE_DIR). That cache has no timeout, and a listing
  * from it would not renew the names, which then cost a LOOKUP each. */
@@ -20,6 +22,7 @@
 
 #include "base/hash.h"
 #include "fuse/ops/tick.h"
+#include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
 
 enum {
@@ -176,7 +179,7 @@ double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_
 }
 
 double cache_grant_absence(struct cache *cache, const struct inode *directory,
-                           const struct mapping_target *target)
+                           const struct mapping_target *target, pid_t caller)
 {
     bool sees_rename = directory->number == INODE_ROOT || find_entry(cache, directory) != NULL;
     struct cache_entry *entry = sees_rename ? cache_entry_find(cache, cache_name_of(target)) : NULL;
@@ -187,7 +190,7 @@ double cache_grant_absence(struct cache *cache, const struct inode *directory,
     bool is_repeated = entry->was_missed;
     entry->was_missed = true;
     bool is_new = !list_is_linked(&entry->negative);
-    if (!is_repeated || !is_quiet(cache, entry)) {
+    if (!is_repeated || !is_quiet(cache, entry) || !caller_only_looks(caller)) { /* G6 */
         return 0;
     }
     if (is_new && cache->negative_count == NEGATIVES_MAX) {

@@ -9,6 +9,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/bytes.h"
 #include "dir.h"
@@ -74,7 +75,7 @@ int cache_submit_transaction(struct cache *cache, const struct cairn_transaction
 double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta);
 /* For how many seconds the kernel may cache that a name in this directory does not exist. */
 double cache_grant_absence(struct cache *cache, const struct inode *directory,
-                           const struct mapping_target *target);
+                           const struct mapping_target *target, pid_t caller);
 /* Whether the kernel may have reached the inode through a cached name. If that name now leads
  * elsewhere, the request must fail with ESTALE, so that the kernel looks it up again. */
 bool cache_is_granted(const struct inode *inode);

@@ -166,7 +166,7 @@ static void lookup_fail(struct lookup *self, int error)
     }
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
-                                                   &self->name.found.target);
+                                                   &self->name.found.target, self->op.thread);
     }
     if (absent.entry_timeout > 0) {
         fuse_reply_entry(self->op.request, &absent);

@@ -127,3 +127,33 @@ enum caller_gave caller_gave(pid_t thread)
     char text[256];
     return caller_call_gave(proc_read(thread, "syscall", text, sizeof text));
 }
+
+bool caller_call_only_looks(const char *call)
+{
+    unsigned long given[3];
+    long number;
+    if (sscanf(call, "%ld %lx %lx %lx", &number, &given[0], &given[1], &given[2]) != 4) {
+        return false;
+    }
+    switch (number) {
+#ifdef SYS_open
+    case SYS_open:
+        return !(given[1] & O_EXCL);
+    case SYS_readlink:
+#endif
+    case SYS_readlinkat:
+    case SYS_execve:
+    case SYS_chdir:
+        return true;
+    case SYS_openat:
+        return !(given[2] & O_EXCL); /* other new files are stored later */
+    default:
+        return caller_call_gave(call) == CALLER_GAVE_NAME;
+    }
+}
+
+bool caller_only_looks(pid_t thread)
+{
+    char text[256];
+    return caller_call_only_looks(proc_read(thread, "syscall", text, sizeof text));
+}

@@ -28,4 +28,10 @@ enum caller_gave caller_gave(pid_t thread);
 /* The same from the text of /proc/TID/syscall. */
 enum caller_gave caller_call_gave(const char *call);
 
+/* Whether the system call certainly stores no new name before it returns. False if /proc does not
+ * show the call, or not yet. */
+bool caller_only_looks(pid_t thread);
+/* The same from the text of /proc/TID/syscall. */
+bool caller_call_only_looks(const char *call);
+
 #endif

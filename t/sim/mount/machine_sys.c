@@ -107,6 +107,14 @@ enum caller_gave caller_gave(pid_t thread)
                                                       : CALLER_DOES_OTHER;
 }
 
+bool caller_only_looks(pid_t thread)
+{
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    const char *call = process && process->call ? process->call : "";
+    return strcmp(call, "stat") == 0 || strcmp(call, "readlink") == 0 ||
+           strcmp(call, "chdir") == 0 || (strcmp(call, "open") == 0 && !process->is_exclusive);
+}
+
 void holders_note(struct holders *holders, pid_t opener)
 {
     *holders = (struct holders){ .opener = opener };

@@ -55,6 +55,7 @@ struct vfs_process {
     /* The system call in progress. */
     const char *call; /* NULL: none */
     bool has_path, is_retry;
+    bool is_exclusive; /* an open with O_EXCL */
     uint64_t began_us;
     struct vfs_dentry *held[VFS_HELD_MAX];
     size_t held_count;

@@ -326,6 +326,7 @@ int vfs_open(struct vfs_process *process, const char *path, int flags, struct vf
 {
     char shown[16];
     snprintf(shown, sizeof shown, "%#o", flags);
+    process->is_exclusive = flags & O_EXCL;
     return run_call(process, "open", attempt_open,
                     &(struct call){ .path = path, .other = shown, .flags = flags, .file = out });
 }

@@ -81,10 +81,30 @@ static void test_names_and_descriptors(void **state)
     assert_int_equal(caller_gave(0), CALLER_IS_HIDDEN);
 }
 
+static bool only_looks(long number, unsigned long third)
+{
+    char text[256];
+    snprintf(text, sizeof text, "%ld 0x3 0x7ffd5b0 0x%lx 0x0 0x0 0x7f 0x7f 0x7f\n", number, third);
+    return caller_call_only_looks(text);
+}
+
+static void test_calls_that_create(void **state)
+{
+    assert_true(only_looks(SYS_newfstatat, 0));
+    assert_true(only_looks(SYS_readlinkat, 0));
+    assert_true(only_looks(SYS_openat, O_RDONLY));
+    assert_false(only_looks(SYS_openat, O_WRONLY | O_CREAT | O_EXCL));
+    assert_false(only_looks(SYS_mkdirat, 0));
+    assert_false(only_looks(SYS_renameat2, 0));
+    assert_false(caller_call_only_looks("running\n"));
+    assert_false(caller_only_looks(0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names_and_descriptors),
+        cmocka_unit_test(test_calls_that_create),
         cmocka_unit_test(test_deadly_signals),
         cmocka_unit_test(test_others_end_nothing),
         cmocka_unit_test(test_living_callers),
