@@ -54,6 +54,18 @@ for my $option ('ac', 'noac') {
         is(sh('mkdir d; cd d; rmdir $N/d; mkdir $N/d; echo 1 >$N/d/f;'
                 . '(cat f; rm f; mkdir x; touch y) 2>/dev/null; ls $N/d'), "f\n");
     });
+    $case->('a new file does not bring back a directory that was just removed', sub {
+        my ($stored, $back) = (0, 0);
+        for my $name (1 .. 10) { # mostly the close follows the open within milliseconds
+            mkdir "$N/$name", 0700 or die "mkdir: $!";
+            open my $file, '>', "$M/$name/f" or die "open: $!";
+            syswrite $file, 'secret';
+            rmdir "$N/$name" or die "rmdir: $!";
+            $stored++ if close $file;
+            $back++ if -e "$N/$name";
+        }
+        is("$stored $back", '0 0');
+    });
     $case->('a descriptor changes its own file only', sub {
         write_bytes("$M/$_", $_) for 'f', 'g';
         open my $replaced, '<', "$M/f" or die;

@@ -14,7 +14,8 @@
  *
  * A new file is put if absent, with the ids of its ancestors. If another client was first, a blank
  * file gives way, and otherwise the middle column applies. Both need permission to open the other
- * client's file (creator.c).
+ * client's file (creator.c). rmdir leaves no note that would refuse the put, so the directory is
+ * verified afterwards, under a lease from the cache. If it is gone, the file is deleted again.
  *
  * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
  * take it for another client's change, and appends nothing twice.
@@ -93,6 +94,33 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
     return attributes;
 }
 
+/* If the record is not there, it has gone along with its directory. */
+static void taken_back(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    if (result->status == CAIRN_NOT_FOUND || result->status == CAIRN_CONDITION_FAILED) {
+        task_end(data, 0);
+    } else {
+        int error = result->status == 0 ? ESTALE : data_errno(result->status);
+        data_refuse_creator(data, error);
+        task_end(data, error);
+    }
+}
+
+/* The file must not stay in an implicit directory, which lacks the removed one's mode and owner. */
+static void parent_verified(void *arg, int error)
+{
+    struct data *data = arg;
+    struct cairn_request deletion = { .verb = CAIRN_DELETE,
+                                      .condition = CAIRN_IF_VERSION,
+                                      .version = data->task->other_meta.version };
+    if (error == ESTALE) {
+        task_submit(data, deletion, taken_back);
+    } else {
+        task_end(data, 0); /* it is stored, even if the check has failed */
+    }
+}
+
 static void stored(struct data *data, const struct cairn_meta *written)
 {
     static const uint32_t kept_by_put =
@@ -101,6 +129,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     struct cairn_meta *meta = &data->meta;
     const struct cairn_meta *sent = &task->other_meta;
     bool was_put = task->sent.size != UINT64_MAX;
+    bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
         meta->attributes.mask &= kept_by_put;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
@@ -125,7 +154,8 @@ static void stored(struct data *data, const struct cairn_meta *written)
     data->changes = task->recent;
     task->recent = (struct changes){ 0 };
     data->changed_us = data->changes.kind == DATA_CLEAN ? 0 : data->changed_us;
-    if (!data_follow_inode(data)) {
+    bool has_moved = data_follow_inode(data);
+    if (!has_moved) {
         inode_note(data->inode, meta);
     }
     struct data *shared = data->inode->data;
@@ -134,7 +164,12 @@ static void stored(struct data *data, const struct cairn_meta *written)
     } else if (shared != NULL && shared != data) {
         data_note_version(shared);
     }
-    task_end(data, 0);
+    if (is_new_entry && !has_moved) {
+        task->other_meta.version = written->version;
+        locate_start(task_locator(task), data->mount, data->inode->parent, parent_verified, data);
+    } else {
+        task_end(data, 0);
+    }
 }
 
 static void parent_located(struct data *data)

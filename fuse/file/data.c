@@ -465,13 +465,17 @@ static void task_located(void *arg, int error)
     data->task->located(data);
 }
 
-void task_locate(struct data *data, struct inode *inode, task_step located)
+struct locate *task_locator(struct task *task)
 {
-    struct task *task = data->task;
     task->locate = task->locate != NULL ? task->locate : calloc(1, sizeof *task->locate);
     CHECK(task->locate != NULL);
-    task->located = located;
-    locate_start(task->locate, data->mount, inode, task_located, data);
+    return task->locate;
+}
+
+void task_locate(struct data *data, struct inode *inode, task_step located)
+{
+    data->task->located = located;
+    locate_start(task_locator(data->task), data->mount, inode, task_located, data);
 }
 
 /* --- Changes */

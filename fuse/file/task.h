@@ -37,6 +37,8 @@ struct task {
 void task_end(struct data *data, int error);
 /* Sends a request for data->key. `done` gets the data as its argument, also if that fails. */
 void task_submit(struct data *data, struct cairn_request request, cairn_done done);
+/* Returns task->locate, which is made at its first use. */
+struct locate *task_locator(struct task *task);
 /* Follows forwarding notes, and sets has_moved or is_gone. Other errors end the task. */
 void task_locate(struct data *data, struct inode *inode, task_step located);
 /* Takes the inode's key. If that has changed, forgets the versions and returns true. */

@@ -2,7 +2,8 @@
  *
  * The record's mode has the type. The value of a symbolic link is its target, and that of a device
  * is "MAJOR:MINOR". The put carries the ids of the directories above it, so the nodes refuse it if
- * one of them has been renamed. */
+ * one of them has been renamed. A removal of the directory is noticed afterwards, as for files
+ * (file/commit.c). */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -50,6 +51,39 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
     reply_entry(&self->op, inode, meta);
 }
 
+static void make_stored(struct make *self)
+{
+    self->meta.version = name_has_moved(&self->name) ? 0 : self->meta.version;
+    make_reply(self, &self->meta);
+}
+
+static void taken_back(struct op *op, struct cairn_result *result)
+{
+    if (result->status == CAIRN_NOT_FOUND || result->status == CAIRN_CONDITION_FAILED) {
+        make_stored(OP_STATE(struct make, op));
+    } else {
+        op_fail(op, result->status == 0 ? ENOENT : data_errno(result->status));
+    }
+}
+
+static void directory_verified(struct op *op, int error)
+{
+    struct make *self = OP_STATE(struct make, op);
+    if (error != ESTALE) {
+        make_stored(self);
+        return;
+    }
+    struct mapping_target target = self->name.found.target;
+    struct cairn_request deletion = {
+        .verb = CAIRN_DELETE,
+        .key = target.key,
+        .key_size = S_ISDIR(self->mode) ? mapping_directory_prefix(&target) : target.key_size,
+        .condition = CAIRN_IF_VERSION,
+        .version = self->meta.version,
+    };
+    op_request(op, &deletion, taken_back);
+}
+
 static void make_send(struct op *op, int error);
 
 static void make_answered(struct op *op, struct cairn_result *result)
@@ -60,9 +94,9 @@ static void make_answered(struct op *op, struct cairn_result *result)
     } else if (result->status != 0) {
         op_fail(op, data_errno(result->status));
     } else {
-        self->meta.version = name_has_moved(&self->name) ? 0 : result->meta.version;
+        self->meta.version = result->meta.version;
         self->meta.time_us = result->meta.time_us;
-        make_reply(self, &self->meta);
+        op_locate(op, &self->name.locate, self->name.directory, directory_verified);
     }
 }
 
