@@ -154,6 +154,16 @@ static void setattr_stored(struct op *op, int error)
                                                                  : setattr_reply)(op, error);
 }
 
+/* The put of a failed truncate(2) may have landed. Storing it again could undo a later write. */
+static void truncation_stored(struct op *op, int error)
+{
+    struct data *data = OP_STATE(struct attr, op)->data;
+    if (error != 0 && data->writers == 0 && !data->is_created && data->unknown_count > 0) {
+        data_abandon(data);
+    }
+    setattr_reply(op, error);
+}
+
 static void resize(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -171,7 +181,7 @@ static void resize(struct op *op, int error)
         data_set_attributes(self->data, &self->set);
     }
     if (error == 0 && description == NULL) {
-        op_data(op, self->data, DATA_COMMIT, setattr_reply); /* no close will follow */
+        op_data(op, self->data, DATA_COMMIT, truncation_stored); /* no close will follow */
     } else {
         setattr_reply(op, error);
     }
