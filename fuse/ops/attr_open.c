@@ -84,8 +84,8 @@ static void getattr_reply(struct op *op, int error)
     const struct inode *inode = self->inode;
     pid_t caller = fuse_req_ctx(op->request)->pid;
     bool is_nameless = !inode->is_apart && (inode->is_detached || inode->is_displaced);
-    bool may_be_stale =
-        (is_nameless && cache_is_granted(inode)) || clock_now_us() < inode->stale_until_us;
+    bool may_be_stale = (is_nameless && op->started_us < inode->told_until_us) ||
+                        clock_now_us() < inode->stale_until_us;
     if (error != 0 && error != ESTALE) {
         op_fail(op, error);
         return;
