@@ -56,7 +56,7 @@ struct open {
     struct fuse_file_info file;
     struct data *data;
     struct cairn_meta checked; /* the record by which the kernel has checked permissions */
-    bool is_repeated;
+    bool is_repeated, has_abandoned;
     uint64_t pages_version; /* to be kept by the kernel; 0: none */
 };
 
@@ -105,6 +105,12 @@ static void open_refreshed(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
     struct data *data = self->data;
+    if (error == 0 && data->is_conflicted && !self->has_abandoned) {
+        self->has_abandoned = true; /* a commit that was ahead in the queue has been refused */
+        data_abandon(data);
+        op_data(op, data, DATA_REFRESH, open_refreshed);
+        return;
+    }
     bool has_other_rights = data->is_late && !meta_has_same_rights(&self->checked, &data->meta);
     if (error == 0 &&
         (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
