@@ -25,6 +25,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
+#include "pause.h"
 #include "writeback.h"
 
 enum {
@@ -464,13 +465,17 @@ static void task_located(void *arg, int error)
     data->task->located(data);
 }
 
-void task_locate(struct data *data, struct inode *inode, task_step located)
+struct locate *task_locator(struct task *task)
 {
-    struct task *task = data->task;
     task->locate = task->locate != NULL ? task->locate : calloc(1, sizeof *task->locate);
     CHECK(task->locate != NULL);
-    task->located = located;
-    locate_start(task->locate, data->mount, inode, task_located, data);
+    return task->locate;
+}
+
+void task_locate(struct data *data, struct inode *inode, task_step located)
+{
+    data->task->located = located;
+    locate_start(task_locator(data->task), data->mount, inode, task_located, data);
 }
 
 /* --- Changes */
@@ -600,7 +605,7 @@ void data_replace(struct data *data)
     buffer_clear(&data->buffer);
     op_queue_wake(&data->progress);
     data->is_loaded = true;
-    data->is_outdated = data->is_conflicted = false;
+    data->is_outdated = data->is_conflicted = data->is_orphan = false;
     data->torn_error = 0;
     note_change(data, DATA_REPLACED, 0, 0);
 }
@@ -632,8 +637,13 @@ void data_abandon(struct data *data)
     }
     description_note_abandoned(data);
     changes_clear(&data->changes);
-    buffer_clear(&data->buffer);
-    data->is_loaded = data->is_conflicted = false;
+    if (data->is_orphan && data_is_held(data)) {
+        data_lose_name(data); /* its readers have nothing else to load */
+    } else {
+        buffer_clear(&data->buffer);
+        data->is_loaded = false;
+    }
+    data->is_conflicted = data->is_orphan = false;
     data->torn_error = 0;
     data->changed_us = data->unknown_count = 0;
 }
