@@ -58,6 +58,7 @@ static struct job *await_job(struct worker *worker)
     while ((link = list_take_first(&worker->jobs)) == NULL) {
         pthread_cond_wait(&worker->has_jobs, &worker->notifier->lock);
     }
+    CHECK(worker->jobs.next != link);
     pthread_mutex_unlock(&worker->notifier->lock);
     return container_of(link, struct job, link);
 }
