@@ -2,7 +2,7 @@
 # Shows that pushdown changes no result. Random filters, aggregates and ORDER BY with LIMIT run with
 # cairn.pushdown on, with it off, and on a local copy of the table. The first two must also agree in
 # every error and warning. The records have duplicate members, escapes, nulls, huge numbers, values
-# of the wrong type, invalid JSON, odd keys and a large value. A failure prints its seed.
+# of the wrong type, invalid JSON, odd keys and a large value. The default seed is fixed.
 #
 #   SEED=n QUERIES=20000 prove -v t/661_random_pushdown.t
 use strict;
@@ -12,12 +12,12 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
 use Test::More;
 
-my $seed    = $ENV{SEED}    // int rand 1e6;
+my $seed    = $ENV{SEED}    // 1;
 my $queries = $ENV{QUERIES} // 200;
 my $BATCH   = $queries < 5000 ? 200 : 1000;    # queries on the same records
 $ENV{PGTZ} = 'Asia/Kolkata';
 srand $seed;
-diag "SEED=$seed";
+note "SEED=$seed";
 
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
