@@ -264,6 +264,20 @@ static PathTarget *partial_target(PlannerInfo *root, const RelOptInfo *output, N
     return set_pathtarget_cost_width(root, target);
 }
 
+/* Returns true if PostgreSQL can answer min and max from the first row of a scan. The nodes would
+ * read all rows, and so report invalid ones that this plan never reaches. */
+static bool needs_one_row(const RelOptInfo *output)
+{
+    ListCell *cell;
+
+    foreach (cell, output->pathlist) {
+        if (IsA(lfirst(cell), MinMaxAggPath)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output,
                           const struct table *table, List *clauses, Node *having,
                           struct node_aggregation *out)
@@ -275,7 +289,7 @@ bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *outp
 
     if (!node_pushdown_is_on || root->parse->groupingSets != NIL || table->excluded != NIL ||
         root->hasPseudoConstantQuals || root->hasNonPartialAggs || root->hasNonSerialAggs ||
-        (out->target = partial_target(root, output, having)) == NULL) {
+        needs_one_row(output) || (out->target = partial_target(root, output, having)) == NULL) {
         return false;
     }
     outputs = out->target->exprs;
