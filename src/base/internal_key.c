@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/name.h"
 
-/* Set in the flags of a renamed file that has no extended attributes (fuse/file/data_moved.c). */
+/* Set in the flags of a renamed file that has no extended attributes. */
 enum { FLAG_ORIGIN = 2 };
 
 static const struct form {

@@ -8,7 +8,7 @@
  *   .cairn-locks/mount-NUMBER/   the session of a mount that holds locks (16 hex digits)
  *
  * The *lock place* of a file is the key that identifies it for locking: the key of its extended
- * attributes, or else its own key (fuse/ops/lock_place.c). The lock place of a deleted file begins with
+ * attributes, or else its own key (fuse/ops/file_lock.c). The lock place of a deleted file begins with
  * INTERNAL_LOCAL_PLACE.
  *
  * A ticket has this layout:
