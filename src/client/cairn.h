@@ -119,6 +119,8 @@ enum {
     CAIRN_LOCK_LOST = -54,
     CAIRN_LINKED = -55,
     CAIRN_MOVED = -56,
+    CAIRN_NO_HISTORY = -57,
+    CAIRN_PURGED = -58,
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
     CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */
@@ -370,6 +372,7 @@ struct cairn_request {
      * array may end early. */
     const uint64_t *ancestors;
     size_t ancestor_count;
+    const char *claim; /* PUT, DELETE, SETATTR: see "History"; NULL: the handle's */
 };
 
 /* The result of one operation. */
@@ -505,6 +508,13 @@ struct cairn_transaction {
     /* The renames among the writes. They only leave notes: `writes` must move the records. */
     const struct cairn_move *moves;
     size_t move_count;
+    const char *claim; /* see "History"; NULL: the handle's. Those of the writes are not used */
+};
+
+/* Identifies a committed transaction, or a single write; see "History". */
+struct cairn_commit {
+    uint64_t time;      /* its commit time; 0: none */
+    uint32_t partition; /* the partition that decided it */
 };
 
 struct cairn_outcome {
@@ -522,6 +532,7 @@ struct cairn_outcome {
     uint64_t version; /* the new version of the written keys if all are in one partition; else 0 */
     struct cairn_result *reads; /* if a condition failed, one result for each read; else NULL */
     char id[CAIRN_TXN_ID_BYTES]; /* for cairn_txn_outcome, for ten minutes; "" if never sent */
+    struct cairn_commit commit;  /* if it committed; zero from nodes of 0.1.0 */
 };
 
 /* Blocking. Runs the transaction, fills in *outcome, and returns outcome->status. Conflicts are
@@ -706,6 +717,7 @@ struct cairn_linking {
     const struct cairn_check *checks;
     size_t check_count;
     uint32_t timeout_ms; /* 0: the handle's timeout */
+    const char *claim;   /* as in struct cairn_request */
 };
 
 /* Given the metadata of a hard link's own record, cairn_content_key writes the key of its inode to
@@ -1541,6 +1553,276 @@ bool cairn_keep_listed(struct cairn_listing *listing, struct cairn_kept *kept, c
 
 /* Frees the listing; its entries stay cached. Call it before cairn_keep_close. Accepts NULL. */
 void cairn_keep_list_end(struct cairn_listing *listing);
+
+/* --- History
+ *
+ * The cluster can keep the old versions of keys (docs/concepts/history.md). A *rule* keeps every
+ * version of the keys with a prefix for some time. A *named snapshot* keeps the state of a prefix
+ * at one instant until it is removed. Everything in this section needs nodes of 0.2.0 or later, and
+ * fails with CAIRN_UNSUPPORTED before. The past is judged by the user's present grants.
+ *
+ * COMMIT TIMES. Every write has a 64-bit *commit time*, and all writes of a transaction have the
+ * same. The state "at" a commit time includes the writes that have it, so the state before a change
+ * is that at its commit time minus 1. A commit time is not a date; CAIRN_HISTORY_RESOLVE converts.
+ *
+ * POINTS. A point in the past is written as text in one of these forms:
+ *
+ *   nightly                  a named snapshot: a letter, then up to 63 of A-Z a-z 0-9 . _ -
+ *   2026-03-01T12:00:00Z     a date in ISO 8601; UTC unless it has an offset
+ *   90s, 10m, 2h, 30d        that long ago
+ *   6629c1a04e7d3000-17      just after this transaction; with a trailing '~', just before it
+ *   now                      a time after every write that was acknowledged before the call
+ *
+ * A read of the past fails with CAIRN_NO_HISTORY unless a rule or a named snapshot covers all its
+ * keys at that time. It never returns newer data. It fails with CAIRN_PURGED if it needs a value
+ * that an administrator has purged.
+ *
+ * AUTHORS. A change is recorded with the user that the node authenticated, which is "" in a cluster
+ * without users. It may also have a *claim*, which nobody verifies: text of the form "KIND:NAME"
+ * with at most CAIRN_CLAIM_BYTES_MAX bytes, such as "uid:1000" from a mount, "role:ann" from SQL or
+ * "login:ann" from the command line. A `by` that contains ':' selects a claim, and otherwise a
+ * user. */
+
+enum { CAIRN_CLAIM_BYTES_MAX = 96, CAIRN_COMMIT_ID_BYTES = 32 };
+
+/* Convert between a commit and its id as people see it, such as "6629c1a04e7d3000-17".
+ * cairn_commit_parse returns false for any other text. */
+void cairn_commit_format(struct cairn_commit commit, char out[CAIRN_COMMIT_ID_BYTES]);
+bool cairn_commit_parse(const char *text, struct cairn_commit *out);
+
+/* Sets the claim of the writes that are submitted from now on without a `claim` of their own. NULL
+ * sets none. The text is copied. Returns 0 or CAIRN_USAGE. */
+int cairn_claim(struct cairn *cairn, const char *claim);
+
+enum cairn_history_verb {
+    CAIRN_HISTORY_LIST,    /* report the rules and snapshots that overlap the user's grants */
+    CAIRN_HISTORY_KEEP,    /* create or change the rule for `prefix`; for administrators */
+    CAIRN_HISTORY_STOP,    /* remove the rule for `prefix`, and its history; for administrators */
+    CAIRN_HISTORY_PURGE,   /* erase the old values of the key `prefix`; for administrators */
+    CAIRN_HISTORY_RESOLVE, /* report the commit time of the point `name` */
+    CAIRN_HISTORY_SNAPSHOT_CREATE, /* of `prefix`, which the user must be allowed to write */
+    CAIRN_HISTORY_SNAPSHOT_REMOVE, /* for its creator and for administrators */
+};
+
+struct cairn_history_request {
+    enum cairn_history_verb verb;
+    const void *prefix; /* size 0: all keys */
+    size_t prefix_size;
+    const char *name;   /* a snapshot's name, or for RESOLVE a point */
+    uint64_t keep_us;   /* KEEP: how long a version is kept after it was replaced; not 0 */
+    uint64_t max_bytes; /* KEEP: trim the oldest versions beyond this size; 0: no limit */
+    uint32_t timeout_ms;
+};
+
+struct cairn_history_rule {
+    const void *prefix;
+    size_t prefix_size;
+    uint64_t keep_us, max_bytes;
+    uint64_t bytes;    /* what its history takes, in one replica of each partition */
+    uint64_t since;    /* the earliest commit time that can be read */
+    uint64_t since_us; /* the same as a date, in microseconds since 1970 */
+};
+
+struct cairn_named_snapshot {
+    const char *name, *user;
+    const void *prefix;
+    size_t prefix_size;
+    uint64_t time;       /* its commit time */
+    uint64_t created_us; /* microseconds since 1970 */
+    uint64_t bytes;      /* of the old versions that it keeps; snapshots can share versions */
+    bool is_incomplete;  /* a recovery lost part of it, and reads of that part fail */
+};
+
+/* LIST reports all rules and snapshots. KEEP reports its rule. SNAPSHOT_CREATE reports its
+ * snapshot, and so does RESOLVE for a name. PURGE reports the snapshots that still hold a value. */
+struct cairn_history_report {
+    const struct cairn_history_rule *rules;
+    size_t rule_count;
+    const struct cairn_named_snapshot *snapshots;
+    size_t snapshot_count;
+    uint64_t time;   /* RESOLVE, SNAPSHOT_CREATE: the commit time */
+    uint64_t purged; /* PURGE: the number of versions */
+};
+
+/* Blocking. Performs the request and stores the report in *out; free it with free(3). Returns
+ * CAIRN_NOT_FOUND for an unknown rule or snapshot, CAIRN_EXISTS for a name that is taken, and
+ * CAIRN_USAGE for a malformed point or one in the future. */
+int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *request,
+                       struct cairn_history_report **out);
+
+/* The event-driven form. The callback frees the report, which is NULL unless status is 0. */
+typedef void (*cairn_history_done)(void *arg, int status, struct cairn_history_report *report);
+int cairn_history_submit(struct cairn *cairn, const struct cairn_history_request *request,
+                         cairn_history_done done, void *arg);
+
+/* Creates a snapshot object that reads the state at a commit time, with gets, scans and queries
+ * that have CAIRN_SNAPSHOT. It does not block, holds nothing in the cluster and does not expire.
+ * Free it with cairn_snapshot_close. */
+int cairn_snapshot_at(struct cairn *cairn, uint64_t time, struct cairn_snapshot **out);
+
+/* Blocking. Resolves a point, and then acts like cairn_snapshot_at. */
+int cairn_snapshot_open_at(struct cairn *cairn, const char *point, struct cairn_snapshot **out);
+
+/* --- The log of changes, and differences
+ *
+ * Both take time in proportion to the number of changes. A change of a linked inode or of a file's
+ * extended attributes is reported under each key in the range that refers to it; finding those keys
+ * takes one scan of the range's metadata. */
+
+struct cairn_log;
+
+struct cairn_log_options {
+    const void *prefix; /* the changes of the keys with this prefix */
+    size_t prefix_size;
+    const void *key;    /* or of only this key */
+    size_t key_size;
+    /* The commit times (since, until]. A `since` of 0 means as far back as the history is complete,
+     * and an earlier one than that gives CAIRN_NO_HISTORY. An `until` of 0 means now. */
+    uint64_t since, until;
+    struct cairn_commit commit; /* instead of these: only this transaction, wherever it is kept */
+    const char *by;             /* only the changes of this author; NULL: all */
+    bool newest_first;
+    /* Omit the creation of an empty file if its author's next change of the key follows within a
+     * few seconds. Creating a file with O_EXCL stores such a version. */
+    bool folds;
+    /* Accept a `since` that is a named snapshot's time, even if no rule reaches back to it. Only
+     * each key's first change after `since` is then certain to be reported. */
+    bool allows_gaps;
+    uint64_t limit; /* the most entries to return; 0: no limit */
+    uint32_t timeout_ms;
+};
+
+enum cairn_log_kind {
+    CAIRN_LOG_CREATE = 1,
+    CAIRN_LOG_UPDATE,
+    CAIRN_LOG_ATTRIBUTES,
+    CAIRN_LOG_DELETE,
+    CAIRN_LOG_EXPIRE,
+};
+
+struct cairn_log_entry {
+    enum cairn_log_kind kind;
+    const void *key;
+    size_t key_size;
+    /* Of a rename: for a DELETE the key to which the file went, else the key from which it came. */
+    const void *other_key;
+    size_t other_key_size;
+    /* If the key's linked inode or extended attributes changed: the key of that record. */
+    const void *internal_key;
+    size_t internal_key_size;
+    struct cairn_commit commit;
+    uint64_t time_us;         /* the date of the change, in microseconds since 1970 */
+    const char *user, *claim; /* never NULL */
+    uint64_t version, size;   /* of the record after the change; 0 if it is absent */
+    uint64_t old_size;        /* of the value before */
+    bool is_purged;           /* the value that this change replaced has been purged */
+};
+
+/* These work like the functions of a scan. Entries are ordered by commit time, then by
+ * commit.partition, so the changes of a transaction are adjacent. */
+int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
+                   struct cairn_log **out);
+int cairn_log_next(struct cairn_log *log, struct cairn_log_entry *entry);
+int cairn_log_try(struct cairn_log *log, struct cairn_log_entry *entry);
+int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), void *arg);
+void cairn_log_close(struct cairn_log *log);
+
+/* Returns the `since` that is in effect, once an entry or the end has been returned. */
+uint64_t cairn_log_since(const struct cairn_log *log);
+
+/* Returns a static name: "create", "update", "attributes", "delete" or "expire". */
+const char *cairn_log_kind_name(enum cairn_log_kind kind);
+
+struct cairn_diff;
+
+struct cairn_diff_options {
+    const void *prefix; /* compare the keys with this prefix */
+    size_t prefix_size;
+    const void *key;    /* or only this key */
+    size_t key_size;
+    uint64_t from, to;  /* commit times, in either order; a `to` of 0 means now */
+    uint32_t timeout_ms;
+};
+
+/* A key that differs. One that was changed and then changed back does not. */
+struct cairn_diff_entry {
+    /* CREATE, DELETE, UPDATE (the value differs), or ATTRIBUTES (only the mode, owner or extended
+     * attributes do) */
+    enum cairn_log_kind kind;
+    const void *key;
+    size_t key_size;
+    struct cairn_meta from, to; /* version 0 if the key is absent */
+};
+
+/* These work like the functions of a scan. Entries are in key order. */
+int cairn_diff_open(struct cairn *cairn, const struct cairn_diff_options *options,
+                    struct cairn_diff **out);
+int cairn_diff_next(struct cairn_diff *diff, struct cairn_diff_entry *entry);
+int cairn_diff_try(struct cairn_diff *diff, struct cairn_diff_entry *entry);
+int cairn_diff_fetch(struct cairn_diff *diff, void (*done)(void *arg, int status), void *arg);
+void cairn_diff_close(struct cairn_diff *diff);
+
+/* --- Undo
+ *
+ * An undo is an ordinary transaction that writes old records as new versions, so it can itself be
+ * undone. Each write is conditional on the version that the undo has read. It reverses a rename at
+ * both keys, even if one lies outside the prefix. It never restores a lock.
+ *
+ * With `commit` or `by`, a key is a *conflict* if another change follows the first change that is
+ * to be undone. */
+
+enum cairn_on_conflict {
+    CAIRN_CONFLICT_FAIL,      /* change nothing */
+    CAIRN_CONFLICT_SKIP,      /* leave those keys as they are, and undo the others */
+    CAIRN_CONFLICT_OVERWRITE, /* restore those keys too */
+};
+
+struct cairn_undo_options {
+    struct cairn_commit commit; /* undo this transaction */
+    const void *prefix;         /* or the changes after `to` of the keys with this prefix */
+    size_t prefix_size;
+    const void *key;            /* or of only this key */
+    size_t key_size;
+    uint64_t to;                /* a commit time */
+    const char *by;             /* with `to`: only the changes of this author; NULL: all */
+    enum cairn_on_conflict on_conflict;
+    bool is_dry_run;   /* only report what would happen */
+    bool in_parts;     /* beyond a transaction's limits, use several instead of failing */
+    const char *claim; /* as in struct cairn_request */
+    uint32_t timeout_ms; /* for each step */
+    /* Called now and then with the amount of work that is done and planned; may be NULL. */
+    void (*progress)(void *arg, uint64_t done, uint64_t total);
+    void *progress_arg;
+};
+
+struct cairn_undo_item {
+    const void *key;
+    size_t key_size;
+    enum cairn_log_kind action; /* what the undo does to it: CREATE, UPDATE, ATTRIBUTES or DELETE */
+    bool is_conflict;
+    /* Of a conflict: the latest change by others. The strings are never NULL. */
+    struct cairn_commit commit;
+    const char *user, *claim;
+};
+
+struct cairn_undo_report {
+    const struct cairn_undo_item *items; /* in key order */
+    size_t item_count, conflict_count;
+    const struct cairn_commit *commits;  /* the transactions that the undo has committed */
+    size_t commit_count;
+};
+
+/* Blocking. Stores a report in *out, or NULL if it failed before it had one; free it with free(3).
+ * Returns CAIRN_CONDITION_FAILED for conflicts with CAIRN_CONFLICT_FAIL, also in a dry run,
+ * CAIRN_NOT_FOUND for an unknown transaction, CAIRN_LIMIT if it needs in_parts, or an error of a
+ * log or a transaction. */
+int cairn_undo(struct cairn *cairn, const struct cairn_undo_options *options,
+               struct cairn_undo_report **out);
+
+/* The event-driven form. The callback frees the report. */
+typedef void (*cairn_undo_done)(void *arg, int status, struct cairn_undo_report *report);
+int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *options,
+                      cairn_undo_done done, void *arg);
 
 /* --- Cluster status and administration */
 
