@@ -367,6 +367,7 @@ static bool search_command(struct search *search, const struct command *command)
     case COMMAND_UPLOAD:
     case COMMAND_DROP:
     case COMMAND_FREED:
+    case COMMAND_HISTORY:
         return true;
     default:
         return false; /* a command of a newer version */

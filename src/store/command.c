@@ -123,6 +123,7 @@ bool command_is_sound(const struct command *command)
                (command_flags(command) & ~COMMAND_HAS_SESSION) == 0;
     case COMMAND_DROP:
     case COMMAND_FREED:
+    case COMMAND_HISTORY:
         return command->key.size == 0 && command->value.size > 0 &&
                command->value.size <= LIMIT_VALUE_BYTES && command_flags(command) == 0;
     default:

@@ -58,7 +58,8 @@ enum command_type {
     COMMAND_UPLOAD = 17, /* chunks will be brought for a key */
     COMMAND_DROP = 18,   /* chunks that nothing refers to any more */
     COMMAND_FREED = 19,  /* ... are gone */
-    COMMAND_LAST = COMMAND_FREED,
+    COMMAND_HISTORY = 20, /* controls history (command_history.h). From LEVEL_0_2 on */
+    COMMAND_LAST = COMMAND_HISTORY,
     /* Never in use: the build to come of the tests (base/format.h) stores puts by this number, from its own level on. */
     COMMAND_TRIAL = 255,
 };
