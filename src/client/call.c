@@ -85,6 +85,13 @@ static uint8_t *operation_init_identity(struct operation *operation,
     return bytes + ancestors.size;
 }
 
+/* Returns the claim that a request is sent with, or NULL. */
+static const char *claim_of(const struct core *core, const struct cairn_request *request)
+{
+    const char *claim = request->claim ? request->claim : core->claim;
+    return claim[0] != '\0' && request->verb > CAIRN_GET_META ? claim : NULL;
+}
+
 static uint8_t *operation_init(struct core *core, struct call *call, struct operation *operation,
                                const struct cairn_request *request, uint8_t *bytes)
 {
@@ -93,8 +100,15 @@ static uint8_t *operation_init(struct core *core, struct call *call, struct oper
     operation->condition = (uint8_t)request->condition;
     bytes = operation_init_identity(operation, request, bytes);
     operation->is_write = operation->verb > CAIRN_GET_META && operation->verb < CORE_OUTCOME;
-    operation->consistency =
-        (uint8_t)(operation->is_write ? CAIRN_LINEARIZABLE : request->consistency);
+    operation->consistency = operation->is_write
+                                 ? CAIRN_LINEARIZABLE
+                                 : consistency_of_caller(request->consistency, request->snapshot);
+    const char *claim = claim_of(core, request);
+    if (claim) {
+        size_t size = strlen(claim) + 1;
+        operation->claim = memcpy(bytes, claim, size);
+        bytes += size;
+    }
     operation->ack = (uint8_t)request->ack;
     bool has_fence = operation->is_write && request->consistency == CAIRN_LINEARIZABLE;
     operation->fence = has_fence ? request->fence : 0;
@@ -160,6 +174,8 @@ static int call_make(struct core *core, const struct cairn_request *requests, si
         if (requests[i].ancestor_count > 0) {
             bytes += ancestors_of_caller(&requests[i]).size + ANCESTOR_BYTES; /* with alignment */
         }
+        const char *claim = claim_of(core, &requests[i]);
+        bytes += claim ? strlen(claim) + 1 : 0;
     }
     struct call *call = call_new(core, count, bytes);
     if (!call) {
@@ -193,6 +209,9 @@ static int call_submit(struct core *core, const struct cairn_request *requests, 
                            status == ERR_VALUE_TOO_LARGE ? "8 MiB in one request" : NULL);
             return status;
         }
+        if (requests[i].claim && !core_check_claim(core, requests[i].claim)) {
+            return ERR_USAGE;
+        }
     }
     if (now_us > core->now_us) {
         core->now_us = now_us;
@@ -210,6 +229,7 @@ int call_submit_question(struct core *core, const struct core_question *question
                                      .value_size = question->value.size,
                                      .consistency =
                                          question->is_stale_read ? CAIRN_STALE : CAIRN_LINEARIZABLE,
+                                     .claim = question->claim ? question->claim : "",
                                      .timeout_ms = question->timeout_ms };
     struct call *call;
     int status = call_make(core, &request, 1, &call);
@@ -244,7 +264,8 @@ struct session_mark call_mark(struct core *core, uint64_t id)
 {
     const struct call *call = slots_find(&core->calls, id);
     const struct operation *operation = call ? &call->operations[0] : NULL;
-    return operation ? (struct session_mark){ operation->number, operation->client_time }
+    return operation ? (struct session_mark){ operation->number, operation->client_time,
+                                              operation->commit }
                      : (struct session_mark){ 0 };
 }
 
@@ -647,9 +668,11 @@ static void operation_route(struct core *core, struct operation *operation)
         core->topology_wanted = true;
         return;
     }
-    if (core->topology->feature_level < LEVEL_0_2 && operation_uses_ids(operation)) {
+    if (core->topology->feature_level < LEVEL_0_2 &&
+        (operation_uses_ids(operation) || operation->consistency == CORE_PAST)) {
         core->topology_wanted = true; /* the level may have risen */
-        snprintf(core->trouble, sizeof core->trouble, FILE_ID_LEVEL_TEXT);
+        snprintf(core->trouble, sizeof core->trouble, "%s",
+                 operation->consistency == CORE_PAST ? HISTORY_LEVEL_TEXT : FILE_ID_LEVEL_TEXT);
         operation_finish(core, operation, ERR_UNSUPPORTED);
         return;
     }

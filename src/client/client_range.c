@@ -78,8 +78,9 @@ int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *optio
     struct span from = span_of(options->from, options->from_size);
     struct span to = span_of(options->to, options->to_size);
     struct span prefix = span_of(options->prefix, options->prefix_size);
-    if (options->consistency != CAIRN_SNAPSHOT || !options->snapshot) {
-        core_set_error(cairn->core, ERR_USAGE, "a range must be read from a read snapshot");
+    if (options->consistency != CAIRN_SNAPSHOT || !options->snapshot || options->snapshot->is_past) {
+        core_set_error(cairn->core, ERR_USAGE,
+                       "a range must be read from a read snapshot of the present");
         return ERR_USAGE;
     }
     if (from.size > BATCH_RANGE_BOUND_BYTES || to.size > BATCH_RANGE_BOUND_BYTES ||

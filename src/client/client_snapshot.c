@@ -28,7 +28,7 @@ int cairn_snapshot_attach(struct cairn *cairn, uint64_t id, struct cairn_snapsho
     if (!snapshot) {
         return ERR_NO_MEMORY;
     }
-    *snapshot = (struct cairn_snapshot){ cairn, id };
+    *snapshot = (struct cairn_snapshot){ .cairn = cairn, .id = id };
     *out = snapshot;
     return 0;
 }

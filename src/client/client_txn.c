@@ -210,14 +210,15 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
         /* older nodes lack the verb */
         return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
     }
-    *snapshot = (struct cairn_snapshot){ cairn, result.meta.version };
+    *snapshot = (struct cairn_snapshot){ .cairn = cairn, .id = result.meta.version };
     *out = snapshot;
     return 0;
 }
 
 void cairn_snapshot_close(struct cairn_snapshot *snapshot)
 {
-    if (!snapshot) {
+    if (!snapshot || snapshot->is_past) {
+        mem_free(snapshot);
         return;
     }
     struct sockets *sockets = snapshot->cairn->sockets;

@@ -120,6 +120,35 @@ int core_identify(struct core *core, const char *token, const char *user)
     return status ? status : replace_text(core, &core->user, user);
 }
 
+_Static_assert((int)CAIRN_CLAIM_BYTES_MAX == (int)AUTHOR_CLAIM_BYTES_MAX, "nodes accept any claim");
+
+bool core_check_claim(struct core *core, const char *claim)
+{
+    bool is_valid = !claim || author_claim_is_valid(span_of_string(claim));
+    if (!is_valid) {
+        core_set_error(core, ERR_USAGE, AUTHOR_CLAIM_TEXT);
+    }
+    return is_valid;
+}
+
+void core_copy_claim(const struct core *core, const char *given,
+                     char out[AUTHOR_CLAIM_BYTES_MAX + 1])
+{
+    const char *claim = given ? given : core->claim;
+    size_t size = strlen(claim);
+    CHECK(size <= AUTHOR_CLAIM_BYTES_MAX);
+    memcpy(out, claim, size + 1);
+}
+
+int core_claim(struct core *core, const char *claim)
+{
+    if (!core_check_claim(core, claim)) {
+        return ERR_USAGE;
+    }
+    core_copy_claim(core, claim ? claim : "", core->claim);
+    return 0;
+}
+
 int core_open(const struct core_options *options, const struct core_transport *transport, void *ctx,
               uint64_t now_us, struct core **out, struct err *err)
 {

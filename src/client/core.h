@@ -62,6 +62,9 @@ void core_close(struct core *core);
 /* Who asks: shown to nodes from the next connection on. Copied; NULL: nothing. ERR_NO_MEMORY. */
 int core_identify(struct core *core, const char *token, const char *user);
 
+/* As cairn_claim. */
+int core_claim(struct core *core, const char *claim);
+
 /* --- Events */
 
 void core_connected(struct core *core, uint64_t link, uint64_t now_us);
@@ -114,7 +117,8 @@ int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *a
 /* A snapshot; see cairn_snapshot_open. */
 struct cairn_snapshot {
     struct cairn *cairn; /* the public face's */
-    uint64_t id;
+    uint64_t id;         /* with is_past, the commit time */
+    bool is_past;        /* see cairn_snapshot_at */
 };
 /* done() gets a result whose meta.version is the id. */
 int core_snapshot_open(struct core *core, uint32_t timeout_ms, cairn_done done, void *arg, uint64_t now_us, uint64_t *id);

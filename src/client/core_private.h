@@ -24,6 +24,7 @@
 #define CLIENT_CORE_PRIVATE_H
 
 #include "base/attributes.h"
+#include "base/author.h"
 #include "base/check.h"
 #include "base/file_id.h"
 #include "base/hashtab.h"
@@ -142,6 +143,20 @@ static inline bool identity_is_sound(const struct cairn_request *request)
            (request->ancestor_count == 0 ||
             (request->ancestors && (request->verb == CAIRN_PUT || request->verb == CAIRN_FOLLOW)));
 }
+
+/* Inside the core, a read from a snapshot of the past has a consistency of its own, as on the
+ * wire. */
+enum { CORE_PAST = CAIRN__V1__CONSISTENCY__PAST };
+#define HISTORY_LEVEL_TEXT "history needs Cairn 0.2.0 or later on all nodes"
+
+static inline uint8_t consistency_of_caller(enum cairn_consistency consistency,
+                                            const struct cairn_snapshot *snapshot)
+{
+    return consistency == CAIRN_SNAPSHOT && snapshot->is_past ? CORE_PAST : (uint8_t)consistency;
+}
+
+/* Returns whether a caller's claim, which may be NULL, is well formed. Else sets the last error. */
+bool core_check_claim(struct core *core, const char *claim);
 
 /* --- Timers: a binary heap, soonest first */
 
@@ -306,7 +321,9 @@ struct operation {
         bool has_begun, has_renewed;
     } fetch; /* of tickets (tickets.c) */
     uint8_t consistency, ack;
-    uint64_t max_staleness_ms; /* or the snapshot's id */
+    uint64_t max_staleness_ms; /* or the snapshot's id, or with CORE_PAST the commit time */
+    const char *claim;         /* of a write; NULL: none */
+    struct cairn_commit commit; /* of a transaction that has committed */
     uint16_t retries;
     int last_status; /* of the last attempt */
     int refusal;     /* a write was refused for good while other attempts were under way */
@@ -349,6 +366,25 @@ static inline bool operation_is_get(const struct operation *operation)
            operation->consistency == CAIRN_LINEARIZABLE;
 }
 
+static inline bool operation_reads_snapshot(const struct operation *operation)
+{
+    return operation->consistency >= CAIRN_SNAPSHOT;
+}
+
+/* Returns the snapshot of such an operation, for further reads on its behalf. */
+static inline struct cairn_snapshot operation_snapshot(const struct operation *operation)
+{
+    return (struct cairn_snapshot){ .id = operation->max_staleness_ms,
+                                    .is_past = operation->consistency == CORE_PAST };
+}
+
+/* Returns the claim for further writes on behalf of the operation. It is never NULL, which would
+ * mean the handle's present one. */
+static inline const char *operation_claim(const struct operation *operation)
+{
+    return operation->claim ? operation->claim : "";
+}
+
 /* Submits a verb of core_private.h: CORE_TXN, CORE_OUTCOME. The key says where to. result->meta: version, time; size: a failed item's number, and
  * its group above 32 bits. */
 struct core_question {
@@ -357,6 +393,7 @@ struct core_question {
     Cairn__V1__Space space; /* with CAIRN_GET and CAIRN_PUT */
     bool is_stale_read;
     struct span key, value;
+    const char *claim; /* with CORE_TXN */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);
@@ -365,6 +402,7 @@ int call_submit_put(struct core *core, const struct cairn_request *request, bool
 /* The session and number of a transaction under way, or just ended. */
 struct session_mark {
     uint64_t number, client_time;
+    struct cairn_commit commit;
 };
 struct session_mark call_mark(struct core *core, uint64_t id);
 
@@ -523,6 +561,7 @@ struct core {
     char *program;
     char *token, *user; /* shown with the hello; NULL: nothing is */
     uint32_t timeout_ms;
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1]; /* of writes that have none of their own */
 
     struct list links;
     uint64_t next_link, next_ask;
@@ -588,6 +627,9 @@ struct core {
     struct cairn_stats stats;
 };
 
+/* Copies the claim that applies to a write: `given`, which was checked, or else the handle's. */
+void core_copy_claim(const struct core *core, const char *given,
+                     char out[AUTHOR_CLAIM_BYTES_MAX + 1]);
 uint64_t core_random(struct core *core);
 /* The payload of the frame that is being handled, for longer than that: without a copy where the frame
  * came in pieces, as large ones do. Sets *out to where it is; returns the memory that holds it, the

@@ -93,6 +93,7 @@ struct core_content {
     void *done_arg;
     struct cairn_request request;
     struct buf ancestors; /* a copy of the request's */
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
     struct buf key;
     struct buf
         inode_key; /* the linked inode's key, if `key` is known to be a hard link */
@@ -777,6 +778,9 @@ int core_content_store(struct core_content *content, const struct cairn_request 
         !identity_is_sound(request) || (key.size > 0 && !span_equal(key, buf_span(&content->key)))) {
         return ERR_USAGE;
     }
+    if (!core_check_claim(content->core, request->claim)) {
+        return ERR_USAGE;
+    }
     struct span ancestors = ancestors_of_caller(request);
     buf_clear(&content->ancestors);
     if (ancestors.size > 0 &&
@@ -784,7 +788,9 @@ int core_content_store(struct core_content *content, const struct cairn_request 
         return ERR_NO_MEMORY;
     }
     buf_append_span(&content->ancestors, ancestors);
+    core_copy_claim(content->core, request->claim, content->claim);
     content->request = *request;
+    content->request.claim = content->claim;
     content->done = done;
     content->done_arg = arg;
     content->last_written = UINT32_MAX;

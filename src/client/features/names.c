@@ -157,8 +157,7 @@ static void submit(struct following *following, struct span key, enum cairn_cond
                    cairn_done done)
 {
     const struct operation *operation = following->operation;
-    const struct cairn_snapshot snapshot = { NULL, operation->max_staleness_ms };
-    bool is_snapshot = operation->consistency == CAIRN_SNAPSHOT;
+    const struct cairn_snapshot snapshot = operation_snapshot(operation);
     struct cairn_request request = { .verb = (enum cairn_verb)operation->verb,
                                      .key = key.data,
                                      .key_size = key.size,
@@ -171,13 +170,15 @@ static void submit(struct following *following, struct span key, enum cairn_cond
                                      .timeout_ms = left_ms(following),
                                      .ack = (enum cairn_ack)operation->ack,
                                      .id = operation->id,
-                                     .ctime_us = operation->ctime_us };
+                                     .ctime_us = operation->ctime_us,
+                                     .claim = operation_claim(operation) };
     if (span_equal(key, operation->key)) {
         request.ancestors = (const uint64_t *)(const void *)operation->ancestors.data;
         request.ancestor_count = operation->ancestors.size / ANCESTOR_BYTES;
     }
     request.attributes.form = operation->is_write ? 0 : request.attributes.form;
-    if (is_snapshot) {
+    if (operation_reads_snapshot(operation)) {
+        request.consistency = CAIRN_SNAPSHOT;
         request.snapshot = &snapshot;
     } else if (operation->is_write) {
         request.fence = operation->fence;
@@ -260,7 +261,7 @@ static void on_read(void *arg, struct cairn_result *result)
         result->meta.id = meta_file_id(span_of_string(key.text), &result->meta);
     }
     bool is_answer = result->status == 0 || result->status == ERR_NOT_FOUND;
-    if (!is_answer || consistency == CAIRN_STALE || consistency == CAIRN_SNAPSHOT) {
+    if (!is_answer || consistency == CAIRN_STALE || operation_reads_snapshot(following->operation)) {
         adopt(following, result);
         return;
     }
@@ -372,6 +373,7 @@ static void on_counted(void *arg, struct cairn_result *result)
                                              .check_count = has_condition,
                                              .writes = writes,
                                              .write_count = 1 + count.write_count,
+                                             .claim = operation_claim(operation),
                                              .timeout_ms = left_ms(following) };
     int status =
         core_transact(core, &transaction, on_deleted, following, core->now_us, &following->txn);
@@ -482,6 +484,7 @@ struct linking {
     struct cairn_meta made; /* the new link */
     uint64_t count;         /* the link count including the new link */
     struct core_txn *txn;
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
 };
 
 static void link_again(struct linking *linking);
@@ -549,7 +552,8 @@ static void link_transact(struct linking *linking, const struct cairn_request *w
                                              .write_count = count,
                                              .timeout_ms = link_left_ms(linking),
                                              .moves = move,
-                                             .move_count = move != NULL };
+                                             .move_count = move != NULL,
+                                             .claim = linking->claim };
     struct core *core = linking->core;
     linking->made.id = writes[0].id;
     linking->made.attributes = writes[0].attributes;
@@ -733,7 +737,7 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
     if (from->key_size > LIMIT_KEY_BYTES || from->name_size > LIMIT_KEY_BYTES) {
         return ERR_KEY_TOO_LONG;
     }
-    if (from->check_count > CHECKS_MAX) {
+    if (from->check_count > CHECKS_MAX || !core_check_claim(core, from->claim)) {
         return ERR_USAGE;
     }
     for (size_t i = 0; i < from->check_count; i++) {
@@ -747,6 +751,7 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
     }
     uint32_t timeout_ms = from->timeout_ms ? from->timeout_ms : core->timeout_ms;
     linking->core = core;
+    core_copy_claim(core, from->claim, linking->claim);
     linking->done = done;
     linking->arg = arg;
     linking->deadline_us = core->now_us + (uint64_t)timeout_ms * 1000;

@@ -25,6 +25,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/merge.h"
 #include "base/reference.h"
 #include "client/core_private.h"
@@ -847,6 +848,12 @@ static void scan_drive(struct core *core, struct core_scan *scan)
         }
         return;
     }
+    if ((int)scan->consistency == CORE_PAST && core->topology->feature_level < LEVEL_0_2) {
+        core->topology_wanted = true; /* the level may have risen */
+        snprintf(core->trouble, sizeof core->trouble, HISTORY_LEVEL_TEXT);
+        scan_fail(scan, ERR_UNSUPPORTED);
+        return;
+    }
     if (!scan->is_built || scan->signature != topology_signature(core->topology)) {
         scan_build(scan);
     }
@@ -989,7 +996,7 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
     scan->is_reverse = options->reverse;
     scan->keys_only = options->keys_only;
     scan->meta_only = options->meta_only;
-    scan->consistency = options->consistency;
+    scan->consistency = consistency_of_caller(options->consistency, options->snapshot);
     scan->max_staleness_ms =
         options->consistency == CAIRN_SNAPSHOT ? options->snapshot->id : options->max_staleness_ms;
     scan->limit = options->limit;

@@ -442,11 +442,12 @@ bool tickets_fetch(struct core *core, struct operation *operation, bool was_deni
     visit_operation(&visit, operation);
     struct cairn_request *reads = (struct cairn_request *)(void *)tickets->out.data;
     size_t count = tickets->out.size / sizeof *reads;
-    const struct cairn_snapshot snapshot = { NULL, operation->max_staleness_ms };
+    const struct cairn_snapshot snapshot = operation_snapshot(operation);
     for (size_t i = 0; i < count; i++) {
         reads[i].timeout_ms = (uint32_t)(operation->timeout_us / 1000);
         reads[i].consistency = (enum cairn_consistency)operation->consistency;
-        if (operation->consistency == CAIRN_SNAPSHOT) {
+        if (operation_reads_snapshot(operation)) {
+            reads[i].consistency = CAIRN_SNAPSHOT;
             reads[i].snapshot = &snapshot;
         }
     }

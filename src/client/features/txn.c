@@ -76,6 +76,7 @@ struct core_txn {
     /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
     void *moved_arg;
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
 };
 
 static void try(struct core_txn *txn);
@@ -335,6 +336,7 @@ static void on_tried(void *arg, struct cairn_result *result)
         return;
     }
     txn->outcome.version = status == 0 ? result->meta.version : 0;
+    txn->outcome.commit = call_mark(txn->core, txn->request).commit;
     txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED && status != ERR_MOVED ? 0
                           : txn->stage ? stage_item(txn->stage, result->meta.size)
                                        : caller_index(txn, result->meta.size & UINT32_MAX);
@@ -353,6 +355,7 @@ static void try(struct core_txn *txn)
                                       .is_staged = txn->stage != NULL,
                                       .key = txn->home,
                                       .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
+                                      .claim = txn->claim,
                                       .timeout_ms = left_ms(txn) };
     int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
     if (status) {
@@ -754,6 +757,10 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
         core_set_error(txn->core, ERR_USAGE, "a transaction with ranges cannot have reads");
         return ERR_USAGE;
     }
+    if (!core_check_claim(txn->core, transaction->claim)) {
+        return ERR_USAGE;
+    }
+    core_copy_claim(txn->core, transaction->claim, txn->claim);
     int status = 0;
     for (size_t i = 0; i < transaction->check_count && status == 0; i++) {
         status = add_check(txn, &transaction->checks[i]);
@@ -815,6 +822,7 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
         struct core_question question = { .verb = CORE_TXN,
                                           .key = txn->home,
                                           .value = buf_span(&txn->batch),
+                                          .claim = txn->claim,
                                           .timeout_ms = timeout_ms };
         status = call_submit_question(core, &question, on_tried, txn, &txn->request);
     }
@@ -928,6 +936,7 @@ int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_trans
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     txn->done = done;
     txn->arg = arg;
+    core_copy_claim(core, NULL, txn->claim);
     txn->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
     return txn->keys.size == 0 ? ERR_USAGE
                                : core_want_topology(core, on_commit, txn, core->timeout_ms,

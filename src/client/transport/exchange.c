@@ -18,7 +18,8 @@
 #include "wire/gets_page.h"
 
 /* The count of a MULTI bounds its message: a key, a session, attributes and the tags between. */
-_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + 3 * TICKET_BYTES) <
+_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + AUTHOR_CLAIM_BYTES_MAX +
+                                                  3 * TICKET_BYTES) <
                    LIMIT_MESSAGE_BYTES,
                "a MULTI's message fits");
 
@@ -44,6 +45,9 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     session.number = operation->number;
     session.lowest = core->session.lowest;
     session.client_time = operation->client_time;
+    if (operation->claim) {
+        session.claim = (char *)(uintptr_t)operation->claim;
+    }
     out->session = session;
     struct attributes attributes = attributes_of_caller(&operation->attributes);
     if (attributes.expires_at_us == ATTRIBUTE_END_KEPT &&
@@ -772,7 +776,8 @@ static int read_delete(struct core *core, const struct frame *frame, struct outc
     return 0;
 }
 
-static int read_txn(struct core *core, const struct frame *frame, struct outcome *out)
+static int read_txn(struct core *core, struct operation *operation, const struct frame *frame,
+                    struct outcome *out)
 {
     Cairn__V1__TxnResponse *txn =
         message_unpack(&cairn__v1__txn_response__descriptor, &core->allocator, frame->message);
@@ -782,6 +787,9 @@ static int read_txn(struct core *core, const struct frame *frame, struct outcome
     out->version = txn->version;
     out->time = txn->time;
     out->size = (uint64_t)txn->failed_group << 32 | txn->failed;
+    if (frame->status == 0 && txn->home != 0) {
+        operation->commit = (struct cairn_commit){ txn->time, txn->home };
+    }
     route_learn(core, txn->hint);
     tickets_note_created(core, txn->ticket);
     return 0;
@@ -798,10 +806,10 @@ static int read_snapshot(struct core *core, const struct frame *frame, struct ou
 static int exchange_read_one(struct core *core, struct flight *flight, const struct frame *frame,
                              struct outcome *out)
 {
-    const struct operation *operation = flight->operations[0];
+    struct operation *operation = flight->operations[0];
     if (operation->verb >= CORE_TXN && is_outcome(frame->status)) {
         out->status = frame->status;
-        return operation->verb == CORE_TXN        ? read_txn(core, frame, out)
+        return operation->verb == CORE_TXN        ? read_txn(core, operation, frame, out)
                : operation->verb == CORE_SNAPSHOT ? read_snapshot(core, frame, out)
                                                   : 0;
     }
