@@ -66,7 +66,7 @@ struct request_host {
     struct read_index *reads;
     struct counters *counters;
     struct latencies *latencies;
-    const struct hlc *hlc; /* the node's hybrid logical clock, which stamps log entries */
+    struct hlc *hlc;       /* the node's hybrid logical clock, which stamps log entries */
     uint64_t node_id, started_us;
     const char *name;
     uint64_t value_bytes_max; /* size limit of a large value */

@@ -61,6 +61,23 @@ int request_refuse_write(struct request *request, const struct batch_item *write
     return 0;
 }
 
+bool request_take_author(const struct request *request, const Cairn__V1__Session *session,
+                         struct author *out)
+{
+    if (request->host->groups->topology->feature_level < LEVEL_0_2) {
+        return true;
+    }
+    if (request_is_judged(request)) {
+        out->user = span_of_string(request->origin->principal->user->name);
+    } else if (session && session->user[0] && request->origin && request->origin->is_node) {
+        out->user = span_of_string(session->user);
+    }
+    if (session && session->claim[0]) {
+        out->claim = span_of_string(session->claim);
+    }
+    return out->user.size <= AUTHOR_USER_BYTES_MAX && author_claim_is_valid(out->claim);
+}
+
 /* Copies bytes of the list of users into the request, which may outlive that list. Returns false if
  * out of memory. */
 static bool copy_to_request(struct request *request, struct span *bytes)

@@ -9,7 +9,14 @@ struct remade {
     Operation operation;
     Cairn__V1__Attributes attributes;
     Cairn__V1__Session session;
+    char user[AUTHOR_USER_BYTES_MAX + 1], claim[AUTHOR_CLAIM_BYTES_MAX + 1];
 };
+
+/* Copies the text into zeroed room that is large enough. */
+static char *remake_text(char *room, struct span text)
+{
+    return text.size > 0 ? memcpy(room, text.data, text.size) : (char *)protobuf_c_empty_string;
+}
 
 /* Writes an operation back into protocol form; its value is the payload piece. */
 static Operation *remake_operation(const struct operation *operation, struct remade *room,
@@ -48,7 +55,7 @@ static Operation *remake_operation(const struct operation *operation, struct rem
         attributes_message_pack(&command.attributes, &room->attributes);
         out->attributes = &room->attributes;
     }
-    if (command.number != 0) {
+    if (command.number != 0 || !author_is_empty(&command.author)) {
         out->session = &room->session;
         cairn__v1__session__init(out->session);
         out->session->id_high = command.session.high;
@@ -56,6 +63,8 @@ static Operation *remake_operation(const struct operation *operation, struct rem
         out->session->number = command.number;
         out->session->lowest = command.lowest;
         out->session->client_time = command.client_time;
+        out->session->user = remake_text(room->user, command.author.user);
+        out->session->claim = remake_text(room->claim, command.author.claim);
     }
     return out;
 }

@@ -42,6 +42,10 @@ static int make_command(struct operation *operation, const Operation *from, stru
         command.client_time = from->session->client_time;
         operation->has_session = command.number != 0;
     }
+    if (command.type <= COMMAND_SETATTR && !from->is_control &&
+        !request_take_author(operation->request, from->session, &command.author)) {
+        return ERR_BAD_REQUEST;
+    }
     attributes_message_unpack(from->attributes, &command.attributes);
     if (command.type != COMMAND_PUT) {
         command.attributes.form = FORM_INLINE;

@@ -292,6 +292,9 @@ static struct blob *make_part(struct request *request, const struct command *hea
     }
     struct command command = *head;
     command.value = buf_span(&value);
+    if (stage == TXN_PREPARE) {
+        command.author = (struct author){ 0 }; /* the settle brings it */
+    }
     struct blob *packed = command_try_pack(&command, gate);
     buf_fini(&value);
     return packed;
@@ -365,7 +368,12 @@ static void fill_response(struct request *request, Cairn__V1__TxnResponse *respo
     response->failed_group = txn->failed_group;
     if (txn->status == 0) {
         response->version = txn->step_count == 1 ? home->version : 0;
-        response->time = home->time;
+        struct txn_commit commit;
+        bool has_commit = txn_commit_unpack(span_of(txn->commit, txn->commit_size), &commit);
+        response->time = has_commit ? commit.time : home->time;
+        if (request->host->groups->topology->feature_level >= LEVEL_0_2) {
+            response->home = txn->steps[0].group;
+        }
         response->ticket = tickets_issue_created(request, ticket);
     } else if (txn->status == ERR_CONDITION_FAILED) {
         response->version = txn->is_uncompared;
@@ -647,6 +655,10 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
                     struct span payload, const char **limit)
 {
     struct division division = { .part_count = (uint32_t)message->n_parts };
+    struct command head = make_head(request, message->session);
+    if (!request_take_author(request, message->session, &head.author)) {
+        return ERR_BAD_REQUEST;
+    }
     bool is_staged = message->staged != 0;
     int status = !is_staged ? divide(request, payload, &division)
                  : message->n_parts == 0 || message->n_parts > LIMIT_PARTITIONS_MAX
@@ -656,7 +668,6 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
         return status ? status : ERR_NO_MEMORY;
     }
     struct txn *txn = request->txn;
-    struct command head = make_head(request, message->session);
     txn->id = (struct txn_id){ head.session, head.number };
     txn->client_time = head.client_time;
     txn->is_patient = message->is_patient;
@@ -698,7 +709,7 @@ static void txn_start(struct request *request, const struct frame *frame)
     if (status != 0) {
         request_fail(request, status,
                      status == ERR_BAD_REQUEST
-                         ? "the transaction has a malformed item, or writes a key twice"
+                         ? "the transaction has a malformed item or claim, or writes a key twice"
                      : status == ERR_LIMIT ? limit
                                            : NULL);
         return;

@@ -68,6 +68,9 @@ struct txn {
     int status;
     uint32_t failed, failed_group;
     bool is_uncompared; /* the failed item has STORE_TXN_UNCOMPARED */
+    /* The decision's commit (store/command_txn.h), once a step has learned it from home. */
+    uint8_t commit[TXN_COMMIT_BYTES_MAX];
+    size_t commit_size;
     /* Called when all open steps are done. It begins more steps or ends the request. */
     void (*next)(struct request *request);
     /* Called when the deadline has passed. */
@@ -92,6 +95,8 @@ bool txn_make(struct request *request, uint32_t step_count);
  * out of memory or if the node cannot take requests now. */
 struct request *txn_begin_own(struct requests *requests, uint32_t try_ms, uint32_t step_count);
 void txn_end_own(struct request *request);
+/* Keeps a copy of a decision's commit, which may be empty, for the settle commands. */
+void txn_note_commit(struct request *request, struct span commit);
 /* These build an abort or a settle command, and return NULL if out of memory.
  *
  * `client_time` is the transaction's, or 0 if the caller's partition holds one of its locks. In

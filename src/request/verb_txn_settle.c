@@ -92,6 +92,7 @@ static void notify_groups(struct requests *requests, uint32_t group,
     }
     struct txn *txn = request->txn;
     txn->id = decision->id;
+    txn_note_commit(request, decision->commit);
     txn->steps[0].group = group;
     txn->next = txn->expired = txn_settled;
     for (uint32_t i = 1; i < txn->step_count; i++) {

@@ -20,6 +20,11 @@
  * that it is already proposing cost less than TXN_COST_TURN, over all its groups. The limit is here
  * and not at the coordinator, because recovery sends such steps too (verb_txn_settle.c).
  *
+ * Commit times. The node's clock (base/hlc.h) hears the time of every step's result, and every frame
+ * between nodes carries the sender's time. So an entry is later than the results of all steps that
+ * ended before its own step began: a decision is later than the prepares, and a settle later than
+ * the decision.
+ *
  * The files listed in verb_txn_private.h allocate steps with txn_make, start them with
  * txn_step_begin and call txn_go_on, which calls txn->next once all are done. The steps live in the
  * request's memory, and txn_drop releases their commands. At the deadline, an unfinished step fails
@@ -60,7 +65,8 @@ bool txn_make(struct request *request, uint32_t step_count)
 
 static struct blob *pack(const struct request *request, struct command *command)
 {
-    command->feature_level = (uint16_t)request->host->groups->topology->feature_level;
+    uint16_t level = (uint16_t)request->host->groups->topology->feature_level;
+    command->feature_level = level > command->feature_level ? level : command->feature_level;
     return command_try_pack(command, env_gate(request->host->env, MEM_REQUEST));
 }
 
@@ -74,18 +80,41 @@ struct blob *txn_make_abort(const struct request *request, const struct txn_id *
     return pack(request, &command);
 }
 
+static void hear(const struct request *request, uint64_t time)
+{
+    const struct request_host *host = request->host;
+    if (time > host->hlc->time) {
+        uint64_t wall_us = hlc_wall(host->hlc, env_wall_us(host->env));
+        hlc_hear(host->hlc, time, wall_us, env_now_us(host->env));
+    }
+}
+
+void txn_note_commit(struct request *request, struct span commit)
+{
+    struct txn_commit unpacked;
+    if (txn_commit_unpack(commit, &unpacked)) {
+        memcpy(request->txn->commit, commit.data, commit.size);
+        request->txn->commit_size = commit.size;
+        hear(request, unpacked.time);
+    }
+}
+
 struct blob *txn_make_settle(const struct request *request, const struct txn_id *ids, size_t count,
                              enum txn_verdict verdict)
 {
     struct buf value = { 0 };
     struct mem_gate *gate = env_gate(request->host->env, MEM_REQUEST);
-    if (!buf_try_reserve(&value, gate, count * TXN_SETTLED_BYTES)) {
+    size_t commit_size = verdict == TXN_COMMITTED ? request->txn->commit_size : 0;
+    if (!buf_try_reserve(&value, gate, count * TXN_SETTLED_BYTES + commit_size)) {
         return NULL;
     }
     for (size_t i = 0; i < count; i++) {
         txn_settled_pack(&ids[i], verdict, buf_extend(&value, TXN_SETTLED_BYTES));
     }
+    buf_append(&value, request->txn->commit, commit_size);
+    /* A commit proves that the level has risen, even if this node's topology does not say so yet. */
     struct command command = { .type = COMMAND_SETTLE,
+                               .feature_level = commit_size > 0 ? LEVEL_0_2 : 0,
                                .attributes = { .mask = ATTRIBUTE_MTIME },
                                .value = buf_span(&value) };
     struct blob *packed = pack(request, &command);
@@ -150,6 +179,7 @@ static void finish(struct txn_step *step, bool is_applied, const struct store_re
     step->request->txn->open--;
     if (result->time > step->request->newest_time) {
         step->request->newest_time = result->time;
+        hear(step->request, result->time);
     }
 }
 
@@ -191,12 +221,32 @@ static void leave_replica(struct txn_step *step)
     }
 }
 
+/* Call it right after the step was applied here. If the transaction is decided but the decision
+ * is gone, all parts are settled and need no commit any more. */
+static void learn_commit(struct txn_step *step)
+{
+    struct txn_table *txns = store_replica_txns(replica_store(step->replica));
+    uint8_t type = step->command->data[0];
+    if (list_is_empty(&txns->decisions) || (type != COMMAND_TXN && type != COMMAND_ABORT)) {
+        return;
+    }
+    struct command command = command_of(step);
+    struct txn_id id = { command.session, command.number };
+    const struct txn_decision *decision = txn_table_find_decision(txns, &id);
+    if (decision) {
+        txn_note_commit(step->request, decision->commit);
+    }
+}
+
 static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct txn_step *step = container_of(write, struct txn_step, write);
     if (status == ERR_NOT_PRIMARY) {
         step->retry_us = env_now_us(step->request->host->env) + REFUSED_PAUSE_US;
+    }
+    if (status == 0 && result->status == 0) {
+        learn_commit(step);
     }
     leave_replica(step);
     if (status == 0 && result->status == ERR_LOCKED && is_prepare(step)) {
@@ -433,6 +483,7 @@ void txn_answered(struct forward *forward, const struct frame *frame)
         return;
     }
     if (answer) {
+        txn_note_commit(request, span_of(answer->commit.data, answer->commit.len));
         finish(step, true,
                &(struct store_result){
                    .status = answer->status, .version = answer->version, .time = answer->time });
@@ -511,6 +562,7 @@ static void step_done(struct request *request)
     response.status = step->result.status;
     response.version = step->result.version;
     response.time = step->result.time;
+    response.commit = (ProtobufCBinaryData){ request->txn->commit_size, request->txn->commit };
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 

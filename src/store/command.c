@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/file_id.h"
 #include "base/hash.h"
+#include "base/hlc.h"
 #include "base/limits.h"
 #include "raft/members.h"
 
@@ -20,11 +21,23 @@ enum {
     ATTRIBUTES_MTIME_OFFSET = 24,
     ATTRIBUTES_EXPIRY_OFFSET = 32,
     ANCESTORS_SIZE_BYTES = 2,
+    AUTHOR_DATE_OFFSET = 2,
+    AUTHOR_HEAD_BYTES = 10,
     COMMAND_FLAGS_BEFORE_ANCESTORS =
         COMMAND_HAS_SESSION | COMMAND_HAS_CONDITION | COMMAND_HAS_FENCE,
     COMMAND_FLAGS_ALL = COMMAND_FLAGS_BEFORE_ANCESTORS | COMMAND_HAS_ANCESTORS |
-                        COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_IDENTITY,
+                        COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_IDENTITY | COMMAND_HAS_AUTHOR,
 };
+
+static size_t author_size(const struct command *command)
+{
+    return command->author.user.size + command->author.claim.size;
+}
+
+static bool has_author(const struct command *command)
+{
+    return (author_size(command) | command->has_date) != 0;
+}
 
 static uint32_t command_flags(const struct command *command)
 {
@@ -33,10 +46,11 @@ static uint32_t command_flags(const struct command *command)
            (command->attributes.mask != 0 ? COMMAND_HAS_ATTRIBUTES : 0) |
            (command->attributes.mask & ATTRIBUTE_IDENTITY ? COMMAND_HAS_IDENTITY : 0) |
            (command->ancestors.size > 0 ? COMMAND_HAS_ANCESTORS : 0) |
+           (has_author(command) ? COMMAND_HAS_AUTHOR : 0) |
            (command->fence != 0 ? COMMAND_HAS_FENCE : 0);
 }
 
-/* The optional parts without the ancestors themselves. */
+/* The optional parts of fixed size, up to the attributes. */
 static size_t optional_size(uint32_t flags)
 {
     return (flags & COMMAND_HAS_SESSION ? COMMAND_SESSION_BYTES : 0) +
@@ -47,12 +61,40 @@ static size_t optional_size(uint32_t flags)
            (flags & COMMAND_HAS_ATTRIBUTES ? ATTRIBUTES_PACKED_BYTES : 0);
 }
 
-/* The command must be known to be as long as its flags require. */
-static size_t ancestors_size(const uint8_t *head)
+/* Returns the size of everything before key and value, or 0 if that exceeds `size`, which is at
+ * least COMMAND_HEAD_BYTES. */
+static inline size_t head_size_within(const uint8_t *head, size_t size)
 {
     uint32_t flags = get_u16(head + 4);
-    size_t offset = COMMAND_HEAD_BYTES + optional_size(flags & COMMAND_FLAGS_BEFORE_ANCESTORS);
-    return flags & COMMAND_HAS_ANCESTORS ? get_u16(head + offset) : 0;
+    size_t fixed = COMMAND_HEAD_BYTES + optional_size(flags), all = fixed;
+    if (flags & (COMMAND_HAS_ANCESTORS | COMMAND_HAS_AUTHOR)) {
+        all += flags & COMMAND_HAS_AUTHOR ? AUTHOR_HEAD_BYTES : 0;
+        if (all > size) {
+            return 0;
+        }
+        size_t offset = COMMAND_HEAD_BYTES + optional_size(flags & COMMAND_FLAGS_BEFORE_ANCESTORS);
+        all += flags & COMMAND_HAS_ANCESTORS ? get_u16(head + offset) : 0;
+        all += flags & COMMAND_HAS_AUTHOR ? head[fixed] + head[fixed + 1] : 0;
+    }
+    return all <= size ? all : 0;
+}
+
+static bool is_author_sound(const struct command *command)
+{
+    const struct author *author = &command->author;
+    bool may_have = command->type <= COMMAND_SETATTR || command->type == COMMAND_TXN ||
+                    (command->type == COMMAND_EXPIRE && author_is_empty(author));
+    return may_have && command->feature_level >= LEVEL_0_2 &&
+           author->user.size <= AUTHOR_USER_BYTES_MAX &&
+           author->claim.size <= AUTHOR_CLAIM_BYTES_MAX;
+}
+
+uint64_t command_date_us(const struct command *command)
+{
+    bool is_of_txn = command->type == COMMAND_TXN || command->type == COMMAND_SETTLE;
+    return is_of_txn           ? command->attributes.mtime_us
+           : command->has_date ? command->date_us
+                               : hlc_to_us(command->time);
 }
 
 /* The numbers between are taken by builds to come. */
@@ -77,6 +119,9 @@ bool command_is_sound(const struct command *command)
         (command->type != COMMAND_PUT || !ancestors_are_sound(command->ancestors))) {
         return false;
     }
+    if (has_author(command) && !is_author_sound(command)) {
+        return false;
+    }
     bool has_key = command_has_key(command->type);
     if (has_key && (command->key.size == 0 || command->key.size > LIMIT_KEY_BYTES)) {
         return false;
@@ -97,7 +142,8 @@ bool command_is_sound(const struct command *command)
         return command->key.size == 0 && command->value.size == 0 && command_flags(command) == 0;
     case COMMAND_EXPIRE:
         return command->key.size == 0 && command->value.size > 0 &&
-               command->value.size <= LIMIT_VALUE_BYTES && command_flags(command) == 0;
+               command->value.size <= LIMIT_VALUE_BYTES &&
+               (command_flags(command) & ~COMMAND_HAS_AUTHOR) == 0;
     case COMMAND_TXN:
     case COMMAND_SETTLE:
     case COMMAND_STAGE:
@@ -182,6 +228,9 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
     uint32_t flags = command_flags(command);
     size_t size = COMMAND_HEAD_BYTES + optional_size(flags) + command->ancestors.size +
                   command->key.size + command->value.size;
+    if (flags & COMMAND_HAS_AUTHOR) {
+        size += AUTHOR_HEAD_BYTES + author_size(command);
+    }
     CHECK(size <= LIMIT_ENTRY_BYTES);
     struct blob *blob = blob_try_new(gate, size);
     if (!blob) {
@@ -210,7 +259,15 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
         attributes_pack(&command->attributes, at);
         at += attributes_packed_size(command->attributes.mask);
     }
-    at = pack_bytes(at, command->ancestors);
+    if (flags & COMMAND_HAS_AUTHOR) {
+        at[0] = (uint8_t)command->author.user.size;
+        at[1] = (uint8_t)command->author.claim.size;
+        put_u64(at + AUTHOR_DATE_OFFSET, command->date_us);
+        at = pack_bytes(at + AUTHOR_HEAD_BYTES, command->ancestors);
+        at = pack_bytes(pack_bytes(at, command->author.user), command->author.claim);
+    } else {
+        at = pack_bytes(at, command->ancestors);
+    }
     uint8_t *content = at;
     at = pack_bytes(pack_bytes(at, command->key), command->value);
     CHECK((size_t)(at - head) == size);
@@ -218,21 +275,14 @@ struct blob *command_try_pack(const struct command *command, struct mem_gate *ga
     return blob;
 }
 
-/* All before key and value. */
-static size_t head_size(const uint8_t *head)
-{
-    return COMMAND_HEAD_BYTES + optional_size(get_u16(head + 4)) + ancestors_size(head);
-}
-
 bool command_peek(const struct blob *packed, struct session_id *session, struct span *key)
 {
     const uint8_t *head = packed->data;
-    if (packed->size < COMMAND_HEAD_BYTES + COMMAND_SESSION_BYTES ||
-        packed->size < COMMAND_HEAD_BYTES + optional_size(get_u16(head + 4))) {
+    if (packed->size < COMMAND_HEAD_BYTES + COMMAND_SESSION_BYTES) {
         return false;
     }
-    size_t key_size = get_u16(head + 6), before = head_size(head);
-    if (key_size == 0 || before + key_size > packed->size) {
+    size_t key_size = get_u16(head + 6), before = head_size_within(head, packed->size);
+    if (key_size == 0 || before == 0 || before + key_size > packed->size) {
         return false;
     }
     bool has_session = get_u16(head + 4) & COMMAND_HAS_SESSION;
@@ -243,9 +293,9 @@ bool command_peek(const struct blob *packed, struct session_id *session, struct 
     return true;
 }
 
-static uint32_t sum_whole(const uint8_t *head, uint32_t content_checksum, size_t content_size)
+static uint32_t sum_whole(const uint8_t *head, size_t head_size, size_t content_size)
 {
-    return hash_crc32c_join(hash_crc32c(0, head, head_size(head)), content_checksum, content_size);
+    return hash_crc32c_join(hash_crc32c(0, head, head_size), get_u32(head + 12), content_size);
 }
 
 /* The attributes, NULL: there are none. */
@@ -261,22 +311,33 @@ static uint8_t *attributes_of(uint8_t *head)
 struct blob *command_try_date(struct blob *packed, struct mem_gate *gate)
 {
     const uint8_t *attributes = attributes_of(packed->data);
-    if (packed->data[0] != COMMAND_PUT || (attributes && get_u32(attributes) & ATTRIBUTE_MTIME)) {
+    uint8_t type = packed->data[0];
+    bool needs_mtime = type == COMMAND_PUT && !(attributes && get_u32(attributes) & ATTRIBUTE_MTIME);
+    bool needs_date = (type <= COMMAND_SETATTR || type == COMMAND_EXPIRE) &&
+                      get_u16(packed->data + 2) >= LEVEL_0_2 &&
+                      !(get_u16(packed->data + 4) & COMMAND_HAS_AUTHOR);
+    if (!needs_mtime && !needs_date) {
         return blob_ref(packed);
     }
     struct command command;
     struct err err;
     int rc = command_unpack_blob(packed, &command, &err);
     CHECK(rc == 0); /* this process packed it */
-    command.attributes.mask |= ATTRIBUTE_MTIME;
+    command.attributes.mask |= needs_mtime ? ATTRIBUTE_MTIME : 0;
+    command.has_date = command.has_date || needs_date;
     return command_try_pack(&command, gate);
 }
 
 void command_set_time(struct blob *packed, uint64_t time, uint64_t wall_us)
 {
     uint8_t *head = packed->data;
-    CHECK(packed->size >= COMMAND_HEAD_BYTES && packed->size >= head_size(head));
+    size_t head_size = packed->size < COMMAND_HEAD_BYTES ? 0 : head_size_within(head, packed->size);
+    CHECK(head_size > 0);
     put_u64(head + COMMAND_TIME_OFFSET, time);
+    uint32_t flags = get_u16(head + 4);
+    if (flags & COMMAND_HAS_AUTHOR) {
+        put_u64(head + COMMAND_HEAD_BYTES + optional_size(flags) + AUTHOR_DATE_OFFSET, wall_us);
+    }
     uint8_t *attributes = attributes_of(head);
     if (attributes && get_u32(attributes) & ATTRIBUTE_MTIME &&
         get_u64(attributes + ATTRIBUTES_MTIME_OFFSET) == 0) {
@@ -287,7 +348,7 @@ void command_set_time(struct blob *packed, uint64_t time, uint64_t wall_us)
                 wall_us + attributes_ttl_us(get_u32(attributes + ATTRIBUTES_TTL_OFFSET)));
     }
     if (packed->size >= BLOB_SUM_MIN) {
-        packed->crc = sum_whole(head, get_u32(head + 12), packed->size - head_size(head));
+        packed->crc = sum_whole(head, head_size, packed->size - head_size);
         packed->is_summed = true;
     }
 }
@@ -311,6 +372,18 @@ static bool unpack_condition(struct reader *reader, struct command *out)
     }
     out->condition = (uint8_t)kind;
     return true;
+}
+
+/* Reads the parts of variable size, and the author's fixed part before them. */
+static void unpack_variable(struct reader *reader, uint32_t flags, size_t ancestor_bytes,
+                            struct command *out)
+{
+    out->has_date = flags & COMMAND_HAS_AUTHOR;
+    uint16_t sizes = out->has_date ? reader_u16(reader) : 0;
+    out->date_us = out->has_date ? reader_u64(reader) : 0;
+    out->ancestors = reader_span(reader, ancestor_bytes);
+    out->author.user = reader_span(reader, sizes & UINT8_MAX);
+    out->author.claim = reader_span(reader, sizes >> 8);
 }
 
 /* The log's checksum was right, or the entry would not have come here. */
@@ -338,8 +411,8 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
     if (flags & ~(uint32_t)COMMAND_FLAGS_ALL) {
         return newer(err, head);
     }
-    size_t known_size = COMMAND_HEAD_BYTES + optional_size(flags) + key_size + value_size;
-    if (bytes.size < known_size || bytes.size != known_size + ancestors_size(head)) {
+    size_t head_size = head_size_within(head, bytes.size);
+    if (head_size == 0 || bytes.size != head_size + key_size + value_size) {
         return err_set(err, ERR_CORRUPT,
                        "command of %zu bytes does not match the lengths in its header", bytes.size);
     }
@@ -363,8 +436,8 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
     if (flags & COMMAND_HAS_ATTRIBUTES) {
         sound = sound && attributes_unpack(&reader, &command.attributes);
     }
-    if (flags & (COMMAND_HAS_ANCESTORS | COMMAND_HAS_IDENTITY)) {
-        command.ancestors = reader_span(&reader, ancestor_bytes);
+    if (flags & (COMMAND_HAS_ANCESTORS | COMMAND_HAS_IDENTITY | COMMAND_HAS_AUTHOR)) {
+        unpack_variable(&reader, flags, ancestor_bytes, &command);
         sound = sound && command_flags(&command) == flags;
     }
     const uint8_t *content = reader.at;
@@ -374,7 +447,7 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
     if (!sound || reader.bad || reader.left != 0 || !command_is_sound(&command)) {
         return err_set(err, ERR_CORRUPT, "command of type %u is malformed", head[0]);
     }
-    bool is_right = whole ? sum_whole(head, command.checksum, key_size + value_size) == *whole
+    bool is_right = whole ? sum_whole(head, head_size, key_size + value_size) == *whole
                           : hash_crc32c(0, content, key_size + value_size) == command.checksum;
     if (!is_right) {
         return err_set(err, ERR_CORRUPT, "command of type %u: checksum does not match", head[0]);

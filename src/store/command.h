@@ -19,7 +19,9 @@
  *        …    2 size of the ancestors              only with COMMAND_HAS_ANCESTORS
  *        …   40 attributes, 56 with an identity    only with COMMAND_HAS_ATTRIBUTES:
  *               as base/attributes.h packs them; an expiry that follows from a time to live is set with the command's time
+ *        …    1 size of the user, 1 of the claim, 8 date      only with COMMAND_HAS_AUTHOR
  *        …      ancestors (base/file_id.h)
+ *        …      user, claim (base/author.h)
  *        …      key, value
  *
  * A put, delete or setattr has a key; only a put has a value; a delete has no attributes, a setattr has some; a fence and a mark
@@ -30,6 +32,7 @@
 #ifndef STORE_COMMAND_H
 #define STORE_COMMAND_H
 
+#include "base/author.h"
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/level.h"
@@ -72,6 +75,7 @@ enum command_flags {
     /* From LEVEL_0_2 on. */
     COMMAND_HAS_IDENTITY = 16, /* the attributes have ATTRIBUTE_IDENTITY */
     COMMAND_HAS_ANCESTORS = 32,
+    COMMAND_HAS_AUTHOR = 64, /* and the date; the author may be empty */
 };
 
 enum condition_kind {
@@ -99,6 +103,9 @@ struct command {
     struct attributes attributes; /* mask 0: none */
     struct span key, value;       /* borrowed */
     struct span ancestors;        /* of a put: ERR_MOVED if one of them was renamed; borrowed */
+    struct author author;         /* of a put, delete, setattr or transaction; borrowed */
+    bool has_date;                /* packs COMMAND_HAS_AUTHOR even for an empty author */
+    uint64_t date_us;             /* with has_date; set by command_set_time */
     uint32_t checksum;            /* CRC32C of key and value; set by command_unpack, command_pack computes its own */
 };
 
@@ -107,6 +114,8 @@ static inline bool command_has_key(uint8_t type)
     return type < COMMAND_FENCE || type == COMMAND_CHUNK || type == COMMAND_UPLOAD;
 }
 
+/* Returns the wall clock time at which an unpacked command was proposed, in µs since 1970. */
+uint64_t command_date_us(const struct command *command);
 /* Whether the command's parts fit its type. Only such a command may be packed. */
 bool command_is_sound(const struct command *command);
 /* Packs into a fresh blob (one reference, the caller's). Checks nothing but CHECKs sizes. */
@@ -120,8 +129,9 @@ int command_unpack(struct span bytes, struct command *command, struct err *err);
 int command_unpack_blob(const struct blob *blob, struct command *command, struct err *err);
 /* Session (zeroes: none) and key of a packed command, of which nothing is verified: for hints. False: it has no key. */
 bool command_peek(const struct blob *packed, struct session_id *session, struct span *key);
-/* The command with room for a date: a put that sets no modification time gets one, 0. What has one or needs none comes back itself, with one
- * reference more. NULL: there is no memory, or the gate (NULL allowed) refuses. */
+/* The command with room for a date: a put that sets no modification time gets one, 0. From LEVEL_0_2 on, every command
+ * that changes keys also gets has_date. A command that needs nothing is returned itself, with one more
+ * reference. NULL: there is no memory, or the gate (NULL allowed) refuses. */
 struct blob *command_try_date(struct blob *packed, struct mem_gate *gate);
 /* Overwrites the time of a packed command (the primary sets it when it proposes), and notes the sum of a large one. A modification time of 0
  * means the command's own moment: it becomes wall_us; and a time to live begins there. */

@@ -1,6 +1,8 @@
 /* Packs and unpacks the values of transaction commands. command_txn.h has the formats. */
 #include "store/command_txn.h"
 
+#include "base/check.h"
+
 uint8_t *txn_part_begin(uint8_t *at, enum txn_stage stage, uint32_t group_count)
 {
     put_u32(at, stage);
@@ -58,4 +60,34 @@ bool txn_settled_next(struct span *rest, struct txn_id *id, enum txn_verdict *ve
     *verdict = (enum txn_verdict)get_u64(rest->data + TXN_ID_BYTES);
     *rest = span_of(rest->data + TXN_SETTLED_BYTES, rest->size - TXN_SETTLED_BYTES);
     return true;
+}
+
+size_t txn_commit_pack(const struct command *decision, uint8_t out[TXN_COMMIT_BYTES_MAX])
+{
+    struct span user = decision->author.user, claim = decision->author.claim;
+    CHECK(user.size <= AUTHOR_USER_BYTES_MAX && claim.size <= AUTHOR_CLAIM_BYTES_MAX);
+    put_u64(out, decision->time);
+    put_u64(out + 8, command_date_us(decision));
+    out[16] = (uint8_t)user.size;
+    out[17] = (uint8_t)claim.size;
+    if (user.size > 0) {
+        memcpy(out + TXN_COMMIT_HEAD_BYTES, user.data, user.size);
+    }
+    if (claim.size > 0) {
+        memcpy(out + TXN_COMMIT_HEAD_BYTES + user.size, claim.data, claim.size);
+    }
+    return TXN_COMMIT_HEAD_BYTES + user.size + claim.size;
+}
+
+bool txn_commit_unpack(struct span packed, struct txn_commit *out)
+{
+    struct reader reader = reader_of(packed);
+    out->time = reader_u64(&reader);
+    out->date_us = reader_u64(&reader);
+    uint16_t sizes = reader_u16(&reader);
+    out->author.user = reader_span(&reader, sizes & UINT8_MAX);
+    out->author.claim = reader_span(&reader, sizes >> 8);
+    return !reader.bad && reader.left == 0 && out->time != 0 &&
+           out->author.user.size <= AUTHOR_USER_BYTES_MAX &&
+           out->author.claim.size <= AUTHOR_CLAIM_BYTES_MAX;
 }

@@ -29,6 +29,15 @@
  *        0   24 id: session 16, number 8
  *       24    1 verdict (enum txn_verdict)
  *       25    7 zero
+ *       32      with TXN_COMMITTED, if the decision has one: the commit
+ *
+ * From LEVEL_0_2 on, a decision has a "commit". Home stores it with the decision and returns it
+ * with the outcome, and every part is applied with it:
+ *        0    8 commit time: the time of the decision's entry
+ *        8    8 date of that entry
+ *       16    1 size of the user
+ *       17    1 size of the claim
+ *       18      user, claim
  *
  * COMMAND_STAGE carries a piece of a part:
  *        0   24 id: session 16, number 8
@@ -88,7 +97,19 @@ enum {
     TXN_SETTLED_BYTES = 32,
     TXN_PIECE_HEAD_BYTES = 28,
     TXN_PIECES_MAX = 1024, /* per part */
+    TXN_COMMIT_HEAD_BYTES = 18,
+    TXN_COMMIT_BYTES_MAX = TXN_COMMIT_HEAD_BYTES + AUTHOR_USER_BYTES_MAX + AUTHOR_CLAIM_BYTES_MAX,
 };
+
+struct txn_commit {
+    uint64_t time, date_us;
+    struct author author; /* borrowed */
+};
+
+/* Packs the commit of a decision, and returns its size. */
+size_t txn_commit_pack(const struct command *decision, uint8_t out[TXN_COMMIT_BYTES_MAX]);
+/* Returns false unless `packed` is exactly one commit. */
+bool txn_commit_unpack(struct span packed, struct txn_commit *out);
 
 /* Writes the header of a part. Returns the address at which the caller must write the `group_count`
  * group numbers. */

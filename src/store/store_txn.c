@@ -11,7 +11,8 @@
  *
  * Entries in the replica's state (store_state.c), keyed by the kind byte and the transaction id:
  *   'P'  prepared part  the log index (8 bytes), then the command's value
- *   'D'  decision       the groups that must learn the outcome (4 bytes each)
+ *   'D'  decision       the groups that must learn the outcome (4 bytes each); from LEVEL_0_2 on
+ *                       followed by DECISION_COMMIT_MARK (4 bytes) and the commit
  *   'S'  staged piece   its items; the key ends with the piece's number (4 bytes)
  *
  * When a replica is opened, this file also loads the entries of store_expiry.c and store_large.c.
@@ -22,7 +23,10 @@
  *       the key or on ranges that contain it.
  *   T3  A decision is kept until all its groups have settled it, so a group that still holds a lock
  *       will find it. A missing decision therefore was never made, and after an abort the session
- *       table ensures that it never will be. */
+ *       table ensures that it never will be.
+ *   T4  A part is settled with the commit of its decision: all keys of a transaction get one time,
+ *       date and author. That time is later than the prepare's and earlier than the settle's
+ *       (verb_txn_step.c). */
 #include "store/store_private.h"
 
 #include "base/batch_note.h"
@@ -45,6 +49,7 @@ enum {
     PIECE_KEY_BYTES = STATE_KEY_BYTES + 4,
     INDEX_BYTES = 8
 };
+#define DECISION_COMMIT_MARK UINT32_MAX /* no group has this number */
 
 struct txn_key {
     uint8_t bytes[PIECE_KEY_BYTES];
@@ -413,6 +418,7 @@ static int prepare(struct store_replica *replica, uint64_t index, const struct c
         txn_prepared_free(prepared);
         return rc;
     }
+    prepared->time = command->time;
     prepared->part.is_staged = part->is_staged;
     prepared->part.staged = part->staged;
     prepared->part.pieces = part->pieces;
@@ -427,30 +433,59 @@ static int prepare(struct store_replica *replica, uint64_t index, const struct c
     return 0;
 }
 
+static size_t decision_bytes_max(const struct txn_part *part)
+{
+    return part->stage == TXN_DECIDE ? 4 * ((size_t)part->group_count + 1) + TXN_COMMIT_BYTES_MAX
+                                     : 0;
+}
+
+/* Stores a decision, in room that the caller has reserved. */
+static int store_decision(struct store_replica *replica, const struct command *command,
+                          const struct txn_part *part, struct err *err)
+{
+    struct mem_gate *gate = env_gate(replica->store->config.env, MEM_STORE);
+    struct txn_id id = id_of(command);
+    uint8_t room[TXN_COMMIT_BYTES_MAX];
+    struct span commit =
+        span_of(room, command->feature_level >= LEVEL_0_2 ? txn_commit_pack(command, room) : 0);
+    struct txn_decision *decision =
+        txn_decision_new(gate, &id, part->groups, part->group_count, commit);
+    struct buf value = { 0 };
+    if (!decision || !buf_try_reserve(&value, gate, decision_bytes_max(part))) {
+        mem_free(decision);
+        return refuse_starved(err);
+    }
+    buf_append(&value, part->groups, 4 * (size_t)part->group_count);
+    if (commit.size > 0) {
+        put_u32(buf_extend(&value, 4), DECISION_COMMIT_MARK);
+        buf_append_span(&value, commit);
+    }
+    struct span packed = buf_span(&value);
+    int rc = set_state(replica, KIND_DECISION, &id, &packed, err);
+    buf_fini(&value);
+    if (rc != 0) {
+        mem_free(decision);
+        return rc;
+    }
+    txn_table_add_decision(replica->txns, decision);
+    return 0;
+}
+
 /* Installs the planned writes. For TXN_DECIDE it also stores the decision. */
 static int decide(struct store_replica *replica, const struct command *command,
                   const struct txn_part *part, struct plan *plan, struct err *err)
 {
-    struct txn_id id = id_of(command);
-    struct txn_decision *decision = NULL;
-    struct span groups = span_of(part->groups, 4 * (size_t)part->group_count);
     int code = store_large_plan(replica, plan->items, plan->count, err);
     if (code != 0) {
         return code;
     }
-    if (!store_plan_reserve(replica, plan->items, plan->count, 1 + plan->notes.count, groups.size)) {
+    if (!store_plan_reserve(replica, plan->items, plan->count, 1 + plan->notes.count,
+                            decision_bytes_max(part))) {
         return refuse_starved(err);
     }
-    if (part->stage == TXN_DECIDE) {
-        decision = txn_decision_new(env_gate(replica->store->config.env, MEM_STORE), &id,
-                                    part->groups, part->group_count);
-        int rc =
-            decision ? set_state(replica, KIND_DECISION, &id, &groups, err) : refuse_starved(err);
-        if (rc != 0) {
-            mem_free(decision);
-            return rc;
-        }
-        txn_table_add_decision(replica->txns, decision);
+    code = part->stage == TXN_DECIDE ? store_decision(replica, command, part, err) : 0;
+    if (code != 0) {
+        return code;
     }
     install(replica, plan);
     return 0;
@@ -643,13 +678,20 @@ static int apply_settle(struct store_replica *replica, uint64_t index,
     struct txn_id id;
     enum txn_verdict verdict;
     struct span rest = command->value;
-    if (!txn_settled_next(&rest, &id, &verdict) || (verdict != TXN_FORGOTTEN && rest.size > 0)) {
+    struct txn_commit commit = { .time = command->time, .date_us = command_date_us(command) };
+    if (!txn_settled_next(&rest, &id, &verdict) ||
+        (verdict != TXN_FORGOTTEN && rest.size > 0 &&
+         (verdict != TXN_COMMITTED || !txn_commit_unpack(rest, &commit)))) {
         return err_set(err, ERR_CORRUPT, "entry %llu: malformed command to settle a transaction",
                        (unsigned long long)index);
     }
+    struct command decided = *command; /* T4 */
+    decided.time = commit.time;
+    decided.attributes.mtime_us = commit.date_us;
+    decided.author = commit.author;
     return verdict == TXN_FORGOTTEN  ? forget(replica, command->value, err)
            : verdict == TXN_UNSTAGED ? unstage(replica, &id, err)
-                                     : settle(replica, index, command, &id, verdict, err);
+                                     : settle(replica, index, &decided, &id, verdict, err);
 }
 
 int store_txn_apply(struct store_replica *replica, uint64_t index, const struct command *command,
@@ -826,8 +868,20 @@ static int load_prepared(struct loading *loading, const struct txn_id *id, struc
 
 static int load_decision(struct txn_table *table, const struct txn_id *id, struct span value)
 {
+    size_t at = 0;
+    while (at + 4 <= value.size && get_u32(value.data + at) != DECISION_COMMIT_MARK) {
+        at += 4;
+    }
+    struct span commit = { 0 };
+    struct txn_commit unpacked;
+    if (at + 4 <= value.size) {
+        commit = span_of(value.data + at + 4, value.size - at - 4);
+        if (!txn_commit_unpack(commit, &unpacked)) {
+            return ERR_CORRUPT;
+        }
+    }
     struct txn_decision *decision =
-        txn_decision_new(NULL, id, value.data, (uint32_t)(value.size / 4));
+        txn_decision_new(NULL, id, value.data, (uint32_t)(at / 4), commit);
     if (decision) {
         txn_table_add_decision(table, decision);
     }

@@ -366,10 +366,15 @@ void txn_table_remove_staged(struct txn_table *table, struct txn_staged *staged)
 /* --- Decisions */
 
 struct txn_decision *txn_decision_new(struct mem_gate *gate, const struct txn_id *id,
-                                      const uint8_t *groups, uint32_t group_count)
+                                      const uint8_t *groups, uint32_t group_count,
+                                      struct span commit)
 {
-    struct txn_decision *decision =
-        mem_try_zalloc(gate, sizeof *decision + group_count * sizeof decision->groups[0]);
+    struct txn_decision *decision = mem_try_zalloc(
+        gate, sizeof *decision + group_count * sizeof decision->groups[0] + commit.size);
+    if (decision && commit.size > 0) {
+        decision->commit =
+            span_of(memcpy(decision->groups + group_count, commit.data, commit.size), commit.size);
+    }
     if (decision) {
         decision->id = *id;
         decision->group_count = group_count;

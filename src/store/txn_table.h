@@ -48,6 +48,7 @@ struct txn_prepared {
     struct list link;
     struct txn_id id;
     uint64_t index;   /* of the entry that prepared it */
+    uint64_t time;    /* local: of that entry, so the commit time is later; 0 after a restart */
     uint64_t seen_ms; /* local: when this node first saw it; 0 at first */
     uint32_t home;
     struct blob *bytes;   /* holds the part */
@@ -77,6 +78,7 @@ struct txn_decision {
     struct txn_id id;
     uint64_t seen_ms;
     bool is_confirmed; /* local: all groups have settled it */
+    struct span commit; /* packed (command_txn.h), after `groups`; empty before LEVEL_0_2 */
     uint32_t group_count;
     uint32_t groups[];
 };
@@ -118,9 +120,9 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
                                       uint64_t index, struct blob *bytes, struct span value);
 void txn_prepared_free(struct txn_prepared *prepared); /* NULL allowed */
 /* Returns a decision for txn_table_add_decision, or NULL if out of memory. `groups` holds `count`
- * packed group numbers. */
+ * packed group numbers. `commit` is copied. */
 struct txn_decision *txn_decision_new(struct mem_gate *gate, const struct txn_id *id,
-                                      const uint8_t *groups, uint32_t count);
+                                      const uint8_t *groups, uint32_t count, struct span commit);
 
 /* Whether the part will write a key in [from, to). An empty bound means unbounded. */
 bool txn_prepared_writes(const struct txn_prepared *prepared, struct span from, struct span to);
