@@ -1,0 +1,58 @@
+/* The history functions of the in-memory client library (fake_cairn.c). The fake has no history, so
+ * the functions that take a log are never called. */
+#include <stdlib.h>
+
+#include "client/cairn.h"
+
+void cairn_snapshot_close(struct cairn_snapshot *snapshot)
+{
+    cairn_snapshot_detach(snapshot);
+}
+
+int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *request,
+                       struct cairn_history_report **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_history_submit(struct cairn *cairn, const struct cairn_history_request *request,
+                         cairn_history_done done, void *arg)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_snapshot_at(struct cairn *cairn, uint64_t time, struct cairn_snapshot **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
+                   struct cairn_log **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_log_try(struct cairn_log *log, struct cairn_log_entry *entry)
+{
+    abort();
+}
+
+int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), void *arg)
+{
+    abort();
+}
+
+void cairn_log_close(struct cairn_log *log)
+{
+    abort();
+}
+
+void cairn_commit_format(struct cairn_commit commit, char out[CAIRN_COMMIT_ID_BYTES])
+{
+    abort();
+}
+
+bool cairn_commit_parse(const char *text, struct cairn_commit *out)
+{
+    return false;
+}
