@@ -102,6 +102,7 @@ struct data *data_open_draft(struct data *original, pid_t author)
     inode->drafts = draft;
     draft->mount->pool.draft_count++;
     draft->author = author;
+    draft->writer = original->writer;
     draft->is_local = original->is_local;
     if (original->is_created) {
         draft->is_created = true;
@@ -158,7 +159,7 @@ void data_close(struct data *data)
     CHECK(data->task == NULL && data->waiters == NULL); /* I1 */
     CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
     if (data->owns_xattrs) {
-        xattr_drop(data->mount, &data->meta);
+        xattr_drop(data->mount, &data->meta, data->writer);
     }
     list_remove(&data->link);
     leave_inode(data);
@@ -268,6 +269,7 @@ void data_create(struct data *data, const struct creator *creator)
     data_replace(data);
     data->changes.kind = creator->flags & O_TRUNC ? DATA_REPLACED : DATA_CLEAN;
     data->creator = *creator;
+    data->writer = creator->uid;
     data->is_created = data->is_new = true;
     data->is_exclusive = creator->flags & O_EXCL;
     writeback_note_change(data);
@@ -439,6 +441,8 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
 {
     uint64_t bytes = request.verb == CAIRN_GET ? data->meta.size : request.value_size;
     bytes = bytes < CAIRN_VALUE_BYTES_MAX ? bytes : CAIRN_VALUE_BYTES_MAX;
+    struct claim claim = claim_of(data->writer);
+    request.claim = claim.text;
     request.key = data->key;
     request.key_size = data->key_size;
     request.timeout_ms = data->mount->timeout_ms + (uint32_t)(bytes / BYTES_PER_MS);

@@ -22,6 +22,7 @@ struct description {
     bool is_closed;     /* no descriptor is left, but a mapping may be */
     bool has_seen_end;  /* its last read returned nothing */
     bool is_stale;      /* its changes were dropped, or its file has a successor */
+    uid_t opener_uid;
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;

@@ -107,12 +107,14 @@ static void ignore(void *arg, struct cairn_result *result)
 {
 }
 
-void xattr_drop(struct mount *mount, const struct cairn_meta *meta)
+void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer)
 {
     char key[XATTR_KEY_BYTES];
     if (xattr_id(meta) != 0) {
         xattr_key(xattr_id(meta), key);
         struct cairn_request deletion = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
+        struct claim claim = claim_of(writer);
+        deletion.claim = claim.text;
         cairn_submit(mount->cairn, &deletion, ignore, NULL, NULL);
     }
 }

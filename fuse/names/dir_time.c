@@ -25,6 +25,7 @@ struct dir_time {
     struct mount *mount;
     struct inode *inode; /* a reference */
     uint64_t due_us;
+    uid_t writer; /* who changed the entries last */
     bool is_pending, is_busy;
     unsigned attempts;
     uint64_t turn;          /* of the inode when the request was sent */
@@ -38,6 +39,8 @@ static void submit(struct dir_time *self, struct cairn_request *request, cairn_d
 {
     struct mapping_target marker;
     if (inode_key(&self->mount->inodes, self->inode, &marker) == 0) {
+        struct claim claim = claim_of(self->writer);
+        request->claim = claim.text;
         request->key = marker.key;
         request->key_size = marker.key_size;
         self->turn = self->inode->turn;
@@ -133,13 +136,15 @@ void dir_time_created(struct mount *mount, struct inode *directory)
     }
 }
 
-void dir_time_touch(struct mount *mount, struct inode *directory)
+void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer)
 {
     directory->modified_us = clock_host_us();
     if (directory->dir_time != NULL) {
         directory->dir_time->is_pending = true;
+        directory->dir_time->writer = writer;
     } else if (directory->has_meta && key_is_marker(&directory->meta)) {
         dir_time_created(mount, directory);
+        directory->dir_time->writer = writer;
         write_time(directory->dir_time);
     }
 }

@@ -4,12 +4,13 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 struct inode;
 struct mount;
 
 /* An entry was added or removed just now. The cluster learns of it within a second. */
-void dir_time_touch(struct mount *mount, struct inode *directory);
+void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer);
 /* The directory was created just now, so its next write is due only in a second. */
 void dir_time_created(struct mount *mount, struct inode *directory);
 /* Starts the writes that are due, and returns when the next one is (monotonic) or UINT64_MAX. */

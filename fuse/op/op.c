@@ -110,6 +110,7 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     op->mount = mount_of(request);
     op->request = request;
     op->thread = fuse_req_ctx(request)->pid;
+    op->uid = fuse_req_ctx(request)->uid;
     op->link = &op->mount->ops;
     op->next = op->mount->ops;
     if (op->next != NULL) {

@@ -19,6 +19,7 @@
 
 #include "base/list.h"
 #include "client/cairn.h"
+#include "fuse/op/claim.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/sys/host.h"
 #include "fuse/state.h"
@@ -42,6 +43,7 @@ enum op_until {
 struct op {
     struct mount *mount;
     fuse_req_t request;
+    uid_t uid;            /* the caller's */
     op_hook finish;       /* releases the operation's own state; may be NULL */
     bool must_finish;     /* half done: not cancelled when the caller is killed */
     bool is_close;        /* a killed caller still waits a moment, so that its files get stored */

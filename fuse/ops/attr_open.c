@@ -225,6 +225,7 @@ static void set_size(struct attr *self)
     } else if (self->size == 0) {
         data_replace(self->data);
     }
+    self->data->writer = op->uid;
     op_data(op, self->data, DATA_LOAD, resize);
 }
 
@@ -245,6 +246,9 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
     bool is_deferred = data_is_changed(data) ||
                        (data->is_new && data_size(data) == 0 &&
                         description_find_opened(inode, fuse_req_ctx(request)->pid) != NULL);
+    if (!data_is_dirty(data)) {
+        data->writer = self->op.uid;
+    }
     data_set_attributes(data, set);
     if (is_deferred && !data->is_local) {
         reply(self, false);

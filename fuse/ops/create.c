@@ -46,7 +46,9 @@ static void create_reply(struct create *self, bool truncates)
     mount_stat(op->mount, inode, &meta, &entry.attr);
     struct description *description =
         description_open(self->data, &self->file, self->creator.thread, false);
+    description->opener_uid = op->uid;
     if (truncates) {
+        self->data->writer = op->uid;
         description_truncate(description, true);
     }
     description->has_truncated = (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC;
@@ -70,7 +72,7 @@ static void create_stored(struct op *op, int error)
         return;
     }
     data->is_tmpfile = data->owns_xattrs = false;
-    dir_time_touch(op->mount, self->name.directory);
+    dir_time_touch(op->mount, self->name.directory, op->uid);
     create_reply(self, false);
 }
 

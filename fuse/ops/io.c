@@ -213,6 +213,8 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     struct description *description = description_of(file);
     description_begin_change(description);
     struct data *data = description->data;
+    /* The kernel writes mapped pages in nobody's name. */
+    data->writer = file->writepage ? description->opener_uid : fuse_req_ctx(request)->uid;
     /* A mapped page may hold bytes outside the locked range, so it is no patch. */
     struct data_write write = {
         .kind = file->writepage          ? DATA_EDITED
@@ -306,6 +308,7 @@ void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset
         return;
     }
     description_begin_change(description);
+    description->data->writer = fuse_req_ctx(request)->uid;
     struct io *self = io_start(request, description);
     self->offset = (uint64_t)offset;
     self->zeros_end = mode & zeroing ? end : 0;

@@ -47,7 +47,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
     } else if (S_ISCHR(self->mode) || S_ISBLK(self->mode)) {
         inode->device = meta_device(self->value, meta->size);
     }
-    dir_time_touch(mount, self->name.directory);
+    dir_time_touch(mount, self->name.directory, self->op.uid);
     reply_entry(&self->op, inode, meta);
 }
 

@@ -87,6 +87,7 @@ static void open_reply(struct op *op, int error)
     bool has_pages = self->pages_version != 0 && self->pages_version == usable_pages(self);
     struct description *description =
         description_open(self->data, &self->file, fuse_req_ctx(op->request)->pid, has_pages);
+    description->opener_uid = op->uid;
     if (fuse_reply_open(op->request, &self->file) != 0) {
         description_close(description);
     }

@@ -124,9 +124,10 @@ void file_keep_end(struct file_keep *keep)
     *keep = (struct file_keep){ 0 };
 }
 
-void file_removed(struct mount *mount, struct file_keep *keep, struct inode *inode,
+void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
                   const struct cairn_meta *meta)
 {
+    struct mount *mount = op->mount;
     struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
     if (inode != NULL) {
         inode_detach(&mount->inodes, inode);
@@ -139,8 +140,9 @@ void file_removed(struct mount *mount, struct file_keep *keep, struct inode *ino
     if (number.flags != 0 && inode != NULL && inode->data != NULL) {
         data_merge_attributes(&inode->data->meta.attributes, &number);
         inode->data->owns_xattrs = true;
+        inode->data->writer = op->uid;
     } else {
-        xattr_drop(mount, meta);
+        xattr_drop(mount, meta, op->uid);
     }
     keep->made_local = false;
     file_keep_end(keep);

@@ -57,7 +57,7 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
 void file_keep_end(struct file_keep *keep);
 /* The file with this record is gone. Detaches its inode, which may be NULL, and deletes its
  * extended attributes, at the last close if it is open. */
-void file_removed(struct mount *mount, struct file_keep *keep, struct inode *inode,
+void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
                   const struct cairn_meta *meta);
 
 #endif

@@ -103,9 +103,10 @@ void parent_adjust(const struct parent *parent, const struct mount *mount,
     }
 }
 
-void parent_left(struct mount *mount, const struct name *name)
+void parent_left(struct op *op, const struct name *name)
 {
-    dir_time_touch(mount, name->directory);
+    struct mount *mount = op->mount;
+    dir_time_touch(mount, name->directory, op->uid);
     if (mapping_is_piece(name->directory->name) && mount->virtual_count < VIRTUAL_MAX) {
         mount_set_virtual(mount, name->directory, true);
     }

@@ -20,6 +20,6 @@ void op_keep_parent(struct op *op, struct parent *parent, const struct name *nam
 void parent_adjust(const struct parent *parent, const struct mount *mount,
                    struct cairn_request *deletion);
 /* Call it after the name has gone. */
-void parent_left(struct mount *mount, const struct name *name);
+void parent_left(struct op *op, const struct name *name);
 
 #endif

@@ -44,7 +44,7 @@ static void removal_finish(struct op *op)
 
 static void removal_reply(struct removal *self)
 {
-    parent_left(self->op.mount, &self->name);
+    parent_left(&self->op, &self->name);
     op_fail(&self->op, 0);
 }
 
@@ -81,7 +81,7 @@ static void unlink_deleted(struct op *op, struct cairn_result *result)
     }
     uint32_t links_left = self->parent.needs_marker ? 0 : (uint32_t)result->meta.size;
     if (!name_is_link(&self->name) || links_left == 0) {
-        file_removed(op->mount, &self->keep, self->inode, name_record(&self->name));
+        file_removed(op, &self->keep, self->inode, name_record(&self->name));
     } else if (self->inode != NULL) {
         self->inode->names = links_left;
     }
@@ -156,7 +156,7 @@ static void unlink_unstored(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
     if (error == 0 && file_is_unstored(self->inode)) {
-        file_removed(op->mount, &self->keep, self->inode, &self->inode->meta);
+        file_removed(op, &self->keep, self->inode, &self->inode->meta);
         removal_reply(self);
     } else {
         release(self);
@@ -215,7 +215,7 @@ static void rmdir_deleted(struct op *op, struct cairn_result *result)
     } else if (result->status != 0) {
         op_fail(op, is_outdated(result) ? EBUSY : data_errno(result->status));
     } else {
-        xattr_drop(op->mount, &self->name.found.marker_meta);
+        xattr_drop(op->mount, &self->name.found.marker_meta, op->uid);
         rmdir_gone(self);
     }
 }

@@ -170,7 +170,6 @@ static void correct_kernel_file(struct mount *mount, const struct side *from, co
 
 static void drop_replaced(struct rename *self)
 {
-    struct mount *mount = self->op.mount;
     const struct name *name = &self->to.name;
     const struct cairn_meta *meta = name_record(name);
     struct inode *inode = self->to.inode;
@@ -182,7 +181,7 @@ static void drop_replaced(struct rename *self)
     }
     /* If the record was not the condition, its extended attributes may be another file's by now. */
     bool is_known = meta != NULL && !self->replaces_any;
-    file_removed(mount, &self->keep, inode, is_known ? meta : &(struct cairn_meta){ 0 });
+    file_removed(&self->op, &self->keep, inode, is_known ? meta : &(struct cairn_meta){ 0 });
 }
 
 static void sent(struct op *op, const struct cairn_outcome *outcome)
@@ -214,9 +213,9 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     if (is_exchange(self)) {
         correct_kernel_file(op->mount, &self->to, &self->from);
     }
-    parent_left(op->mount, &self->from.name);
+    parent_left(op, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
-        dir_time_touch(op->mount, self->to.name.directory);
+        dir_time_touch(op->mount, self->to.name.directory, op->uid);
     }
     op_fail(op, 0);
 }

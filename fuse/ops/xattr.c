@@ -120,7 +120,8 @@ static void attached(struct op *op, int error)
 {
     struct xattr *self = OP_STATE(struct xattr, op);
     if (error != 0 && error != EIO) { /* after EIO the file may have the number */
-        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number_attribute(self) });
+        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number_attribute(self) },
+                   op->uid);
     }
     if (error == EAGAIN) {
         again(self);
