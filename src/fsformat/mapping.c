@@ -2,7 +2,8 @@
  *
  * 1. A key is split at '/'; n slashes make n + 1 components. Nothing is normalised.
  * 2. A component is shown as it is, except: NUL is "%00"; a whole component "." is "%2E", ".." is
- * "%2E%2E", an empty one "%E". Text that reads like one of these, or like "%V" as a whole, or like
+ * "%2E%2E", an empty one "%E", and the dot of ".cairn-snap" and ".cairn-history" is "%2E".
+ * Text that reads like one of these, or like "%V" as a whole, or like
  * "%+" at the end, with any number of "25" behind its '%', gets one more "25" there. Every other '%'
  * stands for itself: "100%25.html" is a name like others.
  * 3. A component of more than 255 shown bytes is cut into pieces: each is the longest beginning of
@@ -55,6 +56,19 @@ static bool is_dots(const char *text, size_t size)
     return (size == 1 && text[0] == '.') || (size == 2 && text[0] == '.' && text[1] == '.');
 }
 
+/* Whether the text is a reserved name without its dot. */
+static bool is_reserved_stem(const char *text, size_t size)
+{
+    static const char snapshots[] = MAPPING_SNAPSHOTS, history[] = MAPPING_HISTORY;
+    return (size == sizeof snapshots - 2 && memcmp(text, snapshots + 1, size) == 0) ||
+           (size == sizeof history - 2 && memcmp(text, history + 1, size) == 0);
+}
+
+bool mapping_is_reserved(const char *name, size_t size)
+{
+    return size > 0 && name[0] == '.' && is_reserved_stem(name + 1, size - 1);
+}
+
 /* The size of "%" and any number of "25" at the beginning; 0 without '%'. */
 static size_t escape_size(const char *text, size_t size)
 {
@@ -70,7 +84,8 @@ static size_t escape_size(const char *text, size_t size)
 static bool is_special_end(const char *text, size_t size)
 {
     return (size == 1 && (text[0] == 'E' || text[0] == 'V')) ||
-           (size == 2 && memcmp(text, "2E", 2) == 0) ||
+           (size >= 2 && memcmp(text, "2E", 2) == 0 &&
+            (size == 2 || is_reserved_stem(text + 2, size - 2))) ||
            (size == 5 && memcmp(text, "2E%2E", 5) == 0);
 }
 
@@ -98,6 +113,11 @@ static size_t put_text(struct writer *writer, const uint8_t *raw, size_t size)
     if (size == 0 || is_dots(text, size)) {
         writer_put(writer, size == 0 ? "%E" : dots, size == 0 ? 2 : 3 * size);
         return size == 0 ? 2 : 3 * size;
+    }
+    if (mapping_is_reserved(text, size)) {
+        writer_put(writer, dots, 3);
+        writer_put(writer, text + 1, size - 1);
+        return size + 2;
     }
     for (size_t i = 0; i < size; i++) {
         const char *token = text[i] == 0 ? "%00" : "%25";
@@ -181,6 +201,9 @@ static size_t decode(const char *text, size_t size, uint8_t *raw, size_t raw_siz
         size = 1, text = ".";
     } else if (size == 6 && memcmp(text, "%2E%2E", 6) == 0) {
         size = 2, text = "..";
+    } else if (size > 3 && memcmp(text, "%2E", 3) == 0 && is_reserved_stem(text + 3, size - 3)) {
+        size -= 2;
+        text = size == strlen(MAPPING_SNAPSHOTS) ? MAPPING_SNAPSHOTS : MAPPING_HISTORY;
     }
     for (size_t i = 0; i < size && raw_size < RAW_MAX; i++) {
         uint8_t byte = (uint8_t)text[i];

@@ -11,6 +11,10 @@
 
 #include "client/cairn.h"
 
+/* The names under which a mount shows the past. No key maps to them. */
+#define MAPPING_SNAPSHOTS ".cairn-snap"
+#define MAPPING_HISTORY ".cairn-history"
+
 enum {
     MAPPING_NAME_MAX = 255,
     /* Three shown bytes for every byte of a key, "%+/" for every piece, "/%V": below 2048. */
@@ -59,6 +63,9 @@ int mapping_path_to_key(const struct mapping *mapping, const char *path, size_t 
 /* Appends a name to a directory's path; -ENAMETOOLONG, or -ENOENT for a name that can't be one. */
 int mapping_join(const char *directory, size_t directory_size, const char *name,
                  struct mapping_path *out);
+
+/* Whether a name is MAPPING_SNAPSHOTS or MAPPING_HISTORY. */
+bool mapping_is_reserved(const char *name, size_t size);
 
 /* Whether a name is a piece of a long name. */
 bool mapping_is_piece(const char *name);

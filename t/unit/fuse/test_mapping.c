@@ -124,6 +124,11 @@ static void test_what_a_name_cannot_hold_is_escaped(void **state)
 {
     assert_path(".", "%2E");
     assert_path("..", "%2E%2E");
+    assert_path("a/.cairn-snap/b", "a/%2Ecairn-snap/b");
+    assert_path(".cairn-history", "%2Ecairn-history");
+    assert_path("%2Ecairn-snap", "%252Ecairn-snap");
+    assert_path("%252Ecairn-history", "%25252Ecairn-history");
+    assert_path(".cairn-snapshot", ".cairn-snapshot");
     assert_path("a/../b", "a/%2E%2E/b");
     assert_path("a/", "a/%E");
     assert_path("/", "%E/%E");
