@@ -8,7 +8,7 @@ size_t batch_note_size(const struct batch_note *note)
 {
     return key_is_directory(note->from) ? BATCH_DIRECTORY_NOTE_HEAD_BYTES + note->from.size +
                                               note->to.size + note->arrivals.size
-                                        : BATCH_FILE_NOTE_HEAD_BYTES + note->to.size;
+                                        : BATCH_FILE_NOTE_HEAD_BYTES + note->to.size + note->source.size;
 }
 
 static uint8_t *pack_bytes(uint8_t *at, struct span bytes)
@@ -25,7 +25,9 @@ struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room)
     struct span value = span_of(room, batch_note_size(note));
     put_u64(room, note->id);
     if (!key_is_directory(note->from)) {
-        pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->to);
+        CHECK(note->to.size == 0 || note->source.size == 0);
+        room[8] = note->to.size == 0;
+        pack_bytes(pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->to), note->source);
         return (struct batch_item){ .kind = BATCH_FILE_NOTE, .key = note->from, .value = value };
     }
     put_u16(room + 8, (uint16_t)note->from.size);
@@ -47,10 +49,13 @@ bool batch_note_unpack(const struct batch_item *item, struct batch_note *out)
         out->to = reader_span(&reader, to_size);
         out->arrivals = reader_span(&reader, reader.left);
     } else {
-        out->to = reader_span(&reader, reader.left);
+        uint8_t is_arrival = reader_u8(&reader);
+        *(is_arrival ? &out->source : &out->to) = reader_span(&reader, reader.left);
+        reader.bad = reader.bad || is_arrival != (out->to.size == 0);
     }
     return !reader.bad && out->id != 0 && (!is_directory || item->key.size == BATCH_GROUP_BYTES) &&
            out->from.size <= LIMIT_KEY_BYTES && out->to.size <= LIMIT_KEY_BYTES &&
+           out->source.size <= LIMIT_KEY_BYTES && !key_is_directory(out->source) &&
            key_is_directory(out->from) == is_directory &&
            key_is_directory(out->to) == is_directory && !span_equal(out->from, out->to) &&
            out->arrivals.size % BATCH_NOTE_TOKEN_BYTES == 0;

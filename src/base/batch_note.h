@@ -4,7 +4,11 @@
  * BATCH_FILE_NOTE goes to the partition of its key, which is the file's old key. Its value is:
  *   offset size field
  *        0    8 id
- *        8    … new key; if it is empty, the note is removed
+ *        8    1 0, or 1 for an arrival
+ *        9    … new key
+ *
+ * An *arrival* has the file's new key as its key, and the old key in its value. It removes the note
+ * that the file once left there, and tells history where the file came from.
  *
  * BATCH_DIRECTORY_NOTE is needed in every partition. As in a range condition, its key is the
  * partition's group number, in 4 bytes. Its value is:
@@ -24,7 +28,7 @@
 #include "base/limits.h"
 
 enum {
-    BATCH_FILE_NOTE_HEAD_BYTES = 8,
+    BATCH_FILE_NOTE_HEAD_BYTES = 9,
     BATCH_DIRECTORY_NOTE_HEAD_BYTES = 12,
     BATCH_NOTE_TOKEN_BYTES = 8,
     BATCH_DIRECTORY_NOTES_MAX = 256, /* per transaction; bounds the range locks that it takes */
@@ -33,6 +37,7 @@ enum {
 struct batch_note {
     uint64_t id;
     struct span from, to;
+    struct span source;   /* of an arrival, whose `from` is the new key and whose `to` is empty */
     struct span arrivals; /* of a directory: packed tokens */
 };
 

@@ -3,6 +3,7 @@
  * explains how notes and uploads are created.
  *
  *   an old note        its chunks are dropped, in whichever partitions they are; then it is removed
+ *                      (with history they are offered first, and those that it adopts stay)
  *   an idle upload     its client is gone: the upload is aborted, which leaves a note of all chunks
  *                      that it may have written
  *   an ended upload    was remembered in order to refuse late chunks; is forgotten after a day
@@ -20,6 +21,7 @@
 
 #include "base/check.h"
 #include "request/verb_txn_private.h"
+#include "store/command_history.h"
 
 enum {
     TRY_MS = 10 * 1000,
@@ -76,28 +78,65 @@ static struct large_item *find_note(const struct request *request)
 static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
                         bool is_first);
 
-static void dropped(struct request *request)
+/* A *round* handles the next `count` chunks of a note, in one request or in two if it begins
+ * with an offer. The request has one step more than it sends; see find_note. */
+static struct request *begin_round(struct requests *requests, uint32_t group,
+                                   struct large_item *note, uint32_t count, uint32_t sent_count,
+                                   void (*next)(struct request *request))
+{
+    struct request *request = txn_begin_own(requests, TRY_MS, sent_count + 1);
+    if (!request) {
+        return NULL;
+    }
+    struct txn *txn = request->txn;
+    txn->id = (struct txn_id){ { get_u64(note->key + 1), get_u64(note->key + 9) }, note->key[0] };
+    txn->next = txn->expired = next;
+    txn->is_staged = true; /* limits the number of concurrent steps */
+    txn->steps[sent_count].group = group;
+    txn->round_first = note->done;
+    txn->round_count = count;
+    note->is_busy = true;
+    requests->freeing++;
+    return request;
+}
+
+/* Frees the request. Returns the note if it still exists and all steps have succeeded, and then sets
+ * *replica. After a failure the next tick retries. */
+static struct large_item *end_round(struct request *request, struct replica **replica)
 {
     const struct txn *txn = request->txn;
-    struct requests *requests = request_owner(request);
     struct large_item *note = find_note(request);
-    struct replica *replica =
-        groups_find(request->host->groups, txn->steps[txn->step_count - 1].group);
+    *replica = groups_find(request->host->groups, txn->steps[txn->step_count - 1].group);
     bool is_certain = true;
     for (uint32_t i = 0; i + 1 < txn->step_count; i++) {
         is_certain = is_certain && txn->steps[i].is_applied && txn->steps[i].result.status == 0;
     }
+    /* The replica may have been reopened meanwhile, and the note may be in another round. */
+    is_certain = is_certain && note && note->is_busy && note->done == txn->round_first;
     if (note) {
         note->is_busy = false;
-        note->done += is_certain ? ROUND_CHUNKS : 0;
     }
-    requests->freeing--;
+    request_owner(request)->freeing--;
     txn_end_own(request);
-    if (note &&
-        is_certain) {
-            /* Continue at once, because clients can delete values faster than one per tick. After a
-             * failure the next tick retries. */
-        check_notes(requests, replica, env_now_us(requests->host.env) / 1000, false);
+    return is_certain ? note : NULL;
+}
+
+/* Continues at once, because clients can delete values faster than one per tick. */
+static void finish_round(struct requests *requests, struct replica *replica,
+                         struct large_item *note, uint32_t count)
+{
+    note->done += count;
+    check_notes(requests, replica, env_now_us(requests->host.env) / 1000, false);
+}
+
+static void dropped(struct request *request)
+{
+    struct requests *requests = request_owner(request);
+    uint32_t count = request->txn->round_count;
+    struct replica *replica;
+    struct large_item *note = end_round(request, &replica);
+    if (note) {
+        finish_round(requests, replica, note, count);
     }
 }
 
@@ -130,12 +169,13 @@ static struct blob *make_drop(const struct request *request, const struct placed
     return packed;
 }
 
+/* Drops `count` of the round's chunks. */
 static void drop_chunks(struct requests *requests, uint32_t group, struct large_item *note,
-                        const uint8_t *keys, uint32_t count)
+                        uint32_t round_count, const uint8_t *keys, uint32_t count)
 {
     const struct topology *topology = requests->host.groups->topology;
     struct placed chunks[ROUND_CHUNKS];
-    uint32_t step_count = 1, step = 0;
+    uint32_t step_count = 0, step = 0;
     for (uint32_t i = 0; i < count; i++) {
         const uint8_t *key = keys + (size_t)i * CHUNK_KEY_BYTES;
         size_t partition = topology_locate(topology, span_of(key, CHUNK_KEY_BYTES));
@@ -145,17 +185,11 @@ static void drop_chunks(struct requests *requests, uint32_t group, struct large_
     for (uint32_t i = 0; i < count; i++) {
         step_count += i == 0 || chunks[i].group != chunks[i - 1].group;
     }
-    struct request *request = txn_begin_own(requests, TRY_MS, step_count);
+    struct request *request = begin_round(requests, group, note, round_count, step_count, dropped);
     if (!request) {
         return;
     }
     struct txn *txn = request->txn;
-    txn->id = (struct txn_id){ { get_u64(note->key + 1), get_u64(note->key + 9) }, note->key[0] };
-    txn->next = txn->expired = dropped;
-    txn->is_staged = true; /* limits the number of concurrent steps */
-    txn->steps[step_count - 1].group = group;
-    note->is_busy = true;
-    requests->freeing++;
     for (uint32_t i = 0, first = 0; i < count; i++) {
         if (i + 1 == count || chunks[i + 1].group != chunks[i].group) {
             txn->steps[step].group = chunks[i].group;
@@ -167,20 +201,82 @@ static void drop_chunks(struct requests *requests, uint32_t group, struct large_
     txn_go_on(request);
 }
 
+/* Drops the chunks that no partition has adopted. */
+static void offered(struct request *request)
+{
+    struct requests *requests = request_owner(request);
+    uint32_t count = request->txn->round_count, free_count = 0;
+    uint64_t adopted = 0;
+    for (uint32_t i = 0; i + 1 < request->txn->step_count; i++) {
+        adopted |= request->txn->steps[i].result.version;
+    }
+    struct replica *replica;
+    struct large_item *note = end_round(request, &replica);
+    uint8_t keys[HISTORY_OFFER_CHUNKS][CHUNK_KEY_BYTES];
+    struct err err;
+    if (!note || store_note_chunks(replica_store(replica), note, note->done, (uint8_t *)keys, count,
+                                   &err) != (int)count) {
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (!(adopted >> i & 1)) {
+            memmove(keys[free_count++], keys[i], CHUNK_KEY_BYTES);
+        }
+    }
+    if (free_count > 0) {
+        drop_chunks(requests, replica_group(replica), note, count, (uint8_t *)keys, free_count);
+    } else {
+        finish_round(requests, replica, note, count);
+    }
+}
+
+/* Offers chunks to the partitions whose history may name them (store/store_history_pins.c). */
+static void offer_chunks(struct requests *requests, uint32_t group, struct large_item *note,
+                         const uint8_t *keys, uint32_t count)
+{
+    const struct topology *topology = requests->host.groups->topology;
+    bool is_wide = store_note_is_wide(note);
+    uint32_t step_count = is_wide ? (uint32_t)topology->partition_count - 1 : 1;
+    struct request *request = begin_round(requests, group, note, count, step_count, offered);
+    if (!request) {
+        return;
+    }
+    uint8_t room[HISTORY_STEP_BYTES_MAX];
+    struct history_step offer = { .action = HISTORY_OFFER,
+                                  .number = is_wide,
+                                  .bytes = span_of(keys, (size_t)count * CHUNK_KEY_BYTES) };
+    struct command command = { .type = COMMAND_HISTORY, .value = history_step_pack(&offer, room) };
+    for (uint32_t i = 0; i < step_count; i++) {
+        struct txn_step *step = &request->txn->steps[i];
+        step->group = is_wide ? topology->partitions[i + 1].group : group; /* 0 is the control group */
+        txn_step_begin(request, step, pack(request, &command));
+    }
+    txn_go_on(request);
+}
+
+/* A note that cannot be read now is retried later. */
 static void process_note(struct requests *requests, struct replica *replica,
                          struct large_item *note)
 {
+    struct store_replica *store = replica_store(replica);
     uint8_t keys[ROUND_CHUNKS * CHUNK_KEY_BYTES];
     struct err err;
-    int count =
-        store_note_chunks(replica_store(replica), note, note->done, keys, ROUND_CHUNKS, &err);
-    if (count != 0) {
-        if (count > 0) {
-            drop_chunks(requests, replica_group(replica), note, keys, (uint32_t)count);
-        }
-        return; /* a note that cannot be read now is retried later */
+    int found = store_note_chunks(store, note, note->done, keys, ROUND_CHUNKS, &err);
+    if (found == 0) {
+        forget(requests, replica, note);
     }
-    forget(requests, replica, note);
+    if (found <= 0) {
+        return;
+    }
+    uint32_t count = (uint32_t)found;
+    int needs_offer =
+        store_note_needs_offer(store, note, span_of(keys, (size_t)count * CHUNK_KEY_BYTES), &err);
+    if (needs_offer == 0) {
+        drop_chunks(requests, replica_group(replica), note, count, keys, count);
+    } else if (needs_offer == 1) {
+        offer_chunks(requests, replica_group(replica), note, keys,
+                     count < HISTORY_OFFER_CHUNKS ? count : HISTORY_OFFER_CHUNKS);
+    }
 }
 
 /* --- Uploads */

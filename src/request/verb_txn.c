@@ -116,8 +116,8 @@ static int judge_note(struct request *request, const struct batch_item *item)
     }
     struct batch_item write = { .kind = BATCH_DELETE, .key = note.from };
     int status = request_judge_write(request, &write);
-    write.key = note.to;
-    return status != 0 || note.to.size == 0 ? status : request_judge_write(request, &write);
+    write.key = note.to.size > 0 ? note.to : note.source;
+    return status != 0 || write.key.size == 0 ? status : request_judge_write(request, &write);
 }
 
 /* Checks that the feature level supports the item and that the user may execute it. An item that

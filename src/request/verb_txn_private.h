@@ -71,6 +71,7 @@ struct txn {
     /* The decision's commit (store/command_txn.h), once a step has learned it from home. */
     uint8_t commit[TXN_COMMIT_BYTES_MAX];
     size_t commit_size;
+    uint32_t round_first, round_count; /* verb_large.c: which chunks of a note it handles */
     /* Called when all open steps are done. It begins more steps or ends the request. */
     void (*next)(struct request *request);
     /* Called when the deadline has passed. */

@@ -39,7 +39,8 @@ enum history_action {
      * The result's version counts the erased values. */
     HISTORY_PURGE,
     /* Says that the partition may have lost writes between `time` (0: its previous entry) and this
-     * entry. It can never be read at those times. Several gaps merge into one that spans them. */
+     * entry. It can never be read at those times. Several gaps merge into one that spans them.
+     * It is ignored if `number` is not 0 and the partition's versions have reached it. */
     HISTORY_GAP,
     /* Offers the chunks whose keys are in `bytes` before they are freed (store_history_pins.c).
      * `number` is 1 if they are offered to all partitions. Bit i of the result's version says that

@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
+#include "store/store_history.h"
 #include "store/store_notes.h"
 #include "store/store_private.h"
 
@@ -23,7 +24,8 @@ uint64_t store_replica_applied(const struct store_replica *replica)
 
 uint64_t store_replica_sessions_digest(const struct store_replica *replica)
 {
-    return session_table_digest(replica->sessions) + replica->states.digest;
+    return session_table_digest(replica->sessions) + replica->states.digest +
+           store_history_digest(replica);
 }
 
 uint64_t store_replica_flushed(const struct store_replica *replica)
@@ -128,7 +130,8 @@ int store_read_failed(struct store_replica *replica, int rc, bool is_stopped, st
     return rc;
 }
 
-int store_get(struct store_replica *replica, struct span key, struct record *out, struct err *err)
+int store_get_undated(struct store_replica *replica, struct span key, struct record *out,
+                      struct err *err)
 {
     struct store *store = replica->store;
     store->stats.gets++;
@@ -148,7 +151,6 @@ int store_get(struct store_replica *replica, struct span key, struct record *out
         }
         store->has_lent = true;
         overlay_record(node, out);
-        record_show(out);
         return 0;
     }
     struct span bytes;
@@ -158,11 +160,16 @@ int store_get(struct store_replica *replica, struct span key, struct record *out
     }
     store->has_lent = true;
     rc = record_unpack_checked(key, bytes, out, NULL, err);
-    if (rc != 0) {
-        return store_read_failed(replica, rc, false, err);
+    return rc == 0 ? 0 : store_read_failed(replica, rc, false, err);
+}
+
+int store_get(struct store_replica *replica, struct span key, struct record *out, struct err *err)
+{
+    int rc = store_get_undated(replica, key, out, err);
+    if (rc == 0) {
+        record_show(out);
     }
-    record_show(out);
-    return 0;
+    return rc;
 }
 
 int store_get_to_apply(struct store_replica *replica, struct span key, struct record *out,
@@ -246,11 +253,11 @@ static void present_from_node(const struct overlay_node *node, struct present *o
     }
 }
 
-/* A plain put over a record without attributes takes nothing from it: its checksum is left alone.
- * All else is verified, because what is taken from a damaged record would make this replica differ
+/* A plain put over a record without attributes takes nothing from it, unless history keeps the key:
+ * its checksum is left alone. All else is verified, because what is taken from a damaged record would make this replica differ
  * from the others. */
 static int present_from_lmdb(struct store_replica *replica, const struct command *command,
-                             struct present *out, struct err *err)
+                             bool is_kept, struct present *out, struct err *err)
 {
     struct span bytes;
     int rc = store_find_flushed(replica, command->key, &bytes, err);
@@ -260,7 +267,7 @@ static int present_from_lmdb(struct store_replica *replica, const struct command
     struct record record;
     rc = record_unpack(command->key, bytes, &record, err);
     if (rc == 0 && (command->type != COMMAND_PUT || command->condition != CONDITION_NONE ||
-                    record.attributes.mask != 0)) {
+                    record.attributes.mask != 0 || is_kept)) {
         rc = record_unpack_checked(command->key, bytes, &record, &out->checksum, err);
     }
     if (rc != 0) {
@@ -274,7 +281,7 @@ static int present_from_lmdb(struct store_replica *replica, const struct command
     return 0;
 }
 
-static int find_present(struct store_replica *replica, const struct command *command,
+static int find_present(struct store_replica *replica, const struct command *command, bool is_kept,
                         struct overlay_place *place, struct present *out, struct err *err)
 {
     *out = (struct present){ 0 };
@@ -286,11 +293,11 @@ static int find_present(struct store_replica *replica, const struct command *com
         return 0;
     }
     if (command->type == COMMAND_PUT && command->condition == CONDITION_NONE &&
-        !replica->has_attributes) {
+        !replica->has_attributes && !is_kept) {
         out->is_blind = true;
         return 0;
     }
-    return present_from_lmdb(replica, command, out, err);
+    return present_from_lmdb(replica, command, is_kept, out, err);
 }
 
 static uint64_t present_id(const struct present *present, struct span key)
@@ -359,9 +366,7 @@ static int check_condition(const struct command *command, const struct present *
     }
 }
 
-/* Drops a blob that an overwrite replaced: at once, unless somebody may have borrowed from it
- * (I4). */
-static void retire(struct store *store, struct blob *blob)
+void store_retire(struct store *store, struct blob *blob)
 {
     if (!blob || !store->has_lent) {
         blob_unref(blob);
@@ -369,6 +374,25 @@ static void retire(struct store *store, struct blob *blob)
     }
     CHECK(store->retired_count < store->retired_capacity);
     store->retired[store->retired_count++] = blob;
+}
+
+bool store_retire_reserve(struct store *store, size_t count)
+{
+    size_t capacity =
+        mem_try_grow(env_gate(store->config.env, MEM_STORE), &store->retired,
+                     store->retired_capacity, store->retired_count + count, sizeof store->retired[0]);
+    store->retired_capacity = capacity ? capacity : store->retired_capacity;
+    return capacity != 0;
+}
+
+uint8_t *store_lend(struct store *store, size_t size)
+{
+    struct blob *blob = store_retire_reserve(store, 1)
+                            ? blob_try_new(env_gate(store->config.env, MEM_SCAN), size)
+                            : NULL;
+    store->has_lent = true;
+    store_retire(store, blob);
+    return blob ? blob->data : NULL;
 }
 
 /* The node's entry is about to be replaced. True: the key was changed before the generation's mark (see struct store_mark). */
@@ -395,12 +419,8 @@ static bool is_held_there(const struct store *store, const struct overlay_place 
 static bool reserve_entry(struct store_replica *replica, const struct overlay_place *place,
                           struct span key, size_t value_size)
 {
-    struct store *store = replica->store;
-    struct mem_gate *gate = env_gate(store->config.env, MEM_STORE);
-    size_t capacity = mem_try_grow(gate, &store->retired, store->retired_capacity,
-                                   store->retired_count + 1, sizeof store->retired[0]);
-    store->retired_capacity = capacity ? capacity : store->retired_capacity;
-    return capacity != 0 && overlay_reserve(replica->active, place, key, value_size);
+    return store_retire_reserve(replica->store, 1) &&
+           overlay_reserve(replica->active, place, key, value_size);
 }
 
 _Static_assert((int)CHANGE_PUT == (int)COMMAND_PUT && (int)CHANGE_DELETE == (int)COMMAND_DELETE &&
@@ -429,7 +449,7 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
     }
     set.is_blind |= overlay_entry(node)->is_blind; /* of the first put */
     set.is_past_mark = place->node && leave_mark(replica, node);
-    retire(replica->store, overlay_set(replica->active, node, &set, attributes));
+    store_retire(replica->store, overlay_set(replica->active, node, &set, attributes));
     replica->has_attributes |= attributes->mask != 0;
 }
 
@@ -547,6 +567,16 @@ static bool plan_write(struct store_replica *replica, uint64_t index,
     return plan_value(replica->store, place, is_put ? command->value : present->value, &out->entry);
 }
 
+static bool begin_history(struct store_replica *replica, const struct present *present,
+                          struct store_planned *planned)
+{
+    struct record old = { .version = present->version,
+                          .time = present->time,
+                          .attributes = present->attributes,
+                          .value = present->value };
+    return store_history_begin(replica, planned, &old);
+}
+
 int store_plan(struct store_replica *replica, uint64_t index, const struct command *command,
                bool is_write, struct store_planned *out, struct err *err)
 {
@@ -557,7 +587,8 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     if (!replica->active) {
         return refuse_starved(err);
     }
-    int rc = find_present(replica, command, &place, &present, err);
+    bool is_kept = replica->history && is_write && store_history_keeps(replica, command->key);
+    int rc = find_present(replica, command, is_kept, &place, &present, err);
     if (rc != 0) {
         return rc;
     }
@@ -573,7 +604,8 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     out->status = out->status == 0 ? store_expiry_judge(replica, command) : out->status;
     bool is_planned = out->status != 0 || !is_write ||
                       (plan_write(replica, index, &place, &present, out) &&
-                       store_expiry_plan(replica, index, out));
+                       store_expiry_plan(replica, index, out) &&
+                       (!is_kept || begin_history(replica, &present, out)));
     if (!is_planned) {
         store_plan_fini(out);
         *out = (struct store_planned){ 0 };
@@ -582,31 +614,39 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     return 0;
 }
 
+int store_plan_effects(struct store_replica *replica, const struct store_commit *commit,
+                       struct store_planned *planned, size_t count, struct err *err)
+{
+    int rc = store_large_plan(replica, planned, count, err);
+    return rc == 0 && replica->history ? store_history_plan(replica, commit, planned, count, err)
+                                       : rc;
+}
+
 bool store_plan_reserve(struct store_replica *replica, const struct store_planned *planned,
                         size_t count, size_t state_count, size_t state_bytes)
 {
     struct store *store = replica->store;
-    struct mem_gate *gate = env_gate(store->config.env, MEM_STORE);
     size_t pieces = 0, bytes = 0;
     if (!store_expiry_reserve(replica, planned, count, &state_count)) {
         return false;
     }
     replica->active = replica->active ? replica->active : overlay_new(store->active);
     replica->state = replica->state ? replica->state : overlay_new(store->active);
-    size_t capacity = mem_try_grow(gate, &store->retired, store->retired_capacity,
-                                   store->retired_count + count + 1, sizeof store->retired[0]);
-    store->retired_capacity = capacity ? capacity : store->retired_capacity;
-    if (!replica->active || !replica->state || capacity == 0) {
+    if (!replica->active || !replica->state || !store_retire_reserve(store, count + 1)) {
         return false;
     }
     for (size_t i = 0; i < count; i++) {
-        state_count += (planned[i].note != NULL) + (planned[i].upload.size > 0);
+        state_count += (planned[i].note != NULL) + (planned[i].upload.size > 0) +
+                       (planned[i].had_arrival != planned[i].has_arrival);
+        if (planned[i].history) {
+            state_count += store_history_changes(planned[i].history, &state_bytes);
+        }
         bytes +=
             planned[i].command.key.size + (planned[i].entry.blob ? 0 : planned[i].entry.value.size);
     }
     bytes = overlay_room_for_many(replica->active, count, bytes, &pieces);
-    bytes += overlay_room_for_many(replica->state, state_count,
-                                   state_count * STORE_STATE_KEY_BYTES + state_bytes, &pieces);
+    state_bytes += state_count * (STORE_STATE_KEY_BYTES + STATE_SMALL_VALUE_BYTES);
+    bytes += overlay_room_for_many(replica->state, state_count, state_bytes, &pieces);
     return generation_reserve(store->active, bytes, pieces);
 }
 
@@ -621,6 +661,9 @@ void store_plan_install(struct store_replica *replica, struct store_planned *pla
     store_large_install(replica, planned);
     if (!planned->is_change) {
         return;
+    }
+    if (planned->history) {
+        store_history_install(replica, planned);
     }
     set_entry(replica, &place, &planned->command, &planned->entry, &planned->attributes);
     planned->entry.blob = NULL;
@@ -638,6 +681,9 @@ void store_plan_fini(struct store_planned *planned)
     blob_unref(planned->expiry_state);
     blob_unref(planned->note);
     mem_free(planned->expiry);
+    if (planned->history) {
+        store_history_fini(planned->history);
+    }
 }
 
 /* --- One key */
@@ -676,7 +722,7 @@ static int apply_members(struct store_replica *replica, uint64_t index,
     return 0;
 }
 
-/* The way of a key that ends, has seen a fence, or has a large value: records and state change together, or nothing does. */
+/* The way of a key that ends, has seen a fence, has a large value or history: records and state change together, or nothing does. */
 static int apply_planned(struct store_replica *replica, uint64_t index,
                          const struct command *command, struct store_result *result,
                          struct err *err)
@@ -686,7 +732,8 @@ static int apply_planned(struct store_replica *replica, uint64_t index,
     if (rc != 0) {
         return rc;
     }
-    rc = store_large_plan(replica, &planned, 1, err);
+    struct store_commit commit = { .command = command, .home = replica->group };
+    rc = store_plan_effects(replica, &commit, &planned, 1, err);
     bool is_write = rc == 0 && planned.status == 0;
     if (is_write && !store_plan_reserve(replica, &planned, 1, 0, 0)) {
         rc = refuse_starved(err);
@@ -728,7 +775,9 @@ static int apply_command(struct store_replica *replica, uint64_t index,
         return store_expiry_apply(replica, index, command, err);
     }
     if (command->type >= COMMAND_CHUNK) {
-        return store_large_apply(replica, index, command, payload, result, err);
+        return command->type == COMMAND_HISTORY
+                   ? store_history_apply(replica, index, command, result, err)
+                   : store_large_apply(replica, index, command, payload, result, err);
     }
     if (command->type >= COMMAND_TXN) {
         return store_txn_apply(replica, index, command, payload, result, err);
@@ -750,7 +799,8 @@ static int apply_command(struct store_replica *replica, uint64_t index,
             return rc;
         }
     }
-    if (store_expiry_concerns(replica, command)) {
+    if (store_expiry_concerns(replica, command) ||
+        (replica->history && store_history_keeps(replica, command->key))) {
         return apply_planned(replica, index, command, result, err);
     }
     if (!replica->active) {
@@ -761,7 +811,7 @@ static int apply_command(struct store_replica *replica, uint64_t index,
     }
     struct overlay_place place;
     struct present present;
-    int rc = find_present(replica, command, &place, &present, err);
+    int rc = find_present(replica, command, false, &place, &present, err);
     if (rc != 0) {
         return rc;
     }

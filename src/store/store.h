@@ -183,6 +183,8 @@ int store_get(struct store_replica *replica, struct span key, struct record *out
 /* State of a replica beside its records and sessions, for entries to change as they are applied: only those of LEVEL_STATE and above, for it
  * raises the store's level. Flushes and images carry it; store_replica_sessions_digest covers it. A key begins with a byte for its
  * kind. */
+enum { STORE_STATE_HISTORY_TABLE = 'H' }; /* store_history.c */
+enum { STORE_STATE_BULK = 0xf0 }; /* the kinds from here on grow with the data: history and chunks */
 enum { STORE_STATE_CHUNK = 0xff }; /* bytes of a large value. The last kind, so that who looks for the others need not pass by them */
 enum { STORE_STATE_KEY_BYTES = 495 }; /* what LMDB leaves: less than a user's key may have, so what belongs to one is to be found by its hash */
 /* The value is borrowed until the turn's end, or the next store_state_set. ERR_NOT_FOUND (without text), ERR_CORRUPT, ERR_IO. */
@@ -206,6 +208,12 @@ int store_chunk_get(struct store_replica *replica, struct span key, struct recor
 struct large_item;
 int store_upload_key(struct store_replica *replica, const struct large_item *upload, struct span *key, struct err *err);
 int store_note_chunks(struct store_replica *replica, const struct large_item *note, uint32_t from, uint8_t *keys, uint32_t most, struct err *err);
+/* Whether history may keep some of these chunks of a note, so that they must be offered before they
+ * are dropped (store_history_pins.c). Returns 1, 0 or an error. A wide note is offered to all
+ * partitions, and any other only to its own. */
+int store_note_needs_offer(struct store_replica *replica, const struct large_item *note,
+                           struct span chunks, struct err *err);
+bool store_note_is_wide(const struct large_item *note);
 
 /* Transactions that are prepared here, or were decided here (txn_table.h). The caller may set what is the owner's to set. */
 struct txn_table;
@@ -379,6 +387,7 @@ void store_scrub_close(struct store_scrub *scrub);
 struct store_stats {
     uint64_t gets, scans, applied, flushes, flush_us_total, flushed_operations, flushed_bytes, used_bytes, quota_bytes, keys,
         pinned_bytes, overlay_bytes, checksum_failures, sessions, damages, moments_lost;
+    uint64_t state_reads; /* searches of history */
     struct latency flush_times;
 };
 const struct store_stats *store_stats(struct store *store);

@@ -19,6 +19,7 @@ struct store_cursor {
     bool reverse, keys_only, has_end;
     uint64_t hidden_us;                /* see store_cursor_hide_due; 0: nothing is hidden */
     const struct expiry_table *hidden; /* NULL: nothing */
+    struct past_cursor *past;          /* NULL: it reads the present */
     struct span end;                   /* `to`, in reverse `from`: end_bytes */
     struct source *sources;
     unsigned source_count;
@@ -188,7 +189,18 @@ void store_cursor_hide(struct store_cursor *cursor, const struct expiry_table *h
 
 void store_cursor_hide_due(struct store_cursor *cursor, uint64_t by_us)
 {
-    cursor->hidden_us = by_us;
+    cursor->hidden_us = cursor->past ? 0 : by_us;
+}
+
+void store_cursor_set_past(struct store_cursor *cursor, struct past_cursor *past)
+{
+    cursor->past = past;
+}
+
+struct past_cursor *store_cursor_past(const struct store_cursor *cursor)
+{
+    CHECK(cursor->past != NULL);
+    return cursor->past;
 }
 
 struct store_view store_replica_view(const struct store_replica *replica, uint64_t hidden_us)
@@ -205,6 +217,9 @@ void store_cursor_close(struct store_cursor *cursor)
     }
     CHECK(cursor->replica->store->cursors > 0);
     cursor->replica->store->cursors--;
+    if (cursor->past) {
+        store_past_close(cursor->past);
+    }
     mdb_cursor_close(cursor->lmdb);
     mem_free(cursor);
 }
@@ -283,8 +298,8 @@ static int unpack_unchecked(struct span key, struct span bytes, struct record *r
     return record ? record_unpack(key, bytes, record, err) : 0;
 }
 
-int store_cursor_next(struct store_cursor *cursor, struct span *key, struct record *record,
-                      struct err *err)
+int store_cursor_next_present(struct store_cursor *cursor, struct span *key, struct record *record,
+                              struct err *err)
 {
     for (;;) {
         int rc = cursor_advance(cursor, err);
@@ -307,7 +322,7 @@ int store_cursor_next(struct store_cursor *cursor, struct span *key, struct reco
             struct span bytes = span_of_val(cursor->data);
             rc = cursor->keys_only ? unpack_unchecked(*key, bytes, record, err)
                                    : record_unpack_checked(*key, bytes, record, NULL, err);
-            if (rc == 0 && record) {
+            if (rc == 0 && record && !cursor->past) {
                 record_show(record);
             }
             return rc == 0 ? 1 : store_read_failed(cursor->replica, rc, false, err);
@@ -315,9 +330,18 @@ int store_cursor_next(struct store_cursor *cursor, struct span *key, struct reco
         if (!overlay_entry(node)->is_deleted) {
             if (record) {
                 overlay_record(node, record);
+            }
+            if (record && !cursor->past) {
                 record_show(record);
             }
             return 1;
         }
     }
+}
+
+int store_cursor_next(struct store_cursor *cursor, struct span *key, struct record *record,
+                      struct err *err)
+{
+    return cursor->past ? store_past_next(cursor->past, cursor, cursor->keys_only, key, record, err)
+                        : store_cursor_next_present(cursor, key, record, err);
 }

@@ -291,7 +291,8 @@ int store_expiry_apply(struct store_replica *replica, uint64_t index, const stru
     for (rest = command->value; rc == 0 && expiry_next(&rest, &set_index, &key);) {
         rc = plan_expiry(replica, index, command, set_index, key, &planned[planned_count++], err);
     }
-    rc = rc == 0 ? store_large_plan(replica, planned, planned_count, err) : rc;
+    struct store_commit commit = { .command = command, .home = replica->group };
+    rc = rc == 0 ? store_plan_effects(replica, &commit, planned, planned_count, err) : rc;
     if (rc == 0 && !store_plan_reserve(replica, planned, count, 0, 0)) {
         rc = err_set(err, ERR_NO_MEMORY, "no memory to apply an expiry");
     }

@@ -544,14 +544,15 @@ void store_flush_again(struct env_timer *timer)
     flush_queue(store->flush);
 }
 
-/* Room for the sessions' changes of all replicas. */
+/* Room for the sessions' changes of all replicas. Also writes their history tables. */
 static bool reserve_changes(struct store *store, struct mem_gate *gate)
 {
     LIST_FOR(link, &store->replicas)
     {
         struct store_replica *replica = container_of(link, struct store_replica, link);
         if (!buf_try_reserve(&replica->frozen_sessions, gate,
-                             session_table_pack_bytes(replica->sessions))) {
+                             session_table_pack_bytes(replica->sessions)) ||
+            !store_history_freeze(replica)) {
             return false;
         }
     }

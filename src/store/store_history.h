@@ -14,10 +14,7 @@
 #include "store/command_history.h"
 #include "store/store.h"
 
-enum { HISTORY_AUTHOR_BYTES_MAX = 255 }; /* of a user, and of a claim; longer ones are cut */
-
-/* The commit that makes a change. An apply path passes it to store_history_plan (store_private.h).
- * The records that the commit writes must have the same `time`. */
+/* The commit that made a change. The records that it wrote have the same `time`. */
 struct history_origin {
     uint64_t time;
     uint64_t wall_us; /* the date to show */

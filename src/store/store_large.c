@@ -17,6 +17,8 @@
  * chunks that it may have written. All of this is idempotent, so a new primary can continue where
  * the old one stopped.
  *
+ * History keeps the chunks of old versions beyond their note; see store_history_pins.c.
+ *
  * A chunk may still arrive after that, if its client or the network stalled. So a partition that is
  * told to drop a chunk it does not have remembers for a day that the upload has ended, and refuses
  * its chunks.
@@ -25,6 +27,7 @@
  *   kind  meaning       key                           value
  *   'U'   upload        id 16                         limit on chunk numbers 4, the user's key
  *   'V'   note          log index 8, key's hash 8     ranges: upload 16, first number 4, count 4
+ *   'X'   wide note     the same as 'V'
  *   'W'   ended upload  id 16                         none
  *   255   chunk         upload 16, number 4           its bytes
  *
@@ -51,11 +54,13 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/name.h"
+#include "store/history_entry.h"
 
 enum {
     KIND_UPLOAD = 'U',
     KIND_NOTE = 'V',
     KIND_ENDED = 'W',
+    KIND_WIDE_NOTE = 'X',
     RANGE_BYTES = REFERENCE_UPLOAD_BYTES + 8,
 };
 
@@ -79,11 +84,11 @@ static struct span upload_key(const uint8_t *id, struct item_key *room)
     return id_key(KIND_UPLOAD, id, room);
 }
 
-static struct span note_key(uint64_t index, struct span key, struct item_key *room)
+static struct span note_key(const struct note_name *name, struct item_key *room)
 {
-    room->bytes[0] = KIND_NOTE;
-    put_u64(room->bytes + 1, index);
-    put_u64(room->bytes + 9, hash_key(0, key));
+    room->bytes[0] = name->is_wide ? KIND_WIDE_NOTE : KIND_NOTE;
+    put_u64(room->bytes + 1, name->index);
+    put_u64(room->bytes + 9, name->key.size > 0 ? hash_key(0, name->key) : 0);
     return span_of(room->bytes, sizeof room->bytes);
 }
 
@@ -94,14 +99,8 @@ static int refuse_starved(struct err *err)
 
 /* --- Collecting chunks to free */
 
-/* Ranges of chunks, in the order in which they are added. */
-struct ranges {
-    struct buf packed;
-    struct mem_gate *gate;
-    bool is_starved;
-};
-
-static void add_range(struct ranges *ranges, const uint8_t *upload, uint32_t first, uint32_t count)
+void store_large_add_range(struct chunk_ranges *ranges, const uint8_t *upload, uint32_t first,
+                           uint32_t count)
 {
     uint8_t *last =
         ranges->packed.size > 0 ? ranges->packed.data + ranges->packed.size - RANGE_BYTES : NULL;
@@ -133,25 +132,42 @@ static bool is_same_piece(const struct reference *a, const struct reference *b, 
 }
 
 /* Adds the chunks of `old` that `new` does not share. `new` may be NULL. */
-static void add_replaced(struct ranges *ranges, const struct reference *old,
+static void add_replaced(struct chunk_ranges *ranges, const struct reference *old,
                          const struct reference *new)
 {
     for (uint32_t i = 0; i < old->count; i++) {
         struct reference_piece piece;
         reference_piece(old, i, &piece);
         if (!reference_piece_is_hole(&piece) && !is_same_piece(old, new, i)) {
-            add_range(ranges, piece.key, get_u32(piece.key + REFERENCE_UPLOAD_BYTES), 1);
+            store_large_add_range(ranges, piece.key, get_u32(piece.key + REFERENCE_UPLOAD_BYTES), 1);
         }
     }
 }
 
+uint64_t store_large_replaced_bytes(const struct record *old, const struct record *new)
+{
+    struct reference before, after;
+    bool has_before = reference_unpack(old->value, &before);
+    bool has_after = new->attributes.form != FORM_INLINE && reference_unpack(new->value, &after);
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; has_before && i < before.count; i++) {
+        struct reference_piece piece;
+        reference_piece(&before, i, &piece);
+        if (!reference_piece_is_hole(&piece) &&
+            !is_same_piece(&before, has_after ? &after : NULL, i)) {
+            bytes += piece.size;
+        }
+    }
+    return bytes;
+}
+
 /* Adds the uploaded chunks that the reference does not use, because the client replaced them before
  * publishing the value. `named` has one bit per chunk number. */
-static void add_unnamed(struct ranges *ranges, const struct reference *new, const uint8_t *named)
+static void add_unnamed(struct chunk_ranges *ranges, const struct reference *new, const uint8_t *named)
 {
     for (uint32_t i = 0; i < new->used; i++) {
         if (!(named[i / 8] >> (i % 8) & 1)) {
-            add_range(ranges, new->upload, i, 1);
+            store_large_add_range(ranges, new->upload, i, 1);
         }
     }
 }
@@ -192,7 +208,7 @@ static int find_upload(struct store_replica *replica, const uint8_t *id, struct 
 
 /* Adds the chunks that the write releases to `freed`. Sets planned->status to ERR_ABORTED if the
  * new reference may not own its chunks. */
-static int judge(struct store_replica *replica, struct store_planned *planned, struct ranges *freed,
+static int judge(struct store_replica *replica, struct store_planned *planned, struct chunk_ranges *freed,
                  struct err *err)
 {
     struct reference old, new;
@@ -233,29 +249,62 @@ static int judge(struct store_replica *replica, struct store_planned *planned, s
     return rc;
 }
 
-static struct ranges begin_ranges(const struct store_replica *replica)
+static struct chunk_ranges begin_ranges(const struct store_replica *replica)
 {
-    return (struct ranges){ .gate = env_gate(replica->store->config.env, MEM_STORE) };
+    return (struct chunk_ranges){ .gate = env_gate(replica->store->config.env, MEM_STORE) };
 }
 
-/* Builds the note and adds it to replica->txns, which is harmless if the entry has to be applied
- * again. Frees the ranges. */
-static int plan_note(struct store_replica *replica, struct store_planned *planned,
-                     struct ranges *freed, struct err *err)
+int store_large_plan_note(struct store_replica *replica, const struct note_name *name,
+                          struct chunk_ranges *freed, struct blob **note, struct err *err)
 {
     struct span value = buf_span(&freed->packed);
     struct item_key room;
     if (!freed->is_starved && value.size > 0) {
-        struct span key = note_key(planned->entry.index, planned->command.key, &room);
-        planned->note = blob_try_new(freed->gate, value.size);
-        if (planned->note) {
-            memcpy(planned->note->data, value.data, value.size);
+        *note = blob_try_new(freed->gate, value.size);
+        if (*note) {
+            memcpy((*note)->data, value.data, value.size);
         }
-        freed->is_starved =
-            !planned->note || !txn_table_add_item(replica->txns, &replica->txns->notes, key);
+        freed->is_starved = !*note || !txn_table_add_item(replica->txns, &replica->txns->notes,
+                                                          note_key(name, &room));
     }
     buf_fini(&freed->packed);
     return freed->is_starved ? refuse_starved(err) : 0;
+}
+
+void store_large_install_note(struct store_replica *replica, const struct note_name *name,
+                              struct blob **note)
+{
+    struct item_key room;
+    if (*note) {
+        store_state_replace(replica, note_key(name, &room), NULL, *note);
+        *note = NULL;
+    }
+}
+
+static struct note_name name_note(const struct store_planned *planned)
+{
+    return (struct note_name){ planned->entry.index, planned->command.key, planned->had_arrival };
+}
+
+static int plan_note(struct store_replica *replica, struct store_planned *planned,
+                     struct chunk_ranges *freed, struct err *err)
+{
+    struct note_name name = name_note(planned);
+    return store_large_plan_note(replica, &name, freed, &planned->note, err);
+}
+
+/* Finds whether the key's large value came from another key, whose history may name its chunks. */
+static int plan_arrival(struct store_replica *replica, struct store_planned *planned,
+                        struct err *err)
+{
+    struct history_key room;
+    int rc = store_state_has(replica, history_key_short(HISTORY_ARRIVAL, planned->command.key, &room),
+                             err);
+    planned->had_arrival = rc == 0;
+    planned->has_arrival = planned->command.attributes.form == FORM_MOVED
+                               ? store_history_is_on(replica)
+                               : planned->had_arrival && planned->attributes.form != FORM_INLINE;
+    return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
 int store_large_plan(struct store_replica *replica, struct store_planned *planned, size_t count,
@@ -268,8 +317,9 @@ int store_large_plan(struct store_replica *replica, struct store_planned *planne
         if (!planned[i].is_change || planned[i].status != 0 || !is_large) {
             continue;
         }
-        struct ranges freed = begin_ranges(replica);
-        rc = judge(replica, &planned[i], &freed, err);
+        struct chunk_ranges freed = begin_ranges(replica);
+        rc = replica->history ? plan_arrival(replica, &planned[i], err) : 0;
+        rc = rc == 0 ? judge(replica, &planned[i], &freed, err) : rc;
         if (rc == 0 && planned[i].status == 0) {
             rc = plan_note(replica, &planned[i], &freed, err);
         } else {
@@ -283,9 +333,13 @@ void store_large_install(struct store_replica *replica, struct store_planned *pl
 {
     struct item_key room;
     if (planned->note) {
-        store_state_replace(replica, note_key(planned->entry.index, planned->command.key, &room),
-                            NULL, planned->note);
-        planned->note = NULL;
+        struct note_name name = name_note(planned);
+        store_large_install_note(replica, &name, &planned->note);
+    }
+    if (planned->had_arrival != planned->has_arrival) {
+        struct history_key arrival;
+        struct span key = history_key_short(HISTORY_ARRIVAL, planned->command.key, &arrival);
+        (planned->has_arrival ? store_state_add_empty : store_state_remove_empty)(replica, key);
     }
     if (planned->upload.size > 0) {
         struct span key = upload_key(planned->upload_id, &room);
@@ -310,9 +364,9 @@ static int give_up(struct store_replica *replica, uint64_t index, const struct c
     if (rc != 0) {
         return rc == ERR_NOT_FOUND ? 0 : rc; /* already published or aborted */
     }
-    struct ranges freed = begin_ranges(replica);
+    struct chunk_ranges freed = begin_ranges(replica);
     memcpy(planned.upload_id, id, sizeof planned.upload_id);
-    add_range(&freed, id, 0, planned.upload.size >= 4 ? get_u32(planned.upload.data) : 0);
+    store_large_add_range(&freed, id, 0, planned.upload.size >= 4 ? get_u32(planned.upload.data) : 0);
     rc = plan_note(replica, &planned, &freed, err);
     rc = rc == 0 && !store_plan_reserve(replica, &planned, 1, 0, 0) ? refuse_starved(err) : rc;
     if (rc == 0) {
@@ -485,10 +539,10 @@ int store_large_apply(struct store_replica *replica, uint64_t index, const struc
 bool store_large_load(struct txn_table *table, struct span key)
 {
     uint8_t kind = key.data[0];
-    struct list *list = kind == KIND_UPLOAD  ? &table->uploads
-                        : kind == KIND_NOTE  ? &table->notes
-                        : kind == KIND_ENDED ? &table->ended
-                                             : NULL;
+    struct list *list = kind == KIND_UPLOAD                           ? &table->uploads
+                        : kind == KIND_NOTE || kind == KIND_WIDE_NOTE ? &table->notes
+                        : kind == KIND_ENDED                          ? &table->ended
+                                                                      : NULL;
     return key.size != LARGE_ITEM_KEY_BYTES || !list || txn_table_add_item(table, list, key);
 }
 
@@ -501,6 +555,11 @@ int store_upload_key(struct store_replica *replica, const struct large_item *upl
         *key = span_of(value.data + 4, value.size - 4);
     }
     return rc;
+}
+
+bool store_note_is_wide(const struct large_item *note)
+{
+    return note->key[0] == KIND_WIDE_NOTE;
 }
 
 int store_note_chunks(struct store_replica *replica, const struct large_item *note, uint32_t from,

@@ -22,6 +22,8 @@
  *       24    8 version base
  *       32    8 entries of its state, 40: 8 their digest
  *       48      each member: 8 replica, 8 node
+ *        …   16 only if the replica has history: the count and digest of the state's kinds below
+ *               STORE_STATE_BULK
  *
  * The digest is a sum, so that it doesn't depend on the order, and a flush can keep it: it takes
  * away what it overwrites and adds what it writes. */
@@ -40,6 +42,7 @@ enum {
     RECORD_VERSION_AT = 8,
     PARTITION_HEAD_BYTES = 48,
     PARTITION_MEMBER_BYTES = 16,
+    PARTITION_FRONT_BYTES = 16,
 };
 
 struct store_name store_replica_name(const struct store_replica *replica)
@@ -115,6 +118,11 @@ size_t store_partition_pack(const struct store_meta *meta, uint8_t *out)
         put_u64(at, partition->members[i].replica);
         put_u64(at + 8, partition->members[i].node);
     }
+    if (meta->states.has_history) {
+        put_u64(at, meta->states.front_count);
+        put_u64(at + 8, meta->states.front_digest);
+        at += PARTITION_FRONT_BYTES;
+    }
     return (size_t)(at - out);
 }
 
@@ -123,8 +131,9 @@ int store_partition_unpack(struct span packed, struct store_meta *meta, struct e
     struct store_partition *out = &meta->partition;
     const uint8_t *at = packed.data;
     uint32_t count = packed.size >= PARTITION_HEAD_BYTES ? get_u32(at + 12) : UINT32_MAX;
-    if (count > LIMIT_REPLICAS ||
-        packed.size != PARTITION_HEAD_BYTES + count * PARTITION_MEMBER_BYTES) {
+    size_t size = PARTITION_HEAD_BYTES + (size_t)count * PARTITION_MEMBER_BYTES;
+    bool has_history = packed.size == size + PARTITION_FRONT_BYTES;
+    if (count > LIMIT_REPLICAS || (packed.size != size && !has_history)) {
         return err_set(err, ERR_CORRUPT, "the replica's partition record is malformed");
     }
     out->prefix = get_u64(at);
@@ -132,7 +141,11 @@ int store_partition_unpack(struct span packed, struct store_meta *meta, struct e
     out->member_count = count;
     out->members_from = get_u64(at + 16);
     out->version_base = get_u64(at + 24);
-    meta->states = (struct store_states){ get_u64(at + 32), get_u64(at + 40) };
+    meta->states = (struct store_states){ .count = get_u64(at + 32),
+                                          .digest = get_u64(at + 40),
+                                          .front_count = has_history ? get_u64(at + size) : 0,
+                                          .front_digest = has_history ? get_u64(at + size + 8) : 0,
+                                          .has_history = has_history };
     at += PARTITION_HEAD_BYTES;
     for (uint32_t i = 0; i < count; i++, at += PARTITION_MEMBER_BYTES) {
         out->members[i] = (struct store_member){ get_u64(at), get_u64(at + 8) };

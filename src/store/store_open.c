@@ -396,6 +396,9 @@ static int load_state(struct store_replica *replica, MDB_txn *txn, struct err *e
     rc = rc == 0 ? store_state_load(txn, replica->store->state, &name, replica->txns,
                                     replica->expiries, err)
                  : rc;
+    rc = rc == 0 ? store_history_load(txn, replica->store->state, &name, &replica->states,
+                                      &replica->history, err)
+                 : rc;
     replica->has_locks = replica->txns->lock_count > 0;
     return rc;
 }
@@ -467,6 +470,7 @@ void store_replica_free(struct store_replica *replica)
     mem_free(replica->txns);
     expiry_table_fini(replica->expiries);
     mem_free(replica->expiries);
+    mem_free(replica->history);
     buf_fini(&replica->frozen_sessions);
     mem_free(replica);
 }

@@ -16,6 +16,7 @@
  *   store_txn.c       transactions: many keys in one entry, and what is prepared for later
  *   store_range.c     conditions of transactions on key ranges
  *   store_notes.c     forwarding notes of renamed files and directories
+ *   store_history*.c  old versions of keys (store_history_private.h)
  *   store_expiry.c    keys that end, and fences
  *   store_directories.c   which replicas may have keys below which folder
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
@@ -100,9 +101,10 @@
 enum {
     META_KEY_BYTES = 13,
     META_VALUE_BYTES = 80, /* and from format 3 on the partition */
-    PARTITION_BYTES_MAX = 48 + 16 * LIMIT_REPLICAS,
+    PARTITION_BYTES_MAX = 64 + 16 * LIMIT_REPLICAS,
     SESSION_KEY_PREFIX_BYTES = 16,
     SESSION_KEY_BYTES = SESSION_KEY_PREFIX_BYTES + SESSION_ID_BYTES,
+    STATE_SMALL_VALUE_BYTES = 8,  /* see store_state_add */
     RECORD_BYTES_MIN = 24,        /* what store_record_digest needs of a record */
     STORE_NAME_BYTES = 48,        /* of a replica's database, with the zero */
     STORE_RETRY_US = 1000 * 1000, /* how long what found no room waits before it is tried again */
@@ -120,6 +122,10 @@ struct store_name {
 /* All entries of a replica's state: a sum over them, so that a change can keep it. */
 struct store_states {
     uint64_t count, digest;
+    /* The same over the kinds below STORE_STATE_BULK. They are stored only with has_history, and
+     * then let a node start without reading the other kinds. */
+    uint64_t front_count, front_digest;
+    bool has_history; /* the replica has a history table */
 };
 
 /* A replica's meta record, unpacked. */
@@ -178,6 +184,7 @@ struct store_replica {
     bool is_damaged, is_stopped, is_told; /* store_damage.c */
     bool has_attributes;                  /* a record with attributes was ever made */
     bool has_locks;                       /* txns->lock_count is not 0: at hand for every write */
+    struct history_table *history;        /* NULL: it never had a policy */
     uint64_t frozen_applied, frozen_time, frozen_blind;
     int64_t frozen_keys;
     bool frozen_has_attributes;
@@ -406,6 +413,15 @@ int store_read_failed(struct store_replica *replica, int rc, bool is_stopped, st
 
 /* What LMDB holds of a key, packed. ERR_NOT_FOUND. */
 int store_find_flushed(struct store_replica *replica, struct span key, struct span *bytes, struct err *err);
+/* store_get, but the record keeps its commit time (see record_show). */
+int store_get_undated(struct store_replica *replica, struct span key, struct record *out,
+                      struct err *err);
+/* Returns memory that lasts until the end of the turn, or NULL if there is none. */
+uint8_t *store_lend(struct store *store, size_t size);
+/* Drops a blob, which may be NULL, once nobody can have borrowed from it (I4). It needs room, which
+ * store_retire_reserve makes; that returns false if out of memory. */
+void store_retire(struct store *store, struct blob *blob);
+bool store_retire_reserve(struct store *store, size_t count);
 /* store_get for applying: where the record is damaged the next state isn't known, so the replica stops. */
 int store_get_to_apply(struct store_replica *replica, struct span key, struct record *out, struct err *err);
 
@@ -433,11 +449,23 @@ struct store_planned {
     struct blob *note;    /* of chunks to be freed; owned until then; NULL: there are none */
     struct span upload;   /* the one that ends with this, as it stands in the state: borrowed; empty: none */
     uint8_t upload_id[REFERENCE_UPLOAD_BYTES];
+    bool had_arrival, has_arrival; /* HISTORY_ARRIVAL of the key, before and after */
+    struct history_planned *history; /* owned; NULL: the key is not kept */
+};
+
+/* The commit to which planned writes belong. */
+struct store_commit {
+    const struct command *command; /* has its time, date and author */
+    uint32_t home;                 /* the group that decided it */
+    struct span items;             /* of a transaction's part that has forwarding notes */
 };
 bool store_owns_key(const struct store_replica *replica, struct span key);
 /* Looks, and (is_write) makes what is to be written. Changes nothing. ERR_NO_MEMORY, ERR_CORRUPT, ERR_IO. */
 int store_plan(struct store_replica *replica, uint64_t index, const struct command *command, bool is_write, struct store_planned *out,
                struct err *err);
+/* Plans what the writes do to large values and history. Changes nothing. It may set a status. */
+int store_plan_effects(struct store_replica *replica, const struct store_commit *commit,
+                       struct store_planned *planned, size_t count, struct err *err);
 /* Room for all of them, and for as many changes of state, with values of state_bytes together, that are made at once before they are installed.
  * False: there is no memory. */
 bool store_plan_reserve(struct store_replica *replica, const struct store_planned *planned, size_t count, size_t state_count, size_t state_bytes);
@@ -484,6 +512,42 @@ int store_cursor_open_below(struct store_replica *replica, const struct overlay 
 /* Leaves out the keys that stand there. It must last as long as the cursor. */
 void store_cursor_hide(struct store_cursor *cursor, const struct expiry_table *hidden);
 
+/* Makes a new cursor read the past, and the owner of `past`. store_past_next then reads its present
+ * records with store_cursor_next_present; they keep their commit times. */
+struct past_cursor;
+void store_cursor_set_past(struct store_cursor *cursor, struct past_cursor *past);
+struct past_cursor *store_cursor_past(const struct store_cursor *cursor);
+int store_cursor_next_present(struct store_cursor *cursor, struct span *key, struct record *record,
+                              struct err *err);
+
+/* --- store_history.c, store_history_read.c */
+
+/* Saves the record of a kept key before its planned write; version 0: absent. Returns false if out
+ * of memory. */
+bool store_history_begin(struct store_replica *replica, struct store_planned *planned,
+                         const struct record *old);
+/* The part of store_plan_effects for history. */
+int store_history_plan(struct store_replica *replica, const struct store_commit *commit,
+                       struct store_planned *planned, size_t count, struct err *err);
+/* Returns how many entries of state the write changes, and adds the size of their values. */
+size_t store_history_changes(const struct history_planned *history, size_t *value_bytes);
+void store_history_install(struct store_replica *replica, struct store_planned *planned);
+void store_history_fini(struct history_planned *history);
+/* COMMAND_HISTORY. */
+int store_history_apply(struct store_replica *replica, uint64_t index,
+                        const struct command *command, struct store_result *result,
+                        struct err *err);
+/* Writes the table to the active generation if it has changed. Returns false if out of memory. */
+bool store_history_freeze(struct store_replica *replica);
+/* Reads the table into *out, if the states say that there is one. Free it with mem_free. */
+int store_history_load(MDB_txn *txn, MDB_dbi state, const struct store_name *name,
+                       const struct store_states *states, struct history_table **out,
+                       struct err *err);
+uint64_t store_history_digest(const struct store_replica *replica);
+int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool keys_only,
+                    struct span *key, struct record *record, struct err *err);
+void store_past_close(struct past_cursor *past);
+
 /* --- store_txn.c */
 
 /* A command from COMMAND_TXN on, after its session let it pass. As apply_command in store.c. */
@@ -509,6 +573,30 @@ int store_large_apply(struct store_replica *replica, uint64_t index, const struc
 int store_large_plan(struct store_replica *replica, struct store_planned *planned, size_t count, struct err *err);
 /* After that; can't fail. */
 void store_large_install(struct store_replica *replica, struct store_planned *planned);
+/* Returns the size of the chunks of a reference that `new` does not share. */
+uint64_t store_large_replaced_bytes(const struct record *old, const struct record *new);
+
+/* Ranges of chunks, in the order in which they are added. */
+struct chunk_ranges {
+    struct buf packed;
+    struct mem_gate *gate;
+    bool is_starved;
+};
+void store_large_add_range(struct chunk_ranges *ranges, const uint8_t *upload, uint32_t first,
+                           uint32_t count);
+/* What a note is stored under. */
+struct note_name {
+    uint64_t index;  /* of the log entry */
+    struct span key; /* whose write leaves it; empty if history does */
+    bool is_wide;
+};
+/* Builds a note, or leaves *note alone if there are no ranges, and frees the ranges. It also adds
+ * the note to replica->txns, which is harmless if the entry has to be applied again. */
+int store_large_plan_note(struct store_replica *replica, const struct note_name *name,
+                          struct chunk_ranges *freed, struct blob **note, struct err *err);
+/* Takes *note, which may be NULL. One change of state must be reserved. */
+void store_large_install_note(struct store_replica *replica, const struct note_name *name,
+                              struct blob **note);
 /* An entry of the state, when a replica is opened. False: there is no memory. */
 bool store_large_load(struct txn_table *table, struct span key);
 
@@ -617,10 +705,51 @@ int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
 /* Changes an entry whose value so far the caller knows (NULL: there was none). Can't fail after store_plan_reserve; takes the reference to the value,
  * NULL removes it. */
 void store_state_replace(struct store_replica *replica, struct span key, const struct span *old, struct blob *value);
+/* Makes room for `count` calls of the four functions below, which cannot fail. store_plan_reserve
+ * does too. Returns false if out of memory. */
+bool store_state_reserve(struct store_replica *replica, size_t count);
+/* Adds an entry that does not exist. It takes the reference to `holder`, which contains the value.
+ * Without one the value is copied; it must then fit STATE_SMALL_VALUE_BYTES, unless the key is
+ * new in the overlay and the caller has reserved its size. */
+void store_state_add(struct store_replica *replica, struct span key, struct span value,
+                     struct blob *holder);
+/* Removes an entry that exists and has this checksum. Its value stays borrowed. */
+void store_state_drop(struct store_replica *replica, struct span key, uint32_t checksum);
+/* The same for entries with an empty value. Adding one twice in a log entry adds it once. */
+void store_state_add_empty(struct store_replica *replica, struct span key);
+void store_state_remove_empty(struct store_replica *replica, struct span key);
+
+/* Searches a replica's state in key order. It sees changes made while it is open, and must be closed
+ * before the end of the turn. */
+struct state_seeker {
+    struct store_replica *replica;
+    MDB_cursor *cursor;
+    bool is_applying; /* damage stops the replica */
+};
+enum state_seek { SEEK_FROM, SEEK_AFTER, SEEK_BEFORE };
+/* An entry, borrowed until the end of the turn. */
+struct state_item {
+    struct span key, value;
+    uint32_t checksum;
+    bool is_flushed;
+};
+int store_state_seeker_open(struct store_replica *replica, bool is_applying,
+                            struct state_seeker *out, struct err *err);
+void store_state_seeker_close(struct state_seeker *seeker);
+/* Finds the nearest entry at or after, after, or before `at`, among those that share its first
+ * prefix_size bytes. It does not verify the entry. ERR_NOT_FOUND (without text), ERR_CORRUPT. */
+int store_state_seek(struct state_seeker *seeker, struct span at, size_t prefix_size,
+                     enum state_seek how, struct state_item *out, struct err *err);
+int store_state_verify_item(struct state_seeker *seeker, const struct state_item *item,
+                            struct err *err);
+/* Marks the replica as damaged, and returns ERR_CORRUPT. */
+int store_state_damaged(struct state_seeker *seeker, const char *what, struct err *err);
+
 /* A walk over all that LMDB has of a replica's state; but for the first two zeroed at the beginning. */
 struct store_state_walk {
     MDB_dbi dbi;
-    /* Else those of large values are only counted, by the sums that they stand with: a node's start must not hang on how many bytes it has. */
+    /* Else those of large values are only counted, by the sums that they stand with: a node's start must not hang on how many bytes it has.
+     * With history, the walk then ends at STORE_STATE_BULK. */
     bool reads_chunks;
     struct store_states found;
     size_t last_size; /* of the key that was seen last; 0: none */
@@ -629,9 +758,9 @@ struct store_state_walk {
 /* Goes on for about bytes_max bytes of values: 1: there is more; 0: that was all, and it is what is expected; ERR_CORRUPT, ERR_…. */
 int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn, const struct store_name *name, const struct store_states *expected, size_t bytes_max,
                           struct err *err);
-/* All of it at once. */
+/* All of it at once. Also fills in the front sums, which are not always stored. */
 int store_state_verify(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
-                       const struct store_states *expected, bool reads_chunks, struct err *err);
+                       struct store_states *expected, bool reads_chunks, struct err *err);
 
 /* --- store_scrub.c */
 

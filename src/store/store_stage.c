@@ -73,6 +73,7 @@ struct store_stage {
     struct session_table *table; /* the swap's */
     struct txn_table *txns;      /* the same */
     struct expiry_table *expiries;
+    struct history_table *history;
     struct store_identity identity;
 };
 
@@ -106,6 +107,7 @@ static void free_stage(struct store_stage *stage)
     free_table(stage->table);
     free_txns(stage->txns);
     free_expiries(stage->expiries);
+    mem_free(stage->history);
     buf_fini(&stage->position);
     mem_free(stage);
 }
@@ -544,6 +546,9 @@ static int swap(struct store_stage *stage, MDB_txn *txn)
     code = code == 0 ? store_state_load(txn, stage->state_dbi, &stage->name, stage->txns,
                                         stage->expiries, &stage->err)
                      : code;
+    code = code == 0 ? store_history_load(txn, stage->state_dbi, &stage->name, &stage->meta.states,
+                                          &stage->history, &stage->err)
+                     : code;
     if (code != 0) {
         return code;
     }
@@ -605,9 +610,11 @@ static void install_failed(struct store_stage *stage)
     free_table(stage->table);
     free_txns(stage->txns);
     free_expiries(stage->expiries);
+    mem_free(stage->history);
     stage->table = NULL;
     stage->txns = NULL;
     stage->expiries = NULL;
+    stage->history = NULL;
     LOG_WARN(store->logger, "store: cannot install replica snapshot group=%u replica=%llx: %s",
              stage->name.group, (unsigned long long)stage->name.replica, stage->err.text);
     struct store_stage told = { .done = stage->done, .ctx = stage->ctx, .err = stage->err };
@@ -676,6 +683,9 @@ static void take_over(struct store_replica *replica, struct store_stage *stage)
     replica->expiries = stage->expiries;
     stage->expiries = NULL;
     store_expiry_begin(replica);
+    mem_free(replica->history);
+    replica->history = stage->history;
+    stage->history = NULL;
     replica->stage = NULL;
     replica->is_damaged = replica->is_stopped = replica->is_told = false;
     changes_begin(replica->store->changes, replica->group, replica->applied);

@@ -31,9 +31,19 @@ static MDB_val pack_key(const struct store_name *name, struct span key, struct s
     return val_of(span_of(out->bytes, SESSION_KEY_PREFIX_BYTES + key.size));
 }
 
-static uint64_t digest_of(struct span key, uint32_t checksum)
+/* Counts an entry in (`sign` 1) or out (-1). The value of the history table is left out, because it
+ * is written at each replica's own flushes (store_history.c). */
+static void tally(struct store_states *states, struct span key, uint32_t checksum, int sign)
 {
-    return hash_key(hash_u64(checksum), key);
+    uint8_t kind = key.size > 0 ? key.data[0] : 0;
+    bool is_table = kind == STORE_STATE_HISTORY_TABLE && key.size == 1;
+    uint64_t digest = hash_key(hash_u64(is_table ? 0 : checksum), key) * (uint64_t)sign;
+    states->count += (uint64_t)sign;
+    states->digest += digest;
+    if (kind < STORE_STATE_BULK) {
+        states->front_count += (uint64_t)sign;
+        states->front_digest += digest;
+    }
 }
 
 int store_state_check(struct span key, struct span stored, struct span *value, struct err *err)
@@ -159,12 +169,10 @@ static int set(struct store_replica *replica, struct span key, const struct span
         return err_set(err, ERR_NO_MEMORY, "no memory for a replica's state");
     }
     if (rc == 0) {
-        replica->states.count--;
-        replica->states.digest -= digest_of(key, old.checksum);
+        tally(&replica->states, key, old.checksum, -1);
     }
     if (value) {
-        replica->states.count++;
-        replica->states.digest += digest_of(key, entry.checksum);
+        tally(&replica->states, key, entry.checksum, 1);
     }
     struct overlay_node *node =
         place.node ? place.node : overlay_insert(replica->state, &place, key, entry.value.size);
@@ -197,14 +205,12 @@ void store_state_replace(struct store_replica *replica, struct span key, const s
     struct overlay_place place;
     struct overlay_entry entry = { .is_deleted = !value, .blob = value };
     if (old) {
-        replica->states.count--;
-        replica->states.digest -= digest_of(key, record_content_checksum(key, *old));
+        tally(&replica->states, key, record_content_checksum(key, *old), -1);
     }
     if (value) {
         entry.value = blob_span(value);
         entry.checksum = record_content_checksum(key, entry.value);
-        replica->states.count++;
-        replica->states.digest += digest_of(key, entry.checksum);
+        tally(&replica->states, key, entry.checksum, 1);
     }
     overlay_seek(replica->state, key, &place);
     struct overlay_node *node =
@@ -213,35 +219,76 @@ void store_state_replace(struct store_replica *replica, struct span key, const s
     store_raise_level(replica->store, LEVEL_STATE);
 }
 
-/* Removes an entry. The caller has reserved the memory. */
-static void remove_one(struct store_replica *replica, struct span key, uint32_t checksum)
+bool store_state_reserve(struct store_replica *replica, size_t count)
 {
-    struct overlay_place place;
-    overlay_seek(replica->state, key, &place);
-    struct overlay_node *node =
-        place.node ? place.node : overlay_insert(replica->state, &place, key, 0);
-    blob_unref(overlay_set(replica->state, node, &(struct overlay_entry){ .is_deleted = true },
-                           &(struct attributes){ 0 }));
-    replica->states.count--;
-    replica->states.digest -= digest_of(key, checksum);
+    struct store *store = replica->store;
+    size_t pieces = 0;
+    replica->state = replica->state ? replica->state : overlay_new(store->active);
+    if (!replica->state || !store_retire_reserve(store, count)) {
+        return false;
+    }
+    size_t bytes = overlay_room_for_many(replica->state, count,
+                                         count * (STORE_STATE_KEY_BYTES + STATE_SMALL_VALUE_BYTES), &pieces);
+    return generation_reserve(store->active, bytes, pieces);
 }
 
-/* Adds an entry with an empty value, unless the same key was just added. The caller has reserved
- * the memory. */
-static void add_one(struct store_replica *replica, struct span key)
+/* Returns the blob that the key had in the overlay, or NULL. */
+static struct blob *write_entry(struct store_replica *replica, const struct overlay_place *place,
+                                struct span key, const struct overlay_entry *entry)
 {
-    struct span nothing = { 0 };
-    struct overlay_entry entry = { .checksum = record_content_checksum(key, nothing) };
+    static const struct attributes none;
+    size_t room = entry->blob || entry->value.size < STATE_SMALL_VALUE_BYTES ? STATE_SMALL_VALUE_BYTES
+                                                                       : entry->value.size;
+    struct overlay_node *node =
+        place->node ? place->node : overlay_insert(replica->state, place, key, room);
+    return overlay_set(replica->state, node, entry, &none);
+}
+
+static void add_at(struct store_replica *replica, const struct overlay_place *place,
+                   struct span key, struct span value, struct blob *holder)
+{
+    struct overlay_entry entry = { .blob = holder,
+                                   .value = value,
+                                   .checksum = record_content_checksum(key, value) };
+    CHECK(!place->node || overlay_entry(place->node)->is_deleted);
+    write_entry(replica, place, key, &entry);
+    tally(&replica->states, key, entry.checksum, 1);
+}
+
+void store_state_add(struct store_replica *replica, struct span key, struct span value,
+                     struct blob *holder)
+{
     struct overlay_place place;
     overlay_seek(replica->state, key, &place);
-    if (place.node && !overlay_entry(place.node)->is_deleted) {
-        return;
+    add_at(replica, &place, key, value, holder);
+}
+
+void store_state_add_empty(struct store_replica *replica, struct span key)
+{
+    struct overlay_place place;
+    overlay_seek(replica->state, key, &place);
+    if (!place.node || overlay_entry(place.node)->is_deleted) {
+        add_at(replica, &place, key, span_of(NULL, 0), NULL);
     }
-    struct overlay_node *node =
-        place.node ? place.node : overlay_insert(replica->state, &place, key, 0);
-    blob_unref(overlay_set(replica->state, node, &entry, &(struct attributes){ 0 }));
-    replica->states.count++;
-    replica->states.digest += digest_of(key, entry.checksum);
+}
+
+/* Returns the blob that the entry had in the overlay, or NULL. */
+static struct blob *remove_one(struct store_replica *replica, struct span key, uint32_t checksum)
+{
+    struct overlay_place place;
+    overlay_seek(replica->state, key, &place);
+    tally(&replica->states, key, checksum, -1);
+    return write_entry(replica, &place, key, &(struct overlay_entry){ .is_deleted = true });
+}
+
+void store_state_drop(struct store_replica *replica, struct span key, uint32_t checksum)
+{
+    store_retire(replica->store, remove_one(replica, key, checksum));
+}
+
+void store_state_remove_empty(struct store_replica *replica, struct span key)
+{
+    store_state_drop(replica, key, record_content_checksum(key, span_of(NULL, 0)));
 }
 
 int store_state_exchange(struct store_replica *replica, const struct span *gone, size_t gone_count,
@@ -260,7 +307,7 @@ int store_state_exchange(struct store_replica *replica, const struct span *gone,
             is_there[i - gone_count] = rc == 0;
             rc = rc == ERR_NOT_FOUND ? 0 : rc;
         }
-        bytes += key.size;
+        bytes += key.size + STATE_SMALL_VALUE_BYTES;
     }
     bool has_room =
         rc != 0 ||
@@ -268,11 +315,11 @@ int store_state_exchange(struct store_replica *replica, const struct span *gone,
          generation_reserve(replica->store->active,
                             overlay_room_for_many(replica->state, count, bytes, &pieces), pieces));
     for (size_t i = 0; i < gone_count && has_room && rc == 0; i++) {
-        remove_one(replica, gone[i], found[i].checksum);
+        blob_unref(remove_one(replica, gone[i], found[i].checksum));
     }
     for (size_t i = 0; i < added_count && has_room && rc == 0; i++) {
         if (!is_there[i]) {
-            add_one(replica, added[i]);
+            store_state_add_empty(replica, added[i]);
         }
     }
     mem_free(is_there);
@@ -286,32 +333,220 @@ int store_state_remove(struct store_replica *replica, const struct span *keys, s
     return store_state_exchange(replica, keys, count, NULL, 0, err);
 }
 
+/* --- Searching in order */
+
+int store_state_seeker_open(struct store_replica *replica, bool is_applying,
+                            struct state_seeker *out, struct err *err)
+{
+    struct store *store = replica->store;
+    int rc = store_refuse_stopped(replica, err);
+    rc = rc == 0 ? store_reader_begin(store, err) : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    *out = (struct state_seeker){ .replica = replica, .is_applying = is_applying };
+    rc = mdb_cursor_open(store->reader, store->state, &out->cursor);
+    if (rc != 0) {
+        return store_lmdb_error(err, rc, "searching a replica's state");
+    }
+    store->cursors++;
+    store->has_lent = true;
+    return 0;
+}
+
+void store_state_seeker_close(struct state_seeker *seeker)
+{
+    CHECK(seeker->replica->store->cursors > 0);
+    seeker->replica->store->cursors--;
+    mdb_cursor_close(seeker->cursor);
+}
+
+int store_state_damaged(struct state_seeker *seeker, const char *what, struct err *err)
+{
+    err_set(err, ERR_CORRUPT, "state of a replica: %s", what);
+    return store_read_failed(seeker->replica, ERR_CORRUPT, seeker->is_applying, err);
+}
+
+int store_state_verify_item(struct state_seeker *seeker, const struct state_item *item,
+                            struct err *err)
+{
+    return !item->is_flushed || item->checksum == record_content_checksum(item->key, item->value)
+               ? 0
+               : store_state_damaged(seeker, "checksum does not match", err);
+}
+
+enum { OVERLAYS = 2 };
+
+/* The next entry of each source: the active generation, the frozen one, and LMDB. */
+struct search {
+    struct state_seeker *seeker;
+    struct span prefix;
+    bool reverse;
+    const struct overlay_node *nodes[OVERLAYS]; /* NULL: at the end */
+    struct state_item flushed;                  /* an empty key: at the end */
+    struct state_key packed;
+};
+
+static const struct overlay_node *seek_overlay(const struct overlay *overlay, struct span at,
+                                               enum state_seek how)
+{
+    if (how == SEEK_BEFORE) {
+        return overlay_before(overlay, at);
+    }
+    const struct overlay_node *node = overlay_at_or_after(overlay, at);
+    return how == SEEK_AFTER && node && span_equal(overlay_key(node), at) ? overlay_next(node)
+                                                                          : node;
+}
+
+/* Takes what LMDB has answered as search->flushed. */
+static int take_flushed(struct search *search, int rc, MDB_val key, MDB_val value, struct err *err)
+{
+    struct store_replica *replica = search->seeker->replica;
+    search->flushed.key = span_of(NULL, 0);
+    if (rc == MDB_NOTFOUND) {
+        return 0;
+    }
+    rc = rc == 0 ? store_map_check(&replica->store->map, key, err)
+                 : store_lmdb_error(err, rc, "searching a replica's state");
+    if (rc != 0) {
+        return store_read_failed(replica, rc, true, err);
+    }
+    struct span prefix = span_of(search->packed.bytes, SESSION_KEY_PREFIX_BYTES + search->prefix.size);
+    if (!span_has_prefix(span_of_val(key), prefix)) {
+        return 0;
+    }
+    if (store_map_check(&replica->store->map, value, err) != 0 ||
+        value.mv_size < STATE_HEAD_BYTES || key.mv_size > sizeof search->packed.bytes) {
+        return store_state_damaged(search->seeker, "an LMDB page is damaged", err);
+    }
+    search->flushed = (struct state_item){
+        .key = span_of((uint8_t *)key.mv_data + SESSION_KEY_PREFIX_BYTES,
+                       key.mv_size - SESSION_KEY_PREFIX_BYTES),
+        .value = span_of((uint8_t *)value.mv_data + STATE_HEAD_BYTES,
+                         value.mv_size - STATE_HEAD_BYTES),
+        .checksum = get_u32(value.mv_data),
+        .is_flushed = true,
+    };
+    return 0;
+}
+
+static int seek_flushed(struct search *search, struct span at, enum state_seek how, struct err *err)
+{
+    MDB_cursor *cursor = search->seeker->cursor;
+    struct store_name name = store_replica_name(search->seeker->replica);
+    MDB_val wanted = pack_key(&name, at, &search->packed), key = wanted, value = { 0 };
+    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
+    if (how == SEEK_BEFORE && (rc == 0 || rc == MDB_NOTFOUND)) {
+        rc = mdb_cursor_get(cursor, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
+    } else if (how == SEEK_AFTER && rc == 0 && span_equal(span_of_val(key), span_of_val(wanted))) {
+        rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+    }
+    return take_flushed(search, rc, key, value, err);
+}
+
+static bool is_nearer(const struct search *search, struct span key, struct span other)
+{
+    int order = span_compare(key, other);
+    return search->reverse ? order > 0 : order < 0;
+}
+
+/* Returns the node that comes next, or NULL if LMDB's entry does or all sources have ended. */
+static const struct overlay_node *nearest_node(const struct search *search)
+{
+    const struct overlay_node *nearest = NULL;
+    for (int i = 0; i < OVERLAYS; i++) {
+        const struct overlay_node *node = search->nodes[i];
+        if (node && span_has_prefix(overlay_key(node), search->prefix) &&
+            (!nearest || is_nearer(search, overlay_key(node), overlay_key(nearest)))) {
+            nearest = node;
+        }
+    }
+    struct span flushed = search->flushed.key;
+    return nearest && flushed.size > 0 && is_nearer(search, flushed, overlay_key(nearest)) ? NULL
+                                                                                           : nearest;
+}
+
+/* Moves all sources past a removed key. */
+static int pass_key(struct search *search, struct span key, struct err *err)
+{
+    for (int i = 0; i < OVERLAYS; i++) {
+        const struct overlay_node *node = search->nodes[i];
+        if (node && span_equal(overlay_key(node), key)) {
+            search->nodes[i] = search->reverse ? overlay_previous(node) : overlay_next(node);
+        }
+    }
+    if (!span_equal(search->flushed.key, key)) {
+        return 0;
+    }
+    MDB_val next = { 0 }, value = { 0 };
+    int rc =
+        mdb_cursor_get(search->seeker->cursor, &next, &value, search->reverse ? MDB_PREV : MDB_NEXT);
+    return take_flushed(search, rc, next, value, err);
+}
+
+int store_state_seek(struct state_seeker *seeker, struct span at, size_t prefix_size,
+                     enum state_seek how, struct state_item *out, struct err *err)
+{
+    CHECK(prefix_size > 0 && prefix_size <= at.size && at.size <= STORE_STATE_KEY_BYTES);
+    struct search search;
+    search.seeker = seeker;
+    search.prefix = span_of(at.data, prefix_size);
+    search.reverse = how == SEEK_BEFORE;
+    search.nodes[0] = seek_overlay(seeker->replica->state, at, how);
+    search.nodes[1] = seek_overlay(seeker->replica->frozen_state, at, how);
+    seeker->replica->store->stats.state_reads++;
+    int rc = seek_flushed(&search, at, how, err);
+    while (rc == 0) {
+        const struct overlay_node *node = nearest_node(&search);
+        if (!node) {
+            *out = search.flushed;
+            return search.flushed.key.size > 0 ? 0 : ERR_NOT_FOUND;
+        }
+        const struct overlay_entry *entry = overlay_entry(node);
+        if (!entry->is_deleted) {
+            *out = (struct state_item){ overlay_key(node), entry->value, entry->checksum, false };
+            return 0;
+        }
+        rc = pass_key(&search, overlay_key(node), err);
+    }
+    return rc;
+}
+
 /* --- In LMDB */
 
+static int write_node(MDB_cursor *cursor, const struct store_name *name,
+                      const struct overlay_node *node)
+{
+    const struct overlay_entry *entry = overlay_entry(node);
+    struct state_key packed;
+    MDB_val key = pack_key(name, overlay_key(node), &packed),
+            value = { STATE_HEAD_BYTES + entry->value.size, NULL };
+    if (entry->is_deleted) {
+        int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET);
+        /* It is not found if it was created and deleted since the last flush. */
+        return rc == 0 ? mdb_cursor_del(cursor, 0) : rc == MDB_NOTFOUND ? 0 : rc;
+    }
+    int rc = mdb_cursor_put(cursor, &key, &value, MDB_RESERVE);
+    if (rc == 0) {
+        put_u32(value.mv_data, entry->checksum);
+    }
+    if (rc == 0 && entry->value.size > 0) {
+        memcpy((uint8_t *)value.mv_data + STATE_HEAD_BYTES, entry->value.data, entry->value.size);
+    }
+    return rc;
+}
+
+/* One cursor serves all keys, so that neighbours need no search from the root. */
 int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
                       const struct overlay *overlay)
 {
-    int rc = 0;
-    for (const struct overlay_node *node = overlay_first(overlay); node && rc == 0;
-         node = overlay_next(node)) {
-        const struct overlay_entry *entry = overlay_entry(node);
-        struct state_key packed;
-        MDB_val key = pack_key(name, overlay_key(node), &packed),
-                value = { STATE_HEAD_BYTES + entry->value.size, NULL };
-        if (entry->is_deleted) {
-            rc = mdb_del(txn, dbi, &key, NULL);
-            rc = rc == MDB_NOTFOUND ? 0 : rc; /* created and deleted since the last flush */
-            continue;
-        }
-        rc = mdb_put(txn, dbi, &key, &value, MDB_RESERVE);
-        if (rc == 0) {
-            put_u32(value.mv_data, entry->checksum);
-        }
-        if (rc == 0 && entry->value.size > 0) {
-            memcpy((uint8_t *)value.mv_data + STATE_HEAD_BYTES, entry->value.data,
-                   entry->value.size);
-        }
+    const struct overlay_node *node = overlay_first(overlay);
+    MDB_cursor *cursor = NULL;
+    int rc = node ? mdb_cursor_open(txn, dbi, &cursor) : 0;
+    for (; node && rc == 0; node = overlay_next(node)) {
+        rc = write_node(cursor, name, node);
     }
+    mdb_cursor_close(cursor);
     return rc;
 }
 
@@ -332,11 +567,33 @@ static int64_t walk_entry(struct store_state_walk *walk, struct span key, MDB_va
     if (code != 0) {
         return code;
     }
-    walk->found.count++;
-    walk->found.digest += digest_of(rest, get_u32(value.mv_data));
+    tally(&walk->found, rest, get_u32(value.mv_data), 1);
     walk->last_size = key.size;
     memcpy(walk->last, key.data, key.size);
     return is_read ? (int64_t)value.mv_size : 0;
+}
+
+static bool is_walked(MDB_val key, struct span prefix, bool skips_bulk)
+{
+    return span_has_prefix(span_of_val(key), prefix) &&
+           !(skips_bulk && key.mv_size > prefix.size &&
+             ((const uint8_t *)key.mv_data)[prefix.size] >= STORE_STATE_BULK);
+}
+
+static int compare_sums(const struct store_states *found, const struct store_states *expected,
+                        bool skips_bulk, struct err *err)
+{
+    bool is_front_right = !expected->has_history || (found->front_count == expected->front_count &&
+                                                     found->front_digest == expected->front_digest);
+    if (is_front_right &&
+        (skips_bulk || (found->count == expected->count && found->digest == expected->digest))) {
+        return 0;
+    }
+    return err_set(err, ERR_CORRUPT,
+                   "state of a replica: count or digest does not match (found %llu entries, "
+                   "expected %llu)",
+                   (unsigned long long)found->count,
+                   (unsigned long long)(skips_bulk ? expected->front_count : expected->count));
 }
 
 int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
@@ -355,11 +612,12 @@ int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
     MDB_val key = val_of(last.size > 0 ? last : prefix), value;
     size_t bytes = 0;
     int64_t read = 0;
+    bool skips_bulk = !walk->reads_chunks && expected->has_history;
     rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
     if (rc == 0 && last.size > 0 && span_equal(span_of_val(key), last)) {
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
     }
-    while (rc == 0 && bytes < bytes_max && span_has_prefix(span_of_val(key), prefix)) {
+    while (rc == 0 && bytes < bytes_max && is_walked(key, prefix, skips_bulk)) {
         read = walk_entry(walk, span_of_val(key), value, err);
         if (read < 0) {
             break;
@@ -367,7 +625,7 @@ int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
         bytes += (size_t)read;
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
     }
-    bool has_more = rc == 0 && span_has_prefix(span_of_val(key), prefix);
+    bool has_more = rc == 0 && is_walked(key, prefix, skips_bulk);
     mdb_cursor_close(cursor);
     if (read < 0) {
         return (int)read;
@@ -375,21 +633,15 @@ int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
     if (rc != 0 && rc != MDB_NOTFOUND) {
         return store_lmdb_error(err, rc, "reading a replica's state");
     }
-    if (has_more) {
-        return 1;
-    }
-    const struct store_states *found = &walk->found;
-    return found->count == expected->count && found->digest == expected->digest
-               ? 0
-               : err_set(err, ERR_CORRUPT,
-                         "state of a replica: count or digest does not match (found %llu entries, "
-                         "expected %llu)",
-                         (unsigned long long)found->count, (unsigned long long)expected->count);
+    return has_more ? 1 : compare_sums(&walk->found, expected, skips_bulk, err);
 }
 
 int store_state_verify(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
-                       const struct store_states *expected, bool reads_chunks, struct err *err)
+                       struct store_states *expected, bool reads_chunks, struct err *err)
 {
     struct store_state_walk walk = { .dbi = dbi, .reads_chunks = reads_chunks };
-    return store_state_walk_step(&walk, txn, name, expected, SIZE_MAX, err);
+    int rc = store_state_walk_step(&walk, txn, name, expected, SIZE_MAX, err);
+    expected->front_count = walk.found.front_count;
+    expected->front_digest = walk.found.front_digest;
+    return rc;
 }

@@ -90,6 +90,7 @@ static int refuse_starved(struct err *err)
 struct plan {
     struct store_planned *items;
     size_t count;
+    struct span part; /* the packed items, if there are forwarding notes among them */
     struct note_plan notes;
 };
 
@@ -231,6 +232,7 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
     if (!plan->items) {
         return refuse_starved(err);
     }
+    plan->part = has_notes ? items : span_of(NULL, 0);
     for (struct span rest = items; batch_next(&rest, &item); at++) {
         if (!batch_has_record(&item)) {
             continue;
@@ -475,7 +477,8 @@ static int store_decision(struct store_replica *replica, const struct command *c
 static int decide(struct store_replica *replica, const struct command *command,
                   const struct txn_part *part, struct plan *plan, struct err *err)
 {
-    int code = store_large_plan(replica, plan->items, plan->count, err);
+    struct store_commit commit = { command, replica->group, plan->part };
+    int code = store_plan_effects(replica, &commit, plan->items, plan->count, err);
     if (code != 0) {
         return code;
     }
@@ -595,7 +598,8 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     if (ends_staged) { /* gcc 14.2 miscompiles this as a conditional expression */
         state_count += staged->pieces;
     }
-    rc = store_large_plan(replica, plan.items, plan.count, err);
+    struct store_commit commit = { command, prepared->home, plan.part };
+    rc = store_plan_effects(replica, &commit, plan.items, plan.count, err);
     if (rc != 0) {
         plan_free(&plan);
         return rc;
@@ -933,8 +937,8 @@ int store_state_load(MDB_txn *txn, MDB_dbi state, const struct store_name *name,
          rc == 0 && code == 0 && span_has_prefix(span_of_val(at), prefix);
          rc = mdb_cursor_get(cursor, &at, &stored, MDB_NEXT)) {
         struct span key = span_of((uint8_t *)at.mv_data + prefix.size, at.mv_size - prefix.size);
-        if (key.size > 0 && key.data[0] == STORE_STATE_CHUNK) {
-            break; /* the rest is large values */
+        if (key.size > 0 && key.data[0] >= STORE_STATE_BULK) {
+            break; /* the rest is history and large values */
         }
         code = store_state_check(key, span_of_val(stored), &value, err);
         code = code == 0 ? load_one(&loading, key, value, err) : code;

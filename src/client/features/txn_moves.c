@@ -11,7 +11,8 @@ static int pack_file(const struct batch_note *note, txn_moves_add *add, void *ct
     uint8_t room[BATCH_FILE_NOTE_HEAD_BYTES + LIMIT_KEY_BYTES];
     struct batch_item item = batch_note_pack(note, room);
     int status = add(ctx, &item);
-    item = batch_note_pack(&(struct batch_note){ .id = note->id, .from = note->to }, room);
+    struct batch_note arrival = { .id = note->id, .from = note->to, .source = note->from };
+    item = batch_note_pack(&arrival, room);
     return status != 0 ? status : add(ctx, &item);
 }
 
