@@ -4,7 +4,8 @@
  *            → answered → callback
  *
  * A node that can't be reached ends the question at once: who asks one node wants to know just
- * that. */
+ * that. A request for the control group's primary (ask_control) is different: any node can forward
+ * it, so it is repeated at other nodes until its deadline. */
 #include <stdio.h>
 
 #include "client/core_private.h"
@@ -24,6 +25,11 @@ struct ask {
     int status;
     struct frame frame; /* the answer, its bytes in `bytes` */
     struct buf bytes;
+    /* Only for ask_control. It owns `arg`. */
+    bool is_repeated, is_change, was_sent;
+    uint32_t attempts;
+    uint64_t avoid; /* the node of the last attempt */
+    char error[sizeof((struct core *)0)->last_error]; /* the last error, for the callback */
 };
 
 static void ask_finish(struct core *core, struct ask *ask, int status)
@@ -31,6 +37,7 @@ static void ask_finish(struct core *core, struct ask *ask, int status)
     ask->status = status;
     if (status) {
         core_set_error(core, status, core_trouble(core));
+        memcpy(ask->error, core->last_error, sizeof ask->error);
     }
     timer_clear(core, &ask->timer);
     question_withdraw(&ask->question);
@@ -38,10 +45,42 @@ static void ask_finish(struct core *core, struct ask *ask, int status)
     list_append(&core->asks_done, &ask->node);
 }
 
+static void ask_look_again(struct core *core, struct ask *ask, uint64_t after_us)
+{
+    uint64_t due_us = core->now_us + after_us;
+    timer_set(core, &ask->timer, due_us < ask->deadline_us ? due_us : ask->deadline_us);
+}
+
+static struct link *any_link(struct core *core);
+
+/* Starts the next attempt of ask_control, unless one is waiting at a node that is responsive. */
+static void ask_repeat(struct core *core, struct ask *ask)
+{
+    struct link *asked = ask->question.link;
+    ask->is_asked = core->topology != NULL;
+    ask_look_again(core, ask, CORE_HEDGE_US);
+    if (!core->topology ||
+        (asked && !link_is_late(core, asked) && link_silence_us(core, asked) < 2 * CORE_HEDGE_US)) {
+        return;
+    }
+    struct link *link = ask->avoid == 0 ? any_link(core) : route_choose(core, 0, ask->avoid);
+    if (link && link != asked) {
+        question_withdraw(&ask->question);
+        ask->avoid = link->node_id;
+        question_ask(core, &ask->question, link);
+    }
+}
+
 static void ask_timer_fired(struct core *core, struct timer *timer)
 {
-    ask_finish(core, container_of(timer, struct ask, timer),
-               core->was_reached ? ERR_TIMEOUT : ERR_CONNECT);
+    struct ask *ask = container_of(timer, struct ask, timer);
+    if (core->now_us < ask->deadline_us && ask->is_repeated) {
+        ask_repeat(core, ask);
+    } else if (ask->is_change && ask->was_sent) {
+        ask_finish(core, ask, ERR_UNKNOWN_OUTCOME);
+    } else {
+        ask_finish(core, ask, core->was_reached ? ERR_TIMEOUT : ERR_CONNECT);
+    }
 }
 
 static void ask_send(struct core *core, struct question *question, uint64_t request_id)
@@ -54,12 +93,21 @@ static void ask_send(struct core *core, struct question *question, uint64_t requ
                            .flags = ask->target[0] ? FRAME_NO_FORWARD : 0,
                            .deadline_ms = left_ms ? (uint32_t)left_ms : 1,
                            .message = buf_span(&ask->message) };
+    ask->was_sent = true;
     link_send_packed(core, question->link, &frame);
 }
 
 static int ask_answered(struct core *core, struct question *question, const struct frame *frame)
 {
     struct ask *ask = container_of(question, struct ask, question);
+    if (ask->is_repeated && (!frame || exchange_is_retryable(frame->status))) {
+        if (frame) {
+            exchange_error_info(core, NULL, frame);
+        }
+        ask_look_again(core, ask,
+                       core_backoff(core, ask->attempts++, CORE_RETRY_MIN_US, CORE_RETRY_MAX_US));
+        return 0;
+    }
     if (!frame) {
         ask_finish(core, ask, core->was_reached ? ERR_UNAVAILABLE : ERR_CONNECT);
         return 0;
@@ -130,6 +178,10 @@ static void ask_start(struct core *core, struct ask *ask)
         }
         return;
     }
+    if (ask->is_repeated) {
+        ask_repeat(core, ask);
+        return;
+    }
     if (!ask->target[0]) {
         ask_any(core, ask);
         return;
@@ -153,9 +205,10 @@ static void ask_start(struct core *core, struct ask *ask)
     }
 }
 
-/* Takes the message. */
-static int ask_begin(struct core *core, const char *node, uint16_t verb, struct buf *message,
-                     core_asked done, void *arg, uint32_t timeout_ms, uint64_t now_us, uint64_t *id)
+/* Takes the message. Returns NULL if out of memory. */
+static struct ask *ask_new(struct core *core, const char *node, uint16_t verb, struct buf *message,
+                           core_asked done, void *arg, uint32_t timeout_ms, uint64_t now_us,
+                           uint64_t *id)
 {
     if (now_us > core->now_us) {
         core->now_us = now_us;
@@ -168,7 +221,7 @@ static int ask_begin(struct core *core, const char *node, uint16_t verb, struct 
         mem_free(ask);
         buf_fini(message);
         core_set_error(core, ERR_NO_MEMORY, NULL);
-        return ERR_NO_MEMORY;
+        return NULL;
     }
     if (node) {
         memcpy(target, node, node_size);
@@ -191,6 +244,39 @@ static int ask_begin(struct core *core, const char *node, uint16_t verb, struct 
     if (!core->topology) {
         core->topology_wanted = true;
     }
+    return ask;
+}
+
+static int ask_begin(struct core *core, const char *node, uint16_t verb, struct buf *message,
+                     core_asked done, void *arg, uint32_t timeout_ms, uint64_t now_us, uint64_t *id)
+{
+    struct ask *ask = ask_new(core, node, verb, message, done, arg, timeout_ms, now_us, id);
+    if (!ask) {
+        return ERR_NO_MEMORY;
+    }
+    ask_start(core, ask);
+    return 0;
+}
+
+int ask_control(struct core *core, const struct ask_control *asked, uint64_t now_us, uint64_t *id)
+{
+    struct buf copy = { 0 };
+    void *state = mem_try_alloc(core->gate, asked->state.size);
+    if (!state || !buf_try_reserve(&copy, core->gate, asked->message.size + 1)) {
+        mem_free(state);
+        core_set_error(core, ERR_NO_MEMORY, NULL);
+        return ERR_NO_MEMORY;
+    }
+    memcpy(state, asked->state.data, asked->state.size);
+    buf_append_span(&copy, asked->message);
+    struct ask *ask =
+        ask_new(core, "", asked->verb, &copy, asked->done, state, asked->timeout_ms, now_us, id);
+    if (!ask) {
+        mem_free(state);
+        return ERR_NO_MEMORY;
+    }
+    ask->is_repeated = true;
+    ask->is_change = asked->is_change;
     ask_start(core, ask);
     return 0;
 }
@@ -281,6 +367,7 @@ static void ask_free(struct core *core, struct ask *ask)
     buf_fini(&ask->bytes);
     buf_fini(&ask->message);
     mem_free(ask->target);
+    mem_free(ask->is_repeated ? ask->arg : NULL);
     mem_free(ask);
 }
 
@@ -320,6 +407,9 @@ int ask_callbacks(struct core *core)
     }
     while ((node = list_take_first(&batch))) {
         struct ask *ask = container_of(node, struct ask, node);
+        if (ask->done && ask->status && ask->is_repeated) {
+            memcpy(core->last_error, ask->error, sizeof ask->error);
+        }
         if (ask->done) {
             ask->done(ask->arg, ask->status, ask->status ? NULL : &ask->frame);
             calls++;

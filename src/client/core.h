@@ -125,6 +125,10 @@ int core_snapshot_open(struct core *core, uint32_t timeout_ms, cairn_done done, 
 /* Leaves with the next step; nobody hears what becomes of it. */
 void core_snapshot_close(struct core *core, uint64_t snapshot, uint64_t now_us);
 
+/* As cairn_history_submit. `id`, which may be NULL, is for core_cancel and core_abandon. */
+int core_history_submit(struct core *core, const struct cairn_history_request *request,
+                        cairn_history_done done, void *arg, uint64_t now_us, uint64_t *id);
+
 /* Asks one node for a verb without key (STATUS). `node`: its name in the topology or "H:P". The
  * answer is borrowed for the callback; frame is NULL when status is not 0. */
 struct frame;

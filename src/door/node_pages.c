@@ -121,6 +121,8 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_watch VERB_none
 #define VERB_users VERB_none
 #define VERB_raise VERB_none
+#define VERB_history VERB_none
+#define VERB_history_step VERB_none
 #define VERB_fences VERB_none
 #define VERB_promise VERB_none
 #define VERB_hold VERB_none

@@ -513,6 +513,24 @@ static void expire_keys(struct node *node)
     }
 }
 
+/* History counts as too large shortly before the store is full, so that writes need not fail. */
+static void tend_history(struct node *node)
+{
+    struct counters refusals;
+    struct clock_date date = node_date(node);
+    const struct store_stats *store = store_stats(node->store);
+    node_count_refusals(node, &refusals);
+    struct history_view view = {
+        .earliest_us = date.earliest_us,
+        .latest_us = date.latest_us,
+        .has_witnesses = node->groups.topology->partitions[1].replica_count > 1,
+        .is_full = refusals.store_full || refusals.disk_full ||
+                   store->used_bytes > store->quota_bytes - store->quota_bytes / 20,
+        .flushes = store->flushes,
+    };
+    requests_tend_history(&node->requests, &view);
+}
+
 static void look_at_moves(struct node *node)
 {
     const struct counters *counters = &node->counters;
@@ -550,6 +568,9 @@ static void node_tick(struct env_timer *timer)
         look_at_disks(node);
         node_check_clocks(node);
         expire_keys(node);
+        if (node->ticks % NODE_HISTORY_TICKS == 1) {
+            tend_history(node);
+        }
         lease_grace_tick(node);
         rollback_tick(node->recall);
         if (!rollback_is_asleep(node->recall)) {

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "store/store_history.h"
 #include "wire/tls.h"
 #include "wire/tls_env.h"
 
@@ -24,6 +25,17 @@ void node_count_refusals(struct node *node, struct counters *out)
     out->store_full = store == ERR_STORE_FULL;
     out->disk_full = store == ERR_DISK_FULL || log == ERR_DISK_FULL ||
                      disk_reserve_refuses(node->reserve, REFUSED_BYTES);
+}
+
+static void count_history(const struct store_replica *store, struct counters *out)
+{
+    out->history_bytes += store_history_bytes(store);
+    while (store_history_rule(store, out->history_rules)) {
+        out->history_rules++;
+    }
+    while (store_history_hold(store, out->named_snapshots)) {
+        out->named_snapshots++;
+    }
 }
 
 void node_measure(struct node *node, struct counters *counters, struct latencies *latencies)
@@ -89,6 +101,7 @@ void node_count(void *ctx, struct counters *out)
             out->replicas_damaged += stats->damages;
             out->replicas_repaired += stats->repairs;
             out->replicas_suspect += replica_raft(node->groups.replicas[i])->is_suspect;
+            count_history(replica_store(node->groups.replicas[i]), out);
             out->replicas_in_repair += replica_is_damaged(node->groups.replicas[i]);
         }
     }

@@ -36,6 +36,7 @@ enum {
     NODE_SWEEP_TICKS = 5,        /* deadlines and parked requests: every fifth tick */
     NODE_TELL_TICKS = 10,        /* whether others lack the newest topology, or the folder does: every tenth tick */
     NODE_USERS_TICKS = 100,      /* whether there are newer users, or others lack them, should that have been missed: every second */
+    NODE_HISTORY_TICKS = 25,     /* trimming and other care of history: four times a second */
     NODE_CUT_TICKS = 10,         /* logs of groups at rest, when there is little room: every tenth tick */
     NODE_PREFER_TICKS = 20,      /* preferred primaries: every twentieth tick */
     NODE_PREFER_AT_ONCE = 16,    /* transfers begun per look */

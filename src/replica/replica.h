@@ -276,6 +276,12 @@ uint64_t replica_node_of(const struct replica *replica, uint64_t member);
 bool replica_hold(struct replica *replica);
 /* Lets it go on. True: a majority had something meanwhile, so writes waited for this. */
 bool replica_release(struct replica *replica);
+/* Stops a primary from giving times to writes, which stay queued. Afterwards the node's hybrid
+ * logical clock is at or above every time in this log. Returns false, and does nothing, unless the
+ * replica is a primary that has applied the first entry of its term. */
+bool replica_pause(struct replica *replica);
+/* Ends the pause; later writes get times above `time`. Returns whether it was paused. */
+bool replica_resume(struct replica *replica, uint64_t time);
 /* It has applied all that it has committed: all that anybody was told of. */
 bool replica_is_level(const struct replica *replica);
 

@@ -30,6 +30,7 @@ struct replica {
     bool is_damaged;    /* the store of this replica is */
     bool failed;
     bool is_held;         /* I8 */
+    bool is_paused;       /* see replica_pause */
     bool is_behind;       /* counted in *host->behind */
     uint64_t unapplied;   /* bytes proposed in this reign, not applied; part of budget->unapplied */
     struct list queued;   /* writes not proposed yet */

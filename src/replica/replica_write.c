@@ -156,7 +156,7 @@ void replica_propose_queued(struct replica *replica)
         replica_finish_all_writes(replica, &replica->queued, ERR_NOT_PRIMARY);
         return;
     }
-    if (raft->transfer_to != 0 || replica->applied < raft->noop_index ||
+    if (raft->transfer_to != 0 || replica->applied < raft->noop_index || replica->is_paused ||
         list_is_empty(&replica->queued)) {
         return; /* I3: the writes stay queued */
     }
@@ -218,6 +218,33 @@ void replica_propose_queued(struct replica *replica)
     if (!list_is_empty(&replica->queued) && !replica->is_held) {
         replica_wake(replica);
     }
+}
+
+static void hear_time(const struct replica *replica, uint64_t time)
+{
+    uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
+    hlc_hear(replica->host->hlc, time, wall_us, env_now_us(replica->host->env));
+}
+
+bool replica_pause(struct replica *replica)
+{
+    if (replica->raft.role != RAFT_LEADER || replica->applied < replica->raft.noop_index) {
+        return false;
+    }
+    hear_time(replica, store_replica_time(replica->store)); /* I3 */
+    replica->is_paused = true;
+    return true;
+}
+
+bool replica_resume(struct replica *replica, uint64_t time)
+{
+    bool was_paused = replica->is_paused;
+    hear_time(replica, time);
+    replica->is_paused = false;
+    if (!list_is_empty(&replica->queued)) {
+        replica_wake(replica);
+    }
+    return was_paused;
 }
 
 void replica_stamp(struct replica *replica, struct blob *payload)

@@ -542,6 +542,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->patient);
     list_init(&requests->waiting);
     requests->snapshots = snapshots_new(requests);
+    requests->history = history_admin_new(requests);
     requests->count_memos = count_memos_new();
     list_init(&requests->watching);
 }
@@ -567,6 +568,8 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_pin VERB_NAME_none
 #define VERB_NAME_watch VERB_NAME_none
 #define VERB_NAME_users VERB_NAME_none
+#define VERB_NAME_history VERB_NAME_none
+#define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
 #define VERB_NAME_fences VERB_NAME_none
 #define VERB_NAME_promise VERB_NAME_none
@@ -641,6 +644,8 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    history_admin_free(requests->history);
+    requests->history = NULL;
     snapshots_free(requests->snapshots);
     requests->snapshots = NULL;
     count_memos_free(requests->count_memos);

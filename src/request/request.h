@@ -125,6 +125,7 @@ struct requests {
         uint32_t group;      /* its partition; 0 for none or several */
     } slow;
     struct snapshots *snapshots;     /* snapshot.h */
+    struct history_admin *history;   /* verb_history_private.h */
     struct count_memos *count_memos; /* count_memo.h */
     struct {                         /* query_page.c */
         uint64_t operations;         /* the node's gets and writes, as of the last page */
@@ -162,6 +163,18 @@ void requests_expire(struct requests *requests, uint64_t now_us);
 /* Frees the chunks of large values that are no longer referenced (verb_large.c). Call
  * periodically. */
 void requests_free_large(struct requests *requests);
+/* What the administration of history needs to know about its node. */
+struct history_view {
+    /* Bounds on the date, as offsets from the monotonic clock (node/monitor/clock_health.h).
+     * earliest_us is 0 if it is unknown. */
+    int64_t earliest_us, latest_us;
+    bool has_witnesses; /* the bounds rest on other nodes' clocks too */
+    bool is_full;       /* the disk or the store is full, or nearly so */
+    uint64_t flushes;   /* counts the completed flushes */
+};
+/* Trims history, and on the coordinator continues unfinished changes of rules and named snapshots.
+ * Call a few times per second. */
+void requests_tend_history(struct requests *requests, const struct history_view *view);
 /* Pins the replicas for a read snapshot that is being taken. Call in each turn, after the replicas
  * have applied what they can. */
 void requests_pin(struct requests *requests);

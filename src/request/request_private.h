@@ -122,6 +122,11 @@ struct request {
     struct looking *looking;
     struct fence_listing *fence_listing;
     struct ordering *ordering;
+    union { /* by handler; verb_history_private.h */
+        struct history_request *history;
+        struct step_work *history_step;
+        struct survey *survey;
+    };
     struct shown *shown;        /* what its tickets prove (tickets.c); NULL: nothing */
     struct internal_id created; /* the internal record that it creates if it succeeds */
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
@@ -143,6 +148,7 @@ struct request_peer {
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
 };
 
+extern const struct request_verb verb_history, verb_history_step;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_promise, verb_hold, verb_look;
@@ -249,6 +255,11 @@ struct request_meta {
 };
 Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
                                    const struct record *record, struct request_meta *room);
+
+/* --- verb_history_admin.c */
+
+struct history_admin *history_admin_new(struct requests *requests);
+void history_admin_free(struct history_admin *admin); /* NULL allowed */
 
 /* --- verb_users.c */
 

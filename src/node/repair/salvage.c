@@ -22,7 +22,9 @@
  * V5 The recovery's choice of members only replaces members of an earlier epoch, never a later
  *    decision of the group. The file `salvage` is removed once the choice is durable in the log.
  * V6 No version is issued twice, although clients may hold the versions of lost writes. The first
- *    write of each partition raises its versions above those. */
+ *    write of each partition raises its versions above those.
+ * V7 Lost writes never look like an absence of changes. Before it raises its versions, each
+ *    partition marks the time since its last surviving entry as a gap in its history. */
 #include "node/repair/salvage.h"
 
 #include <stdio.h>
@@ -30,6 +32,7 @@
 #include "base/check.h"
 #include "cluster/plan.h"
 #include "node/node_private.h"
+#include "store/store_history.h"
 
 enum {
     LISTED_MAX = 8, /* the report lists at most this many partitions */
@@ -310,6 +313,17 @@ static void report_partitions(const struct salvage *salvage, bool is_gone, const
     buf_fini(&names);
 }
 
+static bool has_history(const struct salvage *salvage)
+{
+    for (size_t i = 1; i < salvage->newest->partition_count; i++) {
+        struct replica *best = (struct replica *)(uintptr_t)salvage->surveys[i].best.replica;
+        if (best && store_history_is_on(replica_store(best))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void salvage_report(const struct salvage *salvage, struct buf *out)
 {
     bool has_control = salvage->surveys[0].best.replica != NULL;
@@ -319,6 +333,13 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
         salvage, false,
         "have lost their majority: their last writes may be lost, including acknowledged ones",
         out);
+    if (has_history(salvage)) {
+        buf_printf(out, "history: the time between each partition's last write and the recovery "
+                        "cannot be read; `cairn snapshot list` marks incomplete snapshots\n");
+    }
+    if (has_history(salvage) && !has_control) {
+        buf_printf(out, "the names of the snapshots are LOST: they become recovered-NUMBER\n");
+    }
     if (!has_control && salvage->newest->has_users) {
         buf_printf(out, "the list of users is LOST: no user can connect until an administrator "
                         "creates the users again\n");
@@ -523,6 +544,19 @@ static void lift_done(struct replica_write *write, int status, const struct stor
     mem_free(lift);
 }
 
+static void lift_propose(struct node *node, struct replica *replica, uint8_t type, struct span value)
+{
+    struct command command = { .type = type,
+                               .feature_level = (uint16_t)node->groups.topology->feature_level,
+                               .value = value };
+    struct lift *lift = MEM_NEW(struct lift);
+    lift->node = node;
+    lift->write.done = lift_done;
+    lift->write.payload = command_pack(&command);
+    node->lifting++;
+    replica_write(replica, &lift->write);
+}
+
 void salvage_lift(struct node *node, struct replica *replica)
 {
     const struct topology *topology = node->groups.topology;
@@ -532,17 +566,14 @@ void salvage_lift(struct node *node, struct replica *replica)
         replica_group(replica) == 0 || !replica_is_primary(replica)) {
         return;
     }
+    if (topology->feature_level >= LEVEL_0_2) { /* V7 */
+        uint8_t room[HISTORY_STEP_BYTES_MAX];
+        struct history_step gap = { .action = HISTORY_GAP, .number = topology->versions_above };
+        lift_propose(node, replica, COMMAND_HISTORY, history_step_pack(&gap, room));
+    }
     uint8_t value[COMMAND_RAISE_BYTES];
     put_u64(value, topology->versions_above);
-    struct command command = { .type = COMMAND_RAISE,
-                               .feature_level = (uint16_t)topology->feature_level,
-                               .value = span_of(value, sizeof value) };
-    struct lift *lift = MEM_NEW(struct lift);
-    lift->node = node;
-    lift->write.done = lift_done;
-    lift->write.payload = command_pack(&command);
-    node->lifting++;
-    replica_write(replica, &lift->write);
+    lift_propose(node, replica, COMMAND_RAISE, span_of(value, sizeof value));
 }
 
 /* Retries the version raises (V6) that were refused or had to wait for the feature level. */
