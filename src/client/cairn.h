@@ -1682,8 +1682,8 @@ struct cairn_log_options {
     struct cairn_commit commit; /* instead of these: only this transaction, wherever it is kept */
     const char *by;             /* only the changes of this author; NULL: all */
     bool newest_first;
-    /* Omit the creation of an empty file if its author's next change of the key follows within a
-     * few seconds. Creating a file with O_EXCL stores such a version. */
+    /* Omit the creation of an empty file if the key's next change is an update by the same author
+     * within five seconds. Creating a file with O_EXCL stores such a version. */
     bool folds;
     /* Accept a `since` that is a named snapshot's time, even if no rule reaches back to it. Only
      * each key's first change after `since` is then certain to be reported. */
@@ -1727,7 +1727,8 @@ int cairn_log_try(struct cairn_log *log, struct cairn_log_entry *entry);
 int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), void *arg);
 void cairn_log_close(struct cairn_log *log);
 
-/* Returns the `since` that is in effect, once an entry or the end has been returned. */
+/* Returns the `since` that is in effect, once an entry or the end has been returned. If the log was
+ * opened with 0, it rises when history is trimmed while the log is read. */
 uint64_t cairn_log_since(const struct cairn_log *log);
 
 /* Returns a static name: "create", "update", "attributes", "delete" or "expire". */

@@ -237,6 +237,11 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].is_patient = question->is_patient;
         call->operations[0].is_staged = question->is_staged;
         call->operations[0].space = (uint8_t)question->space;
+        call->operations[0].group = question->group;
+        if (question->past_time != 0) {
+            call->operations[0].consistency = CORE_PAST;
+            call->operations[0].max_staleness_ms = question->past_time;
+        }
         call->done_one = done;
         call->arg = arg;
         if (id) {
@@ -609,6 +614,17 @@ static void operation_wait(struct core *core, struct operation *operation,
     operation_set_timer(core, operation);
 }
 
+size_t operation_partition(const struct core *core, const struct operation *operation)
+{
+    return operation->group != 0 ? route_find_group(core, operation->group)
+                                 : topology_locate(core->topology, operation->key);
+}
+
+static bool operation_reads_history(const struct operation *operation)
+{
+    return operation->consistency == CORE_PAST || operation->verb == CORE_LOG;
+}
+
 /* Whether the cluster must be heard before this operation is sent: where to, or at what time. */
 static bool operation_needs_word(const struct core *core, const struct operation *operation)
 {
@@ -669,10 +685,10 @@ static void operation_route(struct core *core, struct operation *operation)
         return;
     }
     if (core->topology->feature_level < LEVEL_0_2 &&
-        (operation_uses_ids(operation) || operation->consistency == CORE_PAST)) {
+        (operation_uses_ids(operation) || operation_reads_history(operation))) {
         core->topology_wanted = true; /* the level may have risen */
         snprintf(core->trouble, sizeof core->trouble, "%s",
-                 operation->consistency == CORE_PAST ? HISTORY_LEVEL_TEXT : FILE_ID_LEVEL_TEXT);
+                 operation_reads_history(operation) ? HISTORY_LEVEL_TEXT : FILE_ID_LEVEL_TEXT);
         operation_finish(core, operation, ERR_UNSUPPORTED);
         return;
     }
@@ -712,7 +728,7 @@ static void operation_route(struct core *core, struct operation *operation)
     if (core->keep && operation->number && !operation_passes_cache(core, operation)) {
         return;
     }
-    size_t partition = topology_locate(core->topology, operation->key);
+    size_t partition = operation_partition(core, operation);
     struct link *link = operation_choose(core, operation, partition);
     operation->avoid = 0;
     if (!link) {

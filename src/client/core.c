@@ -257,7 +257,7 @@ void core_close(struct core *core)
 
 /* --- The step */
 
-static void core_set_now(struct core *core, uint64_t now_us)
+void core_set_now(struct core *core, uint64_t now_us)
 {
     if (now_us > core->now_us) {
         core->now_us = now_us;

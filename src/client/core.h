@@ -74,6 +74,8 @@ void core_waits_for(struct core *core, uint64_t link, const char *what);
 void core_bytes(struct core *core, uint64_t link, struct span bytes, uint64_t now_us);
 /* The connection could not be made or is gone. The reason is for people. */
 void core_closed(struct core *core, uint64_t link, const char *reason, uint64_t now_us);
+/* Only moves the clock. */
+void core_set_now(struct core *core, uint64_t now_us);
 /* Timers, callbacks, routing, sending. Returns the number of callbacks made. */
 int core_step(struct core *core, uint64_t now_us);
 /* When core_step must be called at the latest, in the clock of now_us; 0: at once; UINT64_MAX:
@@ -191,6 +193,35 @@ void core_scan_fail(struct core_scan *scan, int status);
 /* Like core_scan_fail, and sets the last error. `detail` may be NULL. */
 void core_scan_fail_with(struct core_scan *scan, int status, const char *detail);
 void core_scan_close(struct core_scan *scan);
+
+/* --- The log of changes, and differences; see cairn.h. Close them before the core.
+ *
+ * The try functions may submit requests, whose timeouts count from the core's clock. The fail
+ * functions end with that status and forget a pending fetch. */
+
+struct core_log;
+int core_log_open(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
+                  struct core_log **out);
+/* Like core_log_open, but reports internal records only under their own keys, and scans nothing. */
+int core_log_open_raw(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
+                      struct core_log **out);
+int core_log_try(struct core_log *log, struct cairn_log_entry *entry);
+int core_log_fetch(struct core_log *log, void (*done)(void *arg, int status), void *arg,
+                   uint64_t now_us);
+/* The period that is in effect, once an entry or the end has been returned. */
+uint64_t core_log_since(const struct core_log *log);
+uint64_t core_log_until(const struct core_log *log);
+void core_log_fail(struct core_log *log, int status);
+void core_log_close(struct core_log *log);
+
+struct core_diff;
+int core_diff_open(struct core *core, const struct cairn_diff_options *options, uint64_t now_us,
+                   struct core_diff **out);
+int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry);
+int core_diff_fetch(struct core_diff *diff, void (*done)(void *arg, int status), void *arg,
+                    uint64_t now_us);
+void core_diff_fail(struct core_diff *diff, int status);
+void core_diff_close(struct core_diff *diff);
 
 /* --- Watches; see cairn.h */
 

@@ -283,6 +283,8 @@ void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign
 /* Verbs beside those of cairn.h, for txn.c. Their values: a batch, or (is_staged) what names it: number 8, then for each part group 4, pieces 4; the
  * packed message of a question for an outcome, or of one about a snapshot; of a piece the message's size 4, the message, the items. */
 enum { CORE_TXN = CAIRN_FOLLOW + 1, CORE_OUTCOME, CORE_STAGE, CORE_SNAPSHOT };
+/* Its value is a packed JournalRequest, and its result's value the packed response. */
+enum { CORE_LOG = CORE_SNAPSHOT + 1 };
 /* Set in a staged part's number of pieces if the nodes should prepare that part first. */
 #define STAGE_EARLY (1u << 31)
 
@@ -324,6 +326,7 @@ struct operation {
     uint64_t max_staleness_ms; /* or the snapshot's id, or with CORE_PAST the commit time */
     const char *claim;         /* of a write; NULL: none */
     struct cairn_commit commit; /* of a transaction that has committed */
+    uint32_t group; /* if not 0, it goes to this partition, whatever its key is */
     uint16_t retries;
     int last_status; /* of the last attempt */
     int refusal;     /* a write was refused for good while other attempts were under way */
@@ -394,6 +397,8 @@ struct core_question {
     bool is_stale_read;
     struct span key, value;
     const char *claim; /* with CORE_TXN */
+    uint32_t group;     /* with CORE_LOG */
+    uint64_t past_time; /* with CORE_LOG: at which missing tickets are read; 0: the present */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);
@@ -406,6 +411,8 @@ struct session_mark {
 };
 struct session_mark call_mark(struct core *core, uint64_t id);
 
+/* Returns the index in topology->partitions of the partition that the operation goes to. */
+size_t operation_partition(const struct core *core, const struct operation *operation);
 /* When a node must have answered, so that the answer is in time. */
 uint64_t operation_answer_due_us(const struct operation *operation);
 /* Whether to send it over this link now. Not when the node has it already and will answer, not to ever more
@@ -619,6 +626,7 @@ struct core {
     struct list watches;
     bool watches_dirty; /* the same */
     uint32_t watch_bytes; /* of a page of changes, about; 0: what nodes like */
+    uint32_t log_page_bytes; /* the same for the log of changes; only tests set it */
     uint64_t steps;
 
     struct timer **timers;

@@ -127,6 +127,7 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_promise VERB_none
 #define VERB_hold VERB_none
 #define VERB_look VERB_none
+#define VERB_log VERB_none
 #define VERB_topology VERB_kv
 #define VERB_status VERB_kv
 #define VERB_node VERB_none

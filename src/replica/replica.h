@@ -161,6 +161,9 @@ bool replica_has_durable_members(const struct replica *replica);
 
 void replica_write(struct replica *replica, struct replica_write *write);
 void replica_read(struct replica *replica, struct replica_read *read);
+/* Primary: proposes an entry that only advances the log's time, unless one is in flight. Applying
+ * it raises store_settled. A failure is not reported. */
+void replica_fence(struct replica *replica);
 /* A linearizable read at a follower. May it be tried? */
 bool replica_may_follow(const struct replica *replica);
 /* If so: as replica_read. ERR_NOT_PRIMARY: not here; not to be tried here again. */

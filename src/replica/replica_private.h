@@ -63,6 +63,7 @@ struct replica {
     uint64_t leave_asked_ms;
     struct lease_gate gate;         /* entries that don't count yet (I12), though the log */
     uint64_t written_index, written_term; /* ... is durable to here */
+    struct replica_write fence; /* see replica_fence */
     struct replica_write mark; /* the last one proposed, linked while it waits */
     uint64_t mark_since;         /* commit index at the last replica_mark */
 };

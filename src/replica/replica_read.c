@@ -72,6 +72,24 @@ void replica_read_forget(struct replica *replica, struct replica_read *read)
     list_remove(&read->link);
 }
 
+static void fence_done(struct replica_write *write, int status, const struct store_result *result)
+{
+    /* Readers that still wait ask for another one. */
+}
+
+void replica_fence(struct replica *replica)
+{
+    struct command command = { .type = COMMAND_FENCE,
+                               .feature_level = (uint16_t)replica->host->feature_level };
+    struct blob *payload = list_is_linked(&replica->fence.link)
+                               ? NULL
+                               : command_try_pack(&command, env_gate(replica->host->env, MEM_LOG));
+    if (payload) {
+        replica->fence = (struct replica_write){ .payload = payload, .done = fence_done };
+        replica_write(replica, &replica->fence);
+    }
+}
+
 bool replica_settle_round(struct replica *replica)
 {
     struct raft_effects *out = &replica->raft.out;

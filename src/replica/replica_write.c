@@ -62,6 +62,9 @@ static bool gives_up_upload(const struct blob *payload)
 static bool is_essential(const struct replica *replica, const struct replica_write *write)
 {
     uint8_t type = write->payload->data[0];
+    if (type == COMMAND_FENCE) {
+        return true; /* reads of the past wait for it */
+    }
     return type == COMMAND_DELETE || type == COMMAND_ABORT || type == COMMAND_SETTLE ||
            type == COMMAND_EXPIRE || type == COMMAND_DROP || type == COMMAND_FREED ||
            type == COMMAND_RAISE || type == COMMAND_HISTORY || gives_up_upload(write->payload) ||

@@ -119,6 +119,12 @@ static bool hold_entry(struct query_page *page, const struct scan_page_entry *en
     return true;
 }
 
+void query_page_skip(struct query_page *page, struct span key)
+{
+    page->work += RECORD_WORK;
+    page->last_key = key;
+}
+
 int query_page_add(struct query_page *page, const struct scan_page_entry *entry, struct err *err)
 {
     page->examined++;

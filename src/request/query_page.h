@@ -20,6 +20,8 @@ struct query_page *query_page_begin(struct request *request, const Cairn__V1__Sc
 bool query_page_is_full(const struct query_page *page);
 /* Counts the work of opening one more cursor. */
 void query_page_note_cursor(struct query_page *page);
+/* Passes over a key that did not exist at the time of a scan of the past. */
+void query_page_skip(struct query_page *page, struct span key);
 /* Examines an entry that has its value. Its bytes must stay valid until query_page_end. Returns 0
  * or ERR_NO_MEMORY. */
 int query_page_add(struct query_page *page, const struct scan_page_entry *entry, struct err *err);

@@ -562,6 +562,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_scan VERB_NAME_kv
 #define VERB_NAME_txn VERB_NAME_kv
 #define VERB_NAME_outcome VERB_NAME_kv
+#define VERB_NAME_log VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_step VERB_NAME_none

@@ -112,6 +112,7 @@ struct request {
     size_t operation_count, unfinished;
     struct list forwards;
     struct scan *scan;
+    struct log_reading *log;
     struct txn *txn;
     struct snapshot_opening *opening;
     struct snapshot_round *round;
@@ -148,7 +149,7 @@ struct request_peer {
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
 };
 
-extern const struct request_verb verb_history, verb_history_step;
+extern const struct request_verb verb_history, verb_history_step, verb_log;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_promise, verb_hold, verb_look;

@@ -23,12 +23,15 @@
  *
  * Keys whose end has come (store.h) are waited for in the same way, until they are removed; stale reads, which wait for nobody, take them for removed.
  *
+ * A read of the past takes the linearizable way, but waits only as past_read.h says.
+ *
  * Here: what an operation goes through. verb_kv_take.c takes requests apart, verb_kv_forward.c asks other
  * nodes and hears them, verb_kv_answer.c reads what may be read, judges it and answers, and
  * verb_kv_follow.c reads forwarding notes. */
 #include <stdio.h>
 
 #include "base/check.h"
+#include "request/past_read.h"
 #include "request/verb_kv_private.h"
 #include "store/store_range.h"
 
@@ -58,6 +61,10 @@ static bool waits_for_end(const struct operation *operation)
 
 bool kv_waits_for_lock(const struct operation *operation)
 {
+    if (kv_is_past_read(operation)) {
+        struct replica *replica = groups_find(operation->request->host->groups, operation->group);
+        return replica && !past_is_key_final(replica, operation->max_staleness_ms, operation->key);
+    }
     if (!kv_is_snapshot_read(operation)) {
         return is_locked(operation) || waits_for_end(operation);
     }
@@ -360,7 +367,9 @@ static void kv_expire(struct request *request)
         case OPERATION_READABLE:
             if (kv_waits_for_lock(operation)) {
                 operation->status = ERR_UNAVAILABLE;
-                operation->text = is_locked(operation) ? err_info(ERR_LOCKED)->text : ended_text;
+                operation->text = kv_is_past_read(operation) ? past_waiting_text
+                                  : is_locked(operation)     ? err_info(ERR_LOCKED)->text
+                                                             : ended_text;
                 operation->state = OPERATION_DONE;
             }
             continue;

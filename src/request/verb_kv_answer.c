@@ -1,8 +1,10 @@
 /* Requests on keys when nothing is open any more: what may be read is read, who read alone is judged, then all is answered at once
  * (verb_kv.c). */
 #include "base/name.h"
+#include "request/past_read.h"
 #include "request/tickets.h"
 #include "request/verb_kv_private.h"
+#include "store/store_history.h"
 
 /* --- Reading */
 
@@ -29,6 +31,11 @@ static int read_store(struct operation *operation, struct replica *replica, stru
     }
     if (kv_is_follow(operation)) {
         return kv_follow_read(operation, store, err);
+    }
+    if (kv_is_past_read(operation)) {
+        bool wants_value = operation->kind == CAIRN__V1__OPERATION__KIND__GET;
+        return store_history_get(store, operation->key, operation->max_staleness_ms, wants_value,
+                                 &operation->record, err);
     }
     if (kv_is_stale_read(operation) &&
         store_is_due(store, operation->key, operation->request->started_us)) {
@@ -67,7 +74,7 @@ static void read_record(struct operation *operation)
     operation->was_read_here = true;
     operation->state = OPERATION_DONE;
     if (operation->status != 0 && operation->status != ERR_NOT_FOUND &&
-        operation->status != ERR_SNAPSHOT_LOST) {
+        operation->status != ERR_SNAPSHOT_LOST && !past_is_refusal(operation->status)) {
         LOG_ERROR(host->logger, "part=%u read failed: %s (%s)", operation->group, err.text,
                   err_info(operation->status)->name);
     }
@@ -151,7 +158,8 @@ static const char *text_of(const struct operation *operation)
 {
     bool fits = operation->status == ERR_UNAVAILABLE || operation->status == ERR_UNKNOWN_OUTCOME ||
                 (operation->status == ERR_NOT_PRIMARY && operation->request->is_given_up) ||
-                operation->status == ERR_VALUE_TOO_LARGE || operation->status == ERR_UNSUPPORTED;
+                operation->status == ERR_VALUE_TOO_LARGE || operation->status == ERR_UNSUPPORTED ||
+                operation->status == ERR_USAGE;
     return fits ? operation->text : NULL;
 }
 
@@ -369,8 +377,15 @@ static bool pass_locks(struct request *request)
         if (operation->state != OPERATION_READABLE || !kv_waits_for_lock(operation)) {
             continue;
         }
+        struct replica *replica = groups_find(request->host->groups, operation->group);
+        if (kv_is_past_read(operation) && replica_is_primary(replica) &&
+            past_hasten(request, replica, operation->max_staleness_ms) != 0) {
+            operation->status = ERR_USAGE;
+            operation->text = past_future_text;
+            operation->state = OPERATION_DONE;
+            continue;
+        }
         is_free = false;
-        const struct replica *replica = groups_find(request->host->groups, operation->group);
         if (!kv_is_snapshot_read(operation) &&
             (operation->is_alone || !replica_is_primary(replica))) {
             if (operation->is_alone) {

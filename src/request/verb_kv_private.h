@@ -25,10 +25,16 @@ static inline bool kv_is_snapshot_read(const struct operation *operation)
     return kv_is_read(operation) && operation->consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT;
 }
 
+/* Its commit time is in max_staleness_ms; see past_read.h. */
+static inline bool kv_is_past_read(const struct operation *operation)
+{
+    return operation->consistency == CAIRN__V1__CONSISTENCY__PAST && kv_is_read(operation);
+}
+
 static inline bool kv_is_weak_read(const struct operation *operation)
 {
-    return kv_is_read(operation) && operation->consistency != CAIRN__V1__CONSISTENCY__LINEARIZABLE &&
-           !kv_is_snapshot_read(operation);
+    return kv_is_read(operation) && (operation->consistency == CAIRN__V1__CONSISTENCY__LEASE ||
+                                     operation->consistency == CAIRN__V1__CONSISTENCY__STALE);
 }
 
 static inline bool kv_is_follow(const struct operation *operation)

@@ -3,6 +3,7 @@
 
 #include "base/file_id.h"
 #include "base/name.h"
+#include "request/past_read.h"
 #include "request/tickets.h"
 #include "base/units.h"
 #include "request/verb_kv_private.h"
@@ -202,7 +203,11 @@ static bool begin_operation(struct request *request, struct operation *operation
     int key_status = judge_key(operation->key.size);
     status = key_status != 0 ? key_status : status;
     if (status == 0 && operation->consistency > CAIRN__V1__CONSISTENCY__SNAPSHOT) {
-        status = ERR_BAD_REQUEST;
+        bool is_of_key = operation->space == CAIRN__V1__SPACE__KEYS && !operation->is_control;
+        status = kv_is_past_read(operation) && is_of_key
+                     ? past_admit(request, operation->max_staleness_ms)
+                     : ERR_BAD_REQUEST;
+        operation->text = status == ERR_UNSUPPORTED ? past_level_text : NULL;
     }
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {
         status = kv_is_read(operation) || !from ? request_judge_read(request, operation->key)

@@ -17,17 +17,25 @@
  * (count_page.h). Else the page is a usual one: the asker counts for himself.
  *
  * A query (query_page.h) runs on the merged entries, so it is never forwarded. If the client needs
- * no order and all parts are here, they are read one after another instead. */
+ * no order and all parts are here, they are read one after another instead.
+ *
+ * A scan of the past takes the linearizable way, but waits only as past_read.h says. Its cursors and
+ * forwarded pages also have the keys that were absent at its time, with version 0. They count toward
+ * the end of a page, so that many newer keys do not hold up the loop, and the client never gets
+ * them. */
 #include "base/check.h"
 #include "base/merge.h"
 #include "base/name.h"
 #include "request/count_page.h"
+#include "request/past_read.h"
 #include "request/query_page.h"
 #include "request/request_private.h"
+#include "store/store_history.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 
 enum { PAGE_BYTES_FIRST = 4000 }; /* it grows */
+enum { PAGE_ABSENT_MAX = 8192 };  /* keys that a page of the past passes over */
 
 enum part_state { PART_NEW, PART_READING, PART_READABLE, PART_FORWARDED, PART_FETCHED };
 
@@ -65,11 +73,18 @@ struct scan {
     uint64_t staleness_ms; /* of the parts read here */
     struct span next;      /* where the next keys begin that the asker may read; size 0: nowhere */
     struct query_program *program; /* NULL without a query */
+    struct span last_absent;       /* the last key that this page of the past has passed over */
 };
 
 static void scan_dispatch(struct request *request);
 static void scan_settle(struct request *request);
 static void scan_forward_lost(struct forward *forward);
+
+/* Its commit time is in max_staleness_ms. */
+static bool is_of_past(const struct scan *scan)
+{
+    return scan->asked->consistency == CAIRN__V1__CONSISTENCY__PAST;
+}
 
 /* --- Beginning */
 
@@ -82,7 +97,8 @@ static bool add_part(struct request *request, uint32_t group)
     scan->parts[scan->part_count++] = (struct scan_part){
         .request = request,
         .group = group,
-        .is_linearizable = scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE,
+        .is_linearizable = scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE ||
+                           is_of_past(scan),
     };
     return true;
 }
@@ -148,8 +164,15 @@ static void scan_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (asked->consistency > CAIRN__V1__CONSISTENCY__SNAPSHOT) {
+    if (asked->consistency > CAIRN__V1__CONSISTENCY__PAST) {
         request_fail(request, ERR_BAD_REQUEST, "unknown consistency level");
+        return;
+    }
+    int refusal = asked->consistency == CAIRN__V1__CONSISTENCY__PAST
+                      ? past_admit(request, asked->max_staleness_ms)
+                      : 0;
+    if (refusal != 0) {
+        request_fail(request, refusal, refusal == ERR_UNSUPPORTED ? past_level_text : NULL);
         return;
     }
     if (asked->from.len > LIMIT_KEY_BYTES + 1 || asked->to.len > LIMIT_KEY_BYTES + 1) {
@@ -289,7 +312,10 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
         return false;
     }
     bool is_linearizable = scan->parts[first].is_linearizable;
-    if (is_linearizable) {
+    if (is_of_past(scan)) { /* versions tell the absent keys */
+        message.meta_only = message.meta_only || message.keys_only;
+        message.keys_only = false;
+    } else if (is_linearizable) {
         message.consistency = CAIRN__V1__CONSISTENCY__LINEARIZABLE;
     }
     for (size_t i = first; i < scan->part_count; i++) {
@@ -390,7 +416,8 @@ static bool take_page(struct request *request, struct scan_source *source,
     }
     struct span rest = frame->payload;
     struct scan_page_entry entry;
-    uint8_t wanted = wanted_flags(request->scan->asked);
+    uint8_t wanted =
+        wanted_flags(request->scan->asked) | (is_of_past(request->scan) ? SCAN_PAGE_META : 0);
     while (scan_page_next(&rest, &entry)) {
         if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted) {
             return false;
@@ -418,7 +445,7 @@ static void scan_forward_answered(struct forward *forward, const struct frame *f
     if (request_is_elsewhere(frame->status)) {
         scan_forward_lost(forward);
     } else if (frame->status != 0) {
-        request_fail(request, frame->status, NULL);
+        request_fail(request, frame->status, frame->status == ERR_USAGE ? past_future_text : NULL);
     } else if (!take_page(request, source, frame)) {
         request_fail(request, request->arena.has_refused ? ERR_NO_MEMORY : ERR_PROTOCOL, NULL);
     } else {
@@ -512,7 +539,10 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     struct span end = span_of(asked->to.data, asked->to.len);
     struct store_snapshot *moment =
         is_of_snapshot(request->scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL;
-    int status = !source  ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
+    bool is_past = is_of_past(request->scan);
+    int status = !source   ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
+                 : is_past ? store_history_cursor(from, asked->max_staleness_ms, begin, end,
+                                                  asked->reverse, &source->cursor, err)
                  : moment ? store_snapshot_cursor(moment, from, begin, end, asked->reverse,
                                                   &source->cursor, err)
                  : is_of_snapshot(request->scan)
@@ -524,8 +554,11 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     if (asked->consistency == CAIRN__V1__CONSISTENCY__STALE) {
         store_cursor_hide_due(source->cursor, request->started_us);
     }
-    source->keys_only = asked->keys_only;
-    if (asked->keys_only) {
+    if (is_past) {
+        store_history_cursor_show_absent(source->cursor);
+    }
+    source->keys_only = asked->keys_only && !is_past;
+    if (asked->keys_only || (is_past && asked->meta_only)) { /* purged values are no error then */
         store_cursor_keys_only(source->cursor);
     }
     status = add_source(merging, source, err);
@@ -676,16 +709,30 @@ static int filling_add(struct filling *filling, const struct scan_source *source
     return 1;
 }
 
+static bool is_absent(const struct scan *scan, const struct scan_source *source)
+{
+    return is_of_past(scan) && (source->cursor ? source->record.version : source->entry.version) == 0;
+}
+
 /* Adds to the page from the merge. 1: more is left; 0: all; or an error. */
 static int fill_page(struct request *request, struct merging *merging, struct buf *page,
                      struct err *err)
 {
     struct filling filling;
     uint32_t at;
+    struct scan *scan = request->scan;
+    bool is_for_node = request->origin && request->origin->is_node;
+    size_t absent_count = 0;
     filling_init(&filling, request, page);
     while ((at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
-        int status = filling_add(&filling, first, err);
+        int status;
+        if (is_absent(scan, first) && !is_for_node) {
+            scan->last_absent = first->key;
+            status = ++absent_count < PAGE_ABSENT_MAX;
+        } else {
+            status = filling_add(&filling, first, err);
+        }
         if (status != 1) {
             return status == 0 ? 1 : status;
         }
@@ -770,7 +817,7 @@ static bool is_countable(const struct request *request)
     const struct scan *scan = request->scan;
     const Cairn__V1__ScanRequest *asked = scan->asked;
     return asked->shape[0] && key_shape_is_valid(asked->shape) && asked->meta_only &&
-           !asked->keys_only && !asked->reverse && scan->page_count == 0 &&
+           !asked->keys_only && !asked->reverse && scan->page_count == 0 && !is_of_past(scan) &&
            (!is_of_snapshot(scan) || snapshot_local(request, asked->max_staleness_ms));
 }
 
@@ -824,9 +871,14 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
 }
 
 /* Examines the source's head and moves on. Returns as `advance` does. */
-static int query_head(struct query_page *query, struct scan_source *source, struct err *err)
+static int query_head(const struct scan *scan, struct query_page *query, struct scan_source *source,
+                      struct err *err)
 {
     struct scan_page_entry entry;
+    if (is_absent(scan, source)) {
+        query_page_skip(query, source->key);
+        return advance(source, err);
+    }
     make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
     int status = query_page_add(query, &entry, err);
     return status < 0 ? status : advance(source, err);
@@ -840,7 +892,7 @@ static int query_merged(struct request *request, struct merging *merging, struct
     uint32_t at;
     while (status == 0 && (at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
-        status = query_head(query, first, err);
+        status = query_head(request->scan, query, first, err);
         if (status == 1) {
             merge_next(&merging->merge, first->key);
             status = query_page_is_full(query);
@@ -870,7 +922,7 @@ static int query_unordered(struct request *request, struct merging *merging,
         query_page_note_cursor(query);
         if (status == 0 && merging->count > at) {
             do {
-                status = query_head(query, merging->sources[at], err);
+                status = query_head(scan, query, merging->sources[at], err);
             } while (status == 1 && !query_page_is_full(query));
         }
         if (status != 0) {
@@ -901,6 +953,20 @@ static int query_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     return is_unordered && status == 1 ? 0 : status;
 }
 
+/* A page of the past that has no entry says where the next one starts. Returns 1 or an error. */
+static int resume_behind_absent(struct request *request, Cairn__V1__ScanResponse *response,
+                                struct err *err)
+{
+    struct span key = request->scan->last_absent;
+    uint8_t *resume = request_try_alloc(request, key.size + 1);
+    if (!resume) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    memcpy(resume, key.data, key.size);
+    response->resume = (ProtobufCBinaryData){ key.size + !request->scan->asked->reverse, resume };
+    return 1;
+}
+
 static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanResponse *response,
                      struct err *err)
 {
@@ -911,7 +977,44 @@ static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanR
         return query_parts(request, page, response, err);
     }
     int status = is_countable(request) ? count_parts(request, page, response, err) : ERR_LIMIT;
-    return status == ERR_LIMIT ? merge_page(request, page, err) : status;
+    if (status != ERR_LIMIT) {
+        return status;
+    }
+    size_t empty_size = page->size;
+    status = merge_page(request, page, err);
+    return status == 1 && page->size == empty_size && is_of_past(request->scan)
+               ? resume_behind_absent(request, response, err)
+               : status;
+}
+
+/* Returns whether all parts of a scan of the past are final. If not, the request is parked or has
+ * failed. */
+static bool pass_past(struct request *request)
+{
+    struct scan *scan = request->scan;
+    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
+    struct span to = span_of(scan->asked->to.data, scan->asked->to.len);
+    uint64_t time = scan->asked->max_staleness_ms;
+    bool is_final = true;
+    for (size_t i = 0; i < scan->part_count; i++) {
+        struct scan_part *part = &scan->parts[i];
+        struct replica *replica = find_here(request, part->group);
+        if (part->state != PART_READABLE || past_is_final(replica, time, from, to)) {
+            continue;
+        }
+        is_final = false;
+        if (!replica_is_primary(replica)) {
+            part->state = PART_NEW;
+            scan->unfinished++;
+        } else if (past_hasten(request, replica, time) != 0) {
+            request_fail(request, ERR_USAGE, past_future_text);
+            return false;
+        }
+    }
+    if (!is_final) {
+        request_park(request);
+    }
+    return is_final;
 }
 
 /* A transaction that was prepared before leave to read was asked for may be committed already: its keys are waited for, at the primary, and so are
@@ -966,7 +1069,7 @@ static void scan_settle(struct request *request)
         request_fail(request, is_of_snapshot(scan) ? ERR_SNAPSHOT_LOST : ERR_WRONG_PARTITION, NULL);
         return;
     }
-    if (!pass_locks(request)) {
+    if (!(is_of_past(scan) ? pass_past(request) : pass_locks(request))) {
         return;
     }
     if (request_room(request) < LIMIT_SCAN_PAGE_BYTES + LIMIT_FRAME_BYTES) {
@@ -977,7 +1080,7 @@ static void scan_settle(struct request *request)
     struct buf payload = { 0 };
     struct err err;
     int status = make_page(request, &payload, &response, &err);
-    if (status < 0 && status != ERR_SNAPSHOT_LOST) {
+    if (status < 0 && status != ERR_SNAPSHOT_LOST && !past_is_refusal(status)) {
         LOG_ERROR(request->host->logger, "scan failed: %s (%s)", err.text, err_info(status)->name);
     }
     if (status < 0 ? give_up_damaged(request, &status) : !judge_alone(request)) {

@@ -757,6 +757,7 @@ static int apply_command(struct store_replica *replica, uint64_t index,
                          struct store_result *result, struct err *err)
 {
     if (command->type == COMMAND_FENCE) {
+        replica->store->settled++; /* reads of the past wait for it */
         return 0;
     }
     if (command->type == COMMAND_MARK) {

@@ -323,7 +323,8 @@ static void visit_operation(struct visit *visit, const struct operation *operati
 {
     struct span batch = operation->value;
     struct batch_item item;
-    if (operation->verb <= CAIRN_SETATTR && operation->space != CAIRN__V1__SPACE__CHUNKS) {
+    if ((operation->verb <= CAIRN_SETATTR && operation->space != CAIRN__V1__SPACE__CHUNKS) ||
+        operation->verb == CORE_LOG) {
         struct attributes attributes = attributes_of_caller(&operation->attributes);
         visit_key(visit, operation->key, &attributes, operation->is_write);
         return;

@@ -236,6 +236,15 @@ static void send_piece(struct core *core, struct link *link, struct frame *frame
     link_send_frame(core, link, frame, &stage->base, &items, 1);
 }
 
+static void send_log(struct core *core, struct link *link, struct frame *frame,
+                     const struct operation *operation)
+{
+    ProtobufCBinaryData tickets = show(core, link, operation).tickets;
+    frame->message = operation->value;
+    frame->payload = span_of(tickets.data, tickets.len);
+    link_send_packed(core, link, frame);
+}
+
 /* For a link that can't send it now. */
 static void exchange_put_back(struct link *link, struct operation *operation)
 {
@@ -249,7 +258,8 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
                                       [CAIRN_PUT] = VERB_PUT,         [CAIRN_DELETE] = VERB_DELETE,
                                       [CAIRN_SETATTR] = VERB_SETATTR, [CORE_TXN] = VERB_TXN,
                                       [CORE_OUTCOME] = VERB_OUTCOME,  [CORE_STAGE] = VERB_STAGE,
-                                      [CORE_SNAPSHOT] = VERB_SNAPSHOT };
+                                      [CORE_SNAPSHOT] = VERB_SNAPSHOT,
+                                      [CORE_LOG] = VERB_LOG };
     struct flight *flight = link_add_flight(core, link, verbs[operation->verb], 1);
     if (!flight) {
         exchange_put_back(link, operation);
@@ -272,6 +282,9 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
     case CORE_SNAPSHOT:
         frame.message = operation->value;
         link_send_packed(core, link, &frame);
+        break;
+    case CORE_LOG:
+        send_log(core, link, &frame, operation);
         break;
     case CORE_STAGE:
         send_piece(core, link, &frame, operation);
@@ -530,7 +543,8 @@ static bool operation_answer(struct core *core, struct operation *operation,
     } else if (outcome->status == 0 && operation->is_write) {
         tickets_note_stored(core, operation);
     }
-    if (operation->verb == CAIRN_GET && outcome->status == 0 && !must_gather(operation, outcome)) {
+    if ((operation->verb == CAIRN_GET || operation->verb == CORE_LOG) && outcome->status == 0 &&
+        !must_gather(operation, outcome)) {
         void *value = mem_try_alloc(core->gate, outcome->value.size);
         if (!value) {
             return false;
@@ -581,7 +595,7 @@ static void operation_refused(struct core *core, struct operation *operation,
         operation_late(core, operation);
         return;
     }
-    size_t partition = topology_locate(core->topology, operation->key);
+    size_t partition = operation_partition(core, operation);
     if (status == ERR_NOT_PRIMARY || status == ERR_UNKNOWN_OUTCOME) {
         route_pass_over(core, partition, link->node_id);
     }
@@ -667,7 +681,7 @@ static void learn_asked(struct core *core, const struct operation *operation,
                         const struct link *link)
 {
     if (!operation->is_at_preferred || operation->asked != link->node_id) {
-        size_t partition = topology_locate(core->topology, operation->key);
+        size_t partition = operation_partition(core, operation);
         route_learn_primary(core, core->topology->partitions[partition].group, link->node_id);
     }
 }
@@ -809,6 +823,7 @@ static int exchange_read_one(struct core *core, struct flight *flight, const str
     struct operation *operation = flight->operations[0];
     if (operation->verb >= CORE_TXN && is_outcome(frame->status)) {
         out->status = frame->status;
+        out->value = frame->message;
         return operation->verb == CORE_TXN        ? read_txn(core, operation, frame, out)
                : operation->verb == CORE_SNAPSHOT ? read_snapshot(core, frame, out)
                                                   : 0;

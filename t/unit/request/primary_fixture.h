@@ -104,7 +104,7 @@ static inline void call_on_answer(struct request_origin *origin, const struct fr
 
 static inline size_t call_on_room(struct request_origin *origin)
 {
-    return LIMIT_FRAME_BYTES;
+    return LIMIT_FRAME_BYTES + LIMIT_SCAN_PAGE_BYTES;
 }
 
 static inline void call_on_abandon(struct request_origin *origin)

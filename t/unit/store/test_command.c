@@ -297,6 +297,45 @@ static void dates_what_has_none(void **state)
     }
 }
 
+static void an_author_comes_back_with_the_date(void **state)
+{
+    uint64_t ancestor = 7;
+    struct command in = full_put(), out;
+    in.key = span_of_string("a/b");
+    in.ancestors = span_of(&ancestor, sizeof ancestor);
+    in.author = (struct author){ span_of_string("ann"), span_of_string("uid:1000") };
+    struct blob *blob = command_pack(&in);
+    command_set_time(blob, 5, 6);
+    assert_int_equal(command_unpack_blob(blob, &out, NULL), 0);
+    assert_true(span_equal(out.author.user, in.author.user));
+    assert_true(span_equal(out.author.claim, in.author.claim));
+    assert_true(span_equal(out.ancestors, in.ancestors) && span_equal(out.value, in.value));
+    assert_int_equal(command_date_us(&out), 6);
+    struct session_id session;
+    struct span key;
+    assert_true(command_peek(blob, &session, &key) && span_equal(key, in.key));
+    for (size_t size = 0; size < blob->size; size++) {
+        assert_int_equal(command_unpack(span_of(blob->data, size), &out, NULL), ERR_CORRUPT);
+    }
+    blob_unref(blob);
+    in.feature_level = LEVEL_LOOK;
+    assert_false(command_is_sound(&in));
+}
+
+static void a_dated_delete_has_its_date(void **state)
+{
+    struct command in = { .type = COMMAND_DELETE,
+                          .feature_level = LEVEL_0_2,
+                          .key = span_of_string("a") },
+                   out;
+    struct blob *plain = command_pack(&in), *dated = command_try_date(plain, NULL);
+    command_set_time(dated, UINT64_MAX, 6);
+    assert_int_equal(command_unpack_blob(dated, &out, NULL), 0);
+    assert_int_equal(command_date_us(&out), 6);
+    blob_unref(dated);
+    blob_unref(plain);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -310,6 +349,8 @@ int main(void)
         cmocka_unit_test(unknown_forms_are_told_from_damage),
         cmocka_unit_test(key_sizes_are_checked),
         cmocka_unit_test(dates_what_has_none),
+        cmocka_unit_test(an_author_comes_back_with_the_date),
+        cmocka_unit_test(a_dated_delete_has_its_date),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -270,6 +270,31 @@ static void all_is_there_after_a_restart(void **state)
     assert_int_equal(fixture_scrub(fixture, 1 << 20), 0);
 }
 
+static void a_decision_keeps_its_commit_over_a_restart(void **state)
+{
+    struct fixture *fixture = *state;
+    uint8_t part[TXN_PART_HEAD_BYTES + 4];
+    put_u32(txn_part_begin(part, TXN_DECIDE, 1), OTHER);
+    struct store_result result = fixture_apply(
+        fixture, (struct command){ .type = COMMAND_TXN,
+                                   .feature_level = LEVEL_0_2,
+                                   .session = { 1, 2 },
+                                   .number = 1,
+                                   .attributes = { .mask = ATTRIBUTE_MTIME, .mtime_us = 5 },
+                                   .author.user = span_of_string("ann"),
+                                   .value = span_of(part, sizeof part) });
+    fixture_flush(fixture);
+    fixture_reopen(fixture);
+    const struct txn_decision *decision = txn_table_find_decision(
+        store_replica_txns(fixture->replica), &(struct txn_id){ { 1, 2 }, 1 });
+    struct txn_commit commit = { 0 };
+    assert_true(decision && decision->group_count == 1 &&
+                txn_commit_unpack(decision->commit, &commit));
+    assert_int_equal(commit.time, result.time);
+    assert_int_equal(commit.date_us, 5);
+    assert_true(span_equal(commit.author.user, span_of_string("ann")));
+}
+
 static void stage(struct fixture *fixture, uint64_t number, uint32_t piece, const char *word)
 {
     struct buf value = { 0 };
@@ -405,6 +430,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(large_ones_are_stored_before, setup, teardown),
         cmocka_unit_test_setup_teardown(pieces_stay_while_an_attempt_needs_them, setup, teardown),
         cmocka_unit_test_setup_teardown(all_is_there_after_a_restart, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_decision_keeps_its_commit_over_a_restart, setup, teardown),
         cmocka_unit_test_setup_teardown(a_moment_has_whole_transactions, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
