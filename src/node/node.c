@@ -528,7 +528,9 @@ static void tend_history(struct node *node)
                    store->used_bytes > store->quota_bytes - store->quota_bytes / 20,
         .flushes = store->flushes,
     };
-    requests_tend_history(&node->requests, &view);
+    if (requests_tend_history(&node->requests, &view)) {
+        node_wake(node); /* the end of the turn releases what was read */
+    }
 }
 
 static void look_at_moves(struct node *node)

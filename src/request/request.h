@@ -173,8 +173,8 @@ struct history_view {
     uint64_t flushes;   /* counts the completed flushes */
 };
 /* Trims history, and on the coordinator continues unfinished changes of rules and named snapshots.
- * Call a few times per second. */
-void requests_tend_history(struct requests *requests, const struct history_view *view);
+ * Call a few times per second. Returns whether it may have read the store. */
+bool requests_tend_history(struct requests *requests, const struct history_view *view);
 /* Pins the replicas for a read snapshot that is being taken. Call in each turn, after the replicas
  * have applied what they can. */
 void requests_pin(struct requests *requests);

@@ -34,6 +34,7 @@ enum {
     PAUSE_MOST_US = 500 * 1000,
     SURVEY_US = 2 * 1000 * 1000,
     REST_US = 50 * 1000,
+    IDLE_REST_US = 500 * 1000, /* while no request waits */
     EDITS_MAX = 256, /* per cycle; well below the number of tokens that the catalog remembers */
 };
 
@@ -46,7 +47,8 @@ static void wake(struct history_admin *admin)
 static void rest(struct history_admin *admin)
 {
     admin->phase = ADMIN_RESTING;
-    env_timer_start(admin->requests->host.env, &admin->timer, REST_US);
+    env_timer_start(admin->requests->host.env, &admin->timer,
+                    list_is_empty(&admin->changes) ? IDLE_REST_US : REST_US);
 }
 
 static void run_survey(struct history_admin *admin, const struct survey_plan *plan,
@@ -425,27 +427,30 @@ static void run_cycle(struct env_timer *timer)
 void history_change(struct history_request *history)
 {
     struct history_admin *admin = history_of(history->request);
+    bool is_first = list_is_empty(&admin->changes);
     list_append(&admin->changes, &history->link);
-    if (admin->phase == ADMIN_IDLE) {
+    if (admin->phase == ADMIN_IDLE || (admin->phase == ADMIN_RESTING && is_first)) {
         wake(admin);
     }
 }
 
 /* --- The node */
 
-void requests_tend_history(struct requests *requests, const struct history_view *view)
+bool requests_tend_history(struct requests *requests, const struct history_view *view)
 {
     struct history_admin *admin = requests->history;
     if (requests->host.groups->topology->feature_level < LEVEL_0_2) {
-        return;
+        return false;
     }
     history_watch_clock(admin, view->latest_us);
+    admin->trimmer.has_read = false;
     history_trim(admin, view);
     const struct replica *control = groups_find(requests->host.groups, 0);
     if (admin->phase == ADMIN_IDLE && control && replica_is_primary(control)) {
         env_timer_stop(requests->host.env, &admin->timer);
         run_cycle(&admin->timer);
     }
+    return admin->trimmer.has_read || admin->catalog.version != 0;
 }
 
 struct history_admin *history_admin_new(struct requests *requests)

@@ -142,6 +142,7 @@ struct history_pause {
 
 struct history_trimmer {
     struct list proposals; /* of the current round */
+    bool has_read;         /* a round has looked into a store since the last tick */
     bool has_failed;       /* one of them has, so the next round waits for the tick */
     struct env_timer timer;
     uint64_t date_us;  /* the earliest that the date could be at the last tick; 0: unknown */

@@ -243,6 +243,7 @@ static void trim_partition(struct history_admin *admin, struct replica *replica,
     struct store_replica *store = replica_store(replica);
     const struct history_rule_state *rule;
     size_t count = 0;
+    admin->trimmer.has_read |= store_history_bytes(store) > 0;
     if (store_history_has_garbage(store)) {
         propose(admin, replica, &(struct history_step){ .action = HISTORY_SWEEP });
     }
