@@ -382,7 +382,7 @@ static int authorize(struct request *request, HistoryRequest *asked, struct err 
     const char *name = user ? user->name : "";
     struct span prefix = span_of_field(asked->prefix);
     char text[ACCESS_TEXT_BYTES];
-    asked->is_admin = request_is_by_admin(request);
+    asked->is_admin = !user || user->is_admin;
     asked->user = request_try_alloc(request, strlen(name) + 1);
     if (!asked->user) {
         return err_set(err, ERR_NO_MEMORY, "the node is short of memory");
