@@ -58,17 +58,15 @@ static bool gives_up_upload(const struct blob *payload)
 
 /* Whether a write is admitted even when the store, the disk or the log is too full for ordinary
  * writes. Deletes and trimming free space, and settling a transaction releases its locks. The
- * control group's entries and version raises are rare and necessary. */
+ * control group's entries and version raises are rare and necessary, and reads of the past wait for
+ * a fence. */
 static bool is_essential(const struct replica *replica, const struct replica_write *write)
 {
     uint8_t type = write->payload->data[0];
-    if (type == COMMAND_FENCE) {
-        return true; /* reads of the past wait for it */
-    }
     return type == COMMAND_DELETE || type == COMMAND_ABORT || type == COMMAND_SETTLE ||
            type == COMMAND_EXPIRE || type == COMMAND_DROP || type == COMMAND_FREED ||
            type == COMMAND_RAISE || type == COMMAND_HISTORY || gives_up_upload(write->payload) ||
-           replica->group.group == 0;
+           type == COMMAND_FENCE || replica->group.group == 0;
 }
 
 static int admit_essential(struct replica *replica, size_t bytes)

@@ -27,6 +27,19 @@ static struct span span_of_bytes(ProtobufCBinaryData bytes)
     return span_of(bytes.data, bytes.len);
 }
 
+/* Returns the least key above all that have the prefix, or an empty span if there is none. */
+static struct span end_of_prefix(struct span prefix, uint8_t room[LIMIT_KEY_BYTES])
+{
+    while (prefix.size > 0 && prefix.data[prefix.size - 1] == UINT8_MAX) {
+        prefix.size--;
+    }
+    if (prefix.size > 0) {
+        memcpy(room, prefix.data, prefix.size);
+        room[prefix.size - 1]++;
+    }
+    return span_of(room, prefix.size);
+}
+
 void log_keys_init(struct log_keys *out, const Cairn__V1__JournalRequest *asked)
 {
     struct span key = span_of_bytes(asked->key);
@@ -38,13 +51,7 @@ void log_keys_init(struct log_keys *out, const Cairn__V1__JournalRequest *asked)
         out->to = span_of_string(INTERNAL_PREFIX "xattrs0"); /* '0' follows '/' */
     } else {
         out->from = key;
-        while (key.size > 0 && key.data[key.size - 1] == UINT8_MAX) {
-            key.size--;
-        }
-        if (key.size > 0) {
-            out->to = span_of(memcpy(out->room, key.data, key.size), key.size);
-            out->room[key.size - 1]++;
-        }
+        out->to = end_of_prefix(key, out->room);
     }
 }
 
@@ -53,14 +60,14 @@ static int find_since(const Cairn__V1__JournalRequest *asked, const struct log_k
                       const struct store_replica *store, uint64_t *since, struct err *err)
 {
     *since = asked->since;
-    if (asked->is_commit || asked->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL) {
+    if (asked->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL) {
         return 0;
     }
     bool is_key = keys->key.size > 0;
     uint64_t earliest = is_key ? store_history_key_since(store, keys->key)
                                : store_history_since(store, keys->from, keys->to);
-    *since = asked->since != 0 ? asked->since : earliest;
-    bool is_complete = earliest != UINT64_MAX && earliest <= *since;
+    *since = asked->since != 0 || asked->is_commit ? asked->since : earliest;
+    bool is_complete = asked->is_commit || (earliest != UINT64_MAX && earliest <= *since);
     if (!is_complete && asked->allows_gaps && asked->since != 0) {
         is_complete = is_key ? store_history_covers_key(store, keys->key, *since)
                              : store_history_covers(store, keys->from, keys->to, *since);
@@ -151,6 +158,35 @@ static bool add_change(void *ctx, const struct history_change *change)
            page->n_entries < filling->entries_max;
 }
 
+/* Partitions trim at different moments, so one may have lost its part of a transaction that another
+ * still has. This tells the client which rules that could concern, and the rule of each entry. */
+static void note_rules(struct filling *filling, const struct store_replica *store)
+{
+    Cairn__V1__JournalResponse *page = filling->page;
+    const struct history_rule_state *state;
+    page->lapsed = request_try_alloc(filling->request, HISTORY_RULES_MAX * sizeof *page->lapsed);
+    filling->is_starved = filling->is_starved || !page->lapsed;
+    for (size_t i = 0; page->lapsed && (state = store_history_rule(store, i)); i++) {
+        struct span prefix = state->rule.prefix;
+        uint8_t room[LIMIT_KEY_BYTES];
+        if (store_history_since(store, prefix, end_of_prefix(prefix, room)) > page->since) {
+            Cairn__V1__LapsedRule *rule = request_try_alloc(filling->request, sizeof *rule);
+            if (!rule) {
+                filling->is_starved = true;
+                return;
+            }
+            cairn__v1__lapsed_rule__init(rule);
+            rule->prefix = (ProtobufCBinaryData){ prefix.size, copy(filling, prefix) };
+            page->lapsed[page->n_lapsed++] = rule;
+        }
+        for (size_t j = 0; j < page->n_entries; j++) { /* longer prefixes come later */
+            if (span_has_prefix(span_of_bytes(page->entries[j]->key), prefix)) {
+                page->entries[j]->rule_bytes = (uint32_t)prefix.size + 1;
+            }
+        }
+    }
+}
+
 struct folding {
     const Cairn__V1__JournalEntry *created;
     bool is_folded;
@@ -233,6 +269,10 @@ int log_page_read(struct request *request, const Cairn__V1__JournalRequest *aske
     }
     if (status == 1) {
         page->resume = (ProtobufCBinaryData){ last.size, copy(&filling, last) };
+    }
+    if (status >= 0 && asked->is_commit &&
+        asked->scope != CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL) {
+        note_rules(&filling, store);
     }
     if (filling.is_starved) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a page of the log");

@@ -90,6 +90,18 @@ static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
     return room != NULL;
 }
 
+static void hide_rules(const struct request *request, Cairn__V1__JournalResponse *page)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < page->n_lapsed; i++) {
+        struct span prefix = span_of(page->lapsed[i]->prefix.data, page->lapsed[i]->prefix.len);
+        if (rights_list_some(request->origin->principal->user, prefix)) {
+            page->lapsed[kept++] = page->lapsed[i];
+        }
+    }
+    page->n_lapsed = kept;
+}
+
 static int seal_resume(struct request *request, Cairn__V1__JournalResponse *page)
 {
     if (page->resume.len == 0 || request_is_by_admin(request)) {
@@ -121,6 +133,9 @@ static void answer(struct request *request, Cairn__V1__JournalResponse *page)
         }
     }
     page->n_entries = kept;
+    if (status == 0 && request_is_judged(request)) {
+        hide_rules(request, page);
+    }
     status = status ? status : seal_resume(request, page);
     if (status == 0 && request_room(request) < LIMIT_MESSAGE_BYTES) {
         status = ERR_BUSY; /* the client does not read */

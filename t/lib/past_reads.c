@@ -390,6 +390,13 @@ static void check_snapshot_without_rule(void)
     is_text(scan_at("s/", time), "s/a=1 s/b=1 ", "a named snapshot can be read without a rule");
     is_text(log_of(prefix_since("s/", time)), "ERR_NO_HISTORY", "its log has gaps");
     is_text(diff_of("s/", time, 0), "update s/a; delete s/b; ", "but it can be compared with now");
+
+    struct cairn_request writes[] = { request_of(CAIRN_PUT, "s/a", "4"),
+                                      request_of(CAIRN_PUT, "s/d", "1") };
+    struct cairn_log_options options = { .commit = transact(writes, 2, NULL) };
+    administer(CAIRN_HISTORY_KEEP, "s/", NULL);
+    is_text(log_of(options), "ERR_NO_HISTORY",
+            "a transaction before its rule is not shown in part");
 }
 
 static void check_wrong_input(void)

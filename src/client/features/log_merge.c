@@ -4,6 +4,7 @@
  * page, is in the heap, or is `current`. An entry is returned only while all are in the heap. */
 #include "client/features/log_merge.h"
 
+#include "base/hash.h"
 #include "client/features/ticket_cache.h"
 
 enum {
@@ -34,6 +35,7 @@ struct log_merge {
     size_t started, pending;
     struct stream *current; /* its head was returned last */
     uint64_t since;
+    struct hashtab lapsed; /* hashes of the prefixes in JournalResponse.lapsed */
     int status;
 };
 
@@ -69,6 +71,7 @@ void log_merge_free(struct log_merge *merge)
         arena_fini(&merge->streams[i]->arena);
         mem_free(merge->streams[i]);
     }
+    hashtab_fini(&merge->lapsed);
     mem_free(merge->streams);
     mem_free(merge->heap);
     mem_free(merge);
@@ -224,8 +227,17 @@ static int take_page(struct stream *stream, struct span packed)
     for (size_t i = 0; status == 0 && i < stream->page->n_entries; i++) {
         const Cairn__V1__JournalEntry *entry = stream->page->entries[i];
         if (entry->key.len == 0 || entry->key.len > LIMIT_KEY_BYTES ||
+            entry->rule_bytes > entry->key.len + 1 ||
             (!is_bare && (entry->kind < CAIRN_LOG_CREATE || entry->kind > CAIRN_LOG_EXPIRE))) {
             status = ERR_PROTOCOL;
+        }
+    }
+    for (size_t i = 0; status == 0 && i < stream->page->n_lapsed; i++) {
+        ProtobufCBinaryData prefix = stream->page->lapsed[i]->prefix;
+        if (hashtab_try_reserve(&merge->lapsed, merge->core->gate)) {
+            hashtab_put(&merge->lapsed, hash_bytes(prefix.data, prefix.len), merge);
+        } else {
+            status = ERR_NO_MEMORY;
         }
     }
     if (status != 0) {
@@ -300,6 +312,13 @@ int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry
         *tag = current->tag;
         if ((*entry)->time <= merge->since) {
             continue; /* another partition's history begins later */
+        }
+        if ((*entry)->rule_bytes > 0 &&
+            hashtab_find(&merge->lapsed,
+                         hash_bytes((*entry)->key.data, (*entry)->rule_bytes - 1))) {
+            core_set_error(merge->core, ERR_NO_HISTORY, "only a part of the transaction is kept");
+            fail(merge, ERR_NO_HISTORY);
+            break;
         }
         if ((*entry)->ticket.len > 0) {
             note_ticket(merge->core, *entry);
