@@ -9,7 +9,8 @@
  *
  * If the snapshot is lost or the run is interrupted, the partial layer is committed. It does not
  * complete a backup, but the next attempt need not fetch its values again. A cluster that is too
- * large to read within one snapshot's lifetime is thus backed up in several attempts.
+ * large to read within one snapshot's lifetime is thus backed up in several attempts. With
+ * --at, every attempt reads the same point in the past, which has no such lifetime.
  *
  * main calls ctl_backup through the command table and exits with its result. ctl_backup owns struct
  * run, and holds the directory's lock until it returns. Temporary errors of the cluster are retried
@@ -32,6 +33,7 @@
 #include "tools/backup/ctl_fences.h"
 #include "tools/cli/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
+#include "tools/cli/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
 
 enum {
@@ -53,6 +55,7 @@ struct run {
     struct ctl *ctl;
     const char *directory;
     uint64_t keep; /* number of backups to retain; 0 keeps all */
+    struct past_point at; /* its time is 0 without --at */
     json_t *cluster;
     struct layer_head head;
     struct backup_set set;
@@ -367,16 +370,22 @@ static int begin_layer(struct run *run)
     return local(run, code);
 }
 
+static int open_snapshot(struct run *run)
+{
+    struct ctl *ctl = run->ctl;
+    int status = run->at.time ? past_open_time(ctl, run->at.time)
+                              : cairn_snapshot_open(ctl_open(ctl), ctl->timeout_ms, &ctl->snapshot);
+    run->end.snapshot_us = run->at.time ? run->at.date_us : now_us();
+    return status;
+}
+
 /* Writes one layer. Returns 0 if it completes the backup. */
 static int run_once(struct run *run)
 {
     int status = begin_layer(run);
     status = status ? status : add_users(run);
-    status =
-        status ? status
-               : cairn_snapshot_open(ctl_open(run->ctl), run->ctl->timeout_ms, &run->ctl->snapshot);
+    status = status ? status : open_snapshot(run);
     if (status == 0) {
-        run->end.snapshot_us = now_us();
         status = walk_cluster(run);
         status = status ? status : add_fences(run);
     }
@@ -508,6 +517,19 @@ static int take_backup(struct run *run)
     return exit_code ? exit_code : status;
 }
 
+/* Resolves --at. Returns 0 or an exit code. */
+static int choose_point(struct run *run)
+{
+    const char *when = ctl_option(run->ctl, "at");
+    int exit_code = when ? past_resolve(run->ctl, when, &run->at) : 0;
+    if (exit_code == 0 && run->at.prefix[0]) {
+        return ctl_usage("a backup needs all keys, but the snapshot %s has only %s; use `cairn "
+                         "export --at %s FILE %s`, or create a snapshot without a prefix",
+                         when, run->at.prefix, when, run->at.prefix);
+    }
+    return exit_code;
+}
+
 int ctl_backup(struct ctl *ctl)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -521,7 +543,12 @@ int ctl_backup(struct ctl *ctl)
         free(run);
         return ctl_usage("--keep: \"%s\" is not a positive number of backups", keep);
     }
-    int exit_code, status = read_cluster(run);
+    int exit_code = choose_point(run);
+    if (exit_code) {
+        free(run);
+        return exit_code;
+    }
+    int status = read_cluster(run);
     if (status) {
         exit_code = ctl_fail_last(ctl, status);
     } else if ((status = backup_set_lock(&run->set, run->directory, &run->err)) != 0) {

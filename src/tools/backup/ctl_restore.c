@@ -91,16 +91,22 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
                          "2026-01-31T12:34:56Z",
                          at);
     }
-    for (size_t i = set->count; i-- > 0;) {
+    /* A backup of the past can be older than the one before it, so a time considers them all. */
+    const struct backup_layer *best = NULL;
+    for (size_t i = set->count; i-- > 0 && (!best || until != INT64_MAX);) {
         const struct backup_layer *layer = &set->layers[i];
         if (layer->err.code && !at) { /* never fall back to an older backup silently */
             return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
         }
         bool is_it = number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until;
-        if (layer->err.code == 0 && layer->end.is_complete && is_it) {
+        if (layer->err.code == 0 && layer->end.is_complete && is_it &&
+            (!best || layer->end.snapshot_us > best->end.snapshot_us)) {
+            best = layer;
             *out = i;
-            return 0;
         }
+    }
+    if (best) {
+        return 0;
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
                     !at      ? ""

@@ -41,7 +41,17 @@ _cairn_keys() {
     [[ ${#COMPREPLY[@]} -eq 1 && ${COMPREPLY[0]} == */ ]] && compopt -o nospace 2>/dev/null
 }
 
+# Prints the names of the cluster's snapshots.
+_cairn_snapshots() {
+    "${COMP_WORDS[0]}" "${asked[@]}" --timeout 1s snapshot list -o jsonl 2>/dev/null |
+        sed -n 's/^{"name":"\([A-Za-z0-9._-]*\)".*/\1/p'
+}
+
 _cairn_value() {
+    case "$command $1" in
+    'restore --at') ;;
+    *' --at' | 'undo --to' | 'log --since' | 'log --until') _cairn_snapshots ;;
+    esac
     case $1 in
     --consistency) echo linearizable lease stale ;;
     --ack) echo majority all ;;
@@ -90,10 +100,12 @@ _cairn() {
         local name=''
         ((count < 0)) || name=${names[count]}
         case ${name//[][…]/} in
-        KEY | PREFIX)
+        KEY | PREFIX | *'KEY|PREFIX')
             _cairn_keys
             return
             ;;
+        WHEN) choice=$(_cairn_snapshots) ;;
+        NAME) [[ $command == 'snapshot remove' ]] && choice=$(_cairn_snapshots) ;;
         COMMAND) choice=$(_cairn_names '') ;;
         FILE* | DIR | MOUNTPOINT | SOURCE | -*) compopt -o default 2>/dev/null ;;
         [a-z]*) choice=${name//|/ } ;;

@@ -8,13 +8,16 @@
 #include "base/internal_key.h"
 #include "base/units.h"
 #include "base/version.h"
+#include "tools/cli/ctl_past.h"
 
 #include <limits.h>
+#include <pwd.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { GLOBALS_MAX = 16 };
 
@@ -49,6 +52,10 @@ int ctl_fail_last(struct ctl *ctl, int code)
     bool is_about_it = strncmp(text, plain, strlen(plain)) == 0;
     if (code == ERR_DISK_FULL || code == ERR_STORE_FULL) {
         return ctl_fail(code, "%s; `cairn health` names the full nodes and what to do",
+                        is_about_it ? text : plain);
+    }
+    if (code == CAIRN_NO_HISTORY) {
+        return ctl_fail(code, "%s; `cairn history list` and `cairn snapshot list` show what is kept",
                         is_about_it ? text : plain);
     }
     return ctl_fail(code, "%s", is_about_it ? text : plain);
@@ -191,8 +198,8 @@ void ctl_apply_scan_consistency(const struct ctl *ctl, struct cairn_scan_options
 
 int ctl_open_snapshot(struct ctl *ctl)
 {
-    if (!ctl_flag(ctl, "snapshot")) {
-        return 0;
+    if (ctl_option(ctl, "at") || !ctl_flag(ctl, "snapshot")) {
+        return past_open(ctl);
     }
     if (ctl->consistency != CAIRN_LINEARIZABLE) {
         return ctl_usage("--snapshot cannot be combined with --consistency lease or stale");
@@ -219,6 +226,21 @@ int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, 
     return status;
 }
 
+/* Makes history record the login name with this command's writes. */
+static void claim_login(struct cairn *cairn)
+{
+    const char *name = getenv("LOGNAME");
+    if (!name || !name[0]) {
+        const struct passwd *account = getpwuid(geteuid());
+        name = account ? account->pw_name : NULL;
+    }
+    if (name) {
+        char claim[CAIRN_CLAIM_BYTES_MAX + 1];
+        snprintf(claim, sizeof claim, "login:%s", name);
+        (void)cairn_claim(cairn, claim); /* a name that is not valid is not claimed */
+    }
+}
+
 struct cairn *ctl_open(struct ctl *ctl)
 {
     if (!ctl->cairn) {
@@ -230,6 +252,7 @@ struct cairn *ctl_open(struct ctl *ctl)
         if (status) {
             exit(ctl_fail(status, "%s", text));
         }
+        claim_login(ctl->cairn);
     }
     return ctl->cairn;
 }

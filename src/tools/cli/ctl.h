@@ -98,7 +98,8 @@ int ctl_apply_ttl(const char *name, const char *text, struct cairn_request *requ
 
 /* Puts --consistency, --max-staleness and --ack into a request or a scan. */
 void ctl_apply_consistency(const struct ctl *ctl, struct cairn_request *request);
-/* With --snapshot: takes one, from which all that follows reads. 0, or the exit code after a message. */
+/* With --snapshot or --at, opens the snapshot that the command then reads from. Returns 0, or
+ * prints an error and returns the exit code. */
 int ctl_open_snapshot(struct ctl *ctl);
 void ctl_apply_scan_consistency(const struct ctl *ctl, struct cairn_scan_options *options);
 
@@ -224,6 +225,13 @@ int ctl_scan(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
 int ctl_sync(struct ctl *ctl);
 int ctl_lock(struct ctl *ctl);
+int ctl_history_keep(struct ctl *ctl);
+int ctl_history_list(struct ctl *ctl);
+int ctl_history_stop(struct ctl *ctl);
+int ctl_history_purge(struct ctl *ctl);
+int ctl_snapshot_create(struct ctl *ctl);
+int ctl_snapshot_list(struct ctl *ctl);
+int ctl_snapshot_remove(struct ctl *ctl);
 int ctl_backup(struct ctl *ctl);
 int ctl_verify(struct ctl *ctl);
 int ctl_restore(struct ctl *ctl);

@@ -115,10 +115,12 @@ void ctl_print_overview(void)
     print_options(ctl_globals, SIZE_MAX);
     printf("\nA DURATION is a number with a unit: 500ms, 5s, 2m, 12h or 7d. A plain number\n"
            "means seconds. Put -- before arguments that begin with a dash.\n\n"
+           "WHEN is a point in the past: a snapshot's name, a date (2026-03-01T12:00:00Z),\n"
+           "an age (10m, 2h, 30d) or a transaction id. ID~ means just before it.\n\n"
            "Exit codes:\n"
            "  0  success           4  condition failed\n"
            "  1  other failure     5  cluster unavailable; nothing was applied\n"
            "  2  invalid usage     6  outcome unknown; the write may have been applied\n"
-           "  3  not found         7  watch cannot resume; --since token is too old\n\n"
+           "  3  not found         7  history or a watch does not reach back that far\n\n"
            "Run `cairn help COMMAND` for a command's options and examples.\n");
 }

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_past.h"
 
 /* --- put */
 
@@ -153,10 +154,14 @@ int ctl_get(struct ctl *ctl)
     if (ctl_option(ctl, "range") && (is_json || request.verb != CAIRN_GET)) {
         return ctl_usage("--range cannot be combined with --version, --meta or JSON output");
     }
+    int exit_code = past_open(ctl);
+    if (exit_code) {
+        return exit_code;
+    }
     ctl_apply_consistency(ctl, &request);
     if (!is_json && request.verb == CAIRN_GET) {
         char last = 0;
-        int exit_code = ctl_write_content(ctl, &request, &last);
+        exit_code = ctl_write_content(ctl, &request, &last);
         if (exit_code == 0 && isatty(STDOUT_FILENO) && last != '\n') {
             putchar(
                 '\n'); /* so that the prompt stands on a line of its own; programs get the bytes */

@@ -71,6 +71,9 @@ const struct ctl_option ctl_globals[] = {
       "permission to do everything, including managing users and the cluster" }
 #define SNAPSHOT                                                                                   \
     { "snapshot", 0, NULL, "read all keys from one consistent snapshot" }
+#define AT                                                                                         \
+    { "at", 0, "WHEN",                                                                             \
+      "read the past: at a named snapshot, a date, an age such as 10m, or a transaction" }
 #define ENCODING                                                                                   \
     { "encoding", 0, "NAME",                                                                       \
       "encoding of the input, such as windows-1252 (default: UTF-8); a byte order mark "           \
@@ -91,6 +94,7 @@ const struct ctl_option ctl_globals[] = {
 static const char group_keys[] = "Keys";
 static const char group_many[] = "Many keys and transactions";
 static const char group_watches[] = "Watches and locks";
+static const char group_history[] = "History";
 static const char group_files[] = "Files and SQL";
 static const char group_backup[] = "Backup and transfer";
 static const char group_status[] = "Cluster status";
@@ -143,6 +147,7 @@ const struct ctl_command ctl_commands[] = {
             { "version", 0, NULL, "print the key's version instead of its value" },
             { "meta", 0, NULL,
               "print the key's metadata (version, size, times, mode, owner) instead of its value" },
+            AT,
         },
         .details =
             "Writes the value's bytes unchanged. A final newline is added only on a terminal. "
@@ -205,6 +210,7 @@ const struct ctl_command ctl_commands[] = {
             { "reverse", 0, NULL, "list in descending order" },
             { "limit", 0, "N", "print at most N lines (default: no limit)" },
             SNAPSHOT,
+            AT,
         },
         .details =
             "Lists the keys that begin with PREFIX (default: all keys) in byte order. Keys with "
@@ -245,6 +251,7 @@ const struct ctl_command ctl_commands[] = {
             { "keys-only", 0, NULL, "omit the values" },
             { "where", 0, "FILTER", "print only the JSON objects that match FILTER" },
             SNAPSHOT,
+            AT,
         },
         .details =
             "Prints a line KEY<TAB>VALUE for each key that begins with PREFIX (default: all "
@@ -266,6 +273,7 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_mget,
         .options = {
             SNAPSHOT,
+            AT,
         },
         .details =
             "Prints a line KEY<TAB>VALUE for each key that exists, escaped as by `cairn scan`. "
@@ -421,6 +429,93 @@ const struct ctl_command ctl_commands[] = {
         },
     },
     {
+        .name = "history keep",
+        .group = group_history,
+        .summary = "keep the old versions of the keys under a prefix",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_history_keep,
+        .options = {
+            { "for", 0, "DURATION", "keep a version this long after it was replaced (required)" },
+            { "bytes", 0, "SIZE",
+              "remove the oldest versions beyond this size, such as 1GiB (default: no limit)" },
+        },
+        .details =
+            "Creates or changes the rule for PREFIX ('' for all keys). From then on, every change "
+            "is kept with its time, author and transaction. Needs an administrator.",
+        .examples = { "cairn history keep config/ --for 30d --bytes 1GiB" },
+    },
+    {
+        .name = "history list",
+        .group = group_history,
+        .summary = "list the rules, their space and how far back they reach",
+        .arguments = "",
+        .run = ctl_history_list,
+        .details = "USED is the space in one replica.",
+        .examples = { "cairn history list" },
+    },
+    {
+        .name = "history stop",
+        .group = group_history,
+        .summary = "remove a rule and the history that it keeps",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_history_stop,
+        .details = "Current values and named snapshots stay. Needs an administrator.",
+        .examples = { "cairn history stop config/" },
+    },
+    {
+        .name = "history purge",
+        .group = group_history,
+        .summary = "erase a key's old values, such as a leaked secret",
+        .arguments = "KEY",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_history_purge,
+        .details =
+            "Replace or delete the key first: its current value stays, and so do values in named "
+            "snapshots. The command lists where copies may remain. The log still shows the "
+            "changes. Needs an administrator.",
+        .examples = { "cairn history purge config/password" },
+    },
+    {
+        .name = "snapshot create",
+        .group = group_history,
+        .summary = "keep the present state under a name",
+        .arguments = "NAME [PREFIX]",
+        .arguments_min = 1,
+        .arguments_max = 2,
+        .run = ctl_snapshot_create,
+        .details =
+            "The snapshot covers the keys that begin with PREFIX (default: all keys) until it is "
+            "removed. It copies nothing and needs no rule; it takes space as keys change. Use NAME "
+            "wherever a command takes WHEN. NAME is a letter followed by up to 63 letters, "
+            "digits, dots, underscores or dashes.",
+        .examples = { "cairn snapshot create before-upgrade config/" },
+    },
+    {
+        .name = "snapshot list",
+        .group = group_history,
+        .summary = "list the named snapshots",
+        .arguments = "",
+        .run = ctl_snapshot_list,
+        .details = "USED is the size of the old versions in a snapshot. Snapshots can share them.",
+        .examples = { "cairn snapshot list" },
+    },
+    {
+        .name = "snapshot remove",
+        .group = group_history,
+        .summary = "remove a named snapshot",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_snapshot_remove,
+        .details = "Needs the snapshot's creator or an administrator.",
+        .examples = { "cairn snapshot remove before-upgrade" },
+    },
+    {
         .name = "mount",
         .group = group_files,
         .summary = "mount the keys as a file system",
@@ -518,15 +613,19 @@ const struct ctl_command ctl_commands[] = {
             { "keep", 0, "N",
               "keep the last N backups; older ones are removed once there are 2N (default: keep "
               "all)" },
+            { "at", 0, "WHEN",
+              "back up the past, such as a named snapshot of all keys; users and fencing tokens "
+              "are the present ones" },
         },
         .details =
             "Takes a consistent snapshot while the cluster keeps serving, and stores what has "
             "changed since the last backup in DIR. A backup covers values, modes, owners, times, "
             "expiry, fencing tokens and users. The command reports the size of the values and the "
-            "bytes written to disk. An interrupted run leaves the earlier backups intact.\n\n"
+            "bytes written to disk. An interrupted run leaves the earlier backups intact. A backup "
+            "holds no history and no named snapshots.\n\n"
             "If the cluster has users, run it as an administrator. Exits with 5 if the cluster is "
             "unavailable, and with 1 on a local error such as a full disk.",
-        .examples = { "cairn backup --keep 7 ./backups" },
+        .examples = { "cairn backup --keep 7 ./backups", "cairn backup --at nightly ./backups" },
     },
     {
         .name = "verify",
@@ -589,6 +688,7 @@ const struct ctl_command ctl_commands[] = {
             { "escape-formulas", 0, NULL,
               "in CSV, put an apostrophe before cells that a spreadsheet would run as a "
               "formula; `cairn import` removes it" },
+            AT,
         },
         .details =
             "Writes a consistent snapshot of the keys that begin with PREFIX (default: all keys), "

@@ -24,13 +24,13 @@
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
+#include "tools/cli/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/transfer/local_file.h"
 #include "tools/transfer/table.h"
 #include "tools/transfer/xattrs.h"
 
-enum { WRITE_BYTES = 1 << 20 };
-static const char escaped_csv[] = "csv --escape-formulas";
+enum { WRITE_BYTES = 1 << 20, SETTINGS_BYTES = 80 };
 
 struct export
 {
@@ -38,7 +38,9 @@ struct export
     const char *path;
     char *part;  /* NULL for stdout and other non-regular files */
     char *place; /* final path of the file */
-    char *note;  /* path of the note, which holds the format's name, a line feed and the prefix */
+    char *note;  /* path of the note, which holds `settings`, a line feed and the prefix */
+    char settings[SETTINGS_BYTES]; /* the format's name, and the options that --resume must repeat */
+    uint64_t time;                 /* the commit time of --at; 0 for the present */
     const char *prefix;
     FILE *file;
     struct table_writer writer;
@@ -65,18 +67,23 @@ static int write_text(struct export *export)
     return is_well ? 0 : fail_file(export, "writing");
 }
 
-static const char *format_name(const struct export *export)
+/* An age such as 10m is another point when the export is resumed, so the note has the time. */
+static void describe_settings(struct export *export)
 {
-    if (export->writer.escapes_formulas) {
-        return escaped_csv;
+    char point[CAIRN_COMMIT_ID_BYTES] = "";
+    if (export->time != 0) {
+        cairn_commit_format((struct cairn_commit){ .time = export->time }, point);
     }
-    return export->writer.format == TABLE_CSV ? "csv" : "jsonl";
+    snprintf(export->settings, sizeof export->settings, "%s%s%s%s",
+             export->writer.format == TABLE_CSV ? "csv" : "jsonl",
+             export->writer.escapes_formulas ? " --escape-formulas" : "", point[0] ? " --at " : "",
+             point);
 }
 
 static int write_note(const struct export *export)
 {
     FILE *file = fopen(export->note, "we");
-    bool is_written = file && fprintf(file, "%s\n%s", format_name(export), export->prefix) > 0;
+    bool is_written = file && fprintf(file, "%s\n%s", export->settings, export->prefix) > 0;
     bool is_closed = file && fclose(file) == 0;
     return is_written && is_closed ? 0 : fail_file(export, "writing the resume information for");
 }
@@ -85,7 +92,7 @@ static int write_note(const struct export *export)
  * would look complete but hold the wrong keys. Returns 0 or an exit code. */
 static int check_note(const struct export *export)
 {
-    char text[sizeof escaped_csv + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
+    char text[SETTINGS_BYTES + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
     FILE *file = fopen(export->note, "re");
     if (file) {
         text[fread(text, 1, sizeof text - 1, file)] = '\0';
@@ -96,7 +103,7 @@ static int check_note(const struct export *export)
         return 0; /* Older versions write no note; find_last still checks the keys. */
     }
     *prefix++ = '\0';
-    if (strcmp(text, format_name(export)) == 0 && strcmp(prefix, export->prefix) == 0) {
+    if (strcmp(text, export->settings) == 0 && strcmp(prefix, export->prefix) == 0) {
         return 0;
     }
     return ctl_usage("%s was started as %s with the prefix \"%s\"; use the same with --resume, or "
@@ -236,7 +243,8 @@ static int write_rows(struct export *export, int *exit_code)
     struct cairn *cairn = ctl_open(export->ctl);
     struct cairn_scan *scan;
     struct cairn_entry entry;
-    int status = cairn_snapshot_open(cairn, 0, &export->ctl->snapshot);
+    int status = export->time ? past_open_time(export->ctl, export->time)
+                              : cairn_snapshot_open(cairn, 0, &export->ctl->snapshot);
     options.snapshot = export->ctl->snapshot;
     status = status ? status : cairn_scan_open(cairn, &options, &scan);
     if (status) {
@@ -282,13 +290,16 @@ static int run(struct export *export)
     }
     progress_begin(&export->progress, "exporting", "keys", 0);
     while (status == CAIRN_SNAPSHOT_LOST && exit_code == 0) {
-        if (is_begun) {
+        if (is_begun && export->time == 0) {
             progress_end(&export->progress);
             fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
                     (unsigned long long)export->rows);
         }
         status = write_rows(export, &exit_code);
         is_begun = true;
+        if (export->time != 0) {
+            break; /* no later snapshot can stand in for the past */
+        }
     }
     progress_end(&export->progress);
     exit_code = exit_code ? exit_code : write_text(export);
@@ -319,8 +330,16 @@ int ctl_export(struct ctl *ctl)
     if (export.writer.escapes_formulas && export.writer.format != TABLE_CSV) {
         return ctl_usage("--escape-formulas needs CSV: add --format csv");
     }
+    const char *when = ctl_option(ctl, "at");
+    struct past_point point = { 0 };
+    int exit_code = when ? past_resolve(ctl, when, &point) : 0;
+    if (exit_code) {
+        return exit_code;
+    }
+    export.time = point.time;
+    describe_settings(&export);
     follow_until_signal();
-    int exit_code = run(&export);
+    exit_code = run(&export);
     if (export.writer.formulas > 0) {
         fprintf(stderr,
                 "cairn: warning: a spreadsheet would run %llu cell%s of this file as a formula "

@@ -1,0 +1,62 @@
+/* What the commands that read the past share: points (WHEN), the KEY|PREFIX argument, and the
+ * display of authors and dates. Functions that return int return 0, or print an error and return
+ * the exit code. */
+#ifndef TOOLS_CTL_PAST_H
+#define TOOLS_CTL_PAST_H
+
+#include "base/bytes.h"
+#include "tools/cli/ctl.h"
+
+enum {
+    PAST_KEY_TEXT_BYTES = 4 * CAIRN_KEY_BYTES_MAX + 1, /* an escaped key */
+    PAST_AUTHOR_BYTES = 800,
+    PAST_DATE_BYTES = 40,
+};
+
+/* A resolved point in the past. */
+struct past_point {
+    uint64_t time;    /* the commit time */
+    uint64_t date_us; /* microseconds since 1970 */
+    /* The escaped prefix of a named snapshot; "" for other points and for all keys. */
+    char prefix[PAST_KEY_TEXT_BYTES];
+};
+
+int past_resolve(struct ctl *ctl, const char *when, struct past_point *out);
+/* Makes the command's gets and scans read the state at a commit time. Returns a status. */
+int past_open_time(struct ctl *ctl, uint64_t time);
+/* Does the same for the command's option --at, if it was given. */
+int past_open(struct ctl *ctl);
+
+/* The keys that a command applies to. One of the two spans is set. */
+struct past_scope {
+    struct span prefix, key;
+    const char *text;
+};
+
+/* The argument is a prefix if it is empty or ends in '/', or if the command has --prefix. */
+struct past_scope past_scope_of(const struct ctl *ctl, const char *argument);
+bool past_scope_has(const struct past_scope *scope, struct span key);
+/* Reports the handle's last error, with advice that fits the scope. */
+int past_fail(struct ctl *ctl, int status, const struct past_scope *scope);
+
+/* Formats "ann (uid:1000)", escaped for a terminal. Returns `out`. */
+const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES]);
+/* Formats a date to the second, in a form that is also a valid WHEN. Returns `out`. */
+const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES]);
+/* Prints text as one word of a shell command. */
+void past_print_word(const char *text);
+/* Adds the members "transaction", "user" and "claim". */
+void past_json_change(json_t *object, struct cairn_commit commit, const char *user,
+                      const char *claim);
+
+/* Prints one element of a result and releases it: a line with -o jsonl, and part of an array with
+ * -o json. *count is the number of elements so far. past_json_end closes the array. */
+void past_json_add(const struct ctl *ctl, json_t *element, uint64_t *count);
+void past_json_end(const struct ctl *ctl, uint64_t count);
+
+static inline const char *past_plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+#endif
