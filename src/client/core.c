@@ -22,6 +22,7 @@
 #include "base/units.h"
 #include "client/core_private.h"
 #include "client/features/cache.h"
+#include "client/features/undo.h"
 #include "client/features/ticket_cache.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
@@ -206,6 +207,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->streams);
     list_init(&core->watches);
     list_init(&core->locks);
+    list_init(&core->undos);
     bool has_memory = timers_reserve(core, 1); /* topology_timer */
     for (size_t i = 0; i < seed_count && has_memory; i++) {
         struct link *link = link_get(core, seeds[i]);
@@ -225,6 +227,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
 
 void core_close(struct core *core)
 {
+    undos_cancel_all(core);
     locks_drop(core);
     core_cache_close(core->keep);
     CHECK(list_is_empty(&core->streams) && list_is_empty(&core->watches));

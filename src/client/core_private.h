@@ -622,6 +622,7 @@ struct core {
     struct list streams;
     bool streams_dirty; /* a scan may want a page or have something to say */
     struct list locks;
+    struct list undos;
     struct core_cache *keep; /* what is kept of what was read; NULL: nothing */
     struct list watches;
     bool watches_dirty; /* the same */

@@ -77,6 +77,7 @@ struct core_txn {
     void (*moved)(void *arg);
     void *moved_arg;
     char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    bool has_own_claim; /* a load does not use the handle's */
 };
 
 static void try(struct core_txn *txn);
@@ -877,6 +878,12 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
     return 0;
 }
 
+void core_load_claim(struct core_txn *txn, const char *claim)
+{
+    core_copy_claim(txn->core, claim, txn->claim);
+    txn->has_own_claim = true;
+}
+
 /* The first key of a load routes the transaction. Returns 0 or ERR_NO_MEMORY. */
 static int route_load(struct core_txn *txn, struct span key)
 {
@@ -936,7 +943,9 @@ int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_trans
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     txn->done = done;
     txn->arg = arg;
-    core_copy_claim(core, NULL, txn->claim);
+    if (!txn->has_own_claim) {
+        core_copy_claim(core, NULL, txn->claim);
+    }
     txn->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
     return txn->keys.size == 0 ? ERR_USAGE
                                : core_want_topology(core, on_commit, txn, core->timeout_ms,

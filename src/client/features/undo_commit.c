@@ -1,0 +1,324 @@
+/* The steps of an undo that write. The old values are read in batches and streamed into a load, so
+ * memory does not grow with their size. An undo in parts uses one load for each part, and never
+ * splits a group. */
+#include <stdlib.h>
+
+#include "client/features/names.h"
+#include "client/features/undo_private.h"
+
+enum {
+    WRITES_MAX = 100000,
+    VALUE_BYTES_MAX = 256 << 20,
+    PART_WRITES = 20000,
+    PART_BYTES = 64 << 20,
+    /* With at most WRITES_MAX writes, these stay within the limit of a transaction. */
+    ITEM_BYTES = 100,
+    TOTAL_BYTES_MAX = 316 << 20,
+};
+enum { OPEN, ASK, ADD };
+
+static bool is_copied(const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE;
+}
+
+static bool needs_value(const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
+}
+
+/* A large value's reference has less than 64 bytes for each MiB, and a tail. It is sent twice. */
+static uint64_t value_bytes(const struct undo_record *record)
+{
+    if (is_copied(record)) {
+        return 2 * (record->old.size / 16384 + (64 << 10));
+    }
+    return needs_value(record) ? record->old.size : 0;
+}
+
+static uint64_t work_of(const struct undo_record *record)
+{
+    return record->key.size + ITEM_BYTES + value_bytes(record);
+}
+
+/* Orders the written records first, and those of a group next to each other. */
+static int compare_for_writing(const void *left, const void *right)
+{
+    struct undo_record *a = *(struct undo_record *const *)left;
+    struct undo_record *b = *(struct undo_record *const *)right;
+    int order = (a->write == UNDO_NOTHING) - (b->write == UNDO_NOTHING);
+    order = order ? order : span_compare(undo_root(a)->key, undo_root(b)->key);
+    return order ? order : span_compare(a->key, b->key);
+}
+
+int undo_measure(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    uint64_t values = 0, bytes = 0, copied = 0;
+    undo->write_count = 0;
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct undo_record *record = plan->records[i];
+        if (record->write != UNDO_NOTHING) {
+            undo->write_count++;
+            values += value_bytes(record);
+            bytes += work_of(record);
+            copied += is_copied(record) ? record->old.size : 0;
+        }
+    }
+    undo->is_split =
+        undo->write_count > WRITES_MAX || values > VALUE_BYTES_MAX || bytes > TOTAL_BYTES_MAX;
+    if (undo->is_split && !undo->options.in_parts) {
+        core_set_error(undo->core, ERR_LIMIT,
+                       "one transaction can undo 100,000 keys and 256 MiB of small values; undo "
+                       "in parts, which is not atomic");
+        return ERR_LIMIT;
+    }
+    undo->done_bytes = 0;
+    undo->total_bytes = bytes + copied;
+    undo->part_begin = undo->part_end = 0;
+    if (plan->count > 0) {
+        qsort(plan->records, plan->count, sizeof(struct undo_record *), compare_for_writing);
+    }
+    return 0;
+}
+
+int undo_check_source(struct undo *undo, const struct undo_record *record,
+                      const struct cairn_result *result)
+{
+    if (!err_is_answer(result->status)) {
+        return undo_fail(undo, result->status, record->source);
+    }
+    /* Only a source in the present can change. */
+    return result->status == 0 && result->meta.version == record->old.version ? 0 : UNDO_STALE;
+}
+
+/* --- The writes */
+
+/* A put that sets flags removes the file id, which makes the key another file for a mount. So a
+ * file that is restored in place keeps its id. No id is ever taken from the past. */
+static uint64_t id_to_keep(const struct undo_record *record)
+{
+    bool is_same_file = record->has_current && !undo_is_link(&record->current) &&
+                        !undo_is_link(&record->old) && record->role != UNDO_XATTRS &&
+                        (record->old.id == record->current.id || undo_is_marker(record));
+    return is_same_file ? record->current.id : 0;
+}
+
+static struct cairn_request write_of(const struct undo_record *record,
+                                     const struct cairn_result *source)
+{
+    struct cairn_request write = {
+        .verb = CAIRN_DELETE,
+        .key = record->key.data,
+        .key_size = record->key.size,
+        .condition = record->has_current ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+        .version = record->current.version,
+    };
+    /* An attribute list is emptied, because a ticket does not allow deleting it. */
+    if (record->write == UNDO_DELETE && record->role != UNDO_XATTRS) {
+        return write;
+    }
+    write.verb = record->write == UNDO_SETATTR ? CAIRN_SETATTR : CAIRN_PUT;
+    write.attributes = undo_attributes(record);
+    write.id = id_to_keep(record);
+    if (record->write == UNDO_SETATTR && !(write.attributes.mask & CAIRN_ATTR_EXPIRES) &&
+        (record->current.attributes.mask & CAIRN_ATTR_EXPIRES)) {
+        write.attributes.mask |= CAIRN_ATTR_EXPIRES; /* 0 removes the expiry */
+        write.attributes.expires_at_us = 0;
+    }
+    if (source) {
+        write.value = source->value;
+        write.value_size = source->value_size;
+        write.attributes.form = source->meta.attributes.form;
+    }
+    return write;
+}
+
+static int add(struct undo *undo, const struct cairn_request *write)
+{
+    int status = core_load_add(undo->txn, write, NULL, undo->core->now_us);
+    undo->awaits_load = status == CORE_LOAD_WAITS;
+    return undo->awaits_load ? UNDO_WAITS : status < 0 ? status : 0;
+}
+
+/* The inode's own delete is a separate write, so that it has a condition too. */
+static int add_count(struct undo *undo, const struct undo_record *counter)
+{
+    uint64_t number = name_read_number(counter->referrer->key);
+    struct cairn_meta link = { .attributes = { .uid = (uint32_t)(number >> 32),
+                                               .gid = (uint32_t)number } };
+    struct cairn_link_writes count;
+    cairn_link_writes(&link, counter->links, counter->current.version, &count);
+    return add(undo, &count.writes[0]);
+}
+
+/* A copy's reference moves by a put that is directly followed by the delete of the copy. */
+static int add_record(struct undo *undo, const struct undo_record *record,
+                      const struct cairn_result *source)
+{
+    if (record->role == UNDO_COUNT) {
+        return add_count(undo, record);
+    }
+    struct cairn_request write = write_of(record, source);
+    int status = undo->has_moved_copy ? 0 : add(undo, &write);
+    if (status != 0 || !record->copy) {
+        return status;
+    }
+    bool is_reference = write.attributes.form == CAIRN_LARGE;
+    struct cairn_request release = { .verb = CAIRN_DELETE,
+                                     .key = record->copy->key.data,
+                                     .key_size = record->copy->key.size,
+                                     .value = is_reference ? write.value : NULL,
+                                     .value_size = is_reference ? write.value_size : 0,
+                                     .attributes.form = write.attributes.form };
+    status = add(undo, &release);
+    undo->has_moved_copy = status == UNDO_WAITS;
+    return status;
+}
+
+static int check_value(struct undo *undo, const struct undo_record *record,
+                       const struct cairn_result *result)
+{
+    if (!record->copy) {
+        return undo_check_source(undo, record, result);
+    }
+    if (result->status == ERR_NOT_FOUND) { /* it has expired */
+        record->copy->is_stored = false;
+        return UNDO_STALE;
+    }
+    return result->status;
+}
+
+/* undo->batch_at is the index of the next result. */
+static int add_batch(struct undo *undo)
+{
+    for (; undo->at < undo->batch_end; undo->at++) {
+        const struct undo_record *record = undo->plan.records[undo->at];
+        const struct cairn_result *source =
+            needs_value(record) ? &undo->results[undo->batch_at] : NULL;
+        int status = source ? check_value(undo, record, source) : 0;
+        status = status ? status : add_record(undo, record, source);
+        if (status != 0) {
+            return status;
+        }
+        undo->batch_at += source != NULL;
+        undo_advance(undo, work_of(record));
+    }
+    return 0;
+}
+
+static int ask_values(struct undo *undo)
+{
+    struct {
+        struct cairn_request requests[UNDO_BATCH_RECORDS];
+        struct cairn_snapshot snapshots[UNDO_BATCH_RECORDS];
+    } *room = mem_try_alloc(undo->core->gate, sizeof *room);
+    if (!room) {
+        return ERR_NO_MEMORY;
+    }
+    size_t count = 0, at = undo->at;
+    for (uint64_t bytes = 0;
+         at < undo->part_end && count < UNDO_BATCH_RECORDS && bytes < UNDO_BATCH_BYTES; at++) {
+        const struct undo_record *record = undo->plan.records[at];
+        if (needs_value(record)) {
+            room->requests[count] =
+                undo_get(undo, CAIRN_GET, record->copy ? record->copy->key : record->source,
+                         record->copy ? 0 : record->time, &room->snapshots[count]);
+            count++;
+            bytes += value_bytes(record);
+        }
+    }
+    undo->batch_end = at;
+    undo->batch_at = 0;
+    undo->stage = ADD;
+    int status = count > 0 ? undo_ask(undo, room->requests, count) : 0;
+    mem_free(room);
+    return status;
+}
+
+/* --- Transactions */
+
+static size_t find_part_end(const struct undo *undo)
+{
+    struct undo_record *const *records = undo->plan.records;
+    size_t end = undo->part_begin;
+    uint64_t bytes = 0;
+    while (end < undo->write_count &&
+           (!undo->is_split || (end - undo->part_begin < PART_WRITES && bytes < PART_BYTES) ||
+            undo_root(records[end]) == undo_root(records[end - 1]))) {
+        bytes += work_of(records[end++]);
+    }
+    return end;
+}
+
+static void on_load_moved(void *arg)
+{
+    struct undo *undo = arg;
+    if (undo->awaits_load) {
+        undo->awaits_load = false;
+        undo_resume(undo);
+    }
+}
+
+static int open_part(struct undo *undo)
+{
+    struct core *core = undo->core;
+    size_t capacity = mem_try_grow(core->gate, &undo->commits, undo->commit_capacity,
+                                   undo->commit_count + 1, sizeof *undo->commits);
+    if (capacity == 0) {
+        return ERR_NO_MEMORY;
+    }
+    undo->commit_capacity = capacity;
+    undo->at = undo->part_begin;
+    undo->part_end = find_part_end(undo);
+    undo->awaits_load = undo->has_moved_copy = false;
+    undo->stage = ASK;
+    int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
+    if (status == 0) {
+        core_load_claim(undo->txn, undo->options.claim);
+    }
+    return status;
+}
+
+static void on_committed(void *arg, struct cairn_outcome *outcome)
+{
+    struct undo *undo = arg;
+    int status = outcome->status;
+    bool is_stale = status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_LINKED ||
+                    status == ERR_CONDITION_FAILED || status == ERR_ABORTED;
+    undo->txn = NULL;
+    undo->error = is_stale ? UNDO_STALE : status;
+    if (status == 0) {
+        undo->commits[undo->commit_count++] = outcome->commit;
+    }
+    for (; status == 0 && undo->part_begin < undo->part_end; undo->part_begin++) {
+        struct undo_record *record = undo->plan.records[undo->part_begin];
+        undo_root(record)->is_committed = true;
+        if (record->copy) {
+            record->copy->is_used = true;
+        }
+    }
+    undo->stage = OPEN;
+    undo_resume(undo);
+}
+
+int undo_commit(struct undo *undo)
+{
+    int status = 0;
+    while (status == 0 && undo->part_begin < undo->write_count) {
+        if (undo->stage == OPEN) {
+            status = open_part(undo);
+        } else if (undo->stage == ADD) {
+            status = add_batch(undo);
+            undo->stage = status == 0 ? ASK : ADD;
+        } else if (undo->at < undo->part_end) {
+            status = ask_values(undo);
+        } else {
+            undo_free_results(undo);
+            status = core_load_commit(undo->txn, undo->options.timeout_ms, on_committed, undo,
+                                      undo->core->now_us);
+            return status ? status : UNDO_WAITS;
+        }
+    }
+    return status;
+}
