@@ -74,6 +74,8 @@ const struct ctl_option ctl_globals[] = {
 #define AT                                                                                         \
     { "at", 0, "WHEN",                                                                             \
       "read the past: at a named snapshot, a date, an age such as 10m, or a transaction" }
+#define AS_PREFIX                                                                                  \
+    { "prefix", 0, NULL, "take the argument as a prefix even if it does not end in /" }
 #define ENCODING                                                                                   \
     { "encoding", 0, "NAME",                                                                       \
       "encoding of the input, such as windows-1252 (default: UTF-8); a byte order mark "           \
@@ -514,6 +516,83 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_snapshot_remove,
         .details = "Needs the snapshot's creator or an administrator.",
         .examples = { "cairn snapshot remove before-upgrade" },
+    },
+    {
+        .name = "log",
+        .group = group_history,
+        .summary = "show who changed what, newest first",
+        .arguments = "[KEY|PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_log,
+        .options = {
+            { "by", 0, "USER", "only the changes of this user, or of a claim such as uid:1000" },
+            { "since", 0, "WHEN", "only changes after this point (default: all that are kept)" },
+            { "until", 0, "WHEN", "only changes up to this point (default: now)" },
+            { "limit", 'n', "N", "read at most N changes (default: no limit)" },
+            { "all", 'a', NULL, "do not abridge long series of changes" },
+            { "transaction", 0, "ID", "show this transaction instead of a key or prefix" },
+            AS_PREFIX,
+        },
+        .details =
+            "The argument is a prefix if it is empty or ends in /. Each transaction is shown with "
+            "its date, the id that `cairn undo` takes, and the authenticated user. A claim in "
+            "parentheses is the client's own, unverified statement: a login name, a uid or an SQL "
+            "role. JSON output is never abridged.",
+        .examples = { "cairn log config/", "cairn log --by alice --since 2h config/db" },
+    },
+    {
+        .name = "diff",
+        .group = group_history,
+        .summary = "list the keys that differ between two points in time",
+        .arguments = "KEY|PREFIX WHEN [WHEN]",
+        .arguments_min = 2,
+        .arguments_max = 3,
+        .run = ctl_diff,
+        .options = {
+            { "unified", 'u', NULL,
+              "also show the changed lines of text values of up to 8 MiB; needs diff(1)" },
+            AS_PREFIX,
+        },
+        .details =
+            "Compares the first point with the second (default: now). The argument is a prefix if "
+            "it is empty or ends in /. Prints create, delete, update or attributes before each "
+            "key.\n\n"
+            "WHEN is a snapshot's name, a date (2026-03-01T12:00:00Z; UTC without an offset), an "
+            "age (10m), a transaction id (just after it), or the id and ~ (just before it).",
+        .examples = { "cairn diff config/ before-upgrade", "cairn diff -u config/db 2h 1h" },
+    },
+    {
+        .name = "undo",
+        .group = group_history,
+        .summary = "undo a transaction, or the changes since a point in time",
+        .arguments = "TRANSACTION|KEY|PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_undo,
+        .options = {
+            { "to", 0, "WHEN", "undo the changes of KEY or PREFIX after this point" },
+            { "by", 0, "USER", "undo only the changes of this user, or of a claim such as uid:1000" },
+            { "dry-run", 'n', NULL, "list what would change, and change nothing" },
+            { "skip-conflicts", 0, NULL, "leave conflicting keys as they are, and undo the rest" },
+            { "overwrite-conflicts", 0, NULL, "undo conflicting keys too" },
+            { "in-parts", 0, NULL,
+              "use several transactions if more than 100,000 keys or 256 MiB must be written" },
+            AS_PREFIX,
+        },
+        .details =
+            "Restores values, modes, owners, times, links and extended attributes in one "
+            "transaction, which can itself be undone while a rule keeps the keys. A rename is "
+            "reversed at both keys, even if one is outside PREFIX. Locks and expired keys are not "
+            "restored.\n\n"
+            "With TRANSACTION or --by, a key that others have changed since is a conflict. The "
+            "command then changes nothing, names the conflicts and exits with 4. With --to alone, "
+            "it undoes everyone's changes.\n\n"
+            "WHEN is as for `cairn diff`. The argument is a prefix if it is empty or ends in /.",
+        .examples = {
+            "cairn undo 6629c1a04e7d3000-17",
+            "cairn undo config/ --to 10m --by alice --dry-run",
+            "cairn undo config/ --to before-upgrade",
+        },
     },
     {
         .name = "mount",
