@@ -108,6 +108,9 @@ void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
  * core_txn_abandon. */
 enum { CORE_LOAD_WAITS = 2 }; /* no error: ERR_BUSY is what overloaded nodes answer */
 int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint64_t now_us, struct core_txn **out);
+/* Makes an empty load keep its items and send them in one frame, which must hold them. It then takes
+ * no ranges and no flush. */
+void core_load_unstage(struct core_txn *txn);
 /* Gives the load a claim, which must be valid, in place of the handle's. */
 void core_load_claim(struct core_txn *txn, const char *claim);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);

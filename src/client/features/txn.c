@@ -78,6 +78,7 @@ struct core_txn {
     void *moved_arg;
     char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
     bool has_own_claim; /* a load does not use the handle's */
+    bool is_load;
 };
 
 static void try(struct core_txn *txn);
@@ -235,7 +236,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
 {
     bool is_due = status == ERR_LINKED ||
                   (txn->names && is_refusal(status) && txn_names_is_ours(txn->names, failed));
-    if (!is_due || txn->stage || ++txn->attempts >= ATTEMPTS_MAX ||
+    if (!is_due || txn->stage || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
         txn->core->now_us >= txn->deadline_us) {
         return false;
     }
@@ -855,8 +856,11 @@ static void on_commit(void *arg, int status, const struct frame *frame)
     txn->moved = NULL;
     if (status) {
         finish(txn, status);
-    } else {
+    } else if (txn->stage) {
         fill_stage(txn);
+    } else {
+        txn->deadline_us = txn->core->now_us + txn->timeout_us;
+        try(txn);
     }
 }
 
@@ -874,8 +878,16 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
     txn->core = core;
     txn->moved = moved;
     txn->moved_arg = arg;
+    txn->is_load = true;
     *out = txn;
     return 0;
+}
+
+void core_load_unstage(struct core_txn *txn)
+{
+    CHECK(txn->keys.size == 0);
+    stage_free(txn->stage);
+    txn->stage = NULL;
 }
 
 void core_load_claim(struct core_txn *txn, const char *claim)
@@ -902,7 +914,7 @@ int core_load_add(struct core_txn *txn, const struct cairn_request *write,
 {
     struct core *core = txn->core;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    int status = stage_status(txn->stage);
+    int status = txn->stage ? stage_status(txn->stage) : 0;
     struct span key =
         write ? span_of(write->key, write->key_size) : span_of(check->key, check->key_size);
     status = status ? status : route_load(txn, key);

@@ -1,8 +1,12 @@
 /* The steps of an undo that write. The old values are read in batches and streamed into a load, so
  * memory does not grow with their size. An undo in parts uses one load for each part, and never
- * splits a group. */
+ * splits a group.
+ *
+ * A small load is sent in one frame. That saves round trips, and is the only way in which a user who
+ * is no administrator may move a large value (request/verb_txn.c). */
 #include <stdlib.h>
 
+#include "base/reference.h"
 #include "client/features/names.h"
 #include "client/features/undo_private.h"
 
@@ -27,18 +31,22 @@ static bool needs_value(const struct undo_record *record)
     return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
 }
 
-/* A large value's reference has less than 64 bytes for each MiB, and a tail. It is sent twice. */
-static uint64_t value_bytes(const struct undo_record *record)
+/* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
+static uint64_t value_bytes(const struct undo *undo, const struct undo_record *record)
 {
-    if (is_copied(record)) {
-        return 2 * (record->old.size / 16384 + (64 << 10));
+    uint64_t size = needs_value(record) ? record->old.size : 0;
+    if (!is_copied(record) || size <= undo->core->whole_bytes) {
+        return size;
     }
-    return needs_value(record) ? record->old.size : 0;
+    uint64_t pieces = size / undo->core->chunk_bytes + 1, tail = size % undo->core->chunk_bytes;
+    return 2 * (REFERENCE_HEAD_BYTES + pieces * REFERENCE_PIECE_BYTES +
+                (tail <= REFERENCE_TAIL_MAX ? tail : 0));
 }
 
-static uint64_t work_of(const struct undo_record *record)
+static uint64_t work_of(const struct undo *undo, const struct undo_record *record)
 {
-    return record->key.size + ITEM_BYTES + value_bytes(record);
+    return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
+           (is_copied(record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0);
 }
 
 /* Orders the written records first, and those of a group next to each other. */
@@ -60,8 +68,8 @@ int undo_measure(struct undo *undo)
         const struct undo_record *record = plan->records[i];
         if (record->write != UNDO_NOTHING) {
             undo->write_count++;
-            values += value_bytes(record);
-            bytes += work_of(record);
+            values += value_bytes(undo, record);
+            bytes += work_of(undo, record);
             copied += is_copied(record) ? record->old.size : 0;
         }
     }
@@ -73,6 +81,8 @@ int undo_measure(struct undo *undo)
                        "in parts, which is not atomic");
         return ERR_LIMIT;
     }
+    undo->item_bytes = bytes;
+    undo->is_split |= undo->has_small_parts;
     undo->done_bytes = 0;
     undo->total_bytes = bytes + copied;
     undo->part_begin = undo->part_end = 0;
@@ -134,11 +144,21 @@ static struct cairn_request write_of(const struct undo_record *record,
     return write;
 }
 
+/* A user who may write the directory for copies learns only now that it is no administrator. */
+static int judge_limit(struct undo *undo, int status)
+{
+    if (status != ERR_LIMIT || !undo->copies || undo->has_small_parts) {
+        return status;
+    }
+    int limited = undo_limit_to_frames(undo);
+    return limited ? limited : undo->has_small_parts ? UNDO_STALE : status;
+}
+
 static int add(struct undo *undo, const struct cairn_request *write)
 {
     int status = core_load_add(undo->txn, write, NULL, undo->core->now_us);
     undo->awaits_load = status == CORE_LOAD_WAITS;
-    return undo->awaits_load ? UNDO_WAITS : status < 0 ? status : 0;
+    return undo->awaits_load ? UNDO_WAITS : status < 0 ? judge_limit(undo, status) : 0;
 }
 
 /* The inode's own delete is a separate write, so that it has a condition too. */
@@ -202,7 +222,7 @@ static int add_batch(struct undo *undo)
             return status;
         }
         undo->batch_at += source != NULL;
-        undo_advance(undo, work_of(record));
+        undo_advance(undo, work_of(undo, record));
     }
     return 0;
 }
@@ -225,7 +245,7 @@ static int ask_values(struct undo *undo)
                 undo_get(undo, CAIRN_GET, record->copy ? record->copy->key : record->source,
                          record->copy ? 0 : record->time, &room->snapshots[count]);
             count++;
-            bytes += value_bytes(record);
+            bytes += value_bytes(undo, record);
         }
     }
     undo->batch_end = at;
@@ -238,17 +258,44 @@ static int ask_values(struct undo *undo)
 
 /* --- Transactions */
 
-static size_t find_part_end(const struct undo *undo)
+/* Sets part_end to the end of the groups that fit, but at least one. Returns whether the part is
+ * sent in one frame. */
+static bool choose_part(struct undo *undo)
 {
     struct undo_record *const *records = undo->plan.records;
-    size_t end = undo->part_begin;
-    uint64_t bytes = 0;
-    while (end < undo->write_count &&
-           (!undo->is_split || (end - undo->part_begin < PART_WRITES && bytes < PART_BYTES) ||
-            undo_root(records[end]) == undo_root(records[end - 1]))) {
-        bytes += work_of(records[end++]);
+    uint64_t most = undo->has_small_parts ? LIMIT_VALUE_BYTES : PART_BYTES;
+    uint64_t bytes = 0, part_bytes = 0;
+    bool has_copy = false, part_has_copy = false;
+    undo->part_end = undo->part_begin;
+    for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
+        bytes += work_of(undo, records[end - 1]);
+        has_copy |= is_copied(records[end - 1]);
+        if (undo->is_split && undo->part_end > undo->part_begin &&
+            (bytes > most || end - undo->part_begin > PART_WRITES)) {
+            break;
+        }
+        if (end == undo->write_count || undo_root(records[end]) != undo_root(records[end - 1])) {
+            undo->part_end = end;
+            part_bytes = bytes;
+            part_has_copy = has_copy;
+        }
     }
-    return end;
+    return part_bytes <= (part_has_copy ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
+}
+
+int undo_limit_to_frames(struct undo *undo)
+{
+    if (undo->item_bytes <= LIMIT_VALUE_BYTES) {
+        return 0;
+    }
+    if (!undo->options.in_parts) {
+        core_set_error(undo->core, ERR_LIMIT,
+                       "only an administrator can restore large values together with more than "
+                       "8 MiB of others in one transaction; undo in parts, which is not atomic");
+        return ERR_LIMIT;
+    }
+    undo->is_split = undo->has_small_parts = true;
+    return 0;
 }
 
 static void on_load_moved(void *arg)
@@ -270,14 +317,18 @@ static int open_part(struct undo *undo)
     }
     undo->commit_capacity = capacity;
     undo->at = undo->part_begin;
-    undo->part_end = find_part_end(undo);
+    bool is_one_frame = choose_part(undo);
     undo->awaits_load = undo->has_moved_copy = false;
     undo->stage = ASK;
     int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
-    if (status == 0) {
-        core_load_claim(undo->txn, undo->options.claim);
+    if (status != 0) {
+        return status;
     }
-    return status;
+    core_load_claim(undo->txn, undo->options.claim);
+    if (is_one_frame) {
+        core_load_unstage(undo->txn);
+    }
+    return 0;
 }
 
 static void on_committed(void *arg, struct cairn_outcome *outcome)
@@ -287,7 +338,7 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
     bool is_stale = status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_LINKED ||
                     status == ERR_CONDITION_FAILED || status == ERR_ABORTED;
     undo->txn = NULL;
-    undo->error = is_stale ? UNDO_STALE : status;
+    undo->error = is_stale ? UNDO_STALE : judge_limit(undo, status);
     if (status == 0) {
         undo->commits[undo->commit_count++] = outcome->commit;
     }

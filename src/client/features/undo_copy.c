@@ -228,6 +228,9 @@ int undo_copy_values(struct undo *undo)
         if (status != 0 && !goes_beside) {
             return status == UNDO_WAITS ? status : undo_fail(undo, status, record->key);
         }
+        if (goes_beside && (status = undo_limit_to_frames(undo)) != 0) {
+            return status;
+        }
         undo_stream_fini(&undo->stream);
         undo->stage = ASK;
         undo->copies_beside |= goes_beside;

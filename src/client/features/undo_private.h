@@ -149,7 +149,9 @@ struct undo {
 
     /* Positions in plan.records, which then begins with the records that are written. */
     size_t write_count, part_begin, part_end, batch_end;
+    uint64_t item_bytes; /* an upper bound for all writes together */
     bool is_split;
+    bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;
     bool has_moved_copy; /* the put of the current record is added, its copy's delete not */
     uint64_t done_bytes, total_bytes;
@@ -236,6 +238,9 @@ void undo_stream_fini(struct undo_stream *stream);
 /* Checks that a later read of the record's source has found the version that was planned. */
 int undo_check_source(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *result);
+/* For a user who is no administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
+ * be moved in one frame. */
+int undo_limit_to_frames(struct undo *undo);
 /* Whether a record with own_until is still as its last selected change left it. */
 bool undo_is_as_left(const struct undo_record *record);
 
