@@ -20,7 +20,7 @@ sub refused {
 like(cairn(qw(history list)), qr/no rules/, 'there are no rules at first');
 is_deeply(json(qw(snapshot list)), [], 'and no snapshots');
 refused('a rule without --for', 2, qr/--for 30d/, qw(history keep c/));
-is(cairn(qw(history keep c/ --for 30d --bytes 1GiB)), "keeping the history of c/ for 30d, up to 1.0 GiB\n",
+is(cairn(qw(history keep c/ --for 30d --bytes 1GiB)), "keeping the history of c/ for 30d, up to 1 GiB\n",
     'history keep');
 my ($rule) = @{ json(qw(history list)) };
 is_deeply([ @$rule{qw(prefix keep_ms max_bytes)} ], [ 'c/', 30 * 86400_000, 1 << 30 ], 'history list');

@@ -101,6 +101,14 @@ shell('rmdir $B/p/d');
 cairn('undo', $id);
 is(shell('stat -c %a p/d; cat p/d/f'), "711\n1\n", 'a restored file gets its directory back');
 
+shell("head -c 5M /dev/urandom | tee p/five p/five2 > $folder/five");
+$point = snapshot();
+shell('rm p/five p/five2 p/large');
+like((attempt(qw(undo w/p/ --to), $point))[2], qr/only an administrator.*--in-parts/,
+    'large values with many other bytes are too much for one transaction of a user');
+is(scalar @{ json(qw(undo w/p/ --in-parts --to), $point, { timeout => 200 })->{transactions} }, 2, 'but not for two');
+is(shell("cmp p/five $folder/five; cmp p/five2 $folder/five; cmp p/large $folder/copy/large"), '', 'which restore them');
+
 shell('mv p/hard p/hard2');
 $id = last_transaction('w/p/hard2');
 shell('mv $B/p/hard2 $B/p/hard3');
@@ -118,11 +126,12 @@ shell('mv p/gone out/gone; echo later >> out/gone');
 like($out, qr/^conflict +w\/out\/gone/m, 'a later change there is a conflict');
 
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
-is(scalar(() = cairn(qw(ls -R .cairn-links/)) =~ /\n/g), 4, 'only the two linked inodes and their counts remain');
 cairn(qw(user revoke ann --write w/));
 $point = snapshot();
 shell('rm $B/p/run');
 is((attempt(qw(--user ann undo w/p/ --to), $point))[0], (attempt(qw(--user ann put w/x 1)))[0],
     'an undo needs the right to write');
+shell('cd $B; rm -r p out');
+is(cairn(qw(ls -R .cairn-links/)), '', 'no linked inode outlives its links');
 is($_->unmount, 0, 'unmounted') for values %mounts;
 done_testing;
