@@ -1,0 +1,85 @@
+#!/usr/bin/perl
+# Shows that named snapshots are created correctly while the coordinator is killed, and that they
+# survive restarts, moves, a repair by replica snapshots and the loss of a minority. After `cairnd
+# recover`, a snapshot that the survivor has stays readable, and times that it may have missed fail.
+use strict;
+use warnings;
+use Test::More;
+use File::Path qw(remove_tree);
+use Time::HiRes qw(time);
+use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::HistoryAdmin qw(must fails json_of counter coordinator iso_date);
+
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16', '--election-timeout-ms', '300',
+    '--heartbeat-ms', '50', '--flush-idle-ms', '50' ]);
+
+sub fill { my ($value) = @_; must($cluster, 'mput', { input => join '', map { "d/$_\t$value\n" } 1 .. 200 }) }
+sub count_at { my ($point, $value) = @_; return scalar(() = must($cluster, 'scan', 'd/', '--at', $point) =~ /\b$value$/mg) }
+sub snapshots { return @{ json_of($cluster, 'snapshot', 'list') } }
+
+fill('old');
+must($cluster, 'snapshot', 'create', 'first', 'd/');
+fill('new');
+
+subtest 'the coordinator dies during creations' => sub {
+    my $pid = open my $driver, '-|', bin('../t/named_snapshots'), $cluster->endpoints, 'strict', 'chain', 0 or die $!;
+    for (1 .. 2) {
+        my $count = snapshots();
+        wait_until('more snapshots', sub { snapshots() > $count + 2 });
+        my $n = coordinator($cluster);
+        $cluster->kill9($n);
+        $count = snapshots();
+        wait_until('snapshots without it', sub { snapshots() > $count + 2 });
+        is(count_at('first', 'old'), 200, "the first is whole without n$n");
+        $cluster->start($n);
+        $cluster->wait_back($n);
+    }
+    kill 'TERM', $pid;
+    my %result = join('', <$driver>) =~ /(\w+)=(\d+)/g;
+    ok(close $driver, 'no creation failed, or met its own snapshot');
+    is($result{wrong}, 0, "all $result{snapshots} are strictly ordered with writes");
+    is(scalar(snapshots()), $result{snapshots} + 1, 'each is listed once');
+    ok(wait_until('the holds', sub { counter($cluster, 1, 'named_snapshots') == $result{snapshots} + 1 }), 'no unfinished one is left');
+};
+
+subtest 'a move, a repair and a restart' => sub {
+    $cluster->join_node(4);
+    wait_until('n4 to join', sub { $cluster->log_text(4) =~ /event=joined/ });
+    must($cluster, 'node', 'remove', 'n1');
+    $cluster->kill9(1) if $cluster->is_running(1);
+    $cluster->{pids}[1] = undef;
+    is(count_at('first', 'old'), 200, 'the snapshot has moved');
+    $cluster->stop($_) for 2 .. 4;
+    remove_tree($cluster->folder(2) . '/store');
+    $cluster->start($_) for 2, 3;
+    $cluster->join_node(4);
+    $cluster->wait_back($_) for 2 .. 4;
+    wait_until('n2 to be repaired', sub { counter($cluster, 2, 'history_bytes') == counter($cluster, 3, 'history_bytes') });
+    is(count_at('first', 'old'), 200, 'and is whole after a restart');
+};
+
+subtest 'recovery from one node' => sub {
+    must($cluster, 'history', 'keep', 'd/', '--for', '1h');
+    my $early = iso_date(time);
+    must($cluster, 'snapshot', 'create', 'second', 'd/');
+    must($cluster, 'mput', '--ack', 'all', { input => join '', map { "d/$_\tnewer\n" } 1 .. 200 });
+    $cluster->kill9(2);
+    fill('lost');
+    my $late = iso_date(time);
+    must($cluster, 'snapshot', 'create', 'third', 'd/');
+    $cluster->kill9($_) for 3, 4;
+    my ($exit, $out, $err) = run_command([ bin('cairnd'), 'recover', $cluster->folder(2), '--accept-loss' ]);
+    is($exit, 0, 'n2 is recovered') or diag $out, $err;
+    $cluster->start(2);
+    $cluster->wait_ready;
+    is(count_at('first', 'old'), 200, 'the repaired node has the first snapshot');
+    is(count_at('second', 'new'), 200, 'and the second');
+    is(count_at($early, 'new'), 200, 'and the history before the loss');
+    like(fails($cluster, 'scan', 'd/', '--at', $late), qr/ERR_NO_HISTORY/, 'a time that it has missed fails');
+    like(fails($cluster, 'scan', 'd/', '--at', 'third'), qr/no snapshot/, 'a snapshot that it has missed is unknown');
+    is(scalar(grep { $_->{incomplete} } snapshots()), 0, 'none of the others is incomplete');
+    must($cluster, 'snapshot', 'create', 'fourth', 'd/');
+    fill('last');
+    is(count_at('fourth', 'newer'), 200, 'new snapshots work');
+};
+done_testing;

@@ -1,0 +1,103 @@
+#!/usr/bin/perl
+# Shows that history is trimmed by age, by size and on a full store, that named snapshots never are,
+# that a cluster with nothing to trim proposes nothing, and that a wrong clock trims nothing.
+use strict;
+use warnings;
+use Test::More;
+use Time::HiRes qw(time);
+use Cairn::Cluster qw(wait_until);
+use Cairn::HistoryAdmin qw(must fails json_of counter total iso_date);
+
+sub rule { my ($cluster, $prefix) = @_; return (grep { $_->{prefix} eq $prefix } @{ json_of($cluster, 'history', 'list') })[0] }
+sub lines { my ($prefix, $count, $value) = @_; return { input => join '', map { "$prefix$_\t$value\n" } 1 .. $count } }
+
+# Returns when trimming has had another turn: it has removed a change that is made now.
+sub let_trim {
+    my ($cluster) = @_;
+    must($cluster, 'history', 'keep', 'probe/', '--for', '1ms');
+    must($cluster, 'mput', lines('probe/', 100, 'x'));
+    wait_until('the probe to be trimmed', sub { rule($cluster, 'probe/')->{bytes} == 0 });
+}
+
+subtest 'by age and by size' => sub {
+    my $cluster = Cairn::Cluster->new(nodes => 3, shims => 1, args => [ '--partitions', '16' ]);
+    must($cluster, 'history', 'keep', 'age/', '--for', '200ms');
+    must($cluster, 'history', 'keep', 'age/long/', '--for', '1h');
+    must($cluster, 'put', $_, 'first') for 'age/1', 'age/long/k';
+    must($cluster, 'snapshot', 'create', 'kept', 'age/');
+    must($cluster, 'put', 'age/1', 'second');
+    my $date = iso_date(time);
+    must($cluster, 'mput', lines('age/', 100, 'third'));
+    must($cluster, 'put', 'age/long/k', 'third');
+    wait_until('the rule to be empty', sub { rule($cluster, 'age/')->{bytes} == 0 });
+    like(fails($cluster, 'get', '--at', $date, 'age/1'), qr/ERR_NO_HISTORY/, 'old versions go');
+    is(must($cluster, 'get', '--at', $date, 'age/long/k'), 'first', 'unless another rule keeps them');
+    is(must($cluster, 'get', '--at', 'kept', 'age/1'), 'first', 'or a snapshot');
+
+    must($cluster, 'history', 'keep', 'size/', '--for', '1h', '--bytes', '200KiB');
+    my @dates = map { must($cluster, 'put', 'size/hot', $_ x 20_000); iso_date(time) } 'a' .. 't';
+    wait_until('the limit to hold', sub { rule($cluster, 'size/')->{bytes} <= 200 << 10 });
+    like(fails($cluster, 'get', '--at', $dates[0], 'size/hot'), qr/ERR_NO_HISTORY/, 'beyond the size the oldest go');
+    is(must($cluster, 'get', '--at', $dates[-6], 'size/hot'), 'o' x 20_000, 'one key can use the whole limit');
+
+    ok(wait_until('a quiet second', sub {
+        my @before = map { total($cluster, $_) } 'proposals', 'requests_forwarded';
+        select undef, undef, undef, 1;
+        return "@before" eq join ' ', map { total($cluster, $_) } 'proposals', 'requests_forwarded';
+    }), 'then the cluster is idle');
+
+    $cluster->clock_offset(1, 86400);
+    must($cluster, 'mput', lines('other/', 100, 'x'));
+    wait_until('the clock to be judged', sub { $cluster->log_text(1) =~ /event=clock_wrong/ });
+    let_trim($cluster);
+    is(must($cluster, 'get', '--at', $date, 'age/long/k'), 'first', "one node's clock trims nothing");
+};
+
+subtest 'the only clock jumps' => sub {
+    my $cluster = Cairn::Cluster->new(standalone => 1, shims => 1, args => [ '--partitions', '16' ]);
+    must($cluster, 'history', 'keep', 'k', '--for', '1h');
+    must($cluster, 'put', 'k', 'before');
+    my $date = iso_date(time);
+    let_trim($cluster);    # the node has now seen its clock right at a later date
+    $cluster->clock_offset(1, 86400);
+    must($cluster, 'put', 'k', 'during');
+    let_trim($cluster);
+    is(must($cluster, 'get', '--at', $date, 'k'), 'before', 'a jump by a day trims nothing');
+    my $during = iso_date(time);
+    $cluster->clock_offset(1, 0);
+    wait_until('the skew to be seen', sub { fails($cluster, 'get', '--at', $during, 'k') });
+    like(fails($cluster, 'get', '--at', $during, 'k'), qr/a wrong clock .* use an earlier date, a named snapshot/,
+        'dates since the jump are refused');
+    must($cluster, 'snapshot', 'create', 'skewed');
+    must($cluster, 'put', 'k', 'after');
+    $cluster->stop(1);
+    $cluster->start(1);
+    $cluster->wait_ready;
+    like(fails($cluster, 'get', '--at', $during, 'k'), qr/a wrong clock/, 'also after a restart');
+    is(must($cluster, 'get', '--at', 'skewed', 'k'), 'during', 'snapshots still work');
+    is(must($cluster, 'get', '--at', 'now', 'k'), 'after', 'and so does now');
+};
+
+subtest 'a full store' => sub {
+    my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--partitions', '16', '--map-bytes', '32MiB',
+        '--flush-bytes', '2MiB', '--overlay-bytes', '8MiB', '--log-bytes', '16MiB', '--flush-idle-ms', '100' ]);
+    my $put = sub { my $input = lines(@_); wait_until('room', sub { !fails($cluster, 'mput', $input) }) };
+    must($cluster, 'history', 'keep', 'f/', '--for', '1h');
+    $put->('f/', 30, 'a' x 100_000);
+    must($cluster, 'snapshot', 'create', 'kept', 'f/');
+    $put->('f/', 30, $_ x 100_000) for 'b' .. 'p';
+    cmp_ok(counter($cluster, 1, 'history_trims_for_space'), '>', 0, 'writing more than fits trims history');
+    like($cluster->log_text(1), qr/event=history_trimmed_for_space/, 'the log says so');
+    cmp_ok(rule($cluster, 'f/')->{bytes}, '>', 3 << 20, 'but not all of it');
+    is(must($cluster, 'get', '--at', 'kept', 'f/1'), 'a' x 100_000, 'and no snapshot');
+
+    must($cluster, 'history', 'stop', 'f/');
+    my $count = 0;
+    wait_until('the store to be full', sub { fails($cluster, 'mput', lines('g/' . $count++ . '/', 30, 'x' x 100_000)) =~ /ERR_STORE_FULL/
+        && counter($cluster, 1, 'history_bytes') < 4 << 20 });
+    is(fails($cluster, 'snapshot', 'create', 'full', 'g/'), '', 'a full store can take a snapshot');
+    is(fails($cluster, 'del', '--prefix', 'g/'), '', 'and deletes');
+    is(fails($cluster, 'snapshot', 'remove', 'full'), '', 'and the removal of the snapshot');
+    ok($put->('f/', 30, 'z' x 100_000), 'which makes room');
+};
+done_testing;
