@@ -118,9 +118,12 @@ is(keys_of(json('undo', $id, '--skip-conflicts')->{conflicts}), 'w/p/hard w/p/ha
 shell('echo in > out/in; echo gone > p/gone');
 $point = snapshot();
 shell('mv out/in p/in; mv p/gone out/gone; mv p/d out/d; echo edited > p/in');
-cairn(qw(undo w/p/ --to), $point);
+($undo) = @{ json(qw(undo w/p/ --to), $point)->{transactions} };
 is(shell('ls out; cat out/in p/gone p/d/f; ls p/in 2>/dev/null || true'), "b\nin\nin\ngone\n1\n",
     'renames are reversed at keys that have no history');
+($undo) = @{ json('undo', $undo)->{transactions} };
+is(shell('ls out; cat p/in out/gone out/d/f'), "b\nd\ngone\nedited\ngone\n1\n", 'and that can be undone too');
+cairn('undo', $undo);
 shell('mv p/gone out/gone; echo later >> out/gone');
 ($exit, $out) = attempt('undo', last_transaction('w/p/gone'));
 like($out, qr/^conflict +w\/out\/gone/m, 'a later change there is a conflict');

@@ -114,6 +114,8 @@ void core_load_unstage(struct core_txn *txn);
 /* Gives the load a claim, which must be valid, in place of the handle's. */
 void core_load_claim(struct core_txn *txn, const char *claim);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);
+/* Like core_load_add, for the rename of a file whose writes were added. */
+int core_load_move(struct core_txn *txn, const struct cairn_move *move);
 /* Like core_load_add. After CORE_LOAD_WAITS, the next item added must be the same range. */
 int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint64_t now_us);
 /* See cairn_load_flush. After CORE_LOAD_WAITS, call it again when `moved` has been called. */

@@ -925,6 +925,20 @@ int core_load_add(struct core_txn *txn, const struct cairn_request *write,
     return status;
 }
 
+/* A piece that an item fills is sent by the next step, so that result is of no use here. */
+static int add_load_note(void *txn, const struct batch_item *item)
+{
+    int status = add_item(txn, item);
+    return status < 0 ? status : 0;
+}
+
+int core_load_move(struct core_txn *txn, const struct cairn_move *move)
+{
+    const struct cairn_transaction moving = { .moves = move, .move_count = 1 };
+    int status = txn->stage ? stage_status(txn->stage) : 0;
+    return status ? status : txn_moves_pack(txn->core, &moving, add_load_note, txn);
+}
+
 int core_load_range(struct core_txn *txn, const struct cairn_range *range, uint64_t now_us)
 {
     struct core *core = txn->core;

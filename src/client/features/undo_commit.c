@@ -31,6 +31,18 @@ static bool needs_value(const struct undo_record *record)
     return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
 }
 
+/* Returns the key to which the undo renames the record's file, if one of the two is outside. History
+ * must know that rename: the outside key may have none, and an undo of this undo must find it. */
+static const struct undo_record *find_destination(const struct undo_record *record)
+{
+    const struct undo_record *to = record->returns_to;
+    return to && record->write == UNDO_DELETE && to->write == UNDO_PUT &&
+                   (record->is_outside || to->is_outside) && !key_is_directory(record->key) &&
+                   !key_is_directory(to->key)
+               ? to
+               : NULL;
+}
+
 /* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
 static uint64_t value_bytes(const struct undo *undo, const struct undo_record *record)
 {
@@ -45,8 +57,10 @@ static uint64_t value_bytes(const struct undo *undo, const struct undo_record *r
 
 static uint64_t work_of(const struct undo *undo, const struct undo_record *record)
 {
+    const struct undo_record *to = find_destination(record);
     return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
-           (is_copied(record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0);
+           (is_copied(record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
+           (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0);
 }
 
 /* Orders the written records first, and those of a group next to each other. */
@@ -154,11 +168,26 @@ static int judge_limit(struct undo *undo, int status)
     return limited ? limited : undo->has_small_parts ? UNDO_STALE : status;
 }
 
-static int add(struct undo *undo, const struct cairn_request *write)
+static int judge_added(struct undo *undo, int status)
 {
-    int status = core_load_add(undo->txn, write, NULL, undo->core->now_us);
     undo->awaits_load = status == CORE_LOAD_WAITS;
     return undo->awaits_load ? UNDO_WAITS : status < 0 ? judge_limit(undo, status) : 0;
+}
+
+static int add(struct undo *undo, const struct cairn_request *write)
+{
+    return judge_added(undo, core_load_add(undo->txn, write, NULL, undo->core->now_us));
+}
+
+static int add_move(struct undo *undo, const struct undo_record *from, const struct undo_record *to)
+{
+    uint64_t id = from->current.id;
+    struct cairn_move move = { .id = id ? id : file_id_derive(from->key, from->current.version),
+                               .from = from->key.data,
+                               .from_size = from->key.size,
+                               .to = to->key.data,
+                               .to_size = to->key.size };
+    return judge_added(undo, core_load_move(undo->txn, &move));
 }
 
 /* The inode's own delete is a separate write, so that it has a condition too. */
@@ -173,6 +202,19 @@ static int add_count(struct undo *undo, const struct undo_record *counter)
 }
 
 /* A copy's reference moves by a put that is directly followed by the delete of the copy. */
+static int add_release(struct undo *undo, const struct undo_copy *copy,
+                       const struct cairn_request *put)
+{
+    bool is_reference = put->attributes.form == CAIRN_LARGE;
+    struct cairn_request release = { .verb = CAIRN_DELETE,
+                                     .key = copy->key.data,
+                                     .key_size = copy->key.size,
+                                     .value = is_reference ? put->value : NULL,
+                                     .value_size = is_reference ? put->value_size : 0,
+                                     .attributes.form = put->attributes.form };
+    return add(undo, &release);
+}
+
 static int add_record(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *source)
 {
@@ -180,19 +222,13 @@ static int add_record(struct undo *undo, const struct undo_record *record,
         return add_count(undo, record);
     }
     struct cairn_request write = write_of(record, source);
-    int status = undo->has_moved_copy ? 0 : add(undo, &write);
-    if (status != 0 || !record->copy) {
+    const struct undo_record *to = find_destination(record);
+    int status = undo->is_half_added ? 0 : add(undo, &write);
+    if (status != 0 || !(record->copy || to)) {
         return status;
     }
-    bool is_reference = write.attributes.form == CAIRN_LARGE;
-    struct cairn_request release = { .verb = CAIRN_DELETE,
-                                     .key = record->copy->key.data,
-                                     .key_size = record->copy->key.size,
-                                     .value = is_reference ? write.value : NULL,
-                                     .value_size = is_reference ? write.value_size : 0,
-                                     .attributes.form = write.attributes.form };
-    status = add(undo, &release);
-    undo->has_moved_copy = status == UNDO_WAITS;
+    status = to ? add_move(undo, record, to) : add_release(undo, record->copy, &write);
+    undo->is_half_added = status == UNDO_WAITS;
     return status;
 }
 
@@ -318,7 +354,7 @@ static int open_part(struct undo *undo)
     undo->commit_capacity = capacity;
     undo->at = undo->part_begin;
     bool is_one_frame = choose_part(undo);
-    undo->awaits_load = undo->has_moved_copy = false;
+    undo->awaits_load = undo->is_half_added = false;
     undo->stage = ASK;
     int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
     if (status != 0) {

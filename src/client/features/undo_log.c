@@ -89,6 +89,8 @@ static int note_rename(struct undo *undo, struct undo_record *record,
         other->is_deleted = has_arrived;
         other->own_until = entry->commit.time;
         other->own_us = entry->time_us;
+        other->returns_to = has_arrived ? NULL : record;
+        record->returns_to = has_arrived ? other : record->returns_to;
     }
     return 0;
 }

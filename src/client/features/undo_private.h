@@ -43,9 +43,10 @@ struct undo_record {
     uint64_t own_until;   /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version; /* for a transaction: the version that it has left */
     uint64_t own_us;      /* for an outside key: the date of that change */
-    struct undo_record *moved_to; /* for an outside key: where its first rename took the file */
-    struct undo_record *partner;  /* the only other key of the transaction that deleted it */
-    struct undo_change other;     /* the latest change by others */
+    struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
+    struct undo_record *returns_to; /* where its file was before a rename across the boundary */
+    struct undo_record *partner;    /* the only other key of the transaction that deleted it */
+    struct undo_change other;       /* the latest change by others */
 
     /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
     struct span source;
@@ -153,7 +154,7 @@ struct undo {
     bool is_split;
     bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;
-    bool has_moved_copy; /* the put of the current record is added, its copy's delete not */
+    bool is_half_added; /* the current record's write is added, but not the item that follows it */
     uint64_t done_bytes, total_bytes;
 
     struct cairn_commit *commits;

@@ -704,7 +704,10 @@ const struct ctl_command ctl_commands[] = {
             "holds no history and no named snapshots.\n\n"
             "If the cluster has users, run it as an administrator. Exits with 5 if the cluster is "
             "unavailable, and with 1 on a local error such as a full disk.",
-        .examples = { "cairn backup --keep 7 ./backups", "cairn backup --at nightly ./backups" },
+        .examples = {
+            "cairn backup --keep 7 ./backups",
+            "cairn snapshot create nightly && cairn backup --at nightly ./backups",
+        },
     },
     {
         .name = "verify",
