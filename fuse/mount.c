@@ -30,6 +30,7 @@
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"
 #include "fuse/ops/tick.h"
+#include "fuse/past/past.h"
 
 enum {
     EXIT_FAILED = 1,
@@ -186,7 +187,7 @@ static bool open_session(struct daemon *daemon)
     char *argv[] = { "cairn-fuse", "-o", text, "-d", NULL };
     struct fuse_args arguments = FUSE_ARGS_INIT(options->is_debug ? 4 : 3, argv);
     daemon->session =
-        fuse_session_new(&arguments, &mount_operations, sizeof mount_operations, &daemon->mount);
+        fuse_session_new(&arguments, &past_operations, sizeof past_operations, &daemon->mount);
     fuse_opt_free_args(&arguments);
     return daemon->session != NULL;
 }
@@ -233,6 +234,20 @@ static bool find_mountpoint(struct daemon *daemon)
     return true;
 }
 
+/* Returns 0 or the exit code. */
+static int open_past(struct daemon *daemon)
+{
+    const char *point = daemon->options.at;
+    past_init(&daemon->mount, daemon->options.is_shared);
+    int status = point[0] != 0 ? past_mount_at(&daemon->mount, point) : 0;
+    if (status != 0) {
+        const char *detail = cairn_last_error(daemon->mount.cairn);
+        fprintf(stderr, "cairn-fuse: not mounted: at=%s: %s (%s)\n", point,
+                detail[0] != 0 ? detail : cairn_error(status)->text, cairn_error(status)->name);
+    }
+    return status != 0 ? cairn_error(status)->exit_code : 0;
+}
+
 /* Returns 0 when the mount stands, else the exit code. */
 static int start(struct daemon *daemon)
 {
@@ -250,6 +265,10 @@ static int start(struct daemon *daemon)
     daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
     set_defaults(&daemon->mount, &daemon->options);
+    code = open_past(daemon);
+    if (code != 0) {
+        return code;
+    }
     spill_open();
     daemon->signal_fd = open_signals();
     if (!open_session(daemon) || fuse_session_mount(daemon->session, daemon->mountpoint) != 0) {

@@ -40,6 +40,8 @@ const char mount_options_usage[] =
     "                   reads from any replica, which may be out of date\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
+    "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
+    "                   age such as 10m\n"
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
     "  -h, -V           print this help, or the version\n"
     "\n"
@@ -287,6 +289,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         "dirsync", "noatime", "allow_other", "allow_root", "auto_unmount", NULL,
     };
     out->is_read_only = out->is_read_only || strcmp(option, "ro") == 0;
+    out->is_shared |= strcmp(option, "allow_other") == 0 || strcmp(option, "allow_root") == 0;
     static const char *const labels[] = { "context=", "fscontext=", "defcontext=", "rootcontext=",
                                           NULL };
     unsigned long number = 0;
@@ -328,6 +331,14 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     if (strcmp(option, "stale") == 0) {
         out->reads_stale = true;
         return true;
+    }
+    if (strncmp(option, "at=", 3) == 0) {
+        if (option[3] == 0 || strlen(option + 3) >= sizeof out->at) {
+            return fail(error, "at=%.64s: not a snapshot's name, a date or an age", option + 3);
+        }
+        snprintf(out->at, sizeof out->at, "%s", option + 3);
+        out->is_read_only = true;
+        return hand_on("ro", out, error);
     }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;

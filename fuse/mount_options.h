@@ -24,6 +24,8 @@ struct mount_options {
     bool has_uid, has_gid, has_umask;
     bool is_read_only; /* the kernel sees to that, but for what locking writes */
     bool reads_stale;  /* during an outage */
+    bool is_shared;    /* other local users have access */
+    char at[128];      /* the point in the past to show; "" for the present */
     bool counts_links; /* of folders */
     enum mount_caching caching;
     uid_t uid;

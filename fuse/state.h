@@ -24,6 +24,7 @@ struct mount {
     uint64_t access_kept_us; /* when mount_keep_access last did its work; monotonic */
     struct cairn *cairn;
     struct cache *cache;
+    struct past *past;
     struct notifier *notifier;
     struct revocations revocations;
     struct locks *locks;     /* NULL: nobody has locked anything yet */

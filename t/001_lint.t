@@ -94,7 +94,7 @@ for my $object (@mount_objects) {
 is("@bypass", '', 'the mount uses its host only through fuse/sys/') or diag join "\n", @bypass;
 
 # Each directory of the mount calls only those below it.
-my @mount_layers = qw(sys op inode names lock file ops);
+my @mount_layers = qw(sys op inode names lock file ops past);
 my (%defined_in, @upwards);
 for my $level (reverse 0 .. $#mount_layers) {
     for my $object (grep { -e } map { s{(.*)\.c$}{$build/obj/$1.o}r } glob "fuse/$mount_layers[$level]/*.c") {

@@ -61,6 +61,7 @@ struct checkpoint {
 struct dir {
     struct cairn *cairn;
     const struct mapping *mapping;
+    const struct cairn_snapshot *snapshot; /* NULL reads the present */
     struct mapping_target target;
     size_t prefix_size; /* of target.key: what all keys below begin with */
     size_t path_size;
@@ -121,6 +122,11 @@ struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const c
     dir->path = must(strndup(path, path_size));
     dir->path_size = path_size;
     return dir;
+}
+
+void dir_use_snapshot(struct dir *dir, const struct cairn_snapshot *snapshot)
+{
+    dir->snapshot = snapshot;
 }
 
 static void close_scan(struct dir *dir)
@@ -526,6 +532,8 @@ static int open_scan(struct dir *dir)
         .prefix_size = dir->prefix_size,
         .meta_only = true,
         .references = true,
+        .consistency = dir->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = dir->snapshot,
     };
     close_scan(dir);
     if (dir->cache != NULL && dir->target.kind != MAPPING_PIECE &&
@@ -627,8 +635,8 @@ static void value_answered(void *arg, struct cairn_result *result)
         }
         return;
     }
-    /* Who may read what lies in the folder alone sees that. */
-    bool is_denied = result->status == CAIRN_DENIED;
+    /* A grant or a snapshot of the directory's prefix does not cover this key. */
+    bool is_denied = result->status == CAIRN_DENIED || result->status == CAIRN_NO_HISTORY;
     if (result->status != 0 && result->status != CAIRN_NOT_FOUND && !is_denied) {
         finish(dir, data_errno(result->status));
         return;
@@ -648,6 +656,8 @@ static void begin_scan(void *arg, int error)
         .verb = CAIRN_GET_META,
         .key = dir->target.key,
         .key_size = dir->target.key_size,
+        .consistency = dir->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = dir->snapshot,
     };
     dir->wait = NULL;
     dir->has_value = false;

@@ -23,6 +23,8 @@ struct dir_entry {
 /* Opens a listing of a path (copied) which has to mean a directory; nothing is asked yet. */
 struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const char *path,
                      size_t path_size, const struct mapping_target *target);
+/* After dir_open: lists the keys of a snapshot, which must outlive the listing. */
+void dir_use_snapshot(struct dir *dir, const struct cairn_snapshot *snapshot);
 /* At any time; a callback under way doesn't come any more. */
 void dir_close(struct dir *dir);
 

@@ -85,6 +85,8 @@ void probe_start(struct probe *probe, struct cairn *cairn, const void *prefix, s
         .limit = is_filtered ? 0 : wanted,
         .page_entries = is_filtered ? 0 : (uint32_t)wanted,
         .meta_only = true,
+        .consistency = probe->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = probe->snapshot,
     };
     probe->cairn = cairn;
     probe->wanted = wanted;
@@ -235,6 +237,8 @@ static void ask_value(struct resolve *resolve)
         .attributes.form = CAIRN_NAME,
         .key = resolve->target.key,
         .key_size = resolve->target.key_size,
+        .consistency = resolve->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = resolve->snapshot,
     };
     if (request.key_size == 0 || resolve->target.kind == MAPPING_PIECE) {
         resolve_answered(resolve, 0);
@@ -259,6 +263,7 @@ static void probe_below(struct resolve *resolve)
         return;
     }
     resolve->probe.mapping = below.kind == MAPPING_PIECE ? resolve->mapping : NULL;
+    resolve->probe.snapshot = resolve->snapshot;
     resolve->probe.directory = resolve->path.text;
     resolve->probe.directory_size = resolve->path.size;
     probe_start(&resolve->probe, resolve->cairn, below.key, prefix_size, PROBE_ENTRIES,
@@ -295,7 +300,7 @@ static void ask_below(struct resolve *resolve)
     const struct mapping_target *target = &resolve->target;
     if (target->kind == MAPPING_ROOT) {
         resolve_answered(resolve, 0);
-    } else if (target->kind != MAPPING_PLAIN ||
+    } else if (target->kind != MAPPING_PLAIN || resolve->snapshot != NULL ||
                cairn_look(resolve->cairn, target->key, target->key_size, below_looked, resolve,
                           &resolve->looking) != 0) {
         probe_below(resolve);
@@ -508,7 +513,9 @@ void resolve_start(struct resolve *resolve, struct cache *cache,
         return;
     }
     struct span name = cache_name_of(&resolve->target);
-    if (name.size > 0) {
+    if (resolve->snapshot != NULL) {
+        ask_both(resolve);
+    } else if (name.size > 0) {
         resolve->wait = refill_await(cache, name, lease, resolve);
         if (resolve->wait == NULL) {
             lease(resolve, 0);

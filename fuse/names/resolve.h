@@ -20,6 +20,7 @@ struct probe {
     struct cairn_scan *scan;
     const struct mapping
         *mapping; /* NULL: every key counts; else those that appear in `directory` */
+    const struct cairn_snapshot *snapshot; /* NULL reads the present */
     const char *directory;
     size_t directory_size;
     size_t wanted, count;
@@ -45,6 +46,7 @@ struct resolve {
     const struct mapping *mapping;
     struct mapping_path path;
     struct mapping_target target;
+    const struct cairn_snapshot *snapshot; /* NULL reads the present; else the cache is not used */
     /* If it is a directory, has_more and has_value are of no interest. Only then is a directory
      * answered from the cache. Without a lease, its marker is read first, which costs one request
      * instead of one for each node. */

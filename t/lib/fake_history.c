@@ -42,6 +42,11 @@ int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), 
     abort();
 }
 
+uint64_t cairn_log_since(const struct cairn_log *log)
+{
+    abort();
+}
+
 void cairn_log_close(struct cairn_log *log)
 {
     abort();

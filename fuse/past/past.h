@@ -1,0 +1,18 @@
+/* The past as read-only files: `.cairn-snap` and `.cairn-history` in every directory, and mounts
+ * with `-o at`. This header is all that the rest of the mount sees of this directory. */
+#ifndef FUSE_PAST_H
+#define FUSE_PAST_H
+
+#include "fuse/state.h"
+
+/* Handlers for fuse_session_new. They pass requests about the present on to mount_operations. */
+extern const struct fuse_lowlevel_ops past_operations;
+
+/* Call this after mount_init. `is_shared`: more than one local user can access the mount. */
+void past_init(struct mount *mount, bool is_shared);
+
+/* Blocking. Makes the whole mount show a point in the past (cairn.h, "History"). Returns 0 or an
+ * error of the client library. */
+int past_mount_at(struct mount *mount, const char *point);
+
+#endif
