@@ -1,6 +1,7 @@
 /* cairn_fdw.c: the entry points of the extension. See README.md for what the wrapper promises and
  * cairn_fdw.h for its parts. */
 #include "cairn_fdw.h"
+#include "as_of.h"
 #include "connection.h"
 #include "dump_loss.h"
 #include "estimate.h"
@@ -25,6 +26,7 @@ void _PG_init(void)
     connection_init();
     commit_init();
     reading_init();
+    as_of_init();
     key_lock_init();
     repeat_init();
     lookahead_init();

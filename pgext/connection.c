@@ -18,7 +18,9 @@
 
 #include "access/xact.h"
 #include "common/hashfn.h"
+#include "common/string.h"
 #include "foreign/foreign.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/fd.h"
@@ -245,6 +247,7 @@ static void connection_start(struct connection *connection)
     connection->endpoints_hash = hash_bytes_extended((const unsigned char *)options.endpoints,
                                                      (int)strlen(options.endpoints), 0);
     connection->is_stale = false;
+    connection->claimed_id = InvalidOid;
     acquire_descriptors(server->servername);
     status = cairn_open(&options, &connection->handle, problem);
     if (status == 0 && connection->options.tls.ca != NULL) {
@@ -281,6 +284,7 @@ void connection_each(void (*visit)(struct connection *connection, void *arg), vo
 static void end_one(struct connection *connection, void *arg)
 {
     write_buffer_forget(connection, NULL);
+    connection->claimed_id = InvalidOid; /* the role may be renamed */
     connection->reads = NULL; /* they are freed with the transaction's memory */
     if (connection->snapshot != NULL) {
         connection_snapshot_close(connection, connection->snapshot);
@@ -293,6 +297,49 @@ void connection_transaction_end(void)
 {
     transactions_ended++;
     connection_each(end_one, NULL);
+}
+
+static void unpin(void *arg)
+{
+    ((struct connection *)arg)->scans--;
+}
+
+/* Returns a callback that is registered with the current memory context. */
+static MemoryContextCallback *on_reset(MemoryContextCallbackFunction function, void *arg)
+{
+    MemoryContextCallback *callback = palloc(sizeof *callback);
+
+    *callback = (MemoryContextCallback){ .func = function, .arg = arg };
+    MemoryContextRegisterResetCallback(CurrentMemoryContext, callback);
+    return callback;
+}
+
+void connection_pin(struct connection *connection)
+{
+    on_reset(unpin, connection);
+    connection->scans++;
+}
+
+/* The role is that of SET ROLE, not the owner of a view or a SECURITY DEFINER function. A name that
+ * is not UTF-8, or not allowed in a claim, is replaced by the role's number. */
+void connection_claim(struct connection *connection)
+{
+    Oid role_id = GetOuterUserId();
+    const char *name;
+    char claim[2 * CAIRN_CLAIM_BYTES_MAX] = "";
+
+    if (connection->claimed_id == role_id) {
+        return;
+    }
+    name = GetUserNameFromId(role_id, true);
+    if (name != NULL && (GetDatabaseEncoding() == PG_UTF8 || pg_is_ascii(name))) {
+        snprintf(claim, sizeof claim, "role:%s", name);
+    }
+    if (claim[0] == '\0' || cairn_claim(connection->handle, claim) != 0) {
+        snprintf(claim, sizeof claim, "role:%u", role_id);
+        cairn_claim(connection->handle, claim);
+    }
+    connection->claimed_id = role_id;
 }
 
 /* --- Waiting */
@@ -738,4 +785,64 @@ void connection_watch_close(struct connection *connection, struct cairn_watch *w
     if (connection->depth == 0) {
         cairn_watch_close(watch);
     }
+}
+
+int connection_history(struct connection *connection, const struct cairn_history_request *request,
+                       const struct cairn_history_report **out)
+{
+    MemoryContextCallback *callback = on_reset(free, NULL);
+    struct cairn_history_report *report = NULL;
+    int status;
+
+    library_enter(connection);
+    status = cairn_history_call(connection->handle, request, &report);
+    library_leave(connection);
+    *out = callback->arg = report;
+    return status;
+}
+
+int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
+                    const struct cairn_undo_report **out)
+{
+    MemoryContextCallback *callback = on_reset(free, NULL);
+    struct cairn_undo_report *report = NULL;
+    int status;
+
+    library_enter(connection);
+    status = cairn_undo(connection->handle, options, &report);
+    library_leave(connection);
+    *out = callback->arg = report;
+    return status;
+}
+
+bool connection_log_next(struct connection *connection, struct cairn_log *log,
+                         struct cairn_log_entry *entry)
+{
+    int status = cairn_log_try(log, entry);
+
+    if (status == CAIRN_BUSY) {
+        library_enter(connection);
+        status = cairn_log_next(log, entry);
+        library_leave(connection);
+    }
+    if (status < 0) {
+        connection_raise(connection, status, NULL);
+    }
+    return status == 1;
+}
+
+bool connection_diff_next(struct connection *connection, struct cairn_diff *diff,
+                          struct cairn_diff_entry *entry)
+{
+    int status = cairn_diff_try(diff, entry);
+
+    if (status == CAIRN_BUSY) {
+        library_enter(connection);
+        status = cairn_diff_next(diff, entry);
+        library_leave(connection);
+    }
+    if (status < 0) {
+        connection_raise(connection, status, NULL);
+    }
+    return status == 1;
 }

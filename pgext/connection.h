@@ -36,6 +36,7 @@ struct connection {
     Oid server_id;
     struct credentials credentials;
     Oid user_id; /* the role that used it last */
+    Oid claimed_id; /* the role in the handle's claim, during this transaction; or InvalidOid */
     struct cairn *handle;
     struct WaitEventSet *waits;
     struct server_options options; /* its strings are in TopMemoryContext */
@@ -67,6 +68,10 @@ extern void connection_transaction_end(void);
 extern bool connection_is_idle(const struct connection *connection);
 /* Closes the handle, which must be idle. The next connection_get opens it again. */
 extern void connection_close(struct connection *connection);
+/* Keeps the handle open until the current memory context is reset. */
+extern void connection_pin(struct connection *connection);
+/* Makes the following writes claim the session's current role (cairn.h, "History"). */
+extern void connection_claim(struct connection *connection);
 /* Returns the result of cairn_status_json, palloc'd. */
 extern char *connection_status(struct connection *connection);
 
@@ -134,6 +139,18 @@ extern int connection_watch_next(struct connection *connection, struct cairn_wat
                                  struct cairn_change *change, int timeout_ms);
 /* Does nothing if the process is exiting from inside a library call. */
 extern void connection_watch_close(struct connection *connection, struct cairn_watch *watch);
+/* These two return the status and never raise an error. The report is NULL, or is freed with the
+ * current memory context. */
+extern int connection_history(struct connection *connection,
+                              const struct cairn_history_request *request,
+                              const struct cairn_history_report **out);
+extern int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
+                           const struct cairn_undo_report **out);
+/* These two return false at the end, and raise an error if the read fails. */
+extern bool connection_log_next(struct connection *connection, struct cairn_log *log,
+                                struct cairn_log_entry *entry);
+extern bool connection_diff_next(struct connection *connection, struct cairn_diff *diff,
+                                 struct cairn_diff_entry *entry);
 /* Throws the error that the wait hook caught, if there is one. `detail` is added to the error and
  * may be NULL. */
 extern void connection_rethrow(struct connection *connection, const char *detail);

@@ -17,7 +17,7 @@
  * cluster stays silent for longer than the server's timeout. */
 #include "cairn_fdw.h"
 #include "connection.h"
-#include "fdw_modify.h"
+#include "function.h"
 #include "key_filter.h"
 #include "option.h"
 #include "row.h"
@@ -317,26 +317,6 @@ static void read_since(struct reader *reader, const struct cairn_watch_options *
 
 /* --- The SQL function */
 
-static Relation open_table(Oid relid)
-{
-    AclResult acl = pg_class_aclcheck(relid, GetUserId(), ACL_SELECT);
-    Relation relation = relation_open(relid, AccessShareLock);
-
-    if (acl != ACLCHECK_OK) {
-        aclcheck_error(acl, get_relkind_objtype(relation->rd_rel->relkind),
-                       RelationGetRelationName(relation));
-    }
-    if (relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE || !modify_is_ours(relid)) {
-        ereport(ERROR,
-                (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-                 errmsg("\"%s\" is not a Cairn foreign table", RelationGetRelationName(relation)),
-                 relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
-                     ? errhint("Call cairn_changes() for each of its partitions.")
-                     : 0));
-    }
-    return relation;
-}
-
 static TimestampTz wait_until(Interval *wait)
 {
     TimestampTz now = GetCurrentTimestamp();
@@ -365,7 +345,7 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
     InitMaterializedSRF(fcinfo, 0);
     reader.result = (ReturnSetInfo *)fcinfo->resultinfo;
     until = PG_ARGISNULL(ARGUMENT_WAIT) ? 0 : wait_until(PG_GETARG_INTERVAL_P(ARGUMENT_WAIT));
-    relation = open_table(PG_GETARG_OID(ARGUMENT_TABLE));
+    relation = function_open_table(PG_GETARG_OID(ARGUMENT_TABLE));
     reader.table = table_describe(relation);
     if (reader.table->flat != NULL) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),

@@ -18,6 +18,7 @@
  */
 #include "modify_state.h"
 #include "fdw_modify.h"
+#include "as_of.h"
 #include "connection.h"
 #include "dump_loss.h"
 #include "key_set.h"
@@ -169,6 +170,7 @@ static void free_results(void *arg)
 
 void modify_check_allowed(const struct table *table)
 {
+    as_of_refuse(table, "write");
     if (XactReadOnly) {
         ereport(ERROR, (errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
                         errmsg("cannot write foreign table \"%s\" in a read-only transaction",

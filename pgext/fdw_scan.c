@@ -17,6 +17,7 @@
  * I2: rows come in key order, descending if the plan says so.
  * I3: an error of the store is raised; it is never the end of the rows. */
 #include "scan_state.h"
+#include "as_of.h"
 #include "connection.h"
 #include "fdw_plan.h"
 #include "key_filter.h"
@@ -53,6 +54,12 @@ enum { CHUNK_KEYS_MIN = 64, CHUNK_KEYS_MAX = 1024, CHUNK_BYTES = 4 << 20 };
 enum { PAGE_ENTRIES_FIRST = 256 };
 /* Own writes in what is counted; of more, all keys are read. */
 enum { OWN_KEYS_APART = 16 };
+
+/* Returns the writes to merge with what is read, or NULL. */
+static struct write_buffer *own_writes(const struct scan_state *state)
+{
+    return state->past == NULL ? state->connection->buffer : NULL;
+}
 
 /* --- Begin and end */
 
@@ -194,6 +201,10 @@ void scan_begin(ForeignScanState *node, int eflags)
     reading_check_parallel(state->table);
     state->connection =
         connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
+    if (state->handle != 0 || state->lock_strength != LCS_NONE) {
+        as_of_refuse(state->table, state->is_modified ? "write" : "lock rows of");
+    }
+    state->past = as_of_open(state->connection, state->table, estate, user_id);
     if (returns_partials(state)) {
         key_filter_init_with(&state->key_filter, state->table, node,
                              list_nth(state->node_query->private, NODE_CLAUSES),
@@ -204,9 +215,11 @@ void scan_begin(ForeignScanState *node, int eflags)
     depends = depends_on_plan((Node *)plan->fdw_exprs);
     state->is_repeatable = !depends && !state->key_filter.depends && state->handle == 0 &&
                            state->totals == NIL && !returns_partials(state);
-    state->reading = reading_join(state->connection, statement_estate(estate),
-                                  state->strategy == STRATEGY_POINT && !depends &&
-                                      !depends_on_plan((Node *)plan->scan.plan.qual));
+    if (state->past == NULL) {
+        state->reading = reading_join(state->connection, statement_estate(estate),
+                                      state->strategy == STRATEGY_POINT && !depends &&
+                                          !depends_on_plan((Node *)plan->scan.plan.qual));
+    }
     state->is_checked = is_of_change_alone(node, state);
     repeat_note_use(estate);
     state->connection->scans++;
@@ -244,7 +257,8 @@ static void rescan(ForeignScanState *node)
 static const struct cairn_snapshot *snapshot_of(struct scan_state *state)
 {
     uint64 before = state->connection->round_trips;
-    const struct cairn_snapshot *snapshot = reading_snapshot(state->reading);
+    const struct cairn_snapshot *snapshot =
+        state->past != NULL ? state->past : reading_snapshot(state->reading);
 
     state->round_trips += state->connection->round_trips - before;
     return snapshot;
@@ -278,7 +292,7 @@ void scan_evaluate(ForeignScanState *node)
 /* Where own writes begin in the range, in the direction of the scan. */
 static struct write_key *first_own(struct scan_state *state)
 {
-    struct write_buffer *buffer = state->connection->buffer;
+    struct write_buffer *buffer = own_writes(state);
     const struct key_range *range = state->range;
 
     if (buffer == NULL) {
@@ -292,7 +306,7 @@ static struct write_key *first_own(struct scan_state *state)
 /* Did the transaction write in the range? Then its keys are merged one by one. */
 static bool has_own(const struct scan_state *state, const struct key_range *range)
 {
-    struct write_buffer *buffer = state->connection->buffer;
+    struct write_buffer *buffer = own_writes(state);
     struct write_key *first =
         buffer != NULL ? write_buffer_first_at_least(buffer, range->from.data, range->from.len)
                        : NULL;
@@ -311,7 +325,7 @@ static void split_at_own(struct scan_state *state)
     for (int i = 0; i < set->range_count; i++) {
         struct key_range rest = set->ranges[i];
         struct write_key *own =
-            write_buffer_first_at_least(state->connection->buffer, rest.from.data, rest.from.len);
+            write_buffer_first_at_least(own_writes(state), rest.from.data, rest.from.len);
 
         for (; own != NULL && key_range_contains(&rest, own->bytes, own->size);
              own = own->next[0]) {
@@ -418,7 +432,9 @@ static void next_range(struct scan_state *state)
         }
     }
     state->range = nth_range(state, state->next_range);
-    state->serial_range = serial_note_range(state->connection, state->range, state->is_reverse);
+    state->serial_range =
+        state->past == NULL ? serial_note_range(state->connection, state->range, state->is_reverse)
+                            : NULL;
     state->own = first_own(state);
     state->has_entry = false;
     state->is_scan_over = false;
@@ -442,7 +458,7 @@ void scan_start(ForeignScanState *node)
     state->range = NULL;
     if (state->is_reverse || state->limit_hint > 0) {
         state->shape[0] = '\0';
-    } else if (state->shape[0] != '\0' && state->connection->buffer != NULL) {
+    } else if (state->shape[0] != '\0' && own_writes(state) != NULL) {
         MemoryContext old = MemoryContextSwitchTo(state->run_context);
 
         split_at_own(state);
@@ -517,15 +533,16 @@ static void fetch_chunk(ForeignScanState *node)
     for (int i = 0; i < count; i++) {
         struct key_item *item = nth_key(state, state->next_key + i);
         struct write_key *own =
-            state->connection->buffer != NULL
-                ? write_buffer_find(state->connection->buffer, item->bytes, item->size)
+            own_writes(state) != NULL
+                ? write_buffer_find(own_writes(state), item->bytes, item->size)
                 : NULL;
         int ahead = key_set_find(&state->ahead, item->bytes, item->size);
 
         state->chunk_writes[i] = own != NULL ? write_visible(own, state->curcid) : NULL;
         state->chunk_result[i] = ahead >= 0 ? &state->ahead_results[ahead] : NULL;
         if (state->chunk_writes[i] == NULL && ahead < 0) {
-            if (state->set.key_count == 1 && reading_sees_latest(state->reading)) {
+            if (state->set.key_count == 1 && state->past == NULL &&
+                reading_sees_latest(state->reading)) {
                 row_lock_early(state, item);
             }
             state->requests[asked] = scan_request(state, item);
@@ -543,7 +560,9 @@ static void fetch_chunk(ForeignScanState *node)
     state->keys_read += asked;
     for (int i = 0; i < asked; i++) {
         bytes += state->results[i].value_size;
-        serial_note_key(state->connection, &state->requests[i], &state->results[i]);
+        if (state->past == NULL) {
+            serial_note_key(state->connection, &state->requests[i], &state->results[i]);
+        }
     }
     state->chunk_at = 0;
     state->chunk_count = count;

@@ -2,6 +2,7 @@
  *
  * A scan reads from the statement's snapshot, like any other (reading.h). Each run evaluates the
  * arguments, and then makes one pass over the files that they select. */
+#include "as_of.h"
 #include "flat_table.h"
 #include "flat_option.h"
 #include "flat_rows.h"
@@ -24,6 +25,7 @@ struct flat_scan {
     List *arguments; /* ExprState * */
     MemoryContext run_context;
     /* These three are NULL if the scan reads nothing: for a plain EXPLAIN, and for pg_dump. */
+    const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
     struct reading *reading;
     struct flat_source *source;
     struct flat_rows *rows;
@@ -58,7 +60,10 @@ static void begin(ForeignScanState *node, int eflags)
     reading_check_parallel(scan->table);
     connection =
         connection_get(scan->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
-    scan->reading = reading_join(connection, statement_estate(estate), false);
+    scan->past = as_of_open(connection, scan->table, estate, user_id);
+    if (scan->past == NULL) {
+        scan->reading = reading_join(connection, statement_estate(estate), false);
+    }
     repeat_note_use(estate);
     scan->source = flat_source_new(scan->table, connection);
     scan->rows =
@@ -123,7 +128,8 @@ static TupleTableSlot *iterate(ForeignScanState *node)
                                   .accepts = node->fdw_recheck_quals != NULL ? accepts_file : NULL,
                                   .arg = node };
 
-        pass.snapshot = reading_snapshot(scan->reading);
+        pass.is_past = scan->past != NULL;
+        pass.snapshot = pass.is_past ? scan->past : reading_snapshot(scan->reading);
         flat_rows_start(scan->rows, &pass);
         scan->is_started = true;
     }
@@ -178,6 +184,7 @@ static void explain(ForeignScanState *node, ExplainState *es)
     const struct flat_scan *scan = node->fdw_state;
 
     ExplainPropertyText("File Format", flat_format_name(scan->table->flat->format), es);
+    as_of_explain(scan->table, es);
     if (depends_on_plan((Node *)plan->fdw_exprs)) {
         ExplainPropertyText("Keys", "set by parameters", es);
     } else {

@@ -173,14 +173,15 @@ struct cairn_scan_options flat_listing_options(const struct key_range *range)
 static void open_range(struct flat_source *source)
 {
     const struct key_range *range = &source->pass.set.ranges[source->position++];
-    struct write_buffer *buffer = source->connection->buffer;
+    struct write_buffer *buffer = source->pass.is_past ? NULL : source->connection->buffer;
     struct cairn_scan_options options = flat_listing_options(range);
 
     options.snapshot = source->pass.snapshot;
     options.consistency = options.snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE;
     source->range = range;
     source->scan = connection_scan_open(source->connection, &options);
-    source->serial_range = serial_note_range(source->connection, range, false);
+    source->serial_range =
+        source->pass.is_past ? NULL : serial_note_range(source->connection, range, false);
     source->own = buffer != NULL
                       ? write_buffer_first_at_least(buffer, range->from.data, range->from.len)
                       : NULL;
@@ -243,7 +244,7 @@ static bool next_in_range(struct flat_source *source, struct flat_file *file)
 /* A single key is marked like a hard link, because its metadata must be read too. */
 static struct flat_file file_of_key(struct flat_source *source, const struct key_item *item)
 {
-    struct write_buffer *buffer = source->connection->buffer;
+    struct write_buffer *buffer = source->pass.is_past ? NULL : source->connection->buffer;
     struct write_key *own =
         buffer != NULL ? write_buffer_find(buffer, item->bytes, item->size) : NULL;
     struct flat_file file = { .key = item->bytes, .key_size = item->size };
@@ -327,7 +328,7 @@ static void resolve_batch(struct flat_source *source)
         } else if (file->meta.attributes.form == CAIRN_NAME) {
             const struct cairn_result *result = &source->results[count];
 
-            if (source->pass.set.range_count == 0) {
+            if (source->pass.set.range_count == 0 && !source->pass.is_past) {
                 serial_note_key(source->connection, &requests[count], result);
             }
             file->meta = result->status == 0 ? result->meta : (struct cairn_meta){ 0 };

@@ -23,6 +23,7 @@ struct flat_file {
 struct flat_pass {
     struct key_set set;                    /* must stay valid until the pass ends */
     const struct cairn_snapshot *snapshot; /* NULL reads the latest data */
+    bool is_past;                          /* as_of.h: own writes and SERIALIZABLE do not apply */
     CommandId curcid;                      /* own writes of earlier commands are visible */
     /* Decides whether a file is read, before its bytes are requested. May be NULL. */
     bool (*accepts)(void *arg, const struct flat_file *file);

@@ -6,8 +6,11 @@
  * cluster, and raises an error if the user lacks USAGE on the server. The connections belong to
  * connection.c. */
 #include "cairn_fdw.h"
-#include "connection.h"
+#include "function.h"
+#include "fdw_modify.h"
 
+#include "access/relation.h"
+#include "catalog/pg_class.h"
 #include "catalog/pg_foreign_server.h"
 #include "foreign/foreign.h"
 #include "funcapi.h"
@@ -80,13 +83,30 @@ Datum cairn_fdw_disconnect(PG_FUNCTION_ARGS)
     PG_RETURN_INT32(closing.closed);
 }
 
-/* Returns the cluster's topology and the state of its nodes, as `cairn status -o json` prints
- * it. */
-Datum cairn_fdw_status(PG_FUNCTION_ARGS)
+Relation function_open_table(Oid relid)
 {
-    ForeignServer *server = GetForeignServerByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false);
+    AclResult acl = pg_class_aclcheck(relid, GetUserId(), ACL_SELECT);
+    Relation relation = relation_open(relid, AccessShareLock);
+
+    if (acl != ACLCHECK_OK) {
+        aclcheck_error(acl, get_relkind_objtype(relation->rd_rel->relkind),
+                       RelationGetRelationName(relation));
+    }
+    if (relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE || !modify_is_ours(relid)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                 errmsg("\"%s\" is not a Cairn foreign table", RelationGetRelationName(relation)),
+                 relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE
+                     ? errhint("Call the function for each of its partitions.")
+                     : 0));
+    }
+    return relation;
+}
+
+struct connection *function_connect(const char *server_name)
+{
+    ForeignServer *server = GetForeignServerByName(server_name, false);
     AclResult acl = compat_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE);
-    char *json;
 
     if (acl != ACLCHECK_OK) {
         aclcheck_error(acl, OBJECT_FOREIGN_SERVER, server->servername);
@@ -98,6 +118,14 @@ Datum cairn_fdw_status(PG_FUNCTION_ARGS)
                                "cairn_fdw",
                                server->servername)));
     }
-    json = connection_status(connection_get(server->serverid, GetUserId()));
+    return connection_get(server->serverid, GetUserId());
+}
+
+/* Returns the cluster's topology and the state of its nodes, as `cairn status -o json` prints
+ * it. */
+Datum cairn_fdw_status(PG_FUNCTION_ARGS)
+{
+    char *json = connection_status(function_connect(text_to_cstring(PG_GETARG_TEXT_PP(0))));
+
     PG_RETURN_DATUM(DirectFunctionCall1(jsonb_in, CStringGetDatum(json)));
 }

@@ -256,7 +256,9 @@ static Size prefetch(struct scan_state *state, const struct key_set *keys)
     state->keys_read += ahead.key_count;
     for (int i = 0; i < ahead.key_count; i++) {
         bytes += state->ahead_results[i].value_size;
-        serial_note_key(state->connection, &requests[i], &state->ahead_results[i]);
+        if (state->past == NULL) {
+            serial_note_key(state->connection, &requests[i], &state->ahead_results[i]);
+        }
     }
     return bytes;
 }

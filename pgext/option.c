@@ -62,6 +62,7 @@ static const struct option_name option_names[] = {
     { "on_read_only", ForeignTableRelationId },
     { "rows", ForeignTableRelationId },
     { "exclude", ForeignTableRelationId },
+    { "as_of", ForeignTableRelationId },
     { "pattern", ForeignTableRelationId },
     { "encoding", ForeignTableRelationId },
     { "header", ForeignTableRelationId },
@@ -509,6 +510,8 @@ struct table *table_describe(Relation relation)
             table->rows = parse_rows(defGetString(option));
         } else if (strcmp(option->defname, "exclude") == 0) {
             table->excluded = parse_patterns(defGetString(option));
+        } else if (strcmp(option->defname, "as_of") == 0) {
+            table->as_of = pstrdup(defGetString(option));
         } else if (strcmp(option->defname, "on_invalid") == 0) {
             table->on_invalid = parse_on_invalid(defGetString(option));
         } else if (strcmp(option->defname, "on_read_only") == 0) {

@@ -64,6 +64,7 @@ struct table {
     const char *name;
     const char *prefix; /* UTF-8 */
     int prefix_size;
+    const char *as_of; /* the option; NULL if it is not set */
     enum table_format format;
     /* NULL unless the rows are lines of files. `format` is then FORMAT_RAW, and the key is the path.
      * If no column shows the path, the key column is a hidden one after the last. */

@@ -6,6 +6,7 @@
  * arguments itself, which can raise their errors. Keys that depend on other plan nodes are shown
  * only if the scan ran exactly once. */
 #include "scan_state.h"
+#include "as_of.h"
 #include "fdw_plan.h"
 #include "key_set.h"
 #include "pushdown.h"
@@ -100,6 +101,7 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
                                        : "sum(size)",
                             es);
     }
+    as_of_explain(state->table, es);
     explain_keys(state, es, is_known);
     if (state->is_reverse) {
         ExplainPropertyText("Key Order", "descending", es);

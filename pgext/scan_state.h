@@ -47,7 +47,8 @@ struct scan_state {
 
     struct table *table;
     struct connection *connection; /* NULL for EXPLAIN without ANALYZE */
-    struct reading *reading;
+    const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
+    struct reading *reading;           /* NULL if it reads the past */
     enum strategy strategy;
     bool is_reverse;
     int limit_hint;

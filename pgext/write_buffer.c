@@ -354,6 +354,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     };
     struct write *write;
 
+    connection_claim(connection);
     connection_each(refuse_second_writer, &(struct writing){ connection, request });
     trace_origin(&draft, request);
     check_room(connection, &draft);
