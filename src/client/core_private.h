@@ -265,6 +265,9 @@ void link_probe(struct core *core, struct link *link);
 void link_send_frame(struct core *core, struct link *link, const struct frame *frame,
                      const ProtobufCMessage *message, const struct span *payloads,
                      size_t payload_count);
+/* The same for a message that packs into at most size_max bytes, which saves measuring it. */
+void link_send_bounded(struct core *core, struct link *link, const struct frame *frame,
+                       const ProtobufCMessage *message, size_t size_max, struct span payload);
 /* The same with a message that is packed already; its payload, if any, is copied. */
 void link_send_packed(struct core *core, struct link *link, const struct frame *frame);
 /* NULL: there is no memory, and the link is starved. */

@@ -140,7 +140,11 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     struct tickets_shown shown = show(core, link, operation);
     put.tickets = shown.tickets;
     put.lock_place = shown.lock_place;
-    link_send_frame(core, link, frame, &put.base, &operation->value, 1);
+    /* Apart from those of variable size, about 30 fields of at most 11 bytes each. */
+    enum { FIXED_BYTES_MAX = 1024 };
+    size_t size_max = FIXED_BYTES_MAX + AUTHOR_CLAIM_BYTES_MAX + put.key.len + put.ancestors.len +
+                      put.tickets.len + put.lock_place.len;
+    link_send_bounded(core, link, frame, &put.base, size_max, operation->value);
 }
 
 static void send_delete(struct core *core, struct link *link, struct frame *frame,

@@ -650,6 +650,21 @@ void link_send_frame(struct core *core, struct link *link, const struct frame *f
     link_send_whole(core, link, &whole, is_copied);
 }
 
+void link_send_bounded(struct core *core, struct link *link, const struct frame *frame,
+                       const ProtobufCMessage *message, size_t size_max, struct span payload)
+{
+    buf_clear(&core->scratch);
+    if (!buf_try_reserve(&core->scratch, core->gate, size_max)) {
+        link->is_starved = true;
+        return;
+    }
+    struct frame whole = *frame;
+    whole.message = span_of(core->scratch.data, message_pack(message, core->scratch.data));
+    whole.payload = payload;
+    CHECK(whole.message.size <= size_max && size_max + payload.size <= LIMIT_FRAME_BYTES);
+    link_send_whole(core, link, &whole, payload.size <= CORE_COPY_BYTES);
+}
+
 void link_send_packed(struct core *core, struct link *link, const struct frame *frame)
 {
     struct frame whole = *frame;
