@@ -146,8 +146,9 @@ static void answer(struct request *request, Cairn__V1__JournalResponse *page)
     }
     Cairn__V1__Hint hint;
     request_make_hint(request, request->log->asked->group, &hint);
-    page->hint = &hint;
-    request_answer(request, 0, 0, &page->base, NULL, 0);
+    Cairn__V1__JournalResponse response = *page;
+    response.hint = &hint;
+    request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
 /* --- At the primary */
