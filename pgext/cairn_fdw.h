@@ -30,7 +30,7 @@
  *   fdw_changes.c   cairn_changes
  *   as_of.c         reading tables as they were: cairn.as_of and the option as_of
  *   history_rows.c  cairn_log, cairn_history, cairn_diff; history_args.c has their arguments
- *   history_admin.c rules, named snapshots and undo
+ *   history_manage.c  rules, named snapshots and undo
  *   truncate.c      TRUNCATE
  *   key_lock.c      locks on keys, in PostgreSQL's lock manager
  *   row_lock.c      locks rows and reads them again; SELECT … FOR UPDATE

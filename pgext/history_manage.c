@@ -1,4 +1,4 @@
-/* history_admin.c: the SQL functions for history's rules, named snapshots and undo.
+/* history_manage.c: the SQL functions for history's rules, named snapshots and undo.
  *
  * They act on the cluster at once, and ROLLBACK does not take that back. Like VACUUM, they therefore
  * refuse to run in a transaction block. Listings and dry runs can run anywhere. */
