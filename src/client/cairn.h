@@ -1728,7 +1728,8 @@ int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), 
 void cairn_log_close(struct cairn_log *log);
 
 /* Returns the `since` that is in effect, once an entry or the end has been returned. If the log was
- * opened with 0, it rises when history is trimmed while the log is read. */
+ * opened with 0, it rises when history is trimmed while the log is read. If trimming reaches an
+ * entry that was just returned, the log fails with CAIRN_NO_HISTORY. */
 uint64_t cairn_log_since(const struct cairn_log *log);
 
 /* Returns a static name: "create", "update", "attributes", "delete" or "expire". */
