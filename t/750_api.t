@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that transactions, snapshot reads, append, attributes and locks behave alike over HTTP and
-# gRPC, at any node and within each user's rights. Every HTTP exchange is also checked against the
+# Shows that transactions, snapshot reads, append, attributes, history and locks behave alike over
+# HTTP and gRPC, at any node and within each user's rights. Every HTTP exchange is also checked against the
 # OpenAPI description. The checks are in t/lib/api_client.py.
 use strict;
 use warnings;

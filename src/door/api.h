@@ -1,5 +1,5 @@
-/* The operations that HTTP/JSON and gRPC share: transactions, snapshot reads, append, attributes
- * and locks. Their requests and responses are the messages of proto/service.proto.
+/* The operations that HTTP/JSON and gRPC share: transactions, snapshot reads, append, attributes,
+ * history and locks. Their requests and responses are the messages of proto/service.proto.
  *
  * A front end (rest_api.c or grpc_api.c) decodes the request and calls api_start. The operation
  * uses the client library as the user who sent the request, and ends with api_answer or api_fail,
@@ -23,6 +23,7 @@
 enum {
     API_ITEMS_MAX = 10000, /* conditions and writes of a transaction */
     API_RECORDS_MAX = 1000,
+    API_CHANGES_MAX = 10000,                 /* in a response of the service History */
     API_VALUE_BYTES_MAX = LIMIT_VALUE_BYTES, /* of all values in a response */
     API_TIMEOUT_MS_MAX = 60 * 1000,          /* bounds the work left behind by a disconnect */
     API_DETAIL_BYTES = 384,
@@ -41,6 +42,11 @@ extern const struct api_operation api_open, api_release, api_read, api_list; /* 
 extern const struct api_operation api_append, api_set_attributes;            /* api_write.c */
 extern const struct api_operation api_lock_acquire, api_lock_renew,
     api_lock_release; /* api_lock.c */
+
+extern const struct api_operation api_changes, api_compare; /* api_changes.c */
+extern const struct api_operation api_undo;                 /* api_undo.c */
+extern const struct api_operation api_list_snapshots, api_create_snapshot, api_remove_snapshot,
+    api_list_rules, api_keep, api_stop, api_purge; /* api_catalog.c */
 
 /* How a front end sends the result. Either function ends the exchange. */
 struct api_front {
@@ -63,6 +69,9 @@ struct api_call {
     /* The array element being checked, which api_refuse names. item_array is NULL otherwise. */
     const char *item_array;
     size_t item_index;
+    /* The point that api_resolve is resolving. */
+    uint64_t *resolved_time;
+    void (*on_resolved)(struct api_call *call);
 };
 
 /* --- For front ends (api.c) */
@@ -128,6 +137,28 @@ Cairn__V1__Record *api_record_of(struct api_call *call, ProtobufCBinaryData key,
 /* Like api_record_of, for `count` keys. */
 Cairn__V1__Record **api_records_of(struct api_call *call, const ProtobufCBinaryData *keys,
                                    const struct cairn_result *results, size_t count);
+
+/* --- Points in the past, and errors of history (api_point.c) */
+
+/* Converts a point to a commit time, stores that in *time, and continues with `then`. If the point
+ * is empty, *time stays as it is. An error ends the call instead. */
+void api_resolve(struct api_call *call, const char *point, uint64_t *time,
+                 void (*then)(struct api_call *call));
+/* Parses the member `transaction`. Returns false after ending the call with an error. */
+bool api_take_commit(struct api_call *call, const char *text, struct cairn_commit *out);
+/* Return a transaction's id, and a copy of bytes with a NUL after them, in the call's memory. */
+char *api_commit_text(struct api_call *call, struct cairn_commit commit);
+ProtobufCBinaryData api_copy(struct api_call *call, struct span bytes);
+/* Like api_fail, but with the library's message if that says more than the code. */
+void api_fail_history(struct api_call *call, int code);
+/* Returns that message, which it copies to `out`, or NULL. */
+const char *api_history_detail(const struct cairn *cairn, int code, char out[API_DETAIL_BYTES]);
+/* Returns the error to report for a failure to resolve a point. An unknown snapshot must not give
+ * ERR_NOT_FOUND, which would say that the key was absent. */
+static inline int api_point_error(int code)
+{
+    return code == ERR_NOT_FOUND ? ERR_NO_HISTORY : code;
+}
 
 /* --- Tokens (api_token.c) */
 

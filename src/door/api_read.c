@@ -3,7 +3,7 @@
  *
  * A read and a listing go through the same steps:
  *
- *   take or attach a snapshot → get the metadata (gets or a scan) → get the values → answer
+ *   find a snapshot or a past time → get the metadata (gets or a scan) → get the values → answer
  *
  * The metadata comes first because it gives the sizes. A value can have a GiB, so the gateway must
  * know what fits in a response before it fetches anything. A snapshot that a call takes for itself
@@ -18,7 +18,8 @@ struct reading {
     struct api_call *call;
     void (*begin)(struct reading *reading); /* runs once there is a snapshot */
     struct cairn_snapshot *snapshot;
-    uint64_t own_id; /* the snapshot to release at the end, or 0 */
+    uint64_t own_id;    /* the snapshot to release at the end, or 0 */
+    uint64_t past_time; /* the commit time of `at`, or 0 */
     /* For a read: */
     struct cairn_request *gets;
     /* For a listing: */
@@ -137,6 +138,30 @@ static void find_snapshot(struct reading *reading, const char *token)
     }
 }
 
+static void use_past(struct api_call *call)
+{
+    struct reading *reading = call->state;
+
+    if (!api_stops(call, cairn_snapshot_at(call->cairn, reading->past_time, &reading->snapshot))) {
+        reading->begin(reading);
+    }
+}
+
+/* Continues with the state at a point in the past. */
+static void find_past(struct reading *reading, const char *point)
+{
+    if (point[0]) {
+        api_resolve(reading->call, point, &reading->past_time, use_past);
+    } else {
+        api_refuse(reading->call, ERR_USAGE, "at is empty; omit it to read the present");
+    }
+}
+
+static char *past_text(const struct reading *reading)
+{
+    return api_commit_text(reading->call, (struct cairn_commit){ .time = reading->past_time });
+}
+
 static void submit_gets(struct reading *reading, enum cairn_verb verb, size_t count,
                         cairn_done_many done)
 {
@@ -166,6 +191,10 @@ static void read_done(void *arg, struct cairn_result *results, size_t count)
         submit_gets(reading, CAIRN_GET, count, read_done);
         return;
     }
+    if (reading->past_time) {
+        response.optional_at_case = CAIRN__V1__READ_RESPONSE__OPTIONAL_AT_AT;
+        response.at = past_text(reading);
+    }
     response.n_records = count;
     response.records = api_records_of(call, request->keys, results, count);
     api_answer(call, &response.base);
@@ -192,6 +221,8 @@ static void read_run(struct api_call *call)
     } else if (request->n_keys > API_RECORDS_MAX) {
         api_refuse(call, ERR_LIMIT, "the request has %zu keys; the limit is %d", request->n_keys,
                    API_RECORDS_MAX);
+    } else if (request->optional_snapshot_case == CAIRN__V1__READ_REQUEST__OPTIONAL_SNAPSHOT_AT) {
+        find_past(reading_new(call, read_begin), request->at);
     } else if (request->n_keys == 1 && !token) {
         read_begin(reading_new(call, NULL)); /* a linearizable read of one key is a snapshot */
     } else {
@@ -323,6 +354,10 @@ static void list_begin(struct reading *reading)
         options.from_size = request->start_after.len;
     }
     cairn__v1__list_response__init(&reading->page);
+    if (reading->past_time) {
+        reading->page.optional_at_case = CAIRN__V1__LIST_RESPONSE__OPTIONAL_AT_AT;
+        reading->page.at = past_text(reading);
+    }
     reading->page.records = api_alloc(call, reading->limit, sizeof(Cairn__V1__Record *));
     call->on_gone = list_gone;
     list_on(reading, cairn_scan_open(call->cairn, &options, &reading->scan));
@@ -339,7 +374,11 @@ static void list_run(struct api_call *call)
     }
     struct reading *reading = reading_new(call, list_begin);
     reading->limit = request->limit ? request->limit : API_RECORDS_MAX;
-    find_snapshot(reading, request->optional_snapshot_case ? request->snapshot : NULL);
+    if (request->optional_snapshot_case == CAIRN__V1__LIST_REQUEST__OPTIONAL_SNAPSHOT_AT) {
+        find_past(reading, request->at);
+    } else {
+        find_snapshot(reading, request->optional_snapshot_case ? request->snapshot : NULL);
+    }
 }
 
 const struct api_operation api_open = { &cairn__v1__open_snapshot_request__descriptor, open_run,

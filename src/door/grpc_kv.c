@@ -70,11 +70,12 @@ void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
 
 /* --- Get */
 
-/* Refuses SNAPSHOT, with which the library would take max_staleness_ms for a pointer. Returns false
+/* Refuses SNAPSHOT and PAST: the library would take max_staleness_ms for a pointer. Returns false
  * after ending the call. */
 static bool check_consistency(struct grpc_call *call, Cairn__V1__Consistency consistency)
 {
-    if (consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT) {
+    if (consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT ||
+        consistency == CAIRN__V1__CONSISTENCY__PAST) {
         grpc_fail(call, ERR_USAGE, "this method cannot read a snapshot; use cairn.v1.Snapshots");
         return false;
     }

@@ -58,6 +58,7 @@ void exchange_reset(struct exchange *exchange)
 {
     CHECK(!exchange->is_running); /* I2 */
     exchange->door->held_bytes -= exchange->held;
+    cairn_snapshot_detach(exchange->past);
     principal_leave(exchange);
     free(exchange->owned);
     buf_keep_small(&exchange->text);

@@ -120,6 +120,8 @@ struct exchange {
      * disconnect. Otherwise it may be a half-close, and the client still gets its response. */
     bool ends_at_eof;
     bool is_answered;
+    struct cairn_snapshot *past; /* what the parameter `at` names, once resolved; owned */
+    uint64_t past_time;
 
     int status;
     struct buf head;     /* response header lines, "name: value\r\n", with lowercase names */

@@ -298,6 +298,49 @@ ProtobufCMessage *json_message_parse(const ProtobufCMessageDescriptor *descripto
     return message;
 }
 
+/* Adds a query parameter to the object, if the query has it. */
+static bool add_parameter(struct parser *parser, const ProtobufCFieldDescriptor *field,
+                          struct span query, json_t *object)
+{
+    struct span encoded = http_text_parameter(query, field->name);
+    struct buf value = { 0 };
+    uint64_t number;
+
+    if (!encoded.data) {
+        return true;
+    }
+    path_extend(parser, 0, field->name);
+    bool is_valid = http_text_decode_query(encoded, &value) ||
+                    refuse(parser, "invalid percent-encoding; write a literal '%' as %25");
+    if (field->type == PROTOBUF_C_TYPE_BYTES) {
+        rest_json_bytes(object, field->name, buf_span(&value));
+    } else if (field->type == PROTOBUF_C_TYPE_UINT32 &&
+               http_text_number(buf_span(&value), &number) && number <= UINT32_MAX) {
+        json_object_set_new(object, field->name, json_integer((json_int_t)number));
+    } else { /* parse_item refuses a wrong type */
+        json_t *text = json_stringn(value.size ? (const char *)value.data : "", value.size);
+        json_object_set_new(object, field->name, text ? text : json_null());
+    }
+    buf_fini(&value);
+    return is_valid;
+}
+
+ProtobufCMessage *json_message_from_query(const ProtobufCMessageDescriptor *descriptor,
+                                          struct span query, struct arena *arena, struct err *err)
+{
+    struct parser parser = { .arena = arena, .err = err };
+    json_t *object = json_object();
+    bool is_valid = true;
+
+    for (size_t i = 0; i < descriptor->n_fields && is_valid; i++) {
+        is_valid = add_parameter(&parser, &descriptor->fields[i], query, object);
+    }
+    parser.path[0] = '\0';
+    ProtobufCMessage *message = is_valid ? parse_message(&parser, descriptor, object) : NULL;
+    json_decref(object);
+    return message;
+}
+
 /* --- Formatting */
 
 static json_t *format_array(const ProtobufCFieldDescriptor *field, const uint8_t *message)

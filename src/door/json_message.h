@@ -24,6 +24,10 @@
  * on failure, with ERR_USAGE or ERR_LIMIT and a text that names the member in *err. */
 ProtobufCMessage *json_message_parse(const ProtobufCMessageDescriptor *descriptor, struct span text,
                                      struct arena *arena, struct err *err);
+/* The same for the parameters of a URL's query, which are percent-encoded and have no "_b64" form.
+ * The message may have only bytes, strings and uint32 fields. */
+ProtobufCMessage *json_message_from_query(const ProtobufCMessageDescriptor *descriptor,
+                                          struct span query, struct arena *arena, struct err *err);
 /* Returns the message as a new JSON object. */
 json_t *json_message_format(const ProtobufCMessage *message);
 

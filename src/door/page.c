@@ -10,8 +10,7 @@
 #include "health/troubles.h"
 
 enum {
-    NODE_MS =
-        700, /* timeout for each node's reply, so that a dead node shows within two seconds */
+    NODE_MS = 700, /* timeout for each node's reply, so that a dead node shows within two seconds */
     FRESH_US = 500 * 1000,
 };
 
@@ -26,6 +25,9 @@ static const uint8_t css[] = {
 };
 static const uint8_t js[] = {
 #include "embedded/page.js.h"
+};
+static const uint8_t history_js[] = {
+#include "embedded/history.js.h"
 };
 
 static void answer_file(struct exchange *exchange, const char *type, struct span file)
@@ -55,24 +57,25 @@ static void js_run(struct exchange *exchange)
     answer_file(exchange, "text/javascript", span_of(js, sizeof js));
 }
 
+static void history_js_run(struct exchange *exchange)
+{
+    answer_file(exchange, "text/javascript", span_of(history_js, sizeof history_js));
+}
+
 const struct exchange_handler page_html = { .run = html_run };
 const struct exchange_handler page_css = { .run = css_run };
 const struct exchange_handler page_js = { .run = js_run };
+const struct exchange_handler page_history_js = { .run = history_js_run };
 
 /* --- The cluster's state, reduced to the fields that the page shows */
 
 static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_s)
 {
-    static const char *const counters[] = { "requests",
-                                            "gets",
-                                            "puts",
-                                            "deletes",
-                                            "scans",
-                                            "connections",
-                                            "store_keys",
-                                            "store_size_bytes",
-                                            "disk_free_bytes",
-                                            "log_latency_us" };
+    static const char *const counters[] = {
+        "requests",        "gets",          "puts",       "deletes",
+        "scans",           "connections",   "store_keys", "store_size_bytes",
+        "disk_free_bytes", "log_latency_us"
+    };
     const char *name = cluster_text(member, "name");
     const json_t *node = cluster_node(cluster, name);
     json_t *out = json_pack("{s:s, s:s, s:b}", "name", name, "address",

@@ -10,6 +10,6 @@
 
 #include "door/http_exchange.h"
 
-extern const struct exchange_handler page_html, page_css, page_js, page_cluster;
+extern const struct exchange_handler page_html, page_css, page_js, page_history_js, page_cluster;
 
 #endif

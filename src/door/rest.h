@@ -21,16 +21,23 @@ extern const struct exchange_handler rest_v0_put, rest_v0_get;    /* /v0/kv, /v0
 /* The OpenAPI description, and the operations that are shared with gRPC (rest_api.c). */
 extern const struct exchange_handler rest_openapi, rest_commit, rest_outcome, rest_snapshot_open,
     rest_snapshot_release, rest_snapshot_read, rest_snapshot_list, rest_append, rest_set_attributes,
-    rest_lock_acquire, rest_lock_renew, rest_lock_release;
+    rest_lock_acquire, rest_lock_renew, rest_lock_release, rest_changes, rest_compare, rest_undo,
+    rest_list_snapshots, rest_create_snapshot, rest_remove_snapshot, rest_list_rules, rest_keep,
+    rest_stop, rest_purge;
 
-/* The query parameters consistency and max_staleness_ms, which reads and listings share.
- * rest_reading_of parses them, and returns false after sending an error. */
+/* The query parameters consistency, max_staleness_ms and at, which reads and listings share
+ * (rest_reading.c). */
 struct rest_reading {
     enum cairn_consistency consistency;
-    uint64_t max_staleness_ms;
+    union { /* as in struct cairn_request */
+        uint64_t max_staleness_ms;
+        const struct cairn_snapshot *snapshot;
+    };
 };
+/* Parses them. Returns false after sending an error. It also returns false if `at` must first be
+ * resolved; the handler's `run` is then called again, unless that fails. */
 bool rest_reading_of(struct exchange *exchange, struct rest_reading *out);
-/* Adds the Cairn-Staleness-Ms header if the request asked for a stale read. */
+/* Adds the header Cairn-Staleness-Ms for a stale read, or Cairn-At for a read of the past. */
 void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading,
                         uint64_t staleness_ms);
 

@@ -1,7 +1,7 @@
 /* The JSON front end of the shared operations (api.h), and the OpenAPI description of all routes.
  *
  * Each operation is a POST whose body and response are its messages as JSON (json_message.h).
- * serve.c routes to the handlers below. */
+ * Some also take a GET, whose query has the request's members. serve.c routes to the handlers below. */
 #include "door/api.h"
 #include "door/json_message.h"
 #include "door/rest.h"
@@ -60,7 +60,9 @@ static void run(struct exchange *exchange)
         return;
     }
     const ProtobufCMessage *request =
-        json_message_parse(operation->request, buf_span(&exchange->body), &call->arena, &err);
+        exchange->method == EXCHANGE_GET
+            ? json_message_from_query(operation->request, exchange->query, &call->arena, &err)
+            : json_message_parse(operation->request, buf_span(&exchange->body), &call->arena, &err);
     if (request) {
         api_start(call, operation, request);
     } else {
@@ -89,3 +91,13 @@ const struct exchange_handler rest_set_attributes = HANDLER(api_set_attributes);
 const struct exchange_handler rest_lock_acquire = HANDLER(api_lock_acquire);
 const struct exchange_handler rest_lock_renew = HANDLER(api_lock_renew);
 const struct exchange_handler rest_lock_release = HANDLER(api_lock_release);
+const struct exchange_handler rest_changes = HANDLER(api_changes);
+const struct exchange_handler rest_compare = HANDLER(api_compare);
+const struct exchange_handler rest_undo = HANDLER(api_undo);
+const struct exchange_handler rest_list_snapshots = HANDLER(api_list_snapshots);
+const struct exchange_handler rest_create_snapshot = HANDLER(api_create_snapshot);
+const struct exchange_handler rest_remove_snapshot = HANDLER(api_remove_snapshot);
+const struct exchange_handler rest_list_rules = HANDLER(api_list_rules);
+const struct exchange_handler rest_keep = HANDLER(api_keep);
+const struct exchange_handler rest_stop = HANDLER(api_stop);
+const struct exchange_handler rest_purge = HANDLER(api_purge);

@@ -41,43 +41,6 @@ bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out
     return false;
 }
 
-bool rest_reading_of(struct exchange *exchange, struct rest_reading *out)
-{
-    struct span consistency = http_text_parameter(exchange->query, "consistency");
-    struct span most = http_text_parameter(exchange->query, "max_staleness_ms");
-
-    *out = (struct rest_reading){ 0 };
-    if (http_text_equal(consistency, "lease")) {
-        out->consistency = CAIRN_LEASE;
-    } else if (http_text_equal(consistency, "stale")) {
-        out->consistency = CAIRN_STALE;
-    } else if (consistency.data && !http_text_equal(consistency, "linearizable")) {
-        exchange_refuse(exchange, 400, "consistency must be linearizable, lease or stale");
-        return false;
-    }
-    if (most.data &&
-        (out->consistency != CAIRN_STALE || !http_text_number(most, &out->max_staleness_ms))) {
-        exchange_refuse(exchange, 400,
-                        "max_staleness_ms must be a number and requires "
-                        "consistency=stale");
-        return false;
-    }
-    return true;
-}
-
-void rest_add_staleness(struct exchange *exchange, const struct rest_reading *reading,
-                        uint64_t staleness_ms)
-{
-    if (reading->consistency != CAIRN_STALE) {
-        return;
-    }
-    if (staleness_ms == CAIRN_STALENESS_UNKNOWN) {
-        exchange_head(exchange, "cairn-staleness-ms", "unknown");
-    } else {
-        exchange_head(exchange, "cairn-staleness-ms", "%llu", (unsigned long long)staleness_ms);
-    }
-}
-
 /* --- Conditions */
 
 /* Decodes the key from the path or the query. Returns false after sending an error. */

@@ -149,7 +149,11 @@ static json_t *next_of(const struct listing *listing)
         buf_printf(&text, "&where=");
         http_text_encode(buf_span(&listing->where), &text);
     }
-    if (listing->reading.consistency != CAIRN_LINEARIZABLE) {
+    if (listing->reading.consistency == CAIRN_SNAPSHOT) {
+        char point[CAIRN_COMMIT_ID_BYTES];
+        cairn_commit_format((struct cairn_commit){ .time = listing->exchange->past_time }, point);
+        buf_printf(&text, "&at=%s", point);
+    } else if (listing->reading.consistency != CAIRN_LINEARIZABLE) {
         buf_printf(&text, "&consistency=%s",
                    listing->reading.consistency == CAIRN_LEASE ? "lease" : "stale");
     }

@@ -23,7 +23,7 @@ struct route {
     const char *known; /* the allowed query parameters; if NULL, all are ignored */
 };
 
-#define READ_PARAMETERS "consistency, max_staleness_ms"
+#define READ_PARAMETERS "consistency, max_staleness_ms, at"
 
 /* t/750_api.t compares this table with openapi.json. */
 static const struct route routes[] = {
@@ -46,10 +46,27 @@ static const struct route routes[] = {
     { "/v1/lock/acquire", NULL, false, EXCHANGE_POST, &rest_lock_acquire, "" },
     { "/v1/lock/keep-alive", NULL, false, EXCHANGE_POST, &rest_lock_renew, "" },
     { "/v1/lock/release", NULL, false, EXCHANGE_POST, &rest_lock_release, "" },
+    { "/v1/history", NULL, false, EXCHANGE_GET, &rest_changes,
+      "prefix, key, transaction, since, until, by, limit, page" },
+    { "/v1/history", NULL, false, EXCHANGE_POST, &rest_changes, "" },
+    { "/v1/diff", NULL, false, EXCHANGE_GET, &rest_compare,
+      "prefix, key, from, to, start_after, limit" },
+    { "/v1/diff", NULL, false, EXCHANGE_POST, &rest_compare, "" },
+    { "/v1/undo", NULL, false, EXCHANGE_POST, &rest_undo, "" },
+    { "/v1/snapshots", NULL, false, EXCHANGE_GET, &rest_list_snapshots, "" },
+    { "/v1/snapshots", NULL, false, EXCHANGE_POST, &rest_list_snapshots, "" },
+    { "/v1/snapshots/create", NULL, false, EXCHANGE_POST, &rest_create_snapshot, "" },
+    { "/v1/snapshots/remove", NULL, false, EXCHANGE_POST, &rest_remove_snapshot, "" },
+    { "/v1/history/rules", NULL, false, EXCHANGE_GET, &rest_list_rules, "" },
+    { "/v1/history/rules", NULL, false, EXCHANGE_POST, &rest_list_rules, "" },
+    { "/v1/history/keep", NULL, false, EXCHANGE_POST, &rest_keep, "" },
+    { "/v1/history/stop", NULL, false, EXCHANGE_POST, &rest_stop, "" },
+    { "/v1/history/purge", NULL, false, EXCHANGE_POST, &rest_purge, "" },
     { "/v1/openapi.json", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &rest_openapi, NULL },
     { "/", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_html, NULL },
     { "/page.css", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_css, NULL },
     { "/page.js", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_js, NULL },
+    { "/history.js", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &page_history_js, NULL },
     { "/v1/status", NULL, false, EXCHANGE_GET, &page_cluster, NULL },
     { "/metrics", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &node_metrics, NULL },
     { "/healthz", NULL, false, EXCHANGE_GET | EXCHANGE_HEAD, &node_health, NULL },
@@ -135,9 +152,10 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
         exchange_refuse(exchange, 404, "no such endpoint; keys are under /v1/kv/");
         return NULL;
     }
-    exchange_head(exchange, "allow", "%s%s%s%s%s", allowed & EXCHANGE_GET ? "GET" : "",
+    exchange_head(exchange, "allow", "%s%s%s%s%s%s", allowed & EXCHANGE_GET ? "GET" : "",
                   allowed & EXCHANGE_HEAD ? ", HEAD" : "", allowed & EXCHANGE_PUT ? ", PUT" : "",
                   allowed & EXCHANGE_DELETE ? ", DELETE" : "",
+                  allowed & EXCHANGE_POST && allowed != EXCHANGE_POST ? ", " : "",
                   allowed & EXCHANGE_POST ? "POST" : "");
     exchange_refuse(exchange, 405,
                     "this path does not support the method; the Allow header lists "

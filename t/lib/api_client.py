@@ -202,6 +202,96 @@ def appends_and_attributes(p, a, b, c):
     refused("only files grow", "ERR_USAGE", "append to a fifo", a.call, "append", key=p + "fifo", value="x")
 
 
+def history(p, a, b, c):
+    p += "kept/"
+    refused("the past without a rule", "ERR_NO_HISTORY", "", a.call, "read", keys=[p + "a"], at="1s")
+    check("a rule", a.call("history/keep", prefix=p, keep_ms="3600000")["keep_ms"], "3600000")
+    check("is listed at another node", p in [rule["prefix"] for rule in b.call("history/rules")["rules"]])
+    a.call("txn", writes=[{"key": p + name, "value": "1"} for name in "abcde"])
+    check("a named snapshot", b.call("snapshots/create", name=front, prefix=p)["prefix"], p)
+    refused("its name is taken", "ERR_EXISTS", "", c.call, "snapshots/create", name=front, prefix=p)
+    check("it is listed", front in [one["name"] for one in c.call("snapshots")["snapshots"]])
+    b.call("txn", writes=[{"key": p + "a", "value": "22"}, {"key": p + "b", "delete": True}, {"key": p + "f", "value": "2"}])
+
+    def values(**where):
+        return {one["key"][len(p):]: one["value"] for one in c.call("list", prefix=p, **where)["records"]}
+
+    before, after = dict.fromkeys("abcde", "1"), values()
+    check("a listing at the snapshot", values(at=front), before)
+    read = c.call("read", keys=[p + "b", p + "f"], at=front)
+    check("a read at it", [one["exists"] for one in read["records"]], [True, False])
+    check("the response names the same time", values(at=read["at"]), before)
+    refused("an unknown snapshot is not an absent key", "ERR_NO_HISTORY", "missing", c.call, "read", keys=[p + "a"], at="missing")
+    refused("the future", "ERR_USAGE", "future", c.call, "read", keys=[p + "a"], at="2099-01-01T00:00:00Z")
+    refused("an empty point", "ERR_USAGE", "at is empty", c.call, "list", at="")
+
+    changes = a.call("history", prefix=p)["changes"]
+    last = changes[0]["transaction"]
+    check("the log", sorted((one["key"][len(p):], one["kind"], one["old_size"], one["size"]) for one in changes if one["transaction"] == last),
+          [("a", "update", "1", "2"), ("b", "delete", "1", "0"), ("f", "create", "0", "1")])
+    check("a transaction's id is a point", [values(at=last + "~"), values(at=last)], [before, after])
+    check("the log since a point", a.call("history", prefix=p, since=front)["changes"], changes[:3])
+    check("of one transaction", a.call("history", transaction=last)["changes"], changes[:3])
+    check("of one key", [one["kind"] for one in a.call("history", key=p + "b")["changes"]], ["delete", "create"])
+    for scope, expected in ((dict(prefix=p), changes), (dict(transaction=last), changes[:3])):
+        paged, page = [], {"next_page": ""}
+        while not paged or page["next_page"]:
+            page = b.call("history", **scope, limit=2, page=page["next_page"])
+            paged += page["changes"]
+        check("pages that end within a transaction", paged, expected)
+    refused("a wrong page", "ERR_USAGE", "next_page", a.call, "history", prefix=p, page="1.2")
+
+    first = a.call("diff", **{"prefix": p, "from": front, "limit": 2})
+    rest = b.call("diff", **{"prefix": p, "from": first["from"], "to": first["to"], "start_after": p + "b"})
+    check("differences", [(one["key"][len(p):], one["kind"]) for one in first["differences"] + rest["differences"]] + [first["more"], rest["more"]],
+          [("a", "update"), ("b", "delete"), ("f", "create"), True, False])
+
+    check("a dry run", [a.call("undo", transaction=last, dry_run=True)["step_count"], values()], ["3", after])
+    put(a, p + "a", "3")
+    blocked = a.call("undo", transaction=last)
+    check("a conflict blocks the undo", [blocked["blocked"], [one["key"] for one in blocked["conflicts"]], values()], [True, [p + "a"], {**after, "a": "3"}])
+    skipped = a.call("undo", transaction=last, on_conflict="skip")
+    check("or is skipped", [skipped["step_count"], values()], ["2", {**before, "a": "3"}])
+    a.call("undo", **skipped["committed"][0])
+    check("an undo is undone", values(), {**after, "a": "3"})
+    a.call("undo", prefix=p, to=front)
+    check("back to a snapshot", values(), before)
+    refused("an undo needs a scope", "ERR_USAGE", "give a transaction", a.call, "undo", to=front)
+    refused("and a point", "ERR_USAGE", "to is missing", a.call, "undo", prefix=p)
+
+    check("a purge names the snapshots with a copy", [one["name"] for one in a.call("history/purge", key=p + "a")["snapshots"]], [front])
+    refused("a purged value", "ERR_PURGED", "", c.call, "read", keys=[p + "a"], at=last)
+    if front == "HTTP":
+        history_by_query(p, a, before)
+    a.call("snapshots/remove", name=front)
+    refused("a rule needs a prefix", "ERR_USAGE", "prefix is missing", a.call, "history/stop")
+    a.call("history/stop", prefix=p)
+    refused("no history after the rule", "ERR_NO_HISTORY", "", c.call, "list", prefix=p, at=read["at"])
+
+
+def history_by_query(p, a, before):
+    def get(target):
+        return json.loads(a.send("GET", target)[1])
+
+    put(a, p + "c", "new")
+    response, value = a.send("GET", f"/v1/kv/{p}c?at=HTTP")
+    check("GET with at", value, b"1")
+    check("Cairn-At names the same time", a.send("GET", f"/v1/kv?key={p}c&at={response.getheader('cairn-at')}")[1], b"1")
+    check("HEAD with at", a.send("HEAD", f"/v1/kv/{p}c?at=HTTP")[0].getheader("content-length"), "1")
+    check("a key that did not exist then", a.send("GET", f"/v1/kv/{p}f?at=HTTP")[0].status, 404)
+    for query, status in (("at=missing", 410), ("at=", 400), ("at=%00", 400), ("at=%zz", 400), ("at=1%2F2", 400), ("at=HTTP&consistency=stale", 400)):
+        check(f"a read with {query}", a.send("GET", f"/v1/kv/{p}c?{query}")[0].status, status)
+    check("a write has no at", a.send("PUT", f"/v1/kv/{p}c?at=HTTP", "x")[0].status, 400)
+    page = get(f"/v1/kv?prefix={p}&at=now&limit=3")
+    put(a, p + "z", "1")
+    check("all pages of a listing have one time", [one["key"][len(p):] for one in page["entries"] + get(page["next"])["entries"]], list(before))
+    check("GET of the log", get(f"/v1/history?key={p}c&limit=1")["changes"], a.call("history", key=p + "c")["changes"][:1])
+    check("of differences", [one["key"] for one in get(f"/v1/diff?prefix={p}&from=HTTP")["differences"]], [p + "c", p + "z"])
+    check("of snapshots and rules", [len(get("/v1/snapshots")["snapshots"]), len(get("/v1/history/rules")["rules"])], [1, 1])
+    for query in ("limit=x", "by=%ff", "key=a&prefix=b", "key=", "transaction=7", "other=1"):
+        check(f"a log with {query}", a.send("GET", f"/v1/history?{query}")[0].status, 400)
+
+
 def large_values(a):
     value = bytes(range(256)) * (9 << 12)
     a.send("PUT", "/v1/kv/large/b", value)
@@ -345,7 +435,7 @@ def description(a):
     a.send("POST", "/v0/kv", '{"key": "YQ==", "value": "YQ=="}')
     for target in ("/v0/kv/key/YQ==", "/v1/kv?delimiter=/", "/v1/kv?prefix=HTTP/&limit=30", "/v1/status"):
         a.send("GET", target)
-    for target in ("/", "/page.css", "/page.js", "/metrics", "/healthz", "/readyz", "/v1/openapi.json"):
+    for target in ("/", "/page.css", "/page.js", "/history.js", "/metrics", "/healthz", "/readyz", "/v1/openapi.json"):
         a.send("GET", target)
         a.send("HEAD", target)
     watcher = Http(addresses[2]).link
@@ -387,6 +477,16 @@ def rights(kind, tokens):
         text = "not issued for these credentials" if {"snapshot", "token"} & set(body) else "must be allowed to"
         refused(f"another user's {route} with {list(body)}", "ERR_DENIED", text, bob.call, route, **body)
         check("and without credentials", failure(nobody.call, route, **body).code in ("ERR_UNAUTHENTICATED", "ERR_DENIED"))
+    check("the log names the user", alice.call("history", key=p + "a")["changes"][0]["user"], "alice")
+    alice.call("snapshots/create", name="hers" + front, prefix=p)
+    for route, body in [
+        ("read", dict(keys=[p + "a"], at="now")), ("list", dict(prefix=p, at="now")), ("history", dict(key=p + "a")), ("diff", {"prefix": p, "from": "now"}),
+        ("undo", dict(prefix=p, to="now")), ("snapshots/create", dict(name="his", prefix=p)), ("history/keep", dict(prefix="bob/", keep_ms="1000")),
+        ("history/stop", dict(prefix="alice/")), ("history/purge", dict(key="bob/a")),
+    ]:
+        refused(f"another user's {route} of the past", "ERR_DENIED", "must be", bob.call, route, **body)
+    check("he cannot remove her snapshot", failure(bob.call, "snapshots/remove", name="hers" + front).code in ("ERR_DENIED", "ERR_NOT_FOUND"))
+    check("or see it", bob.call("snapshots")["snapshots"], [])
     check("a snapshot needs credentials", failure(nobody.call, "snapshot/open").code, "ERR_UNAUTHENTICATED")
     check("a listing shows only what may be read", bob.call("list")["records"], [])
     alice = connect(kind, 2, tokens["alice"])
@@ -395,6 +495,7 @@ def rights(kind, tokens):
 
 
 def add_users():
+    connect(Http, 0).call("history/keep", prefix="alice/", keep_ms="3600000")
     root = cairn("user", "add", "root", "--admin").stdout.split()[-1]
     admin = lambda *words: subprocess.run(["env", f"CAIRN_TOKEN={root}", program, "user", *words], capture_output=True, text=True, check=True).stdout
     tokens = {name: admin("add", name, "--read", f"{name}/", "--write", f"{name}/").split()[-1] for name in ("alice", "bob")}
@@ -406,7 +507,7 @@ def add_users():
 
 for kind in (Http, Grpc):
     front = kind.name
-    for part in (transactions, snapshots, appends_and_attributes, locks):
+    for part in (transactions, snapshots, appends_and_attributes, locks, history):
         part(front + "/", *(connect(kind, node) for node in range(3)))
 front = "HTTP"
 description(connect(Http, 0))

@@ -57,7 +57,7 @@ def parameters_routed():
     """The server's routing table: the query parameters by method and path."""
     with open("src/door/serve.c") as file:
         table = re.search(r"routes\[\] = \{\n(.*?)\n\};", file.read(), re.S)[1]
-    table = re.sub(r"\s+", " ", table).replace("READ_PARAMETERS", '"consistency, max_staleness_ms"')
+    table = re.sub(r"\s+", " ", table).replace("READ_PARAMETERS", '"consistency, max_staleness_ms, at"')
     rows = re.findall(r'\{ "([^"]*)", [^,]*, (true|false), ([^,]*), &\w+, (.*?) \}', table)
     assert len(rows) == table.count("{")
     found = {}

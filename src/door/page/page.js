@@ -1,16 +1,15 @@
 // The status page. Stored data is inserted only as text (textContent), never as markup.
 // Keys are bytes. This script percent-encodes them byte by byte, so that an encoded directory name
 // is still a prefix of its encoded keys.
-'use strict';
 
 const PAGE_ENTRIES = 100;
 const SHOWN_BYTES = 4096;
 const PARTITIONS_DRAWN = 1024;
 const POLL_MS = 1000;
 
-const at = (id) => document.getElementById(id);
+export const at = (id) => document.getElementById(id);
 
-function element(name, text, className) {
+export function element(name, text, className) {
   const made = document.createElement(name);
   if (text !== undefined) made.textContent = text;
   if (className) made.className = className;
@@ -48,15 +47,15 @@ function fromBase64(text) {
 }
 
 // Returns the percent-encoded key or prefix of a listing entry.
-function nameOf(entry) {
+export function nameOf(entry) {
   const text = entry.key ?? entry.prefix;
   return encode(text !== undefined ? new TextEncoder().encode(text) : fromBase64(entry.key_b64 ?? entry.prefix_b64));
 }
 
 // Replaces control characters with visible symbols.
-const visible = (text) => text.replace(/[\x00-\x1f]/g, (char) => String.fromCharCode(0x2400 + char.charCodeAt(0))).replace(/\x7f/g, '\u2421');
+export const visible = (text) => text.replace(/[\x00-\x1f]/g, (char) => String.fromCharCode(0x2400 + char.charCodeAt(0))).replace(/\x7f/g, '\u2421');
 
-function textOf(bytes) {
+export function textOf(bytes) {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch {
@@ -64,7 +63,7 @@ function textOf(bytes) {
   }
 }
 
-function label(encoded) {
+export function label(encoded) {
   const text = textOf(bytesOf(encoded));
   return text === null ? encoded : visible(text);
 }
@@ -80,7 +79,7 @@ function dump(bytes) {
   return lines.join('\n');
 }
 
-function size(bytes) {
+export function size(bytes) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let unit = 0;
   while (bytes >= 1024 && unit < units.length - 1) {
@@ -99,13 +98,13 @@ function duration(ms) {
 }
 
 // Formats a timestamp in the browser's time zone, with a fixed width.
-function when(text) {
+export function when(text) {
   const two = (number) => String(number).padStart(2, '0');
   const time = new Date(text);
   return [time.getFullYear(), two(time.getMonth() + 1), two(time.getDate())].join('-') + ' ' + [time.getHours(), time.getMinutes(), time.getSeconds()].map(two).join(':');
 }
 
-async function fetchOk(path, options) {
+export async function fetchOk(path, options) {
   const answer = await fetch(path, options);
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
@@ -201,6 +200,16 @@ let directory = '';
 let nextPage = null;
 let latestRequest = 0; // the number of the latest listing request; older responses are ignored
 
+// What the user is looking at: the directory, and the key whose value is open or null. Each change
+// sends the event 'selection' to the window.
+export const selection = { directory: '', key: null };
+
+function select(key) {
+  at('value').hidden = key === null;
+  Object.assign(selection, { directory, key });
+  dispatchEvent(new Event('selection'));
+}
+
 const firstPage = () => '/v1/kv?delimiter=/&limit=' + PAGE_ENTRIES + '&prefix=' + directory;
 
 function drawPath() {
@@ -250,7 +259,7 @@ async function loadPage(path) {
 
 async function showValue(name, entry) {
   const path = '/v1/kv?key=' + name;
-  at('value').hidden = false;
+  select(name);
   at('value-key').replaceChildren(element('bdi', label(name)));
   at('value-meta').textContent = size(entry.size) + ', version ' + entry.version + ', modified ' + when(entry.modified_at);
   at('value-text').textContent = '…';
@@ -277,12 +286,12 @@ function openDirectory() {
   } catch {
     directory = '';
   }
-  at('value').hidden = true;
+  select(null);
   drawPath();
   loadPage(firstPage());
 }
 
-at('value-close').addEventListener('click', () => (at('value').hidden = true));
+at('value-close').addEventListener('click', () => select(null));
 at('next').addEventListener('click', () => loadPage(nextPage));
 at('first').addEventListener('click', () => loadPage(firstPage()));
 addEventListener('hashchange', openDirectory);
