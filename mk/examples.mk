@@ -3,11 +3,14 @@
 PYTHON_EXAMPLES := $(wildcard examples/*_example.py)
 
 .PHONY: lint-examples
-lint-examples: ## run flake8, mypy and eslint on examples/
+lint-examples: ## run flake8, mypy and eslint on examples/, the tests' Python and the status page
 	@mk/deps.sh lint
 	@/usr/bin/python3 -m flake8 --max-line-length=100 $(PYTHON_EXAMPLES)
 	@/usr/bin/python3 -m mypy --strict --ignore-missing-imports --follow-imports=skip \
 	  --no-error-summary --cache-dir=$(BUILD)/mypy $(PYTHON_EXAMPLES)
 	@NODE_PATH=/usr/share/nodejs eslint --format unix examples/*.js
+	@/usr/bin/python3 -m flake8 --select=F,E9 t/lib/*.py
+	@NODE_PATH=/usr/share/nodejs eslint --format unix --config examples/.eslintrc.json --env browser \
+	  --parser-options=sourceType:module --rule max-len:off src/door/page/history.js
 
 tidy: lint-examples
