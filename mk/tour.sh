@@ -46,6 +46,15 @@ echo "== Read a key over HTTP. The status page is at $CAIRN_URL/"
 show 'curl -sS $CAIRN_URL/v1/kv/tour/hello; echo'
 
 echo
+echo "== Delete a directory by mistake, see who did it, and undo it."
+show "cairn history keep tour/ --for 1d"
+show "cairn snapshot create tour tour/"
+show "rm -r $mnt/tour"
+show "cairn log tour/ --since tour"
+show "cairn undo tour/ --to tour"
+show "ls $mnt/tour"
+
+echo
 echo "== Kill the node that is the key's primary. The next write still succeeds."
 primary=$(cairn locate tour/hello)
 show "cairn locate tour/hello"
