@@ -1,5 +1,5 @@
 /* The history functions of the in-memory client library (fake_cairn.c). The fake has no history, so
- * the functions that take a log are never called. */
+ * the functions that take a log or a diff are never called. */
 #include <stdlib.h>
 
 #include "client/cairn.h"
@@ -60,4 +60,36 @@ void cairn_commit_format(struct cairn_commit commit, char out[CAIRN_COMMIT_ID_BY
 bool cairn_commit_parse(const char *text, struct cairn_commit *out)
 {
     return false;
+}
+
+const char *cairn_log_kind_name(enum cairn_log_kind kind)
+{
+    abort();
+}
+
+int cairn_diff_open(struct cairn *cairn, const struct cairn_diff_options *options,
+                    struct cairn_diff **out)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_diff_try(struct cairn_diff *diff, struct cairn_diff_entry *entry)
+{
+    abort();
+}
+
+int cairn_diff_fetch(struct cairn_diff *diff, void (*done)(void *arg, int status), void *arg)
+{
+    abort();
+}
+
+void cairn_diff_close(struct cairn_diff *diff)
+{
+    abort();
+}
+
+int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *options,
+                      cairn_undo_done done, void *arg)
+{
+    return CAIRN_UNSUPPORTED;
 }
