@@ -30,7 +30,7 @@ def failure(call, *arguments, **body):
         return error
 
 
-def refused(name, code, text, call, *arguments, **body):
+def refused(name, code, text, call, /, *arguments, **body):
     error = failure(call, *arguments, **body)
     check(name, (error.code, text if text in error.text else error.text, error.is_unknown), (code, text, False))
     return error
