@@ -22,7 +22,8 @@ show() {
     sh -c "$1"
 }
 
-# Remove the keys of an earlier tour.
+# Remove what an earlier tour left.
+cairn snapshot remove before >/dev/null 2>&1 || true
 cairn del --prefix tour/ >/dev/null
 
 echo
@@ -48,11 +49,10 @@ show 'curl -sS $CAIRN_URL/v1/kv/tour/hello; echo'
 echo
 echo "== Delete a directory by mistake, see who did it, and undo it."
 show "cairn history keep tour/ --for 1d"
-show "cairn snapshot create tour tour/"
+show "cairn snapshot create before tour/"
 show "rm -r $mnt/tour"
-show "cairn log tour/ --since tour"
-show "cairn undo tour/ --to tour"
-show "ls $mnt/tour"
+show "cairn log tour/hello --limit 1"
+show "cairn undo tour/ --to before"
 
 echo
 echo "== Kill the node that is the key's primary. The next write still succeeds."
