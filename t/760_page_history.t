@@ -34,7 +34,7 @@ cairn('put', 'kept/app.conf', join '', @lines);
 splice @lines, 9, 1, "<img src=x onerror=window.evil=1>\n", "port = 80\n";
 cairn('put', 'kept/app.conf', join '', @lines);
 cairn('put', 'kept/<b>gone', 'old');
-cairn('delete', 'kept/<b>gone');
+cairn('del', 'kept/<b>gone');
 
 $browser->open("http://127.0.0.1:$port/#other/");
 $browser->wait_for('the hint', 'document.getElementById("history-text").textContent.includes("cairn history keep")');
