@@ -1,0 +1,97 @@
+#!/usr/bin/perl
+# Shows undo after random file operations by two users. An undo to a snapshot restores the tree, and
+# undoing that restores the later one. An undo of one user keeps link counts right.
+#
+# SEED and ROUNDS choose the run. With an odd seed, all keys are kept and undone by an administrator.
+use strict;
+use warnings;
+use Test::More;
+use File::Find qw(find);
+use File::Temp qw(tempdir);
+use Cairn::Mount qw(read_bytes write_bytes xattr);
+use Cairn::Past;
+use Fcntl qw(O_WRONLY O_APPEND);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $seed = $ENV{SEED} // 2;
+srand $seed;
+note "SEED=$seed";
+my $cluster = start_cluster();
+my $folder = tempdir(CLEANUP => 1);
+cairn(qw(user add root --admin --save), "$folder/root");
+$ENV{CAIRN_TOKEN_FILE} = "$folder/root";
+cairn(qw(user add), $_, qw(--read p/ --write p/ --save), "$folder/$_") for qw(ann bob);
+my ($prefix, @undoer) = $seed % 2 ? ('') : ('p/', qw(--user ann));
+cairn(qw(history keep), $prefix, qw(--for 1h));
+my @mounts = map {
+    Cairn::Mount->new(source => $cluster->endpoints . '/p', options => "timeout=30s,credentials=$folder/$_")
+} qw(ann bob);
+
+sub pick { return $_[ rand @_ ]; }
+sub directory { return pick('d', 'e', 'd/d', 'e/d'); }
+sub file { return (rand() < 0.5 ? '' : directory() . '/') . pick(qw(a b c)); }
+
+# Many operations fail, such as the removal of a file that does not exist.
+my $count = 0;
+sub operate {
+    my $root = pick(@mounts)->root;
+    my ($one, $two) = map { "$root/" . file() } 1, 2;
+    my ($here, $there) = map { "$root/" . directory() } 1, 2;
+    my ($name, $text) = ('user.a', 'text ' . ++$count);
+    pick(
+        (sub { -l $one or write_bytes($one, $text) }) x 3,
+        sub { -l $one or write_bytes($one, $text, O_WRONLY | O_APPEND) },
+        (sub { link $one, $two }) x 2,
+        (sub { rename $one, $two }) x 2,
+        sub { unlink $one },
+        sub { symlink 'nowhere', $one },
+        sub { chmod pick(0700, 0750, 0755), pick($one, $here) },
+        (sub { syscall 188, my $path = pick($one, $one, $here), $name, $text, length $text, 0 }) x 2,    # setxattr
+        sub { syscall 197, $one, $name },    # removexattr
+        sub { mkdir $here },
+        sub { rmdir $here },
+        sub { rename $here, $there },
+    )->();
+}
+
+# Returns the tree as text, and the paths whose link count is wrong.
+sub describe {
+    my $root = $mounts[1]->root;
+    my (@paths, @lines, %names, %links);
+    find({ no_chdir => 1, wanted => sub { push @paths, $_ if $_ ne $root } }, $root);
+    for my $path (sort @paths) {
+        my (undef, $inode, $mode, $links) = lstat $path or die "$path: $!";
+        my ($is_directory, $is_symbolic) = (-d _, -l _);
+        push @{ $names{$inode} }, $path;
+        $links{$inode} = $links unless $is_directory;
+        push @lines, sprintf '%s %o %s %s %s', $path, $mode, $names{$inode}[0], xattr($path, 'user.a') // '-',
+            $is_directory ? '' : $is_symbolic ? readlink $path : read_bytes($path);
+    }
+    return (join("\n", @lines), join ' ', map { @{ $names{$_} } } grep { $links{$_} != @{ $names{$_} } } keys %links);
+}
+
+sub undo { return @{ json(@undoer, 'undo', @_)->{transactions} }; }
+
+for my $round (1 .. $ENV{ROUNDS} // 4) {
+    operate() for 1 .. 30;
+    my ($before) = describe();
+    cairn(qw(snapshot create), "s$round", $prefix);
+    operate() for 1 .. 50;
+    my ($after) = describe();
+    my @undone = undo($prefix, '--to', "s$round");
+    is((describe())[0], $before, "round $round: the snapshot is restored");
+    undo($_, '--overwrite-conflicts') for @undone;
+    is((describe())[0], $after, 'and that is undone');
+
+    cairn(qw(snapshot create), "t$round", $prefix);
+    operate() for 1 .. 50;
+    undo($prefix, '--to', "t$round", qw(--by bob), pick(qw(--skip-conflicts --overwrite-conflicts)));
+    my ($tree, $miscounted) = describe();
+    is($miscounted, '', "after undoing one user, link counts are right");
+    unlike($tree, qr/error: /, 'and all files are readable');
+}
+system('rm', '-rf', glob $mounts[0]->path('*'));
+is(cairn(qw(ls -R .cairn-links/)), '', 'no linked inode outlives its links');
+is($_->unmount, 0, 'unmounted') for @mounts;
+done_testing;
