@@ -109,6 +109,13 @@ like((attempt(qw(undo w/p/ --to), $point))[2], qr/only an administrator.*--in-pa
 is(scalar @{ json(qw(undo w/p/ --in-parts --to), $point, { timeout => 200 })->{transactions} }, 2, 'but not for two');
 is(shell("cmp p/five $folder/five; cmp p/five2 $folder/five; cmp p/large $folder/copy/large"), '', 'which restore them');
 
+shell('echo 1 > p/own; setfattr -n user.a -v 1 p/own');
+$point = snapshot();
+shell('ln p/own out/own');
+cairn(qw(undo w/p/ --to), $point);
+is(shell('setfattr -n user.a -v 2 out/own; getfattr --only-values -n user.a p/own out/own; rm out/own'), '12',
+    'a file that is no longer linked has its own attributes');
+
 shell('mv p/hard p/hard2');
 $id = last_transaction('w/p/hard2');
 shell('mv $B/p/hard2 $B/p/hard3');

@@ -71,6 +71,14 @@ sub describe {
     return (join("\n", @lines), join ' ', map { @{ $names{$_} } } grep { $links{$_} != @{ $names{$_} } } keys %links);
 }
 
+# Gives every file an attribute of its own, and returns the paths at which another one shows.
+sub shared_lists {
+    my ($name, %inodes) = ('user.own');
+    find({ no_chdir => 1, wanted => sub { $inodes{$_} = (lstat)[1] if -f && !-l } }, $mounts[1]->root);
+    syscall 188, my $path = $_, $name, "$inodes{$_}", length $inodes{$_}, 0 for grep { xattr($_, 'user.a') } sort keys %inodes;
+    return join ' ', grep { (xattr($_, $name) // $inodes{$_}) ne $inodes{$_} && xattr($_, 'user.a') } sort keys %inodes;
+}
+
 sub undo { return @{ json(@undoer, 'undo', @_)->{transactions} }; }
 
 for my $round (1 .. $ENV{ROUNDS} // 4) {
@@ -89,6 +97,7 @@ for my $round (1 .. $ENV{ROUNDS} // 4) {
     undo($prefix, '--to', "t$round", qw(--by bob), pick(qw(--skip-conflicts --overwrite-conflicts)));
     my ($tree, $miscounted) = describe();
     is($miscounted, '', "after undoing one user, link counts are right");
+    is(shared_lists(), '', 'no files share their extended attributes');
     unlike($tree, qr/error: /, 'and all files are readable');
 }
 system('rm', '-rf', glob $mounts[0]->path('*'));

@@ -3,7 +3,7 @@
  * splits a group.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user who
- * is no administrator may move a large value (request/verb_txn.c). */
+ * is no administrator may move a large value (request/verb_txn.c) or refer to a new attribute list. */
 #include <stdlib.h>
 
 #include "base/reference.h"
@@ -158,10 +158,12 @@ static struct cairn_request write_of(const struct undo_record *record,
     return write;
 }
 
-/* A user who may write the directory for copies learns only now that it is no administrator. */
+/* The nodes have refused a staged load, perhaps because the user is no administrator. */
 static int judge_limit(struct undo *undo, int status)
 {
-    if (status != ERR_LIMIT || !undo->copies || undo->has_small_parts) {
+    bool needs_frame =
+        (status == ERR_LIMIT && undo->copies) || (status == ERR_DENIED && undo->has_new_lists);
+    if (!needs_frame || undo->has_small_parts) {
         return status;
     }
     int limited = undo_limit_to_frames(undo);
@@ -301,11 +303,11 @@ static bool choose_part(struct undo *undo)
     struct undo_record *const *records = undo->plan.records;
     uint64_t most = undo->has_small_parts ? LIMIT_VALUE_BYTES : PART_BYTES;
     uint64_t bytes = 0, part_bytes = 0;
-    bool has_copy = false, part_has_copy = false;
+    bool needs_frame = false, part_needs_frame = false;
     undo->part_end = undo->part_begin;
     for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
         bytes += work_of(undo, records[end - 1]);
-        has_copy |= is_copied(records[end - 1]);
+        needs_frame |= is_copied(records[end - 1]) || records[end - 1]->is_new_list;
         if (undo->is_split && undo->part_end > undo->part_begin &&
             (bytes > most || end - undo->part_begin > PART_WRITES)) {
             break;
@@ -313,10 +315,10 @@ static bool choose_part(struct undo *undo)
         if (end == undo->write_count || undo_root(records[end]) != undo_root(records[end - 1])) {
             undo->part_end = end;
             part_bytes = bytes;
-            part_has_copy = has_copy;
+            part_needs_frame = needs_frame;
         }
     }
-    return part_bytes <= (part_has_copy ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
+    return part_bytes <= (part_needs_frame ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
 }
 
 int undo_limit_to_frames(struct undo *undo)
@@ -325,9 +327,10 @@ int undo_limit_to_frames(struct undo *undo)
         return 0;
     }
     if (!undo->options.in_parts) {
-        core_set_error(undo->core, ERR_LIMIT,
-                       "only an administrator can restore large values together with more than "
-                       "8 MiB of others in one transaction; undo in parts, which is not atomic");
+        core_set_error(
+            undo->core, ERR_LIMIT,
+            "only an administrator can restore these files together with more than "
+            "8 MiB of small values in one transaction; undo in parts, which is not atomic");
         return ERR_LIMIT;
     }
     undo->is_split = undo->has_small_parts = true;

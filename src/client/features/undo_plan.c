@@ -4,6 +4,7 @@
  * 2. undo_keep_markers keeps or restores the markers of directories that will have keys.
  * 3. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
  *    the keys that refer to them, and says for each key what the report shows. */
+#include "base/internal_key.h"
 #include "client/features/undo_private.h"
 
 /* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
@@ -212,7 +213,7 @@ static void count_references(struct undo_plan *plan, enum undo_role role)
             continue;
         }
         if (target) {
-            target->is_referred = true;
+            target->references++;
         }
         if (record->write == UNDO_NOTHING) {
             continue;
@@ -248,13 +249,56 @@ static int plan_inode(struct undo *undo, struct undo_record *inode)
                                                        : 0;
 }
 
-static void plan_xattrs(struct undo_record *list)
+/* An attribute list has one owner. Another file may own it now, or a mount may be about to delete
+ * it, unless it is empty or the undo takes it from its owner. */
+static bool needs_new_list(const struct undo_record *record)
 {
-    bool is_restored = list->reference_change > 0 ||
-                       (list->is_selected && !list->is_as_needed && !undo_root(list)->blocker);
-    if (list->reference_change < 0 && !list->is_referred) {
+    const struct undo_record *list = final_target(record);
+    return list && list->role == UNDO_XATTRS && list != record->current_target &&
+           (list->references > 1 || (!is_gone(list) && list->reference_change > 0));
+}
+
+/* Gives the record a copy of its old list under a new number. If that is taken, the put fails. */
+static int add_new_list(struct undo *undo, struct undo_record *record)
+{
+    struct undo_record *old = record->old_target, *list;
+    uint32_t *flags = &record->old.attributes.flags;
+    char key[INTERNAL_KEY_BYTES];
+    struct span new_key;
+    uint32_t number;
+    do {
+        number = (uint32_t)core_random(undo->core) << 2;
+        new_key = internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, key);
+    } while (number == 0 || undo_find(undo, new_key));
+    int status = undo_add(undo, new_key, &list);
+    if (status != 0) {
+        return status;
+    }
+    list->source = old->source;
+    list->time = old->time;
+    list->old = old->old;
+    list->has_old = old->has_old;
+    list->is_new_list = undo->has_new_lists = true;
+    list->write = UNDO_PUT;
+    list->references = 1;
+    undo_join(list, record);
+    *flags = (*flags & CAIRN_FLAG_DIRECTORY) | number;
+    record->old_target = list;
+    old->reference_change--;
+    old->is_reported = true;
+    old->write = --old->references > 0 ? old->write : UNDO_NOTHING;
+    return 0;
+}
+
+static void plan_xattrs(const struct undo *undo, struct undo_record *list)
+{
+    bool is_skipped =
+        undo_root(list)->blocker && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE;
+    bool is_restored =
+        list->reference_change > 0 || (list->is_selected && !list->is_as_needed && !is_skipped);
+    if (list->reference_change < 0 && list->references == 0) {
         list->write = is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
-    } else if (is_gone(list) && (list->is_referred || !list->is_target) && is_restored &&
+    } else if (is_gone(list) && (list->references > 0 || !list->is_target) && is_restored &&
                list->old.size > 0) {
         list->write = UNDO_PUT;
     }
@@ -292,10 +336,16 @@ int undo_complete_plan(struct undo *undo)
         return status;
     }
     count_references(plan, UNDO_INODE);
+    for (size_t i = 0; i < plan->count && status == 0; i++) {
+        status = needs_new_list(plan->records[i]) ? add_new_list(undo, plan->records[i]) : 0;
+    }
+    if (status != 0) {
+        return status;
+    }
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i];
         if (record->role == UNDO_XATTRS) {
-            plan_xattrs(record);
+            plan_xattrs(undo, record);
         }
         record->action = action_of(record, record->write);
         if (record->is_conflict && record->action == 0) {

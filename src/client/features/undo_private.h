@@ -71,8 +71,9 @@ struct undo_record {
     bool is_wanted;              /* of a group's root: some member would be written */
     bool has_keys;               /* of a marker: keys remain below it */
     bool is_committed;           /* of a group's root */
-    bool is_referred;           /* of an internal record: some record refers to it after the undo */
-    bool is_reported;           /* of an internal record: a key stands for it in the report */
+    bool is_new_list;            /* an attribute list that gets a new number */
+    bool is_reported;            /* of an internal record: a key stands for it in the report */
+    uint32_t references; /* of an internal record: how many records refer to it after the undo */
     int64_t reference_change;   /* of an internal record: references added minus those removed */
     enum cairn_log_kind wanted; /* the action if there were no conflict */
     enum undo_write write;
@@ -151,6 +152,7 @@ struct undo {
     /* Positions in plan.records, which then begins with the records that are written. */
     size_t write_count, part_begin, part_end, batch_end;
     uint64_t item_bytes; /* an upper bound for all writes together */
+    bool has_new_lists;
     bool is_split;
     bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;

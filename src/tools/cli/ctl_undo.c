@@ -217,7 +217,7 @@ int ctl_undo(struct ctl *ctl)
     progress_end(&progress);
     if (report && ctl_is_json(ctl)) {
         print_json(ctl, &options, report);
-    } else if (status == 0) {
+    } else if (report && status == 0) {
         print_result(ctl, &options, report);
     } else if (report) {
         if (options.is_dry_run) {
