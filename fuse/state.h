@@ -57,6 +57,7 @@ struct mount {
     unsigned in_vain_next;
     uint64_t silent_us, failed_us; /* when the cluster fell silent (0: it answers), and the last
                                       operation that it failed */
+    uint64_t resumed_us; /* when the process ran again after it was stopped; or 0 */
     struct list dir_times; /* names/dir_time.c */
     struct outage outage;
     /* statfs.c */
@@ -80,7 +81,8 @@ struct mount {
     /* The inode that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
-        uint64_t number, us, name_hash;
+        uint64_t number, us, name_hash, parent;
+        char name[MAPPING_NAME_MAX + 1];
         /* A refusal that may have ended only a revalidation, and the turn for op_expect_retry. */
         uint64_t refused_hash, refused_turn;
     } last_lookups[LAST_LOOKUPS];

@@ -63,6 +63,7 @@ static bool read_cache(struct data *data)
 
 void load_start(struct data *data)
 {
+    data->task->marker_version = inode_marker_version(data->inode->parent);
     if (data->task->attempts++ == ATTEMPTS_MAX) {
         task_end(data, EBUSY);
     } else if (data->task->attempts > 1 || !read_cache(data)) {
@@ -158,6 +159,10 @@ static void directory_located(struct data *data)
     struct task *task = data->task;
     if (task->is_gone || !may_rebind(data, &task->other_meta)) {
         task_locate(data, data->inode, located);
+    } else if (task->marker_version != inode_marker_version(data->inode->parent) &&
+               task->attempts <= LOCATE_REREADS_MAX) {
+        buffer_clear(&task->other);
+        load_start(data);
     } else {
         inode_rebind(&data->mount->inodes, data->inode, &task->other_meta);
         adopt(data);

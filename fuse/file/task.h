@@ -14,6 +14,7 @@ struct task {
     bool has_moved;    /* the file was found under another key */
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
+    uint64_t marker_version;  /* of the directory, before the file was read */
     uint64_t yields_until_us; /* monotonic: commit_resume is due then; or 0 */
     unsigned yields;
     /* A put in flight. */

@@ -360,6 +360,14 @@ int inode_path_error(const struct inode *inode)
     return 0;
 }
 
+uint64_t inode_marker_version(const struct inode *directory)
+{
+    while (directory != NULL && directory->id == 0) {
+        directory = directory->parent;
+    }
+    return directory != NULL ? directory->meta.version : 0;
+}
+
 bool inode_is_within(const struct inode *inode, const struct inode *directory)
 {
     while (inode != NULL && inode != directory) {

@@ -136,6 +136,9 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
 /* 0 if the inode's path is believed to lead to it. ENOENT if it or a directory above it is gone,
  * ESTALE if one of them has to be located first. */
 int inode_path_error(const struct inode *inode);
+/* The marker's version, as last seen, of the nearest directory that has an id. A rename changes it,
+ * also one that brings the directory back to its path. */
+uint64_t inode_marker_version(const struct inode *directory);
 bool inode_is_within(const struct inode *inode, const struct inode *directory);
 
 /* Whether a record under the inode's key is still the inode's file. */

@@ -120,6 +120,16 @@ void revoke_lost_name(struct inode_table *table, struct inode *inode)
     }
 }
 
+void revoke_wrong_name(struct revocations *revocations, struct inode *inode, uint64_t parent,
+                       const char *name)
+{
+    inode->stale_until_us = inode->told_until_us;
+    inode->expiring_us = inode->expired_us = 0;
+    inode->has_former_name = true;
+    revoke_attributes(revocations, inode->number, inode->told_until_us);
+    expire(revocations->mount, parent, name, inode, 0);
+}
+
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
                   void *arg, uint64_t ticket)
 {

@@ -196,12 +196,20 @@ void dir_add_local(struct dir *dir, const char *name)
     }
 }
 
+static void drop_checkpoints(struct dir *dir, uint64_t after)
+{
+    while (dir->checkpoint_count > 0 &&
+           dir->checkpoints[dir->checkpoint_count - 1].offset > after) {
+        dir->checkpoint_count--;
+    }
+}
+
 void dir_discard(struct dir *dir, uint64_t offset)
 {
     close_scan(dir);
     drop_entries(dir);
     dir->is_end = false;
-    dir->checkpoint_count = 0;
+    drop_checkpoints(dir, offset);
     dir->given_count = offset < dir->given_count ? offset : dir->given_count;
     dir->first_offset = dir->given_count;
     hashtab_fini(&dir->skipped);
@@ -223,6 +231,7 @@ bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offs
     dir->path_size = path_size;
     dir->target = target;
     dir->prefix_size = mapping_directory_prefix(&dir->target);
+    dir->checkpoint_count = 0; /* their keys have the old prefix */
     dir_discard(dir, offset);
     return true;
 }
@@ -748,28 +757,21 @@ static void restart(struct dir *dir)
     dir->is_end = dir->is_copy = false;
     dir->collapsed_size = dir->passed_size = 0;
     dir->turn = 0;
+    drop_checkpoints(dir, dir->sought);
+    const struct checkpoint *checkpoint =
+        dir->checkpoint_count > 0 ? &dir->checkpoints[dir->checkpoint_count - 1] : NULL;
     if (dir->skipped.count > 0 && dir->sought >= dir->first_offset) {
         dir->given_count = dir->first_offset; /* after dir_discard */
+    } else {
+        hashtab_fini(&dir->skipped);
+        dir->skipped = (struct hashtab){ 0 };
+        dir->given_count = dir->sought > 0 ? dir->given_count : 0;
+        dir->first_offset = checkpoint != NULL ? checkpoint->offset : 0;
+    }
+    if (checkpoint == NULL) {
         begin(dir);
         return;
     }
-    hashtab_fini(&dir->skipped);
-    dir->skipped = (struct hashtab){ 0 };
-    size_t i = dir->sought > 0 ? dir->checkpoint_count : 0;
-    while (i > 0 && dir->checkpoints[i - 1].offset > dir->sought) {
-        i--;
-    }
-    dir->checkpoint_count = i;
-    if (dir->sought == 0) {
-        dir->given_count = 0;
-    }
-    if (i == 0) {
-        dir->first_offset = 0;
-        begin(dir);
-        return;
-    }
-    const struct checkpoint *checkpoint = &dir->checkpoints[i - 1];
-    dir->first_offset = checkpoint->offset;
     dir->passed_size = checkpoint->key_size;
     dir->collapsed_size = checkpoint->collapsed_size;
     memcpy(dir->passed, checkpoint->key, checkpoint->key_size);

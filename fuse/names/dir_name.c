@@ -1,6 +1,7 @@
-/* The directory is verified after the name is resolved, not before and not in parallel. It was at
- * its path earlier and is there still, so the record was read from this directory and not from one
- * that took its name. Under a lease both answers come from the cache. */
+/* The directory is verified after the name is resolved, not before and not in parallel. If its marker
+ * still has the version that was seen earlier, the directory has stayed at its path. So the record
+ * was read from it, and not from one that took its name. Under a lease both answers come from the
+ * cache. */
 #include "dir_name.h"
 
 #include <errno.h>
@@ -22,6 +23,7 @@ static int set_path(struct name *name, struct mount *mount)
                                     : mapping_join(directory->path, directory->path_size,
                                                    name->text, &found->path);
     name->turn = mount->inodes.turn;
+    name->marker_version = inode_marker_version(directory);
     return -(status != 0 ? status
                          : mapping_path_to_key(&mount->mapping, found->path.text, found->path.size,
                                                &found->target));
@@ -120,9 +122,11 @@ static void directory_located(struct op *op, int error)
         conclude(op, name, directory_error(name, error));
         return;
     }
-    if (name_has_moved(name) || (found->kind != RESOLVE_NONE && !name_is_link(name) &&
-                                 inode_is_newer(&op->mount->inodes, directory, name->text,
-                                                name_record(name), name->turn))) {
+    if (name_has_moved(name) ||
+        (name->marker_version != inode_marker_version(directory) &&
+         name->rereads++ < LOCATE_REREADS_MAX) ||
+        (found->kind != RESOLVE_NONE && !name_is_link(name) &&
+         inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name), name->turn))) {
         find(op, name);
     } else if (name_is_link(name)) {
         op_locate_linked(op, &name->locate, &found->value_meta, linked_read);
@@ -182,7 +186,7 @@ static void find(struct op *op, struct name *name)
 void op_find_name(struct op *op, struct name *name, op_step step)
 {
     name->step = step;
-    name->attempts = 0;
+    name->attempts = name->rereads = 0;
     name->is_reread = false;
     find(op, name);
 }

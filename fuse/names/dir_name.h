@@ -14,8 +14,8 @@ struct name {
     unsigned refusals;    /* writes of this name that got CAIRN_MOVED */
     /* Private. */
     op_step step;
-    uint64_t turn;
-    unsigned attempts;
+    uint64_t turn, marker_version;
+    unsigned attempts, rereads;
     bool is_reread;
 };
 

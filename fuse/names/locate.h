@@ -7,6 +7,10 @@
 #include "op_request.h"
 #include "resolve.h"
 
+/* What was read from a directory is read again if the marker has changed meanwhile, because the
+ * directory may have been away. The bound is for directories whose time is written all the time. */
+enum { LOCATE_REREADS_MAX = 4 };
+
 /* A linked inode, as read by locate_linked. */
 struct linked {
     struct cairn_meta meta;

@@ -55,13 +55,23 @@ static bool is_by_descriptor(const struct inode *inode, enum caller_gave gave)
     return gave == CALLER_GAVE_DESCRIPTOR || (gave == CALLER_IS_HIDDEN && inode->listings > 0);
 }
 
+/* Since when the caller's path walk has certainly not used a cached name of the inode; or 0. Its one
+ * retry may have gone to a directory further up. */
+static uint64_t walked_afresh_us(struct op *op, const struct inode *inode)
+{
+    const struct last_lookup *last = op_last_lookup(op);
+    bool is_fresh = last->thread == op->thread && last->number == inode->number &&
+                    op_is_retry(op, 0) && last->us > op_refused_us(op, 0);
+    return is_fresh ? last->us : op_refused_us(op, inode->turn);
+}
+
 /* Passes self->error on, or ESTALE if the kernel may have come by an outdated name. */
 static void check_name(struct op *op, int error)
 {
     struct refresh *self = op->awaited;
     const struct inode *inode = self->inode;
     bool is_past = inode->expired_us != 0 && (inode->is_directory || self->error == 0) &&
-                   op_refused_us(op, inode->turn) >= inode->expired_us;
+                   walked_afresh_us(op, inode) >= inode->expired_us;
     bool is_expired = inode->expired_us != 0 || clock_now_us() >= inode->stale_until_us;
     enum caller_gave gave = self->is_retry ? CALLER_GAVE_NAME : caller_gave(op->thread);
     if (error != 0 || is_by_descriptor(inode, gave) || is_past) {

@@ -141,7 +141,8 @@ void op_fail(struct op *op, int error)
     if (error == EINTR && op->is_expired) {
         error = EIO;
     }
-    if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us) {
+    if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us &&
+        op->started_us >= op->mount->resumed_us) {
         note_in_vain(op);
     }
     fuse_reply_err(op->request, error);
@@ -188,6 +189,11 @@ uint64_t op_refused_us(const struct op *op, uint64_t turn)
         }
     }
     return last_us;
+}
+
+struct last_lookup *op_last_lookup(const struct op *op)
+{
+    return &op->mount->last_lookups[(unsigned)op->thread % LAST_LOOKUPS];
 }
 
 void op_end_retry(struct op *op)

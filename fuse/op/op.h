@@ -101,6 +101,8 @@ bool op_is_retry(struct op *op, uint64_t turn);
 void op_end_retry(struct op *op);
 /* When the caller last got such an ESTALE, or 0. Its current path walk has begun since then. */
 uint64_t op_refused_us(const struct op *op, uint64_t turn);
+/* The slot for the caller's last lookup. It may hold that of another thread. */
+struct last_lookup *op_last_lookup(const struct op *op);
 
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);

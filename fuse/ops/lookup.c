@@ -1,7 +1,9 @@
 /* LOOKUP and FORGET. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/hash.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
@@ -20,17 +22,20 @@ enum {
 struct lookup {
     struct op op;
     struct name name;
-    enum caller_gave gave; /* known only for the second of two hard links */
+    /* For the second of two hard links. */
+    struct name *first; /* NULL unless it is read again; it holds its directory */
+    bool is_renamed;
 };
 
 static void lookup_finish(struct op *op)
 {
-    name_fini(&OP_STATE(struct lookup, op)->name);
-}
-
-static struct last_lookup *last_lookup(const struct op *op)
-{
-    return &op->mount->last_lookups[(unsigned)fuse_req_ctx(op->request)->pid % LAST_LOOKUPS];
+    struct lookup *self = OP_STATE(struct lookup, op);
+    name_fini(&self->name);
+    if (self->first != NULL) {
+        name_fini(self->first);
+        inode_unref(&op->mount->inodes, self->first->directory);
+        free(self->first);
+    }
 }
 
 static uint64_t hash_name(const struct name *name)
@@ -40,7 +45,7 @@ static uint64_t hash_name(const struct name *name)
 
 void lookup_recall(struct op *op, struct name *name)
 {
-    struct last_lookup *last = last_lookup(op);
+    struct last_lookup *last = op_last_lookup(op);
     if (last->thread == fuse_req_ctx(op->request)->pid) {
         if (name->known == 0 && last->name_hash == hash_name(name) &&
             op->started_us < last->us + HELD_US) {
@@ -53,10 +58,13 @@ void lookup_recall(struct op *op, struct name *name)
 static void lookup_reply(struct op *op, struct inode *inode)
 {
     pid_t caller = fuse_req_ctx(op->request)->pid;
-    *last_lookup(op) = (struct last_lookup){ .thread = caller,
+    const struct name *name = &OP_STATE(struct lookup, op)->name;
+    *op_last_lookup(op) = (struct last_lookup){ .thread = caller,
                                              .number = inode->number,
                                              .us = clock_now_us(),
-                                             .name_hash = hash_name(&OP_STATE(struct lookup, op)->name) };
+                                             .name_hash = hash_name(name),
+                                             .parent = name->directory->number };
+    memcpy(op_last_lookup(op)->name, name->text, sizeof name->text);
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(op->mount, inode, caller, &meta);
     reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);
@@ -83,17 +91,16 @@ static bool lookup_local(struct lookup *self)
 /* When the caller got the inode from its previous lookup, under another name; or 0. */
 static uint64_t held_since_us(const struct lookup *self, const struct inode *inode)
 {
-    const struct last_lookup *last = last_lookup(&self->op);
+    const struct last_lookup *last = op_last_lookup(&self->op);
     bool is_held = last->thread == self->op.thread && last->number == inode->number &&
                    last->name_hash != hash_name(&self->name);
     return is_held ? last->us : 0;
 }
 
-/* Two hard links must share their inode, so only /proc can tell them from a renamed one. */
 static bool needs_twin(const struct lookup *self, const struct inode *file)
 {
     if (name_is_link(&self->name)) {
-        return self->gave == CALLER_RENAMES;
+        return self->is_renamed;
     }
     return held_since_us(self, file) != 0 || file->has_former_name ||
            self->op.started_us < file->stale_until_us;
@@ -126,7 +133,7 @@ static bool may_rename(const struct op *op)
 static void refuse(struct lookup *self, const struct inode *directory)
 {
     struct op *op = &self->op;
-    struct last_lookup *last = last_lookup(op);
+    struct last_lookup *last = op_last_lookup(op);
     struct inode *parent = self->name.directory;
     last->number = last->thread == op->thread ? last->number : 0;
     last->thread = op->thread;
@@ -142,7 +149,7 @@ static void refuse(struct lookup *self, const struct inode *directory)
 
 void lookup_notice_retry(struct op *op)
 {
-    struct last_lookup *last = last_lookup(op);
+    struct last_lookup *last = op_last_lookup(op);
     if (last->thread == op->thread && last->refused_hash != 0) {
         op_expect_retry(op, last->refused_turn);
         last->refused_hash = 0;
@@ -161,8 +168,8 @@ static void lookup_fail(struct lookup *self, int error)
     if (known != NULL && known->is_directory && known->id != 0 && known->turn <= self->name.turn) {
         inode_displace(table, known); /* the kernel drops its dentry too */
     }
-    if (last_lookup(&self->op)->name_hash == hash_name(&self->name)) {
-        last_lookup(&self->op)->number = 0;
+    if (op_last_lookup(&self->op)->name_hash == hash_name(&self->name)) {
+        op_last_lookup(&self->op)->number = 0;
     }
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
@@ -190,12 +197,11 @@ static void lookup_bind(struct op *op, int error)
     }
     if (inode->is_directory) {
         /* A directory has one dentry, which moves to this name unless the lookup only revalidates
-         * another inode. Earlier requests used the old name. */
+         * another inode. The table may not show that, so the old name must have expired too. */
         if ((self->name.known == 0 || self->name.known == inode->number) &&
-            clock_now_us() < inode->stale_until_us) {
+            inode->expired_us != 0 && clock_now_us() < inode->stale_until_us) {
             inode->stale_until_us = clock_now_us();
         }
-        inode->has_former_name &= inode->expiring_us != UINT64_MAX;
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }
@@ -219,6 +225,37 @@ static void lookup_again(struct op *op, int error)
     }
 }
 
+static void first_found(struct op *op, int error)
+{
+    struct lookup *self = OP_STATE(struct lookup, op);
+    self->is_renamed = error != 0 || !name_is_link(self->first) ||
+                       name_record(self->first)->id != name_record(&self->name)->id;
+    lookup_found(op, 0);
+}
+
+/* Two hard links must share their inode. They are told from a renamed one by the system call or,
+ * where /proc is blind, by the first name being still there. Returns true if it waits. */
+static bool judge_second_link(struct lookup *self)
+{
+    struct op *op = &self->op;
+    const struct last_lookup *last = op_last_lookup(op);
+    struct inode *directory = inode_find(&op->mount->inodes, last->parent);
+    enum caller_gave gave = caller_gave(op->thread);
+    self->is_renamed = gave == CALLER_RENAMES;
+    if (gave == CALLER_IS_BUSY) {
+        op_sleep(op, CALLER_BUSY_US, lookup_again);
+    } else if (gave == CALLER_IS_HIDDEN && directory != NULL) {
+        self->first = calloc(1, sizeof *self->first);
+        CHECK(self->first != NULL);
+        self->first->directory = inode_ref(directory);
+        memcpy(self->first->text, last->name, sizeof last->name);
+        op_find_name(op, self->first, first_found);
+    } else {
+        return false;
+    }
+    return true;
+}
+
 static void lookup_found(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
@@ -227,10 +264,10 @@ static void lookup_found(struct op *op, int error)
     }
     struct inode *inode = error == 0 ? name_match(&self->name, op->mount) : NULL;
     bool is_second = inode != NULL && name_is_link(&self->name) && held_since_us(self, inode) != 0;
-    self->gave = is_second ? caller_gave(op->thread) : CALLER_IS_HIDDEN;
-    if (self->gave == CALLER_IS_BUSY) {
-        op_sleep(op, CALLER_BUSY_US, lookup_again);
-    } else if (inode != NULL && file_is_open(inode)) {
+    if (is_second && self->first == NULL && judge_second_link(self)) {
+        return;
+    }
+    if (inode != NULL && file_is_open(inode)) {
         file_looked_up(op, inode, lookup_bind);
     } else {
         lookup_bind(op, error);
@@ -246,7 +283,7 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
         op_fail(&self->op, error);
         return;
     }
-    if (last_lookup(&self->op)->refused_hash != hash_name(&self->name)) {
+    if (op_last_lookup(&self->op)->refused_hash != hash_name(&self->name)) {
         lookup_notice_retry(&self->op);
     }
     if (!lookup_local(self)) {

@@ -1,7 +1,8 @@
 /* OPENDIR, READDIR and READDIRPLUS. The file handle is a struct dir (names/dir.h).
  *
- * D1  A name is listed only if the directory was located after the name was read. Otherwise a rename
- *     could end the listing early, or fill it with the names of a new directory at the old path.
+ * D1  A name is listed only if the directory was located after the name was read, and its marker is
+ *     unchanged. Otherwise a rename could end the listing early, or fill it with the names of
+ *     another directory at the same path.
  * D2  Attributes come from the cache at the time of the reply, never from the listing, which may be
  *     old. A name that is not cached goes without, and the kernel looks it up if it needs to.
  *
@@ -31,6 +32,8 @@ struct readdir {
     struct dir *dir;
     struct locate locate;
     uint64_t offset; /* the kernel's */
+    uint64_t marker_version;
+    unsigned rereads;
     bool is_plus;
     size_t size, used;
     char bytes[];
@@ -209,6 +212,10 @@ static void readdir_located(struct op *op, int error)
         op_fail(op, error == ESTALE ? ENOENT : error);
     } else if (follow_rename(self)) {
         readdir_read(self);
+    } else if (self->marker_version != inode_marker_version(self->directory) &&
+               self->rereads++ < LOCATE_REREADS_MAX) {
+        dir_discard(self->dir, sought(self));
+        readdir_read(self);
     } else {
         readdir_reply(self);
     }
@@ -232,6 +239,7 @@ static void cancel_seek(struct op *op)
 static void readdir_read(struct readdir *self)
 {
     follow_rename(self);
+    self->marker_version = inode_marker_version(self->directory);
     op_wait(&self->op, readdir_sought, OP_UNTIL_KILLED, cancel_seek, self->dir);
     dir_seek(self->dir, sought(self), op_wake, &self->op);
 }

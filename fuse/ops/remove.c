@@ -184,7 +184,11 @@ static void unlink_enter(struct op *op, int error)
 void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
-    unlink_enter(&self->op, name_init(&self->name, self->op.mount, parent, name));
+    int error = name_init(&self->name, self->op.mount, parent, name);
+    if (error == 0) {
+        lookup_recall(&self->op, &self->name); /* its other links must not seem renamed */
+    }
+    unlink_enter(&self->op, error);
 }
 
 /* --- Rmdir */
@@ -195,7 +199,6 @@ static void rmdir_gone(struct removal *self)
     if (self->inode != NULL) {
         mount_set_virtual(mount, self->inode, false);
         inode_detach(&mount->inodes, self->inode);
-        self->inode->told_until_us = 0; /* the kernel drops the name itself */
     }
     struct inode *mistaken = name_mistaken(&self->name, mount, self->inode);
     if (mistaken != NULL) {

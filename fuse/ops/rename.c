@@ -142,29 +142,12 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
     }
 }
 
-/* The kernel is about to rename or drop the dentry of another directory than the one that was found.
- * A dropped directory is dead to the kernel, so a later lookup must get a new inode. */
-static void correct_kernel(struct mount *mount, const struct side *side, bool is_dropped)
-{
-    struct inode *inode = name_mistaken(&side->name, mount, side->inode);
-    if (inode != NULL && is_dropped) {
-        inode_detach(&mount->inodes, inode);
-    } else if (inode != NULL && cache_is_granted(inode)) {
-        inode->stale_until_us = inode->told_until_us;
-        inode->expiring_us = UINT64_MAX; /* its new name is not one that would be expired */
-        inode->expired_us = 0;
-        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
-    }
-}
-
-/* The same for a file: the kernel moves its dentry to the other name, with the timeout. */
-static void correct_kernel_file(struct mount *mount, const struct side *from, const struct side *to)
+/* The kernel is about to move its dentry, with the timeout, although another file was found. */
+static void correct_kernel(struct mount *mount, const struct side *from, const struct side *to)
 {
     struct inode *inode = inode_find(&mount->inodes, from->name.known);
-    if (inode != NULL && inode != from->inode && !inode->is_directory && cache_is_granted(inode)) {
-        inode->stale_until_us = inode->told_until_us;
-        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
-        revoke_name(&mount->revocations, to->name.directory->number, to->name.text, 0);
+    if (inode != NULL && inode != from->inode && cache_is_granted(inode)) {
+        revoke_wrong_name(&mount->revocations, inode, to->name.directory->number, to->name.text);
     }
 }
 
@@ -202,18 +185,18 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     if (has_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {
         return;
     }
+    struct inode *dropped = name_mistaken(&self->to.name, op->mount, self->to.inode);
     if (is_exchange(self)) {
         move_inode(op->mount, &self->to, &self->from);
+        correct_kernel(op->mount, &self->to, &self->from);
     } else {
+        if (dropped != NULL) { /* dead to the kernel, so a later lookup must get a new inode */
+            inode_detach(&op->mount->inodes, dropped);
+        }
         drop_replaced(self);
     }
     move_inode(op->mount, &self->from, &self->to);
-    correct_kernel(op->mount, &self->from, false);
-    correct_kernel(op->mount, &self->to, !is_exchange(self));
-    correct_kernel_file(op->mount, &self->from, &self->to);
-    if (is_exchange(self)) {
-        correct_kernel_file(op->mount, &self->to, &self->from);
-    }
+    correct_kernel(op->mount, &self->from, &self->to);
     parent_left(op->mount, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory);
@@ -248,6 +231,17 @@ static void plan_replacement(struct rename *self, struct plan *plan,
     }
 }
 
+/* Another directory may have taken the name between "find" and "read". */
+static bool is_outdated(const struct side *side)
+{
+    const struct resolve *found = &side->name.found;
+    const struct mapping_target *base = &side->tree.base;
+    uint64_t id =
+        found->has_marker ? cairn_file_id(base->key, base->key_size + 1, &found->marker_meta) : 0;
+    return name_has_moved(&side->name) ||
+           (side->tree.range != NULL && tree_directory_id(&side->tree) != id);
+}
+
 static void send_plan(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -255,8 +249,8 @@ static void send_plan(struct op *op, int error)
     if (has_failed(op, error)) {
         return;
     }
-    if (from->tree.count == 0 || (is_exchange(self) && to->tree.count == 0) ||
-        name_has_moved(&from->name) || name_has_moved(&to->name)) {
+    if (from->tree.count == 0 || (is_exchange(self) && to->tree.count == 0) || is_outdated(from) ||
+        is_outdated(to)) {
         again(self);
         return;
     }

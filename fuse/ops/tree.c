@@ -153,6 +153,17 @@ void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step
     scan_fetched(op, 0);
 }
 
+uint64_t tree_directory_id(const struct tree *tree)
+{
+    for (size_t i = 0; i < tree->count && i < 2 && !tree->is_implicit; i++) {
+        const struct tree_item *item = tree->items[i];
+        if (item->key_size == tree->base.key_size + 1 && key_is_marker(&item->meta)) {
+            return cairn_file_id(item->bytes, item->key_size, &item->meta);
+        }
+    }
+    return 0;
+}
+
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
 {
     struct cairn_request *writes = calloc(tree->count + 1, sizeof *writes);

@@ -29,6 +29,8 @@ int tree_add_value(struct tree *tree, const struct cairn_meta *meta, const void 
 /* Adds everything below the name, and sets `range`. The error is EXDEV if that is too much. With
  * `is_absent`, nothing is read and the range requires that there are no keys. */
 void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step);
+/* The id of the directory that was read; 0 if it has no marker. */
+uint64_t tree_directory_id(const struct tree *tree);
 
 /* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark). */
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome);
