@@ -546,7 +546,8 @@ int data_write(struct data *data, struct data_write *write)
     size_t size = write->size - write->done, done = 0;
     uint64_t offset = is_append ? buffer->size : write->offset + write->done;
     int error = offset > UINT64_MAX - size ? EFBIG : prepare_change(data, offset + size);
-    if (error == 0 && is_append && data->blocked_appends > 0 && !write->is_blocked) {
+    if (error == 0 && is_append && data->blocked_appends + data->append_holds > 0 &&
+        !write->is_blocked) {
         return EAGAIN;
     }
     if (error == 0) {

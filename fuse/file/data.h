@@ -58,6 +58,7 @@ struct data {
     struct changes changes; /* since the base */
     uint64_t changed_us;    /* wall clock of the last unstored write; else 0 */
     bool is_time_shown;     /* a program has seen changed_us */
+    uint32_t append_holds;  /* reads during which appends get EAGAIN (ops/io.c) */
     uint64_t due_us;        /* when writeback.c stores the changes; 0: not before the close */
 
     struct creator creator;

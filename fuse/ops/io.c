@@ -28,6 +28,7 @@ struct io {
     uint64_t offset;
     size_t size, done;
     uint8_t *bytes;
+    bool holds_appends; /* READ */
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store, is_page;
@@ -37,6 +38,9 @@ struct io {
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
+    if (self->holds_appends && --self->data->append_holds == 0) {
+        op_queue_wake(&self->data->progress);
+    }
     data_end_write(self->data, &self->write);
     data_close(self->data);
     free(self->bytes);
@@ -71,12 +75,32 @@ static bool meets_resize(const struct description *description, uint64_t end)
             (inode->resized_us != 0 && clock_now_us() < inode->resized_us + RESIZE_SETTLES_US));
 }
 
+/* Appended bytes move if another host's are stored before them, and tail -f would then repeat some
+ * and skip others. So a reader has them stored first. Further appends wait until it has read. */
+static bool meets_appends(const struct description *description, uint64_t end)
+{
+    const struct data *data = description->data;
+    return !description->can_write && data_rests_on_base(data) &&
+           data->changes.kind == DATA_APPENDED && end > data->base.size;
+}
+
 static void read_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     struct data *data = self->data;
     if (error == ESTALE && data->is_loaded) {
         error = 0; /* the file is gone, and its readers go on with what they have */
+    }
+    if (error == 0 && !data->is_loaded) {
+        op_data(op, data, DATA_LOAD, read_loaded); /* its changes were abandoned meanwhile */
+        return;
+    }
+    if (error == 0 && !self->holds_appends &&
+        meets_appends(self->description, self->offset + self->size)) {
+        self->holds_appends = true;
+        data->append_holds++;
+        op_data(op, data, DATA_COMMIT, read_loaded);
+        return;
     }
     if (error == 0 && meets_resize(self->description, self->offset + self->size)) {
         op_sleep(op, RESIZE_SETTLES_US, read_loaded);
@@ -121,9 +145,10 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         fuse_reply_err(request, EIO);
         return;
     }
-    bool must_ask = may_have_grown(description, (uint64_t)offset + size) || !data_is_ready(data);
-    if (!must_ask && data->buffer.content == NULL &&
-        !meets_resize(description, (uint64_t)offset + size)) {
+    uint64_t end = (uint64_t)offset + size;
+    bool must_ask = may_have_grown(description, end) || !data_is_ready(data);
+    if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
+        !meets_appends(description, end)) {
         reply_small(request, description, &data->buffer, (uint64_t)offset, size);
         return;
     }
