@@ -75,6 +75,8 @@ struct lock_task {
     bool has_read, is_interrupted;
     bool is_reader; /* the user may not write the file */
     bool must_read; /* its last write has an unknown outcome */
+    bool may_land;  /* that write takes the lock, and may still be applied */
+    bool is_void;   /* a release that was to be retried, but the owner has locked again */
     uint64_t pause_us, wake_us;
 };
 
@@ -207,6 +209,7 @@ static void submit(struct locks *locks, const char *key, struct cairn_request re
 /* --- Tasks */
 
 static void look(struct lock_task *task);
+static void lose(struct locks *locks);
 
 /* The first task that can proceed. Without a session, one task creates it and the others wait. */
 static struct lock_task *find_ready(const struct locks *locks)
@@ -228,6 +231,12 @@ static void run(struct locks *locks)
     }
 }
 
+static bool overlaps_own(const struct lock *a, const struct lock *b)
+{
+    return a->owner == b->owner && a->is_flock == b->is_flock && a->first <= b->last &&
+           b->first <= a->last;
+}
+
 static void end(struct lock_task *task, int error, const struct lock *lock)
 {
     struct locks *locks = task->locks;
@@ -241,9 +250,12 @@ static void end(struct lock_task *task, int error, const struct lock *lock)
     locks->ended = task;
     task->state = TASK_ENDED;
     task->file->tasks--;
-    for (struct lock_task *other = locks->tasks; other != NULL && task->wish.verb == LOCK_RELEASE;
-         other = other->next) {
-        if (other->file == task->file && other->state == TASK_SLEEPS) {
+    for (struct lock_task *other = locks->tasks; other != NULL; other = other->next) {
+        other->is_void |= task->wish.verb == LOCK_TAKE && error == 0 && other->must_read &&
+                          other->file == task->file &&
+                          overlaps_own(&other->wish.lock, &task->wish.lock);
+        if (other->file == task->file && other->state == TASK_SLEEPS &&
+            (task->wish.verb == LOCK_RELEASE || other->is_void)) {
             other->state = TASK_READY;
             locks->wake_at(locks->wake_arg, 0);
         }
@@ -280,6 +292,7 @@ static void fail(struct lock_task *task, int status)
         end(task, status == CAIRN_DENIED ? ENOLCK : error, NULL);
         return;
     }
+    task->may_land |= task->wish.verb == LOCK_TAKE && status == CAIRN_UNKNOWN_OUTCOME;
     task->wish.verb = LOCK_RELEASE;
     task->done = NULL;
     task->must_read = true;
@@ -437,6 +450,14 @@ static void write_table(struct lock_task *task)
     };
     lock_table_copy(&file->wanted, &file->table);
     if (!lock_table_set(&file->wanted, &task->wish.lock, task->wish.verb == LOCK_RELEASE)) {
+        /* A late write would leave a lock that nobody releases. Only the session's end voids it. */
+        if (task->may_land && count_all(task->locks) > 0) {
+            sleep_for(task, AGAIN_US);
+            return;
+        }
+        if (task->may_land) {
+            lose(task->locks);
+        }
         end(task, 0, NULL);
         return;
     }
@@ -593,7 +614,7 @@ static void look(struct lock_task *task)
     struct locks *locks = task->locks;
     struct lock_file *file = task->file;
     const struct lock *lock;
-    if (!locks->is_begun) {
+    if (!locks->is_begun || task->is_void) {
         if (task->wish.verb == LOCK_RELEASE) {
             end(task, 0, NULL); /* lost, or there was none */
         } else {
@@ -694,7 +715,7 @@ static void lose(struct locks *locks)
     size_t count = count_all(locks);
     if (count > 0) {
         host_log(LOG_ERR,
-                 "locks lost count=%zu advice=\"the cluster didn't answer for %llu s; programs get "
+                 "locks lost count=%zu advice=\"they were not renewed for %llu s; programs get "
                  "EIO until they close the files\"",
                  count, (unsigned long long)locks->times.lost_us / 1000000);
         locks->generation++;

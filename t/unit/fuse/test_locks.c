@@ -171,6 +171,60 @@ static void test_a_lost_answer_leaves_no_lock(void **state)
     assert_int_equal(settle(world, &waiting), 0);
 }
 
+/* Runs the host until the retry after a failed request is over. */
+static void pass_retry(struct host *host)
+{
+    for (int i = 0; i < 10; i++) {
+        cairn_step(host->cairn);
+        locks_tick(host->locks, now_us() + (i == 0 ? 1100 * 1000 : 0));
+    }
+}
+
+struct late_put {
+    struct cairn_request request;
+    char key[LOCKS_KEY_BYTES], value[256];
+};
+
+static void copy_put(void *ctx, const struct cairn_request *request)
+{
+    struct late_put *put = ctx;
+    if (request->verb == CAIRN_PUT && put->request.key == NULL) {
+        assert_true(request->key_size <= sizeof put->key && request->value_size <= sizeof put->value);
+        put->request = *request;
+        put->request.key = memcpy(put->key, request->key, request->key_size);
+        put->request.value = memcpy(put->value, request->value, request->value_size);
+    }
+}
+
+static void test_a_late_write_leaves_no_lock(void **state)
+{
+    struct world *world = *state;
+    struct late_put put = { 0 };
+    struct cairn_result result;
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    fake_cairn_hook(world->a.cairn, copy_put, &put);
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
+    put.request.key = NULL;
+    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
+    assert_int_not_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    fake_cairn_hook(world->a.cairn, NULL, NULL);
+    pass_retry(&world->a);
+    assert_int_equal(cairn_call(world->b.cairn, &put.request, &result), 0);
+    cairn_result_free(&result);
+    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
+}
+
+static void test_a_lock_that_is_taken_again_stays(void **state)
+{
+    struct world *world = *state;
+    assert_int_equal(lock_now(world, &world->a, 2, LOCK_TEST), 0);
+    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
+    assert_int_not_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    pass_retry(&world->a);
+    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), EAGAIN);
+}
+
 static void test_a_failed_release_comes_later(void **state)
 {
     struct world *world = *state;
@@ -273,6 +327,8 @@ int main(void)
         TEST(test_a_lock_costs_one_write),
         TEST(test_a_signal_ends_the_wait),
         TEST(test_a_lost_answer_leaves_no_lock),
+        TEST(test_a_late_write_leaves_no_lock),
+        TEST(test_a_lock_that_is_taken_again_stays),
         TEST(test_a_failed_release_comes_later),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
