@@ -36,6 +36,7 @@ enum {
     EXIT_USAGE = 2,
     EXIT_MOUNT_USAGE = 1, /* these two as mount(8) expects them of its helpers */
     EXIT_MOUNT_FAILED = 32,
+    STOPPED_MS = 1000,      /* a wait that ends so late was not scheduled: SIGSTOP, or a suspend */
     MESSAGES_PER_TURN = 32, /* of the kernel, before the cluster has its turn */
 };
 
@@ -300,21 +301,32 @@ static bool serve_kernel(struct daemon *daemon)
     return true;
 }
 
+static void begin_ending(struct daemon *daemon)
+{
+    if (!daemon->is_ending) {
+        daemon->is_ending = true;
+        daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+    }
+}
+
 static void take_signals(struct daemon *daemon)
 {
     struct signalfd_siginfo info;
     while (read(daemon->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        if (info.ssi_signo != SIGHUP && !daemon->is_ending) {
-            daemon->is_ending = true;
-            daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+        if (info.ssi_signo != SIGHUP) {
+            begin_ending(daemon);
         }
     }
 }
 
-/* After a signal: waits, as long as a request may take, for what was written and not closed yet. */
+/* Waits, as long as a request may take, until everything is stored and no notifier thread is in the
+ * kernel. Such a thread may wait for a lock whose holder waits for a reply, and the process could
+ * then never exit. */
 static bool may_end(struct daemon *daemon)
 {
-    return daemon->is_ending && (!mount_commit_all(&daemon->mount) || clock_now_us() >= daemon->end_us);
+    struct mount *mount = &daemon->mount;
+    return daemon->is_ending && ((!mount_commit_all(mount) && notifier_is_idle(mount->notifier)) ||
+                                 clock_now_us() >= daemon->end_us);
 }
 
 /* The sooner of two; negative: never. */
@@ -354,12 +366,24 @@ static int wait_for_events(int events_fd, int timeout_ms)
     return count >= 0 || errno == EINTR ? sources : -1;
 }
 
+/* Timeouts that follow are not the cluster's fault. */
+static void note_stop(struct mount *mount, uint64_t waited_us, int timeout_ms)
+{
+    if (timeout_ms >= 0 && waited_us / 1000 > (uint64_t)timeout_ms + STOPPED_MS) {
+        mount->resumed_us = clock_now_us();
+        syslog(LOG_WARNING,
+               "this process was stopped or stalled for_ms=%llu advice=\"operations may time out, "
+               "and locks may be lost\"",
+               (unsigned long long)waited_us / 1000);
+    }
+}
+
 static void loop(struct daemon *daemon)
 {
     struct cairn *cairn = daemon->mount.cairn;
-    bool is_mounted = true;
     int events_fd = open_events(daemon);
-    while (is_mounted && !may_end(daemon)) {
+    uint64_t woke_us = clock_boot_us();
+    while (!may_end(daemon)) {
         int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
         if (daemon->is_ending) {
             timeout_ms = sooner_ms(timeout_ms, 100);
@@ -369,9 +393,14 @@ static void loop(struct daemon *daemon)
             syslog(LOG_ERR, "waiting failed error=%s", strerror(errno));
             return;
         }
+        uint64_t before_us = woke_us;
+        woke_us = clock_boot_us();
+        note_stop(&daemon->mount, woke_us - before_us, timeout_ms);
         mount_keep_access(&daemon->mount);
-        if (sources & SOURCE_KERNEL) {
-            is_mounted = serve_kernel(daemon);
+        if ((sources & SOURCE_KERNEL) && !serve_kernel(daemon)) {
+            epoll_ctl(events_fd, EPOLL_CTL_DEL, fuse_session_fd(daemon->session), NULL);
+            notifier_note_unmount(daemon->mount.notifier);
+            begin_ending(daemon);
         }
         if (sources & SOURCE_NOTIFIER) {
             notifier_step(daemon->mount.notifier);
@@ -381,13 +410,6 @@ static void loop(struct daemon *daemon)
         if (sources & SOURCE_SIGNAL) {
             take_signals(daemon);
         }
-    }
-    /* Unmounted by others: commits of closed files may still be under way. */
-    uint64_t end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
-    while (!is_mounted && mount_commit_all(&daemon->mount) && clock_now_us() < end_us) {
-        struct pollfd fd = { .fd = cairn_fd(cairn), .events = POLLIN };
-        poll(&fd, 1, sooner_ms(cairn_timeout_ms(cairn), 100));
-        cairn_step(cairn);
     }
 }
 

@@ -178,6 +178,7 @@ flock $b, LOCK_UN;
 kill CONT => $mounts[0]->pid;
 is(error_of(sub { syswrite $a, 'late' }), 'EIO', 'when it is back, who had the lock can not write');
 is(error_of(sub { sysread $a, my $got, 1 }), 'EIO', 'nor read');
+like($mounts[0]->log_text, qr/this process was stopped/, 'the log has the cause');
 is(error_of(sub { flock $a, LOCK_EX | LOCK_NB }), 'EIO', 'nor lock');
 ok(!close $a, 'until he closes the file');
 is(read_bytes("$m/held"), 'other', 'and what he wrote is not stored');

@@ -34,6 +34,8 @@ struct notifier {
     pthread_mutex_t lock; /* protects the three lists */
     struct worker pages, names;
     struct list finished;
+    size_t job_count; /* submitted, and not yet taken from `finished` */
+    bool is_unmounted;
 };
 
 /* A kernel that cannot expire a name invalidates it, which also detaches whatever is mounted on it.
@@ -73,10 +75,6 @@ static void *work(void *arg)
             expire_name(notifier->session, job);
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
-        }
-        if (job->done == NULL) {
-            free(job);
-            continue;
         }
         pthread_mutex_lock(&notifier->lock);
         list_append(&notifier->finished, &job->link);
@@ -125,15 +123,30 @@ void notifier_step(struct notifier *notifier)
         pthread_mutex_unlock(&notifier->lock);
         CHECK(link != NULL); /* a job is counted after it was appended */
         struct job *job = container_of(link, struct job, link);
-        job->done(job->arg, 0);
+        notifier->job_count--;
+        if (job->done != NULL) {
+            job->done(job->arg, 0);
+        }
         free(job);
     }
+}
+
+bool notifier_is_idle(const struct notifier *notifier)
+{
+    return notifier->job_count == 0;
+}
+
+void notifier_note_unmount(struct notifier *notifier)
+{
+    notifier->is_unmounted = true;
 }
 
 /* With a negative offset the kernel touches no page and takes no lock that a request can hold. */
 int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
 {
-    return fuse_lowlevel_notify_inval_inode(notifier->session, number, -1, 0);
+    return notifier->is_unmounted
+               ? 0
+               : fuse_lowlevel_notify_inval_inode(notifier->session, number, -1, 0);
 }
 
 static void submit(struct worker *worker, uint64_t number, const char *name, size_t size,
@@ -143,6 +156,7 @@ static void submit(struct worker *worker, uint64_t number, const char *name, siz
     CHECK(job != NULL);
     *job = (struct job){ .number = number, .done = done, .arg = arg, .size = size };
     memcpy(job->name, name, size);
+    worker->notifier->job_count++;
     pthread_mutex_lock(&worker->notifier->lock);
     list_append(&worker->jobs, &job->link);
     pthread_cond_signal(&worker->has_jobs);

@@ -3,6 +3,7 @@
 #ifndef FUSE_NOTIFIER_H
 #define FUSE_NOTIFIER_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -18,6 +19,10 @@ struct notifier *notifier_new(struct fuse_session *session);
 /* Readable when notifier_step has callbacks to run. */
 int notifier_fd(const struct notifier *notifier);
 void notifier_step(struct notifier *notifier);
+/* Whether no thread has work, or is blocked in the kernel. */
+bool notifier_is_idle(const struct notifier *notifier);
+/* The kernel has dropped all inodes, and sends no FORGET for them. */
+void notifier_note_unmount(struct notifier *notifier);
 
 /* Invalidates an inode's attributes, and those in replies that are still on their way to it. Does
  * not block. Returns 0, or -ENOENT if the kernel does not have the inode. */
