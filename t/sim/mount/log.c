@@ -10,7 +10,7 @@
 
 #include "sim/mount/run.h"
 
-enum { LINE_BYTES = 8, LINES_MAX = 3000, ROTATIONS_MAX = 5, LINES_PER_OPEN_MAX = 3 };
+enum { LINE_BYTES = 8, LINES_MAX = 3000, ROTATIONS_MAX = 5, LINES_PER_OPEN_MAX = 3, POLLS = 3 };
 
 struct line {
     uint64_t acknowledged_us; /* 0: not acknowledged */
@@ -67,6 +67,21 @@ static void append_lines(struct log_state *log, struct actor *actor)
     }
 }
 
+/* Reads to the end. Some readers then wait for more, as tail -f does. */
+static int read_on(struct actor *actor, struct vfs_file *file, uint8_t *bytes)
+{
+    int size = 0, got;
+    for (int polls = random_one_in(&actor->random, 3) ? POLLS : 0;; polls--) {
+        while ((got = vfs_pread(file, bytes + size, (size_t)(VFS_FILE_BYTES - size), size)) > 0) {
+            size += got;
+        }
+        if (got < 0 || polls == 0) {
+            return got < 0 ? got : size;
+        }
+        actor_pause(actor);
+    }
+}
+
 /* Adds a file's lines to `seen`. False if it could not be read; a missing file has no lines. */
 static bool read_lines(struct log_state *log, struct actor *actor, const char *path, bool *seen)
 {
@@ -74,8 +89,7 @@ static bool read_lines(struct log_state *log, struct actor *actor, const char *p
     uint8_t bytes[VFS_FILE_BYTES], expected[LINE_BYTES];
     int size = vfs_open(&actor->process, path, O_RDONLY, &file);
     if (size == 0) {
-        /* One call: this host's unstored lines move when other hosts' lines are put before them. */
-        size = vfs_pread(file, bytes, sizeof bytes, 0);
+        size = read_on(actor, file, bytes);
         vfs_close(file);
     }
     if (size < 0) {

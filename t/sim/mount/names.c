@@ -265,19 +265,30 @@ static void record_rename(struct visit *visit, int result, uint8_t other, unsign
 }
 
 /* Both names must be in one directory, so a path through /top will not do. */
-static void visit_rename(struct visit *visit)
+static int rename_to(struct visit *visit, uint8_t other, unsigned flags)
 {
-    static const unsigned all_flags[] = { 0, 0, RENAME_NOREPLACE, RENAME_EXCHANGE };
     char from[RUN_PATH_BYTES], to[RUN_PATH_BYTES];
-    uint8_t other = draw_other(visit);
-    unsigned flags = all_flags[random_below(&visit->actor->random, 4)];
     visit_path(visit, visit->name, from);
+    visit->is_move = true;
     visit_begin(visit, true);
     int result = vfs_rename(&visit->actor->process, from, visit_path(visit, other, to), flags);
     if (visit_arrive(visit, result)) {
         record_rename(visit, result, other, flags);
     }
     visit_end(visit, result);
+    return result;
+}
+
+/* Some renames are undone at once: a check before and after then finds everything in its place. */
+static void visit_rename(struct visit *visit)
+{
+    static const unsigned all_flags[] = { 0, 0, RENAME_NOREPLACE, RENAME_EXCHANGE };
+    uint8_t name = visit->name, other = draw_other(visit);
+    unsigned flags = all_flags[random_below(&visit->actor->random, 4)];
+    if (rename_to(visit, other, flags) == 0 && random_one_in(&visit->actor->random, 3)) {
+        visit->name = other;
+        rename_to(visit, name, flags);
+    }
 }
 
 /* link(2) first finds the file, and then gives it a name. */

@@ -37,6 +37,8 @@ struct group {
     uint32_t unknown_count;
     uint32_t changing; /* changes in progress or with an unknown outcome */
     uint64_t changed_us;
+    uint32_t moving; /* the same for renames within the group */
+    uint64_t moved_us;
     uint64_t truncated_us[RUN_MACHINES_MAX]; /* when a host's last truncate(2) ended */
     uint32_t truncating[RUN_MACHINES_MAX];   /* in progress or with an unknown outcome */
 };
@@ -73,7 +75,7 @@ struct visit {
     int top_name;                /* the name in /top that `base` goes through, or -1 */
     struct directory *directory; /* NULL until a walk through /top has reached one */
     uint64_t began_us;
-    bool is_change;
+    bool is_change, is_move;
 };
 
 /* --- names_history.c */

@@ -40,6 +40,10 @@ static void count_change(const struct visit *visit, int delta)
                                   : visit_group(visit);
         group->changing += (uint32_t)delta;
         group->changed_us = delta < 0 ? run_now_us(names->run) : group->changed_us;
+        if (visit->is_move) {
+            group->moving += (uint32_t)delta;
+            group->moved_us = run_now_us(names->run);
+        }
     }
 }
 
@@ -113,8 +117,8 @@ void visit_record_read(struct visit *visit, int result, uint16_t value)
     } else if (result < 0) {
         visit_refused(visit, result, "a read");
     } else if (value < visit->names->next_value && visit->names->is_plain[value] &&
-               has_changed(visit_group(visit), visit)) {
-        /* A plain put overwrites a file in place, perhaps after the file was found and renamed. */
+               (visit_group(visit)->moving > 0 || visit_group(visit)->moved_us >= visit->began_us)) {
+        /* As on a disk: the file was found, then renamed, and then overwritten in place. */
         visit_record(visit, 0, ORDER_EXISTS, visit->name, 0, 0);
         visit_record(visit, 0, ORDER_ANYWHERE, visit->name, 0, value);
     } else if (!is_unstored(visit, value)) {

@@ -12,8 +12,8 @@
 struct spare {
     /* For each actor: since when its file certainly exists; 0: it has none. */
     uint64_t since_us[RUN_ACTORS_MAX];
-    uint32_t removing;   /* calls of rmdir in progress */
-    uint64_t removed_us; /* when the last rmdir succeeded */
+    uint64_t removing_us[RUN_ACTORS_MAX]; /* when its rmdir in progress began; else 0 */
+    uint64_t removed_us;                  /* when the last rmdir succeeded, or may have */
 };
 
 static const char directory[] = "/spare/d";
@@ -25,11 +25,13 @@ static bool is_lost_race(int result)
 
 static void remove_directory(struct spare *spare, struct actor *actor)
 {
-    uint64_t began_us = run_now_us(actor->run);
-    spare->removing++;
+    uint64_t *removing_us = &spare->removing_us[actor - actor->run->actors];
+    uint64_t began_us = *removing_us = run_now_us(actor->run);
     int result = vfs_rmdir(&actor->process, directory);
-    spare->removing--;
-    spare->removed_us = result == 0 ? run_now_us(actor->run) : spare->removed_us;
+    *removing_us = 0;
+    if (result == 0 || run_is_outage(result)) {
+        spare->removed_us = run_now_us(actor->run);
+    }
     if (result != -ENOTEMPTY && !is_lost_race(result)) {
         actor_expect(actor, result, "rmdir");
     }
@@ -39,6 +41,18 @@ static void remove_directory(struct spare *spare, struct actor *actor)
                      actor->process.pid, result);
         }
     }
+}
+
+/* Whether an rmdir that overlapped the time from `began_us` until now succeeds. */
+static bool meets_removal(struct spare *spare, struct actor *actor, uint64_t began_us)
+{
+    uint64_t ended_us = run_now_us(actor->run);
+    for (int i = 0; i < RUN_ACTORS_MAX; i++) {
+        while (spare->removing_us[i] != 0 && spare->removing_us[i] <= ended_us) {
+            fiber_sleep(&actor->process.fiber, 1000);
+        }
+    }
+    return spare->removed_us >= began_us;
 }
 
 static void use_file(struct spare *spare, struct actor *actor)
@@ -59,7 +73,7 @@ static void use_file(struct spare *spare, struct actor *actor)
         actor_pause(actor);
         began_us = run_now_us(actor->run);
         result = vfs_stat(&actor->process, path, &attr);
-    } while (result == -ENOENT && (spare->removing > 0 || spare->removed_us >= began_us));
+    } while (result == -ENOENT && meets_removal(spare, actor, began_us));
     *since_us = 0;
     if (result == 0 && attr.st_size == 4) {
         result = vfs_unlink(&actor->process, path);

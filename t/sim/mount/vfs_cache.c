@@ -234,6 +234,7 @@ void vfs_take_attributes(struct vfs *vfs, struct vfs_inode *inode,
                        inode->attr.st_mtim.tv_nsec != attr->st_mtim.tv_nsec;
     if (old_size != attr->st_size ? !vfs->keeps_pages : vfs->checks_mtime && is_modified) {
         inode->valid_pages = 0;
+        inode->drops_read = inode->is_reading;
     } else if (attr->st_size < old_size && attr->st_size < VFS_FILE_BYTES && inode->pages) {
         inode->valid_pages &= (1u << (attr->st_size + VFS_PAGE_BYTES - 1) / VFS_PAGE_BYTES) - 1;
         memset(inode->pages + attr->st_size, 0, (size_t)(VFS_FILE_BYTES - attr->st_size));

@@ -129,8 +129,10 @@ static int read_pages(struct vfs_file *file, off_t first)
     int got = ask_bytes(file, inode->pages + offset, size, offset);
     inode->is_reading = false;
     fiber_wake_all(&inode->waiters);
-    if (got < 0) {
-        return got;
+    bool is_dropped = inode->drops_read;
+    inode->drops_read = false;
+    if (got < 0 || is_dropped) {
+        return got < 0 ? got : 0;
     }
     memset(inode->pages + offset + got, 0, size - (size_t)got);
     inode->valid_pages |= (1u << end) - (1u << first);

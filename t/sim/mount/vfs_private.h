@@ -45,6 +45,7 @@ struct vfs_inode {
     uint8_t *pages;
     uint32_t valid_pages; /* a bit for each */
     bool is_reading;      /* the pages are locked */
+    bool drops_read;      /* new attributes invalidate them as soon as they are unlocked */
 };
 
 struct vfs_dentry {
