@@ -83,6 +83,9 @@ sub reap {
 sub unmount {
     my ($self) = @_;
     system('umount', $self->root) == 0 or system('umount', '-l', $self->root);
+    # A mount namespace that another test has made meanwhile (ip netns exec) has a copy of the mount,
+    # which keeps the daemon running. Removing the mountpoint detaches all copies.
+    rmdir $self->root and mkdir $self->root;
     return $self->reap;
 }
 
