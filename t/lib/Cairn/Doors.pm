@@ -1,8 +1,8 @@
 package Cairn::Doors;
 
-# Clients that read and write a few keys through the mount and through SQL. They record their
-# operations in the format of t/sim/linear_main.c, so these can be checked as one history together
-# with those of t/lib/history.c, which uses the client library.
+# Clients that read and write a few keys through the mount, SQL and the command line. They record
+# their operations in the format of t/sim/linear_main.c, so these can be checked as one history
+# together with those of t/lib/history.c, which uses the client library.
 #
 #   my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'all/', keys => 2,
 #       seed => 7, files => [$mount->root, …], sql => 4);
@@ -12,7 +12,11 @@ package Cairn::Doors;
 #   is($history->verdict($doors->histories), '');
 #
 # `files` has one directory per file client, in which that client finds the keys. `sql` is the
-# number of sessions, which use the table kv.
+# number of sessions, which use the table kv. `commands` has a cluster per client of the command
+# line. `keys` is a number, or a list of names below the prefix.
+#
+# With `write_gap_s`, a client only reads for so long after each write. Every value then has a
+# length of its own, so that stat counts as a read too.
 #
 # A file is read by open, read and close. It is written in three ways that programs use: by `>`, by
 # renaming a new file over it, and by `>` in a process that starts a child between open and write.
@@ -30,17 +34,21 @@ use Cairn::Postgres;
 
 my @running;
 my $owner = $$;
+use constant { READ_PERCENT => 45, CLIENTS_MAX => 16 };
 
 sub now_ns { return int(clock_gettime(CLOCK_MONOTONIC) * 1e9) }
+
+sub value_of_length { return sprintf '%0*d', $_[0], $_[0] }
 
 sub start {
     my ($class, %options) = @_;
     my $self = bless { clients => [] }, $class;
     push @running, $self;
     my $number = 0;
-    for my $kind ((map { [files => \&use_file, $_] } @{ $options{files} // [] }), (map { [sql => \&use_row] } 1 .. $options{sql} // 0)) {
+    for my $kind ((map { [files => \&use_file, $_] } @{ $options{files} // [] }), (map { [sql => \&use_row] } 1 .. $options{sql} // 0),
+        (map { [command => \&use_command, $_] } @{ $options{commands} // [] })) {
         my ($name, $use, $root) = @$kind;
-        my $client = { name => $name . $number, kind => $name, root => $root, %options{qw(prefix keys)}, file => "$options{folder}/$name$number.history" };
+        my $client = { name => $name . $number, kind => $name, number => $number, root => $root, %options{qw(prefix keys write_gap_s)}, file => "$options{folder}/$name$number.history" };
         my $pid = fork // die "fork: $!";
         if ($pid == 0) {
             srand $options{seed} + $number;
@@ -62,11 +70,18 @@ sub run_client {
     open my $out, '>', $client->{file} or die "$client->{file}: $!";
     $out->autoflush(1);
     $client->{session} = Cairn::Postgres->session if $client->{kind} eq 'sql';
+    my @keys = ref $client->{keys} ? @{ $client->{keys} } : 0 .. $client->{keys} - 1;
+    my ($writes, $next_write_ns) = (0, 0);
     until ($is_stopping) {
-        my $key = $client->{prefix} . int rand $client->{keys};
-        my $value = "$client->{name}." . ++$client->{count};
+        my $key = $client->{prefix} . $keys[rand @keys];
         my $call = now_ns();
-        my %op = (condition => '-', value => '-', version => '-', $use->($client, $key, $value));
+        my $dice = rand($call < $next_write_ns ? READ_PERCENT : 100);
+        my $value = $client->{write_gap_s} ? value_of_length(1 + $client->{number} + $writes * CLIENTS_MAX) : "$client->{name}.$writes";
+        my %op = (condition => '-', value => '-', version => '-', $use->($client, $key, $value, $dice));
+        if ($dice >= READ_PERCENT) {
+            $writes++;
+            $next_write_ns = now_ns() + 1e9 * ($client->{write_gap_s} // 0);
+        }
         print $out "# $op{why}\n" if $op{why};
         print $out join(' ', $client->{name}, $op{kind}, $key, @op{qw(condition value version)}, $call, now_ns(), $op{outcome}), "\n";
         sleep rand 0.004;
@@ -80,8 +95,14 @@ sub read_file {
     my ($path) = @_;
     my $text = '';
     sysopen(my $file, $path, O_RDONLY) or return $! == ENOENT ? (outcome => 'absent') : (outcome => 'nothing', why => "open to read: $!");
-    defined sysread($file, $text, 100) or return (outcome => 'nothing', why => "read: $!");
+    defined sysread($file, $text, 1 << 16) or return (outcome => 'nothing', why => "read: $!");
     return (value => length $text ? $text =~ s/[^!-~]/?/gr : '(empty)', outcome => 'ok');
+}
+
+sub stat_file {
+    my ($path) = @_;
+    my $size = (stat $path)[7] // return $! == ENOENT ? (outcome => 'absent') : (outcome => 'nothing', why => "stat: $!");
+    return (value => value_of_length($size), outcome => 'ok');
 }
 
 # If open fails, nothing was stored. After a later failure the outcome is unknown.
@@ -101,19 +122,20 @@ sub write_file {
 
 sub replace_file {
     my ($path, $value) = @_;
-    my %came = write_file("$path.$value", $value);
+    my $temporary = "$path.$$";
+    my %came = write_file($temporary, $value);
     return (%came, outcome => 'nothing') if $came{outcome} ne 'ok';
-    return rename("$path.$value", $path) ? (outcome => 'ok') : (outcome => 'unknown', why => "rename: $!");
+    return rename($temporary, $path) ? (outcome => 'ok') : (outcome => 'unknown', why => "rename: $!");
 }
 
 sub use_file {
-    my ($client, $key, $value) = @_;
-    my $path = "$client->{root}/" . $key =~ s{.*/}{}r;
-    my $dice = rand 100;
-    return (kind => 'get', read_file($path)) if $dice < 45;
-    return (kind => 'put', value => "$value.fork", write_file($path, "$value.fork", 1)) if $dice < 60;
+    my ($client, $key, $value, $dice) = @_;
+    my $path = "$client->{root}/" . substr $key, length $client->{prefix};
+    return (kind => 'get', stat_file($path)) if $client->{write_gap_s} && $dice < READ_PERCENT / 2;
+    return (kind => 'get', read_file($path)) if $dice < READ_PERCENT;
+    return (kind => 'put', value => $value, write_file($path, $value, 1)) if $dice < 60;
     return (kind => 'put', value => $value, write_file($path, $value)) if $dice < 75;
-    return (kind => 'put', value => "$value.mv", replace_file($path, "$value.mv")) if $dice < 92;
+    return (kind => 'put', value => $value, replace_file($path, $value)) if $dice < 92;
     return (kind => 'delete', unlink($path) ? (outcome => 'ok') : $! == ENOENT ? (outcome => 'absent') : (outcome => 'unknown', why => "unlink: $!"));
 }
 
@@ -128,9 +150,8 @@ sub outcome_of_error {
 }
 
 sub use_row {
-    my ($client, $key, $value) = @_;
-    my $dice = rand 100;
-    my ($kind, $sql) = $dice < 45 ? (get => "SELECT value, version FROM kv WHERE key = '$key'")
+    my ($client, $key, $value, $dice) = @_;
+    my ($kind, $sql) = $dice < READ_PERCENT ? (get => "SELECT value, version FROM kv WHERE key = '$key'")
         : $dice < 60 ? (insert => "INSERT INTO kv (key, value) VALUES ('$key', '$value') RETURNING key")
         : $dice < 90 ? (update => "UPDATE kv SET value = '$value' WHERE key = '$key' RETURNING key")
         : (delete => "DELETE FROM kv WHERE key = '$key' RETURNING key");
@@ -148,13 +169,25 @@ sub use_row {
     return (kind => 'put', condition => $kind eq 'insert' ? 'absent' : 'present', value => $value, outcome => $outcome, @why);
 }
 
-# Waits until each client has done $count operations in total.
+# --- The command line
+
+sub use_command {
+    my ($client, $key, $value, $dice) = @_;
+    my ($kind, @words) = $dice < READ_PERCENT ? (get => 'get', $key) : $dice < 90 ? (put => 'put', $key, $value) : (delete => 'del', $key);
+    my ($exit, $out, $err) = $client->{root}->cairn(@words);
+    my @put = $kind eq 'put' ? (value => $value) : ();
+    return (kind => $kind, outcome => 'absent') if $err =~ /NOT_FOUND/ || ($kind eq 'delete' && $out eq "0\n");
+    return (kind => $kind, @put, outcome => $kind eq 'get' ? 'nothing' : 'unknown', why => $err =~ s/\n/ | /gr) if $exit ne '0';
+    return (kind => $kind, @put, outcome => 'ok', $kind eq 'get' ? (value => length $out ? $out : '(empty)') : ());
+}
+
+# Waits until each client has done $count operations in total, or so many of one kind.
 sub wait_each {
-    my ($self, $count) = @_;
+    my ($self, $count, $kind) = @_;
     for my $client (@{ $self->{clients} }) {
         wait_until("$count operations of $client->{name}", sub {
             open my $in, '<', $client->{file} or return 0;
-            my $done = grep { !/^#/ } <$in>;
+            my $done = grep { !/^#/ && (!$kind || /^\S+ $kind /) } <$in>;
             return $done >= $count;
         }, 60);
     }

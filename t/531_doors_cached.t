@@ -1,0 +1,56 @@
+#!/usr/bin/perl
+# Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
+# release c341629 (one with -o ac), SQL and the command line share some keys. Unlike in t/530, they
+# write so rarely that the mounts keep their leases, and most reads are answered from a cache.
+#
+# SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
+use strict;
+use warnings;
+use Test::More;
+use Cwd qw(abs_path);
+use JSON::PP qw(decode_json);
+use Time::HiRes qw(time);
+use Cairn::Cluster qw(run_command);
+use Cairn::Doors;
+use Cairn::History;
+use Cairn::Mount;
+use Cairn::Postgres;
+
+my $released = abs_path($ENV{BUILD} // 'build') . '/released/c341629/build/bin/cairn-fuse';
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+plan skip_all => 'c341629 is not built, because the git history is missing' unless -x $released;
+
+my $seed = $ENV{SEED} // int rand 1e9;
+diag "SEED=$seed";
+my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
+my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;
+my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
+
+# A directory with many recalls loses its lease, so each key has its own.
+my @keys = map { "d$_/key" } 1 .. 6;
+mkdir $current[0]->path($_) or die "mkdir: $!" for 'shared', map { 'shared/' . s{/key}{}r } @keys;
+$cluster->wait_settled;
+
+my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'shared/', keys => \@keys, seed => $seed, write_gap_s => 0.3,
+    files => [map { $_->path('shared') } @current, @old], sql => 1, commands => [$cluster]);
+my $end = time + ($ENV{FAULTS_SECONDS} // 0);
+do { $doors->wait_each(15, 'put') } while time < $end && sleep 1;
+my $said = $doors->stop;
+
+for my $door (sort keys %$said) {
+    cmp_ok($said->{$door}{ok} // 0, '>', 0, "$door: " . join ', ', map { "$said->{$door}{$_} $_" } sort keys %{ $said->{$door} });
+    is($doors->failures($door), '', 'no operation failed');
+}
+my ($exit, $out, $err) = run_command([Cairn::History::program('linear'), $doors->histories], timeout => 120);
+is($exit, 0, 'what all of them saw is linearizable') or diag $out, $err;
+
+my $recalls = 0;
+$recalls += decode_json(($cluster->cairn('-o', 'json', 'status', "n$_"))[1])->{counters}{holders_asked} for $cluster->nodes;
+cmp_ok($recalls, '>', 100, 'writes had to recall leases');
+my $reads = grep { /^\S+ get / } map { open my $in, '<', $_ or die "$_: $!"; <$in> } ($doors->histories)[0 .. $#current];
+my $lookups = () = join('', map { $_->log_text } @current) =~ /opcode: LOOKUP/g;
+cmp_ok($lookups, '<', 2 * $reads, "the kernels cached names: $lookups lookups for $reads reads of a path with three names");
+
+is($_->unmount, 0, 'umount') for @current, @old;
+done_testing;
