@@ -62,6 +62,14 @@ os.utime(m + '/first', (1000, 2000)); s = os.stat(m + '/first')
 os.utime(m + '/first', ns=(7000, 9000))
 print(s.st_atime, s.st_mtime, os.stat(m + '/first').st_atime_ns // 1000)
 P
+{
+    my $file = $mount->path('first');
+    my @before = Time::HiRes::stat($file);
+    system('touch', '-a', '-d', '@5000', $file) == 0 or die 'touch failed';
+    my @after = Time::HiRes::stat($file);
+    is("@after[8, 9]", "5000 $before[9]", 'the access time can be set alone');
+    cmp_ok($after[10], '>', $before[10], 'and that moves the ctime');
+}
 
 # Each rename and each link is a transaction across several nodes, which exchange the log's time.
 # New files get that time.

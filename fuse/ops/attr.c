@@ -106,8 +106,11 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
         set.mtime_us = to_set & FUSE_SET_ATTR_MTIME_NOW ? 0 : time_us(stat->st_mtim);
     }
     if (to_set & (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_ATIME_NOW)) {
-        inode->read_us = to_set & FUSE_SET_ATTR_ATIME_NOW ? clock_wall_us(mount_of(request))
-                                                          : time_us(stat->st_atim);
+        uint64_t now_us = clock_wall_us(mount_of(request));
+        inode->read_us = to_set & FUSE_SET_ATTR_ATIME_NOW ? now_us : time_us(stat->st_atim);
+        if (set.mask == 0) {
+            inode->changed_us = now_us; /* nothing is stored that would move the ctime */
+        }
     }
     if ((to_set & FUSE_SET_ATTR_SIZE) || file_is_open(inode)) {
         file_setattr(request, inode, &set, to_set & FUSE_SET_ATTR_SIZE ? &stat->st_size : NULL,
