@@ -190,8 +190,9 @@ int store_state_get(struct store_replica *replica, struct span key, struct span 
 /* Copies the value, which may not be one that was lent; NULL removes it, if it is there. ERR_NO_MEMORY, ERR_CORRUPT, ERR_IO: nothing has changed.
  * Good for entries that make one change: one that makes several must have memory for all before the first, since it is applied again. */
 int store_state_set(struct store_replica *replica, struct span key, const struct span *value, struct err *err);
-/* The same for a value that lies in a blob, which is referenced and not changed any more. */
-int store_state_hold(struct store_replica *replica, struct span key, struct span value, struct blob *holder, struct err *err);
+/* The same for a value that lies in a blob, which is referenced and not changed any more.
+ * `checksum` is the CRC32C of the key followed by the value. */
+int store_state_hold(struct store_replica *replica, struct span key, struct span value, uint32_t checksum, struct blob *holder, struct err *err);
 /* 0: it is there; ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 int store_state_has(struct store_replica *replica, struct span key, struct err *err);
 /* Removes all of them, which are there and differ, or (as above) none. */

@@ -439,8 +439,11 @@ static int apply_chunk(struct store_replica *replica, const struct command *comm
         result->status = ERR_ABORTED; /* L3 */
         return 0;
     }
-    int rc =
-        store_state_hold(replica, chunk_key(command->key, &room), command->value, payload, err);
+    /* The state key is the command's key after one more byte, so the chunk is not read again. */
+    struct span key = chunk_key(command->key, &room);
+    uint32_t checksum = hash_crc32c_join(hash_crc32c(0, key.data, 1), command->checksum,
+                                         command->key.size + command->value.size);
+    int rc = store_state_hold(replica, key, command->value, checksum, payload, err);
     replica->store->active->chunk_bytes += rc == 0 ? command->value.size : 0;
     return rc;
 }

@@ -108,9 +108,9 @@ int store_state_get(struct store_replica *replica, struct span key, struct span 
     return rc;
 }
 
-/* Builds the overlay entry and reserves room for it. If `holder` is not NULL, it is the blob that
- * contains the value, and gets another reference. Otherwise the value is copied, into the overlay
- * node if it fits. Returns false if out of memory. */
+/* Builds the overlay entry, except for its checksum, and reserves room for it. If `holder` is not
+ * NULL, it is the blob that contains the value, and gets another reference. Otherwise the value is
+ * copied, into the overlay node if it fits. Returns false if out of memory. */
 static bool make_entry(struct store_replica *replica, const struct overlay_place *place,
                        struct span key, const struct span *value, struct blob *holder,
                        struct overlay_entry *out)
@@ -121,7 +121,6 @@ static bool make_entry(struct store_replica *replica, const struct overlay_place
         return overlay_reserve(replica->state, place, key, 0);
     }
     out->value = *value;
-    out->checksum = record_content_checksum(key, *value);
     if (holder) {
         out->blob = blob_ref(holder);
     } else if (value->size > (place->node ? overlay_room(place->node) : OVERLAY_VALUE_MAX)) {
@@ -140,7 +139,7 @@ static bool make_entry(struct store_replica *replica, const struct overlay_place
 }
 
 static int set(struct store_replica *replica, struct span key, const struct span *value,
-               struct blob *holder, struct err *err)
+               uint32_t checksum, struct blob *holder, struct err *err)
 {
     CHECK(key.size > 0 && key.size <= STORE_STATE_KEY_BYTES);
     CHECK(!value || value->size <= LIMIT_PART_BYTES);
@@ -163,6 +162,7 @@ static int set(struct store_replica *replica, struct span key, const struct span
         replica->states.digest -= digest_of(key, old.checksum);
     }
     if (value) {
+        entry.checksum = checksum;
         replica->states.count++;
         replica->states.digest += digest_of(key, entry.checksum);
     }
@@ -176,13 +176,13 @@ static int set(struct store_replica *replica, struct span key, const struct span
 int store_state_set(struct store_replica *replica, struct span key, const struct span *value,
                     struct err *err)
 {
-    return set(replica, key, value, NULL, err);
+    return set(replica, key, value, value ? record_content_checksum(key, *value) : 0, NULL, err);
 }
 
 int store_state_hold(struct store_replica *replica, struct span key, struct span value,
-                     struct blob *holder, struct err *err)
+                     uint32_t checksum, struct blob *holder, struct err *err)
 {
-    return set(replica, key, &value, holder, err);
+    return set(replica, key, &value, checksum, holder, err);
 }
 
 int store_state_has(struct store_replica *replica, struct span key, struct err *err)
