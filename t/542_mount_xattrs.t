@@ -68,6 +68,13 @@ like(py("[os.setxattr(m + '/g', 'user.%d' % i, b'x' * 60000) for i in range(9)]"
 like(py("os.setxattr(m + '/g', '$_', b'')"), qr/Errno 95/, "$_ can not be set") for qw(user.cairn.version trusted.x system.posix_acl_access);
 is(py("p = m + '/g'\nprint(os.getxattr(p, 'user.cairn.size').decode())"), "4\n", 'but user.cairn.… can be read');
 
+is(py(<<'P'), "True True\n", 'each change moves the ctime on all hosts, and not the mtime');
+def times(): s = os.stat(n + '/g'); return s.st_ctime_ns, s.st_mtime_ns
+a = times(); os.setxattr(m + '/g', 'user.time', b'')
+b = times(); os.removexattr(m + '/g', 'user.time')
+c = times(); print(a[0] < b[0] < c[0], a[1] == c[1])
+P
+
 is(py("f = os.open(m + '/open', os.O_RDWR | os.O_CREAT); os.fsync(f); os.setxattr(f, 'user.a', b'stays'); os.unlink(m + '/open'); os.listdir(m); print(os.getxattr(f, 'user.a').decode())"),
     "stays\n", 'an unlinked file keeps them while it is open');
 

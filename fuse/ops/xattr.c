@@ -129,6 +129,13 @@ static void attached(struct op *op, int error)
     }
 }
 
+/* If this has failed because the record has changed, that change has moved the ctime. */
+static void ctime_moved(struct op *op, int error)
+{
+    op_fail(op, 0);
+}
+
+/* The file's record is written even if it has the number, because backups go by its ctime. */
 static void list_written(struct op *op, struct cairn_result *result)
 {
     struct xattr *self = OP_STATE(struct xattr, op);
@@ -136,10 +143,11 @@ static void list_written(struct op *op, struct cairn_result *result)
     int status = result->status;
     if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
         again(self);
-    } else if (status != 0 || !self->is_new ||
-               file_defer_attributes(op->mount, self->file.inode, fuse_req_ctx(op->request)->pid,
-                                     &number)) {
+    } else if (status != 0 || file_defer_attributes(op->mount, self->file.inode,
+                                                    fuse_req_ctx(op->request)->pid, &number)) {
         op_fail(op, data_errno(status));
+    } else if (!self->is_new) {
+        op_change_inode(op, &self->file, &number, true, ctime_moved);
     } else if (xattr_id(&self->file.inode->meta) != 0) {
         attached(op, EAGAIN); /* another host has given the file a number meanwhile */
     } else {
