@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Two users create the same name at the same time, on one mount or on two. The later one gets the
 # file only if its owner and mode allow that, and private data never reaches another user's file.
+# Also shows that another user's change clears a file's set-user-ID and set-group-ID bits.
 use strict;
 use warnings;
 use Test::More;
@@ -82,5 +83,23 @@ for my $options ('allow_other', 'allow_other,ac') {
     }
     $_->unmount for $m, $n;
 }
+
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'allow_other');
+chmod 0755, $mount->{folder};
+my %changes = (write => 'echo more >>"$0"', fallocate => 'fallocate -l 100 "$0"');
+for my $change (sort keys %changes) {
+    for ([06666, 'stranger', '666'], [06666, 'member', '2666'], [06676, 'member', '676']) {
+        my ($mode, $who, $expected) = @$_;
+        my $path = $mount->path('privileged');
+        write_bytes($path, 'text');
+        chown 0, $GROUP, $path and chmod $mode, $path or die "$path: $!";
+        system('setpriv', "--reuid=$OTHER", "--regid=$OTHER", '--groups',
+            $who eq 'member' ? $GROUP : $OTHER, 'sh', '-c', $changes{$change}, $path) == 0
+            or die "$change failed";
+        is(sprintf('%o', (stat $path)[2] & 07777), $expected,
+            sprintf("a ${who}'s $change turns mode %o into $expected", $mode));
+    }
+}
+$mount->unmount;
 
 done_testing;

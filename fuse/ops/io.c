@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "fuse/file/description.h"
 #include "fuse/inode/meta.h"
+#include "fuse/sys/caller.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 
@@ -164,14 +165,22 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 
 /* --- Write */
 
-/* A write by anybody but root clears the set-user-ID and set-group-ID bits. The kernel does that
- * only for writes through its pages. */
-static void drop_privileges(struct data *data)
+/* A change by anybody but root clears the set-user-ID bit. It clears the set-group-ID bit too, if
+ * the group may execute the file or the caller is not in the group. The kernel omits the last rule,
+ * and all of them for writes that bypass its pages. */
+static void drop_privileges(fuse_req_t request, struct data *data)
 {
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
     struct cairn_attributes now = data->meta.attributes;
     data_merge_attributes(&now, &data->changes.attributes);
-    uint32_t lost = S_ISUID | (now.mode & S_IXGRP ? S_ISGID : 0);
-    if ((now.mask & CAIRN_ATTR_MODE) && (now.mode & lost)) {
+    if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
+        return;
+    }
+    gid_t group = now.mask & CAIRN_ATTR_GID ? now.gid : data->mount->gid;
+    bool keeps_group =
+        !(now.mode & S_IXGRP) && (caller->gid == group || caller_has_group(caller->pid, group));
+    uint32_t lost = now.mode & (S_ISUID | (keeps_group ? 0 : S_ISGID));
+    if (lost != 0) {
         now = (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = now.mode & ~lost };
         data_set_attributes(data, &now);
     }
@@ -185,9 +194,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;
         description->is_closed = false;
-        if (description->is_direct && fuse_req_ctx(request)->uid != 0) {
-            drop_privileges(data);
-        }
+        drop_privileges(request, data);
     }
     return error;
 }
@@ -310,9 +317,12 @@ static void allocate(struct op *op, int error)
     }
     if (error == EAGAIN) {
         op_data_progress(op, data, allocate);
-    } else {
-        op_fail(op, error);
+        return;
     }
+    if (error == 0) {
+        drop_privileges(op->request, data);
+    }
+    op_fail(op, error);
 }
 
 void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
