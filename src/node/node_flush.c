@@ -11,9 +11,9 @@ enum {
     LOG_KEEP_ROOM = 4,
     /* See log_wants_flush. */
     LOG_NEW_PART = 4,
-    /* See has_chunks_for and node_log_bytes. Parts of --flush-bytes: 8 and 16 MiB as a rule. */
+    /* See has_chunks_for and node_log_bytes. Parts of --flush-bytes: 8 and 32 MiB as a rule. */
     CHUNKS_FLUSH_PART = 32,
-    CHUNKS_REFUSE_PART = 16,
+    CHUNKS_REFUSE_PART = 8,
     CHUNKS_PATIENCE_US = 2 * 1000 * 1000,
     CHUNKS_KEPT_BUDGETS = 4,
     /* See mark_wants_flush. */
