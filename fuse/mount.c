@@ -50,6 +50,8 @@ struct daemon {
     bool starts_stale; /* there was no majority at the start */
     bool is_ending;
     uint64_t end_us; /* when it stops waiting for commits */
+    int poll_credit; /* poll_for_events */
+    unsigned polls_skipped;
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
      * path means from there. */
     char *mountpoint;
@@ -366,6 +368,26 @@ static int wait_for_events(int events_fd, int timeout_ms)
     return count >= 0 || errno == EINTR ? sources : -1;
 }
 
+/* A program that works through files sends its next request microseconds after a reply, and waking a
+ * sleeping core takes longer than serving that request. So the loop polls for a moment first. If most
+ * polls find nothing, as with slow callers or on a host without an idle core, it only tries rarely.
+ * Returns as wait_for_events does. */
+static int poll_for_events(struct daemon *daemon, int events_fd)
+{
+    enum { POLL_US = 50, CREDIT_MAX = 12, MISS_COST = 3, RARELY = 32 };
+    if (daemon->poll_credit == 0 && ++daemon->polls_skipped % RARELY != 0) {
+        return 0;
+    }
+    uint64_t until_us = clock_now_us() + POLL_US;
+    int sources;
+    do {
+        sources = wait_for_events(events_fd, 0);
+    } while (sources == 0 && clock_now_us() < until_us);
+    int credit = daemon->poll_credit + (sources != 0 ? 1 : -MISS_COST);
+    daemon->poll_credit = credit < 0 ? 0 : credit > CREDIT_MAX ? CREDIT_MAX : credit;
+    return sources;
+}
+
 /* Timeouts that follow are not the cluster's fault. */
 static void note_stop(struct mount *mount, uint64_t waited_us, int timeout_ms)
 {
@@ -383,12 +405,14 @@ static void loop(struct daemon *daemon)
     struct cairn *cairn = daemon->mount.cairn;
     int events_fd = open_events(daemon);
     uint64_t woke_us = clock_boot_us();
+    bool has_replied = false; /* in the last turn, and no operation is left */
     while (!may_end(daemon)) {
         int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
         if (daemon->is_ending) {
             timeout_ms = sooner_ms(timeout_ms, 100);
         }
-        int sources = wait_for_events(events_fd, timeout_ms);
+        int sources = has_replied && timeout_ms != 0 ? poll_for_events(daemon, events_fd) : 0;
+        sources = sources != 0 ? sources : wait_for_events(events_fd, timeout_ms);
         if (sources < 0) {
             syslog(LOG_ERR, "waiting failed error=%s", strerror(errno));
             return;
@@ -396,6 +420,7 @@ static void loop(struct daemon *daemon)
         uint64_t before_us = woke_us;
         woke_us = clock_boot_us();
         note_stop(&daemon->mount, woke_us - before_us, timeout_ms);
+        bool had_requests = (sources & SOURCE_KERNEL) || daemon->mount.ops != NULL;
         mount_keep_access(&daemon->mount);
         if ((sources & SOURCE_KERNEL) && !serve_kernel(daemon)) {
             epoll_ctl(events_fd, EPOLL_CTL_DEL, fuse_session_fd(daemon->session), NULL);
@@ -405,8 +430,11 @@ static void loop(struct daemon *daemon)
         if (sources & SOURCE_NOTIFIER) {
             notifier_step(daemon->mount.notifier);
         }
-        cairn_step(cairn);
+        if ((sources & SOURCE_CLUSTER) || cairn_timeout_ms(cairn) == 0) {
+            cairn_step(cairn);
+        }
         mount_tick(&daemon->mount);
+        has_replied = had_requests && daemon->mount.ops == NULL;
         if (sources & SOURCE_SIGNAL) {
             take_signals(daemon);
         }
