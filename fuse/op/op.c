@@ -149,6 +149,14 @@ void op_fail(struct op *op, int error)
     op_free(op);
 }
 
+bool op_failed(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    }
+    return error != 0;
+}
+
 void op_expect_retry(struct op *op, uint64_t turn)
 {
     struct mount *mount = op->mount;

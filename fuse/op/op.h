@@ -75,6 +75,8 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish);
 void op_free(struct op *op);
 /* Replies with an errno, or with 0 for plain success, and ends the operation. */
 void op_fail(struct op *op, int error);
+/* Calls op_fail and returns true, unless `error` is 0. */
+bool op_failed(struct op *op, int error);
 
 /* Begins a wait. Then start the work, with op_wake as its callback and `op` as the argument.
  * `cancel` must make the work call back, at once or soon, normally with EINTR. */

@@ -67,9 +67,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 static void setattr_done(struct op *op, int error)
 {
     struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         reply_attr(op, inode, inode->has_meta ? &inode->meta : NULL);
     }
 }

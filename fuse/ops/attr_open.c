@@ -140,9 +140,7 @@ void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info
 static void setattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         reply(self, true);
     }
 }
@@ -203,8 +201,7 @@ static void set_size(struct attr *self)
     int error = self->size > data_bytes_max(op->mount) ? EFBIG
                 : description != NULL && !is_opening   ? description_write_error(description)
                                                        : 0;
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     if (is_opening && description != NULL && !description->can_read && !self->inode->is_apart &&

@@ -112,8 +112,7 @@ static void create_name(struct op *op, int error)
         return;
     }
     error = error != 0 ? error : name_check_new(name, op->mount, false);
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     struct inode *occupant = inode_child(table, name->directory, name->text);

@@ -343,8 +343,7 @@ static void take_confirmed(struct op *op, int error)
 static void taken(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     self->held = self->wish.file;
@@ -359,9 +358,7 @@ static void taken(struct op *op, int error)
 
 static void take(struct op *op, int error)
 {
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         ask(OP_STATE(struct locking, op), wake, taken);
     }
 }
@@ -480,9 +477,7 @@ static void tested(void *arg, int error, const struct lock *lock)
 
 static void test(struct op *op, int error)
 {
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         ask(OP_STATE(struct locking, op), tested, NULL);
     }
 }

@@ -36,8 +36,7 @@ static void link_read(struct op *op, int error)
 {
     struct link *self = OP_STATE(struct link, op);
     const struct inode *file = self->file.inode;
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     struct inode *inode = name_get(&self->name, op->mount);
@@ -94,8 +93,7 @@ static void link_send(struct op *op, int error)
                                                           self->name.text))) {
         error = EEXIST;
     }
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     const struct inode *inode = self->file.inode;
@@ -123,9 +121,7 @@ static void link_send(struct op *op, int error)
 
 static void link_paused(struct op *op, int error)
 {
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         op_refresh_inode(op, &OP_STATE(struct link, op)->file, link_send);
     }
 }
@@ -133,9 +129,7 @@ static void link_paused(struct op *op, int error)
 static void link_enter(struct op *op, int error)
 {
     struct link *self = OP_STATE(struct link, op);
-    if (error != 0) {
-        op_fail(op, error);
-    } else if (!op_await_rename(op, self->name.directory, link_enter)) {
+    if (!op_failed(op, error) && !op_await_rename(op, self->name.directory, link_enter)) {
         file_pause(op, &self->pause, self->file.inode, link_paused);
     }
 }

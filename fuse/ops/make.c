@@ -127,8 +127,7 @@ static void make_send(struct op *op, int error)
         file_is_unstored(inode_child(&op->mount->inodes, name->directory, name->text))) {
         error = EEXIST;
     }
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     struct mapping_target target = name->found.target;

@@ -59,9 +59,7 @@ static void unlink_found(struct op *op, int error);
 
 static void unlink_find(struct op *op, int error)
 {
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         op_find_name(op, &OP_STATE(struct removal, op)->name, unlink_found);
     }
 }
@@ -93,8 +91,7 @@ static void unlink_send(struct op *op, int error)
     struct removal *self = OP_STATE(struct removal, op);
     const struct mapping_target *target = &self->name.found.target;
     const struct cairn_meta *meta = name_record(&self->name);
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     struct cairn_request deletion = {
@@ -117,9 +114,7 @@ static void unlink_send(struct op *op, int error)
 static void unlink_kept(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         op_keep_parent(op, &self->parent, &self->name, unlink_send);
     }
 }
@@ -229,8 +224,7 @@ static void rmdir_send(struct op *op, int error)
     const struct resolve *found = &OP_STATE(struct removal, op)->name.found;
     struct mapping_target marker = found->target;
     size_t size = mapping_directory_prefix(&marker);
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     struct cairn_request deletion = {
@@ -274,9 +268,7 @@ void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init(&self->name, self->op.mount, parent, name);
-    if (error != 0) {
-        op_fail(&self->op, error);
-    } else {
+    if (!op_failed(&self->op, error)) {
         lookup_recall(&self->op, &self->name);
         const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
         self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);

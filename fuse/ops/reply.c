@@ -76,8 +76,7 @@ static void count_read(struct op *op, int error)
     struct inode *inode = self->inode;
     const struct dir_entry *entry;
     int status;
-    if (error != 0) {
-        op_fail(op, error);
+    if (op_failed(op, error)) {
         return;
     }
     for (; (status = dir_peek(self->dir, &self->offset, &entry)) == 1; self->offset++) {
