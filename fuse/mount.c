@@ -146,17 +146,13 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         status = cairn_call(*out, &request, &result);
         cairn_result_free(&result);
     }
-    if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_DENIED) {
+    if (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED) {
+        status = check_nodes(*out);
+    }
+    if (status != 0) {
         const char *detail = cairn_last_error(*out);
         fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown,
                 detail[0] != 0 ? detail : cairn_error(status)->text, cairn_error(status)->name);
-        cairn_close(*out);
-        return cairn_error(status)->exit_code;
-    }
-    status = check_nodes(*out);
-    if (status != 0) {
-        fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown, cairn_last_error(*out),
-                cairn_error(status)->name);
         cairn_close(*out);
         return cairn_error(status)->exit_code;
     }

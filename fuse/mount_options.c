@@ -127,18 +127,8 @@ static bool parse_duration(const char *text, uint32_t *out_ms)
     return true;
 }
 
-static bool is_among(const char *name, const char *const *names)
-{
-    for (; *names != NULL; names++) {
-        if (strcmp(name, *names) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* With a value if the name ends in '='. */
-static bool is_among_values(const char *option, const char *const *names)
+static bool is_among(const char *option, const char *const *names)
 {
     for (; *names != NULL; names++) {
         size_t size = strlen(*names);
@@ -190,6 +180,7 @@ static bool is_ignored(const char *option)
         "uhelper=",
         "user=",
         "nostrictatime",
+        "ahead", /* tree walks are always prefetched */
         /* of libfuse's high-level programs: how much may be cached, how messages are read */
         "auto_cache",
         "kernel_cache",
@@ -221,7 +212,7 @@ static bool is_ignored(const char *option)
         "max_idle_threads=",
         NULL,
     };
-    return is_among_values(option, ignored) || strncmp(option, "x-", 2) == 0 ||
+    return is_among(option, ignored) || strncmp(option, "x-", 2) == 0 ||
            strncmp(option, "X-", 2) == 0;
 }
 
@@ -322,9 +313,6 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         out->caching = option[0] == 'a' ? MOUNT_CACHES_ALWAYS : MOUNT_CACHES_NEVER;
         return true;
     }
-    if (strcmp(option, "ahead") == 0) {
-        return true; /* tree walks are always prefetched */
-    }
     if (strcmp(option, "stale") == 0) {
         out->reads_stale = true;
         return true;
@@ -336,7 +324,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     if (take_file(option, out)) {
         return true;
     }
-    if (is_among(option, kernel) || is_among_values(option, labels)) {
+    if (is_among(option, kernel) || is_among(option, labels)) {
         return hand_on(option, out, error);
     }
     const char *reason = refusal(option);

@@ -274,8 +274,6 @@ static void take_below(struct resolve *resolve, const struct cairn_look *found)
     resolve->has_more = found->has_more || has_successor;
     resolve->has_below = resolve->has_marker || resolve->has_more;
     resolve->has_unflagged_marker = has_successor;
-    resolve->probe.count = has_successor;
-    resolve->probe.entries[0].key_size = resolve->target.key_size + 1;
 }
 
 static void below_looked(void *arg, int status, const struct cairn_look *found)
@@ -486,7 +484,6 @@ void resolve_start(struct resolve *resolve, struct cache *cache,
     resolve->wait = NULL;
     resolve->turn = 0;
     resolve->is_partial = resolve->has_unflagged_marker = false;
-    resolve->probe.count = 0;
     resolve->cairn = cache->cairn;
     resolve->mapping = mapping;
     resolve->kind = RESOLVE_NONE;

@@ -5,15 +5,12 @@
 #include "client/cairn.h"
 #include "fuse/sys/host.h"
 
-/* Applications see only EPROTO, so the log says why. Every request fails alike: once is enough. */
-static void log_cluster_mismatch(void)
-{
-    host_log_once(LOG_ERR, "another cluster answers at the addresses of the mounted one "
-                           "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
-}
-
 int data_errno(int code)
 {
+    if (code == CAIRN_CLUSTER_MISMATCH) { /* applications see only EPROTO, so the log says why */
+        host_log_once(LOG_ERR, "another cluster answers at the addresses of the mounted one "
+                               "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
+    }
     switch (code) {
     case 0:
         return 0;
@@ -21,9 +18,6 @@ int data_errno(int code)
         return EIO;
     case CAIRN_ABORTED:
         return EBUSY;
-    case CAIRN_CLUSTER_MISMATCH:
-        log_cluster_mismatch();
-        return cairn_error(code)->errno_value;
     default:
         return cairn_error(code)->errno_value;
     }

@@ -5,19 +5,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
-#include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
-#include <sys/sysmacros.h>
 
 #include "handlers.h"
-
-/* Before 6.6 a write past the page cache (to a file opened for appending) left the pages that others
- * had read as they were: `tail -f` showed zeros behind its place. */
-static bool leaves_stale_pages(void)
-{
-    return host_kernel_is_before(6, 6);
-}
 
 static void ops_init(void *arg, struct fuse_conn_info *connection)
 {
@@ -30,7 +20,8 @@ static void ops_init(void *arg, struct fuse_conn_info *connection)
         ~(unsigned)(FUSE_CAP_WRITEBACK_CACHE | FUSE_CAP_AUTO_INVAL_DATA |
                     FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_SPLICE_READ |
                     FUSE_CAP_SPLICE_WRITE | FUSE_CAP_SPLICE_MOVE | FUSE_CAP_HANDLE_KILLPRIV);
-    if (leaves_stale_pages()) {
+    /* Before 6.6, a direct write left other descriptors' pages as they were: `tail -f` got zeros. */
+    if (host_kernel_is_before(6, 6)) {
         connection->want |= connection->capable & FUSE_CAP_AUTO_INVAL_DATA;
     }
     connection->want |= connection->capable &

@@ -1,6 +1,4 @@
 /* How the mount begins, what it does by time, and what it does before it ends. */
-#include "fuse/op/op.h"
-#include "fuse/names/dir_time.h"
 #include "tick.h"
 
 #include <string.h>
