@@ -37,6 +37,7 @@ enum {
     EXIT_USAGE = 2,
     EXIT_MOUNT_USAGE = 1, /* these two as mount(8) expects them of its helpers */
     EXIT_MOUNT_FAILED = 32,
+    STOPPED_MS = 1000,      /* a wait that ends so late was not scheduled: SIGSTOP, or a suspend */
     MESSAGES_PER_TURN = 32, /* of the kernel, before the cluster has its turn */
 };
 
@@ -50,6 +51,8 @@ struct daemon {
     bool starts_stale; /* there was no majority at the start */
     bool is_ending;
     uint64_t end_us; /* when it stops waiting for commits */
+    int poll_credit; /* poll_for_events */
+    unsigned polls_skipped;
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
      * path means from there. */
     char *mountpoint;
@@ -144,17 +147,13 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         status = cairn_call(*out, &request, &result);
         cairn_result_free(&result);
     }
-    if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_DENIED) {
+    if (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED) {
+        status = check_nodes(*out);
+    }
+    if (status != 0) {
         const char *detail = cairn_last_error(*out);
         fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown,
                 detail[0] != 0 ? detail : cairn_error(status)->text, cairn_error(status)->name);
-        cairn_close(*out);
-        return cairn_error(status)->exit_code;
-    }
-    status = check_nodes(*out);
-    if (status != 0) {
-        fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown, cairn_last_error(*out),
-                cairn_error(status)->name);
         cairn_close(*out);
         return cairn_error(status)->exit_code;
     }
@@ -319,21 +318,32 @@ static bool serve_kernel(struct daemon *daemon)
     return true;
 }
 
+static void begin_ending(struct daemon *daemon)
+{
+    if (!daemon->is_ending) {
+        daemon->is_ending = true;
+        daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+    }
+}
+
 static void take_signals(struct daemon *daemon)
 {
     struct signalfd_siginfo info;
     while (read(daemon->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        if (info.ssi_signo != SIGHUP && !daemon->is_ending) {
-            daemon->is_ending = true;
-            daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
+        if (info.ssi_signo != SIGHUP) {
+            begin_ending(daemon);
         }
     }
 }
 
-/* After a signal: waits, as long as a request may take, for what was written and not closed yet. */
+/* Waits, as long as a request may take, until everything is stored and no notifier thread is in the
+ * kernel. Such a thread may wait for a lock whose holder waits for a reply, and the process could
+ * then never exit. */
 static bool may_end(struct daemon *daemon)
 {
-    return daemon->is_ending && (!mount_commit_all(&daemon->mount) || clock_now_us() >= daemon->end_us);
+    struct mount *mount = &daemon->mount;
+    return daemon->is_ending && ((!mount_commit_all(mount) && notifier_is_idle(mount->notifier)) ||
+                                 clock_now_us() >= daemon->end_us);
 }
 
 /* The sooner of two; negative: never. */
@@ -373,40 +383,76 @@ static int wait_for_events(int events_fd, int timeout_ms)
     return count >= 0 || errno == EINTR ? sources : -1;
 }
 
+/* A program that works through files sends its next request microseconds after a reply, and waking a
+ * sleeping core takes longer than serving that request. So the loop polls for a moment first. If most
+ * polls find nothing, as with slow callers or on a host without an idle core, it only tries rarely.
+ * Returns as wait_for_events does. */
+static int poll_for_events(struct daemon *daemon, int events_fd)
+{
+    enum { POLL_US = 50, CREDIT_MAX = 12, MISS_COST = 3, RARELY = 32 };
+    if (daemon->poll_credit == 0 && ++daemon->polls_skipped % RARELY != 0) {
+        return 0;
+    }
+    uint64_t until_us = clock_now_us() + POLL_US;
+    int sources;
+    do {
+        sources = wait_for_events(events_fd, 0);
+    } while (sources == 0 && clock_now_us() < until_us);
+    int credit = daemon->poll_credit + (sources != 0 ? 1 : -MISS_COST);
+    daemon->poll_credit = credit < 0 ? 0 : credit > CREDIT_MAX ? CREDIT_MAX : credit;
+    return sources;
+}
+
+/* Timeouts that follow are not the cluster's fault. */
+static void note_stop(struct mount *mount, uint64_t waited_us, int timeout_ms)
+{
+    if (timeout_ms >= 0 && waited_us / 1000 > (uint64_t)timeout_ms + STOPPED_MS) {
+        mount->resumed_us = clock_now_us();
+        syslog(LOG_WARNING,
+               "this process was stopped or stalled for_ms=%llu advice=\"operations may time out, "
+               "and locks may be lost\"",
+               (unsigned long long)waited_us / 1000);
+    }
+}
+
 static void loop(struct daemon *daemon)
 {
     struct cairn *cairn = daemon->mount.cairn;
-    bool is_mounted = true;
     int events_fd = open_events(daemon);
-    while (is_mounted && !may_end(daemon)) {
+    uint64_t woke_us = clock_boot_us();
+    bool has_replied = false; /* in the last turn, and no operation is left */
+    while (!may_end(daemon)) {
         int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
         if (daemon->is_ending) {
             timeout_ms = sooner_ms(timeout_ms, 100);
         }
-        int sources = wait_for_events(events_fd, timeout_ms);
+        int sources = has_replied && timeout_ms != 0 ? poll_for_events(daemon, events_fd) : 0;
+        sources = sources != 0 ? sources : wait_for_events(events_fd, timeout_ms);
         if (sources < 0) {
             syslog(LOG_ERR, "waiting failed error=%s", strerror(errno));
             return;
         }
+        uint64_t before_us = woke_us;
+        woke_us = clock_boot_us();
+        note_stop(&daemon->mount, woke_us - before_us, timeout_ms);
+        bool had_requests = (sources & SOURCE_KERNEL) || daemon->mount.ops != NULL;
         mount_keep_access(&daemon->mount);
-        if (sources & SOURCE_KERNEL) {
-            is_mounted = serve_kernel(daemon);
+        if ((sources & SOURCE_KERNEL) && !serve_kernel(daemon)) {
+            epoll_ctl(events_fd, EPOLL_CTL_DEL, fuse_session_fd(daemon->session), NULL);
+            notifier_note_unmount(daemon->mount.notifier);
+            begin_ending(daemon);
         }
         if (sources & SOURCE_NOTIFIER) {
             notifier_step(daemon->mount.notifier);
         }
-        cairn_step(cairn);
+        if ((sources & SOURCE_CLUSTER) || cairn_timeout_ms(cairn) == 0) {
+            cairn_step(cairn);
+        }
         mount_tick(&daemon->mount);
+        has_replied = had_requests && daemon->mount.ops == NULL;
         if (sources & SOURCE_SIGNAL) {
             take_signals(daemon);
         }
-    }
-    /* Unmounted by others: commits of closed files may still be under way. */
-    uint64_t end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
-    while (!is_mounted && mount_commit_all(&daemon->mount) && clock_now_us() < end_us) {
-        struct pollfd fd = { .fd = cairn_fd(cairn), .events = POLLIN };
-        poll(&fd, 1, sooner_ms(cairn_timeout_ms(cairn), 100));
-        cairn_step(cairn);
     }
 }
 

@@ -142,11 +142,20 @@ void op_fail(struct op *op, int error)
     if (error == EINTR && op->is_expired) {
         error = EIO;
     }
-    if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us) {
+    if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us &&
+        op->started_us >= op->mount->resumed_us) {
         note_in_vain(op);
     }
     fuse_reply_err(op->request, error);
     op_free(op);
+}
+
+bool op_failed(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    }
+    return error != 0;
 }
 
 void op_expect_retry(struct op *op, uint64_t turn)
@@ -189,6 +198,11 @@ uint64_t op_refused_us(const struct op *op, uint64_t turn)
         }
     }
     return last_us;
+}
+
+struct last_lookup *op_last_lookup(const struct op *op)
+{
+    return &op->mount->last_lookups[(unsigned)op->thread % LAST_LOOKUPS];
 }
 
 void op_end_retry(struct op *op)

@@ -77,6 +77,8 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish);
 void op_free(struct op *op);
 /* Replies with an errno, or with 0 for plain success, and ends the operation. */
 void op_fail(struct op *op, int error);
+/* Calls op_fail and returns true, unless `error` is 0. */
+bool op_failed(struct op *op, int error);
 
 /* Begins a wait. Then start the work, with op_wake as its callback and `op` as the argument.
  * `cancel` must make the work call back, at once or soon, normally with EINTR. */
@@ -103,6 +105,8 @@ bool op_is_retry(struct op *op, uint64_t turn);
 void op_end_retry(struct op *op);
 /* When the caller last got such an ESTALE, or 0. Its current path walk has begun since then. */
 uint64_t op_refused_us(const struct op *op, uint64_t turn);
+/* The slot for the caller's last lookup. It may hold that of another thread. */
+struct last_lookup *op_last_lookup(const struct op *op);
 
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);

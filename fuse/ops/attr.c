@@ -67,9 +67,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 static void setattr_done(struct op *op, int error)
 {
     struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
-    if (error != 0) {
-        op_fail(op, error);
-    } else {
+    if (!op_failed(op, error)) {
         reply_attr(op, inode, inode->has_meta ? &inode->meta : NULL);
     }
 }
@@ -106,8 +104,11 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
         set.mtime_us = to_set & FUSE_SET_ATTR_MTIME_NOW ? 0 : time_us(stat->st_mtim);
     }
     if (to_set & (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_ATIME_NOW)) {
-        inode->read_us = to_set & FUSE_SET_ATTR_ATIME_NOW ? clock_wall_us(mount_of(request))
-                                                          : time_us(stat->st_atim);
+        uint64_t now_us = clock_wall_us(mount_of(request));
+        inode->read_us = to_set & FUSE_SET_ATTR_ATIME_NOW ? now_us : time_us(stat->st_atim);
+        if (set.mask == 0) {
+            inode->changed_us = now_us; /* nothing is stored that would move the ctime */
+        }
     }
     if ((to_set & FUSE_SET_ATTR_SIZE) || file_is_open(inode)) {
         file_setattr(request, inode, &set, to_set & FUSE_SET_ATTR_SIZE ? &stat->st_size : NULL,

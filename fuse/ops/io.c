@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "fuse/file/description.h"
 #include "fuse/inode/meta.h"
+#include "fuse/sys/caller.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 
@@ -28,6 +29,7 @@ struct io {
     uint64_t offset;
     size_t size, done;
     uint8_t *bytes;
+    bool holds_appends; /* READ */
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store, is_page;
@@ -37,6 +39,9 @@ struct io {
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
+    if (self->holds_appends && --self->data->append_holds == 0) {
+        op_queue_wake(&self->data->progress);
+    }
     data_end_write(self->data, &self->write);
     data_close(self->data);
     free(self->bytes);
@@ -71,12 +76,32 @@ static bool meets_resize(const struct description *description, uint64_t end)
             (inode->resized_us != 0 && clock_now_us() < inode->resized_us + RESIZE_SETTLES_US));
 }
 
+/* Appended bytes move if another host's are stored before them, and tail -f would then repeat some
+ * and skip others. So a reader has them stored first. Further appends wait until it has read. */
+static bool meets_appends(const struct description *description, uint64_t end)
+{
+    const struct data *data = description->data;
+    return !description->can_write && data_rests_on_base(data) &&
+           data->changes.kind == DATA_APPENDED && end > data->base.size;
+}
+
 static void read_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     struct data *data = self->data;
     if (error == ESTALE && data->is_loaded) {
         error = 0; /* the file is gone, and its readers go on with what they have */
+    }
+    if (error == 0 && !data->is_loaded) {
+        op_data(op, data, DATA_LOAD, read_loaded); /* its changes were abandoned meanwhile */
+        return;
+    }
+    if (error == 0 && !self->holds_appends &&
+        meets_appends(self->description, self->offset + self->size)) {
+        self->holds_appends = true;
+        data->append_holds++;
+        op_data(op, data, DATA_COMMIT, read_loaded);
+        return;
     }
     if (error == 0 && meets_resize(self->description, self->offset + self->size)) {
         op_sleep(op, RESIZE_SETTLES_US, read_loaded);
@@ -121,9 +146,10 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         fuse_reply_err(request, EIO);
         return;
     }
-    bool must_ask = may_have_grown(description, (uint64_t)offset + size) || !data_is_ready(data);
-    if (!must_ask && data->buffer.content == NULL &&
-        !meets_resize(description, (uint64_t)offset + size)) {
+    uint64_t end = (uint64_t)offset + size;
+    bool must_ask = may_have_grown(description, end) || !data_is_ready(data);
+    if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
+        !meets_appends(description, end)) {
         reply_small(request, description, &data->buffer, (uint64_t)offset, size);
         return;
     }
@@ -139,14 +165,22 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 
 /* --- Write */
 
-/* A write by anybody but root clears the set-user-ID and set-group-ID bits. The kernel does that
- * only for writes through its pages. */
-static void drop_privileges(struct data *data)
+/* A change by anybody but root clears the set-user-ID bit. It clears the set-group-ID bit too, if
+ * the group may execute the file or the caller is not in the group. The kernel omits the last rule,
+ * and all of them for writes that bypass its pages. */
+static void drop_privileges(fuse_req_t request, struct data *data)
 {
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
     struct cairn_attributes now = data->meta.attributes;
     data_merge_attributes(&now, &data->changes.attributes);
-    uint32_t lost = S_ISUID | (now.mode & S_IXGRP ? S_ISGID : 0);
-    if ((now.mask & CAIRN_ATTR_MODE) && (now.mode & lost)) {
+    if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
+        return;
+    }
+    gid_t group = now.mask & CAIRN_ATTR_GID ? now.gid : data->mount->gid;
+    bool keeps_group =
+        !(now.mode & S_IXGRP) && (caller->gid == group || caller_has_group(caller->pid, group));
+    uint32_t lost = now.mode & (S_ISUID | (keeps_group ? 0 : S_ISGID));
+    if (lost != 0) {
         now = (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = now.mode & ~lost };
         data_set_attributes(data, &now);
     }
@@ -160,9 +194,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;
         description->is_closed = false;
-        if (description->is_direct && fuse_req_ctx(request)->uid != 0) {
-            drop_privileges(data);
-        }
+        drop_privileges(request, data);
     }
     return error;
 }
@@ -287,9 +319,12 @@ static void allocate(struct op *op, int error)
     }
     if (error == EAGAIN) {
         op_data_progress(op, data, allocate);
-    } else {
-        op_fail(op, error);
+        return;
     }
+    if (error == 0) {
+        drop_privileges(op->request, data);
+    }
+    op_fail(op, error);
 }
 
 void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
