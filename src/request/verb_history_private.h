@@ -148,7 +148,10 @@ struct history_trimmer {
     uint64_t date_us;  /* the earliest that the date could be at the last tick; 0: unknown */
     int64_t offset_us; /* of that date from the monotonic clock; 0: not known yet */
     uint64_t jump_us, jumped_us; /* the sum of its forward jumps, and when the last one was seen */
-    bool is_freeing;             /* trims for space until the rules have only goal_bytes */
+    uint64_t log_offset_us, log_jumped_us; /* likewise for the log's time */
+    bool is_needed;                        /* a replica here has had a policy */
+    uint32_t sampled;                      /* the group that was last asked for one */
+    bool is_freeing; /* trims for space until the rules have only goal_bytes */
     uint64_t goal_bytes;
     uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
     struct survey survey;       /* of GROWN */

@@ -105,6 +105,12 @@ static void watch_date(struct history_admin *admin, const struct history_view *v
     struct history_trimmer *trimmer = &admin->trimmer;
     const struct request_host *host = &admin->requests->host;
     uint64_t now_us = env_now_us(host->env);
+    uint64_t log_offset_us = hlc_to_us(request_time(host)) - now_us;
+    if (trimmer->log_offset_us != 0 &&
+        (int64_t)(log_offset_us - trimmer->log_offset_us) > JUMP_US) {
+        trimmer->log_jumped_us = now_us;
+    }
+    trimmer->log_offset_us = log_offset_us;
     if (view->earliest_us == 0) {
         trimmer->date_us = 0;
         return;
@@ -142,8 +148,12 @@ static uint64_t age_horizon(const struct history_admin *admin, uint64_t keep_us,
         return hlc_from_us(limit_us);
     }
     /* The log's time may have been ahead. Such changes go about a second at a time, when both their
-     * date and the log's time say that they are old. */
-    bool is_old = wall_us + SECOND_US <= limit_us &&
+     * date and the log's time say that they are old. A date in the future is from a wrong clock.
+     * The log's time then decides alone, unless it has jumped within the retention time. */
+    bool is_steady = trimmer->log_jumped_us == 0 ||
+                     env_now_us(host->env) - trimmer->log_jumped_us >= keep_us + JUMP_US;
+    bool is_misdated = wall_us > trimmer->date_us + JUMP_US;
+    bool is_old = (wall_us + SECOND_US <= limit_us || (is_misdated && is_steady)) &&
                   hlc_to_us(oldest) + keep_us + SECOND_US <= hlc_to_us(request_time(host));
     return is_old ? oldest + hlc_from_us(SECOND_US / 2) : 0;
 }
@@ -420,10 +430,26 @@ void history_trim_init(struct history_admin *admin)
     admin->trimmer.timer.fire = run_round;
 }
 
+/* All partitions get the same policy, so a cluster without history pays for one look per tick. */
+static bool is_needed(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    const struct groups *groups = admin->requests->host.groups;
+    for (size_t i = 0; !trimmer->is_needed && i < groups->count; i++) {
+        trimmer->sampled = (uint32_t)((trimmer->sampled + 1) % groups->count);
+        struct replica *replica = trimmer->sampled ? groups->replicas[trimmer->sampled] : NULL;
+        if (replica) {
+            trimmer->is_needed = store_history_generation(replica_store(replica)) != 0;
+            break;
+        }
+    }
+    return trimmer->is_needed || admin->sizer.is_due;
+}
+
 void history_trim(struct history_admin *admin, const struct history_view *view)
 {
     watch_date(admin, view);
-    if (admin->requests->refusal != 0) {
+    if (admin->requests->refusal != 0 || !is_needed(admin)) {
         return;
     }
     look_at_space(admin, view);
