@@ -7,6 +7,8 @@
 #include "store/store_history_private.h"
 
 #include "base/check.h"
+#include "base/date.h"
+#include "base/hlc.h"
 
 /* --- Completeness */
 
@@ -52,9 +54,30 @@ bool store_history_covers_key(const struct store_replica *replica, struct span k
     return is_key(key) && store_history_covers(replica, key, key_end(key, room), time);
 }
 
-static int refuse_uncovered(struct err *err)
+/* `since` is that of the keys. The text names no prefix, because the user may not be allowed to see
+ * it. */
+static int refuse_uncovered(const struct store_replica *replica, uint64_t since, uint64_t time,
+                            struct err *err)
 {
-    return err_set(err, ERR_NO_HISTORY, "%s", err_info(ERR_NO_HISTORY)->text);
+    const struct history_table *table = replica->history;
+    const struct history_hold_state *named = NULL;
+    for (size_t i = 0; table && i < table->hold_count; i++) {
+        named = table->holds[i].state.hold.time == time ? &table->holds[i].state : named;
+    }
+    if ((named && !named->is_complete) || since <= time) {
+        return err_set(err, ERR_NO_HISTORY, "a recovery may have lost changes at that time");
+    }
+    if (named) {
+        return err_set(err, ERR_NO_HISTORY, "the snapshot does not cover all of these keys");
+    }
+    if (since == UINT64_MAX) {
+        return err_set(err, ERR_NO_HISTORY,
+                       "no rule covers all of these keys (turn history on with: cairn history "
+                       "keep PREFIX --for 30d)");
+    }
+    char date[DATE_TEXT_BYTES];
+    return err_set(err, ERR_NO_HISTORY, "the history of these keys begins at %s or later",
+                   date_format(hlc_to_us(since) + 999999, date));
 }
 
 /* --- One version */
@@ -77,7 +100,7 @@ static int get_verified(const struct lookup *lookup, const struct history_positi
 {
     int rc = history_journal_get(lookup->seeker, history_position_span(position), out, err);
     if (rc == 0 && !span_equal(out->entry.change.key, lookup->key)) {
-        return refuse_uncovered(err); /* two long keys have the same hash */
+        return err_set(err, ERR_NO_HISTORY, "another long key has the same hash");
     }
     if (rc != 0 || !lookup->wants_value) {
         return rc;
@@ -175,7 +198,7 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
         return rc;
     }
     if (!store_history_covers_key(replica, key, time)) {
-        return refuse_uncovered(err);
+        return refuse_uncovered(replica, store_history_key_since(replica, key), time, err);
     }
     struct state_seeker seeker;
     struct lookup lookup = { &seeker, key, time, wants_value, rc == 0 ? &present : NULL };
@@ -247,7 +270,7 @@ int store_history_cursor(struct store_replica *replica, uint64_t time, struct sp
                          struct span to, bool reverse, struct store_cursor **out, struct err *err)
 {
     if (!store_history_covers(replica, from, to, time)) {
-        return refuse_uncovered(err);
+        return refuse_uncovered(replica, store_history_since(replica, from, to), time, err);
     }
     struct span end = reverse ? from : to;
     struct past_cursor *past =
