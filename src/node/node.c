@@ -518,7 +518,7 @@ static void tend_history(struct node *node)
 {
     struct counters refusals;
     struct clock_date date = node_date(node);
-    const struct store_stats *store = store_stats(node->store);
+    const struct store_stats *store = store_counters(node->store);
     node_count_refusals(node, &refusals);
     struct history_view view = {
         .earliest_us = date.earliest_us,

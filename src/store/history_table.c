@@ -496,19 +496,32 @@ uint64_t history_table_digest(const struct history_table *table)
 
 /* --- Which scopes apply */
 
+/* Every write comes here, and most differ from a prefix after a few bytes, so it compares them
+ * without a call. */
 static const struct history_scope *innermost(const struct history_table *table, struct span key)
 {
-    size_t low = 0, high = table->scope_count;
+    const struct history_scope *found = NULL; /* the last scope that is not above the key */
+    size_t low = 0, high = table->scope_count, shared = 0;
     while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (span_compare(table->scopes[middle].prefix, key) <= 0) {
+        size_t middle = low + (high - low) / 2, at = 0;
+        struct span prefix = table->scopes[middle].prefix;
+        size_t size = prefix.size < key.size ? prefix.size : key.size;
+        while (at < size && prefix.data[at] == key.data[at]) {
+            at++;
+        }
+        if (at < size ? prefix.data[at] < key.data[at] : prefix.size <= key.size) {
+            found = &table->scopes[middle];
+            shared = at;
             low = middle + 1;
         } else {
             high = middle;
         }
     }
     /* A prefix of the key also begins every string between itself and the key. */
-    return low == 0 ? NULL : enclosing(&table->scopes[low - 1], key);
+    while (found && found->prefix.size > shared) {
+        found = found->parent;
+    }
+    return found;
 }
 
 /* Returns the directory of linked inodes or of extended attributes if the key is in it, or else an

@@ -567,16 +567,6 @@ static bool plan_write(struct store_replica *replica, uint64_t index,
     return plan_value(replica->store, place, is_put ? command->value : present->value, &out->entry);
 }
 
-static bool begin_history(struct store_replica *replica, const struct present *present,
-                          struct store_planned *planned)
-{
-    struct record old = { .version = present->version,
-                          .time = present->time,
-                          .attributes = present->attributes,
-                          .value = present->value };
-    return store_history_begin(replica, planned, &old);
-}
-
 int store_plan(struct store_replica *replica, uint64_t index, const struct command *command,
                bool is_write, struct store_planned *out, struct err *err)
 {
@@ -584,13 +574,20 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     struct present present;
     *out = (struct store_planned){ .command = *command };
     replica->active = replica->active ? replica->active : overlay_new(replica->store->active);
-    if (!replica->active) {
+    if (!replica->active || (replica->history && is_write && !store_history_begin(replica, out))) {
         return refuse_starved(err);
     }
-    bool is_kept = replica->history && is_write && store_history_keeps(replica, command->key);
-    int rc = find_present(replica, command, is_kept, &place, &present, err);
+    int rc = find_present(replica, command, out->history != NULL, &place, &present, err);
     if (rc != 0) {
+        store_plan_fini(out);
+        *out = (struct store_planned){ 0 };
         return rc;
+    }
+    if (out->history) {
+        store_history_set_old(out->history, &(struct record){ .version = present.version,
+                                                              .time = present.time,
+                                                              .attributes = present.attributes,
+                                                              .value = present.value });
     }
     out->exists = present.exists;
     out->version = present.version;
@@ -604,8 +601,7 @@ int store_plan(struct store_replica *replica, uint64_t index, const struct comma
     out->status = out->status == 0 ? store_expiry_judge(replica, command) : out->status;
     bool is_planned = out->status != 0 || !is_write ||
                       (plan_write(replica, index, &place, &present, out) &&
-                       store_expiry_plan(replica, index, out) &&
-                       (!is_kept || begin_history(replica, &present, out)));
+                       store_expiry_plan(replica, index, out));
     if (!is_planned) {
         store_plan_fini(out);
         *out = (struct store_planned){ 0 };
@@ -1108,6 +1104,11 @@ const struct store_stats *store_stats(struct store *store)
         store->stats.sessions += replica->sessions->count;
     }
     store->stats.overlay_bytes = overlay_bytes(store);
+    return &store->stats;
+}
+
+const struct store_stats *store_counters(const struct store *store)
+{
     return &store->stats;
 }
 

@@ -392,5 +392,7 @@ struct store_stats {
     struct latency flush_times;
 };
 const struct store_stats *store_stats(struct store *store);
+/* The same without any work; keys, sessions and overlay_bytes are those of the last store_stats. */
+const struct store_stats *store_counters(const struct store *store);
 
 #endif

@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "store/history_entry.h"
 
 enum {
     /* Entries of a dropped generation that are freed in one go: some 0.3 ms. */
@@ -131,6 +132,21 @@ static int write_overlay(struct flush *flush, MDB_txn *txn, struct flush_item *i
     return rc;
 }
 
+/* What history adds to flush->dirtied: its values lie side by side in the journal, and each of its
+ * other keys may be on a page of its own. */
+static uint64_t history_dirties(const struct flush *flush, const struct overlay *state)
+{
+    static const uint8_t first = STORE_STATE_BULK;
+    uint64_t bytes = 0;
+    for (const struct overlay_node *node = overlay_at_or_after(state, span_of(&first, 1));
+         node && overlay_key(node).data[0] != STORE_STATE_CHUNK; node = overlay_next(node)) {
+        struct span key = overlay_key(node);
+        bytes += key.data[0] == HISTORY_JOURNAL ? key.size + overlay_entry(node)->value.size
+                                                : flush->page_bytes;
+    }
+    return bytes;
+}
+
 static int write_sessions(MDB_txn *txn, MDB_dbi sessions, const struct flush_item *item)
 {
     uint8_t packed[SESSION_KEY_BYTES];
@@ -161,6 +177,7 @@ static int write_item(struct flush *flush, MDB_txn *txn, struct flush_item *item
     }
     item->meta.keys = stat.ms_entries;
     item->meta.bytes = store_stat_bytes(&stat);
+    flush->dirtied += history_dirties(flush, item->state);
     rc = write_sessions(txn, flush->sessions, item);
     rc = rc == 0 ? store_state_write(txn, flush->state, &item->name, item->state) : rc;
     return rc != 0 ? rc

@@ -2,7 +2,7 @@
  * other files and the invariants.
  *
  * A change of a kept key always takes the planned path of store.c. store_plan saves the old record
- * with store_history_begin. store_history_plan then decides whether anything needs the change, and
+ * with store_history_set_old. store_history_plan then decides whether anything needs the change, and
  * builds its entry; that may fail and changes nothing. store_history_install cannot fail.
  *
  * The table (history_table.h) changes with every recorded change, so it is not written to the state
@@ -132,6 +132,7 @@ static int set_table(struct store_replica *replica, struct history_table *table,
         /* The entry counts from now on, and the next freeze gives it its value. */
         store_state_add_empty(replica, span_of(table_key, sizeof table_key));
         replica->states.has_history = true;
+        store_raise_level(replica->store, LEVEL_STATE); /* older meta records cannot say so */
     }
     mem_free(replica->history);
     replica->history = table;
@@ -278,20 +279,27 @@ static struct span find_other_key(const struct renames *renames, struct span key
 
 /* --- Recording */
 
-bool store_history_begin(struct store_replica *replica, struct store_planned *planned,
-                         const struct record *old)
+bool store_history_begin(struct store_replica *replica, struct store_planned *planned)
 {
+    struct history_cover cover = history_table_cover(replica->history, planned->command.key);
+    if (!cover.first) {
+        return true;
+    }
     struct history_planned *history = mem_try_alloc(history_gate(replica), sizeof *history);
     if (!history) {
         return false;
     }
     memset(history, 0, offsetof(struct history_planned, position));
-    history->cover = history_table_cover(replica->history, planned->command.key);
+    history->cover = cover;
+    planned->history = history;
+    return true;
+}
+
+void store_history_set_old(struct history_planned *history, const struct record *old)
+{
     if (old->version != 0 && !history_is_lock(&old->attributes, old->value)) {
         history->old = *old;
     }
-    planned->history = history;
-    return true;
 }
 
 void store_history_fini(struct history_planned *history)

@@ -522,10 +522,10 @@ int store_cursor_next_present(struct store_cursor *cursor, struct span *key, str
 
 /* --- store_history.c, store_history_read.c */
 
-/* Saves the record of a kept key before its planned write; version 0: absent. Returns false if out
- * of memory. */
-bool store_history_begin(struct store_replica *replica, struct store_planned *planned,
-                         const struct record *old);
+/* Sets planned->history if the key is kept. Returns false if out of memory. */
+bool store_history_begin(struct store_replica *replica, struct store_planned *planned);
+/* Saves the key's record before the write; version 0: absent. */
+void store_history_set_old(struct history_planned *history, const struct record *old);
 /* The part of store_plan_effects for history. */
 int store_history_plan(struct store_replica *replica, const struct store_commit *commit,
                        struct store_planned *planned, size_t count, struct err *err);
