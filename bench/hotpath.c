@@ -91,6 +91,9 @@ struct cluster {
     uint32_t begun, ended;
     struct core_scan *scan;
     uint64_t scanned;
+    struct schedule_event rule_event;
+    const char *rule_prefix;
+    bool has_rule;
     int collect;
     uint8_t value[VALUE_BYTES_MAX];
 };
@@ -464,7 +467,54 @@ static void run_all(struct cluster *cluster)
     run_phase(cluster,
               &(struct phase){ "put-10k", CAIRN_PUT, 0, 200, 1, VALUE_BYTES_MAX, -1, ALL });
     dump("put-10k", 200);
-    CALLGRIND_STOP_INSTRUMENTATION;
+}
+
+/* --- History */
+
+static void on_rule(void *arg, int status, struct cairn_history_report *report)
+{
+    if (status != 0) {
+        fail(err_info(status)->name);
+    }
+    free(report);
+    ((struct cluster *)arg)->has_rule = true;
+}
+
+static bool has_rule(struct cluster *cluster)
+{
+    return cluster->has_rule;
+}
+
+static void submit_rule(struct schedule_event *event)
+{
+    struct cluster *cluster = container_of(event, struct cluster, rule_event);
+    struct caller *caller = &cluster->clients[0].caller;
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_KEEP,
+                                             .prefix = cluster->rule_prefix,
+                                             .prefix_size = strlen(cluster->rule_prefix),
+                                             .keep_us = 3600ULL * SECOND_US };
+    int status =
+        core_history_submit(caller->core, &request, on_rule, cluster, caller_now_us(caller), NULL);
+    CHECK(status == 0);
+    caller_wake(caller);
+}
+
+/* Adds a rule, and counts puts and their flush. */
+static void run_with_rule(struct cluster *cluster, const char *prefix, const char *put,
+                          const char *flush)
+{
+    cluster->has_rule = false;
+    cluster->rule_prefix = prefix;
+    cluster->rule_event =
+        (struct schedule_event){ .run = submit_rule, .owner = cluster->clients[0].caller.env };
+    schedule_add(&cluster->schedule, &cluster->rule_event, cluster->schedule.now_us);
+    if (!run_until(cluster, PHASE_MAX_US, has_rule)) {
+        fail("a rule was not created");
+    }
+    run_until(cluster, 3 * SECOND_US, NULL); /* all is flushed */
+    run_phase(cluster, &(struct phase){ put, CAIRN_PUT, 0, 2000, PIPELINE_MAX, 256, -1, ALL });
+    dump(put, 2000);
+    run_nodes(cluster, flush, 3 * SECOND_US, 2000);
 }
 
 /* Less of each than of what is counted, so that puts and gets keep their weight. */
@@ -503,7 +553,11 @@ int main(int argc, char **argv)
     run_all(cluster);
     if (trains) {
         run_more(cluster);
+    } else {
+        run_with_rule(cluster, "backup/", "put-unkept", "flush-unkept");
+        run_with_rule(cluster, "bench/", "put-kept", "flush-kept");
     }
+    CALLGRIND_STOP_INSTRUMENTATION;
     fini_cluster(cluster);
     mem_free(cluster);
     return 0;
