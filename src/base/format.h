@@ -13,6 +13,10 @@
  *    Builds older than this rule mistook single records of a new kind for damage and removed them
  *    during repair.
  *
+ * History (LEVEL_0_2) adds kinds of state and a longer meta record without a new number. Both are
+ * written only once a cluster of that level has a rule or a snapshot, and older builds stop at the
+ * level in the node's topology (docs/internals/history-store.md).
+ *
  * Because of rule 3, a checksum must be found without knowing the format:
  *   log segment, vote                      it covers the whole sector or half sector
  *   log record header                      it covers the header's 40 bytes
