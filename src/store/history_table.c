@@ -314,12 +314,12 @@ static bool change_holds(struct builder *builder, const struct history_table *ol
 int history_table_change(const struct history_table *old, struct span value, uint64_t time,
                          struct mem_gate *gate, struct history_table **out)
 {
-    static struct table_rule no_rule;
-    static struct table_hold no_hold;
-    static const struct history_table none = { .rules = &no_rule,
-                                               .holds = &no_hold,
-                                               .sweep.next_after = UINT64_MAX };
-    old = old ? old : &none;
+    if (!old) {
+        struct history_table *none = history_table_new(gate);
+        int rc = none ? history_table_change(none, value, time, gate, out) : ERR_NO_MEMORY;
+        mem_free(none);
+        return rc;
+    }
     struct reader reader = reader_of(value);
     reader_u8(&reader);
     uint64_t generation = reader_u64(&reader);
