@@ -11,6 +11,7 @@
 #include <stddef.h>
 
 #include "base/hlc.h"
+#include "store/store_history.h"
 
 enum { PROPOSE_ENTRIES_MAX = 1024 }; /* per turn; the rest waits for the next */
 enum { DATE_SLACK_US = 50 * 1000 };  /* see ttl_start_us; well below EXPIRY_MARGIN_US */
@@ -91,6 +92,9 @@ static int admit(struct replica *replica, const struct replica_write *write)
     }
     int status = replica_cannot_serve(replica) ? ERR_CORRUPT
                                                : log_budget_admit(replica->host->budget, essential);
+    if (status == 0 && write->payload->data[0] == COMMAND_DELETE) {
+        status = store_history_admit_delete(replica->store, write->payload);
+    }
     return status != 0 ? status
            : essential ? admit_essential(replica, bytes)
                        : admit_ordinary(replica, bytes);

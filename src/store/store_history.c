@@ -78,6 +78,17 @@ bool store_history_has_garbage(const struct store_replica *replica)
     return replica->history && replica->history->sweep.at.size > 0;
 }
 
+int store_history_admit_delete(const struct store_replica *replica, const struct blob *command)
+{
+    const struct store *store = replica->store;
+    struct session_id session;
+    struct span key;
+    return store->stats.used_bytes > store->config.map_bytes &&
+                   command_peek(command, &session, &key) && store_history_keeps(replica, key)
+               ? ERR_STORE_FULL
+               : 0;
+}
+
 uint64_t store_history_digest(const struct store_replica *replica)
 {
     return replica->history ? history_table_digest(replica->history) : 0;
@@ -164,6 +175,7 @@ static int apply_gap(struct store_replica *replica, uint64_t after, uint64_t tim
             return rc;
         }
     }
+    CHECK(replica->history != NULL);
     history_table_add_gap(replica->history, after != 0 ? after : replica->time, time);
     replica->history->is_dirty = true;
     return 0;

@@ -54,6 +54,10 @@ uint64_t store_history_bytes(const struct store_replica *replica);
 
 /* --- What the primary should propose */
 
+/* Deletes are admitted to a full store, but that of a kept key adds to it. Returns ERR_STORE_FULL
+ * for such a packed delete once only the spare space is left, which flushes need. Otherwise 0. */
+int store_history_admit_delete(const struct store_replica *replica, const struct blob *command);
+
 /* Sets *time to the least `time` for which a HISTORY_TRIM of this rule makes progress, or to
  * UINT64_MAX if there is nothing to trim. *wall_us is the date of that change. */
 int store_history_oldest(struct store_replica *replica, size_t rule_index, uint64_t *time,

@@ -412,6 +412,31 @@ static void deletes_wait_for_a_flush_before_they_exhaust_memory(void **state)
     assert_int_equal(waits, 2);
 }
 
+static void deletes_of_kept_keys_leave_the_spare_space_to_flushes(void **state)
+{
+    struct fixture *fixture = *state;
+    static uint8_t value[2 << 20];
+    fixture->config.spare_bytes = fixture->config.map_bytes;
+    fixture->config.map_bytes = 1 << 20;
+    fixture_reopen(fixture);
+    keep(fixture, "kept/");
+    struct command command = { .type = COMMAND_DELETE,
+                               .number = 1,
+                               .key = span_of_string("kept/k") };
+    struct blob *kept = command_pack(&command);
+    command.key = span_of_string("other");
+    struct blob *other = command_pack(&command);
+    assert_int_equal(store_history_admit_delete(fixture->replica, kept), 0);
+    fixture_apply(fixture, (struct command){ .type = COMMAND_PUT,
+                                             .key = command.key,
+                                             .value = span_of(value, sizeof value) });
+    fixture_flush(fixture);
+    assert_int_equal(store_history_admit_delete(fixture->replica, kept), ERR_STORE_FULL);
+    assert_int_equal(store_history_admit_delete(fixture->replica, other), 0);
+    blob_unref(kept);
+    blob_unref(other);
+}
+
 static bool describe(void *ctx, const struct history_change *change)
 {
     buf_printf(ctx, "%d %.*s %.*s;", change->kind, (int)change->key.size,
@@ -566,6 +591,7 @@ int main(void)
         TEST(a_start_skips_history_and_a_scrub_reads_it),
         TEST(a_damaged_record_does_not_become_history),
         TEST(deletes_wait_for_a_flush_before_they_exhaust_memory),
+        TEST(deletes_of_kept_keys_leave_the_spare_space_to_flushes),
         TEST(the_journal_names_the_other_key_of_a_rename),
         TEST(a_value_that_moved_away_is_adopted_and_freed_later),
         TEST(only_values_that_arrived_by_a_move_are_offered_elsewhere),
