@@ -513,7 +513,8 @@ static void expire_keys(struct node *node)
     }
 }
 
-/* History counts as too large shortly before the store is full, so that writes need not fail. */
+/* History counts as too large shortly before the disk or the store is full, so that writes need not
+ * fail. It also does after a burst of writes was refused, although a single one would fit again. */
 static void tend_history(struct node *node)
 {
     struct counters refusals;
@@ -524,10 +525,12 @@ static void tend_history(struct node *node)
         .earliest_us = date.earliest_us,
         .latest_us = date.latest_us,
         .has_witnesses = node->groups.topology->partitions[1].replica_count > 1,
-        .is_full = refusals.store_full || refusals.disk_full ||
+        .is_full = node->has_lacked_room || refusals.store_full || refusals.disk_full ||
+                   disk_reserve_refuses(node->reserve, LIMIT_ENTRY_BYTES) ||
                    store->used_bytes > store->quota_bytes - store->quota_bytes / 20,
         .flushes = store->flushes,
     };
+    node->has_lacked_room = false;
     if (requests_tend_history(&node->requests, &view)) {
         node_wake(node); /* the end of the turn releases what was read */
     }

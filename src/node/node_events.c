@@ -114,6 +114,7 @@ static bool on_unfit_asked(void *ctx, uint64_t node_id)
 static void on_no_room(void *ctx, size_t bytes)
 {
     struct node *node = ctx;
+    node->has_lacked_room = true;
     if (slow_disk_note_refusal(&node->disks, env_now_us(node->env), bytes)) {
         node_tell_room(node);
     }

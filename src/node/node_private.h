@@ -133,6 +133,7 @@ struct node {
     uint64_t clock_told_ms; /* the others were told what the wall clock shows */
     uint64_t probed_us; /* see look_at_disks */
     bool is_refusing; /* ordinary writes, for the log's sake */
+    bool has_lacked_room; /* a write was refused as too large for disk or store; see tend_history */
     bool is_tight; /* see replica.h */
 
     struct cache_leases cache_leases; /* to those who keep what they read here */

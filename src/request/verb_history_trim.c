@@ -202,7 +202,6 @@ static void look_at_space(struct history_admin *admin, const struct history_view
     const struct request_host *host = &admin->requests->host;
     uint64_t now_us = env_now_us(host->env);
     if (trimmer->is_freeing) {
-        trimmer->is_freeing = view->is_full;
         trimmer->flushes = view->flushes;
         trimmer->freed_us = now_us;
         return;
