@@ -1,7 +1,6 @@
 #!/usr/bin/perl
 # Shows the administration of history on a healthy cluster: rules, named snapshots, the forms of a
-# point in the past, purges, limits and rights. With four nodes, one of them has no replica of the
-# catalog.
+# point in the past, purges, limits and rights.
 use strict;
 use warnings;
 use Test::More;
@@ -10,7 +9,7 @@ use Cairn::Cluster qw(bin wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total drive iso_date);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
-my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16' ]);
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
 
 sub at { my ($point, $key, @more) = @_; return must($cluster, @more, 'get', '--at', $point, $key) }
 sub names { return join ' ', map { $_->{name} } @{ json_of($cluster, @_, 'snapshot', 'list') } }
@@ -59,6 +58,16 @@ subtest 'named snapshots and purges' => sub {
     must($cluster, 'snapshot', 'remove', "via$_") for $cluster->nodes;
     is_deeply(json_of($cluster, 'history', 'purge', 's/k')->{snapshots}, [], 'after its removal none does');
     is(names(), '', 'all are removed');
+
+    must($cluster, 'put', 's/file', 'harmless');
+    drive($cluster, 'link', 's/file', 's/link');
+    must($cluster, 'put', 's/link', 'secret 3');
+    $date = iso_date(time);
+    must($cluster, 'put', 's/link', 'harmless');
+    must($cluster, 'del', 's/link');
+    is(at($date, 's/file'), 'secret 3', 'a value was written through a hard link');
+    must($cluster, 'history', 'purge', 's/link');
+    like(fails($cluster, 'get', '--at', $date, 's/file'), qr/ERR_PURGED/, 'a purge follows the link, although it is deleted');
 };
 
 subtest 'concurrent creations' => sub {

@@ -55,7 +55,8 @@ subtest 'a move, a repair and a restart' => sub {
     $cluster->join_node(4);
     $cluster->wait_back($_) for 2 .. 4;
     wait_until('n2 to be repaired', sub { counter($cluster, 2, 'history_bytes') == counter($cluster, 3, 'history_bytes') });
-    is(count_at('first', 'old'), 200, 'and is whole after a restart');
+    cmp_ok(counter($cluster, 2, 'images_received'), '>', 0, 'n2 was repaired from replica snapshots');
+    is(count_at('first', 'old'), 200, 'the snapshot is whole after the restart');
 };
 
 subtest 'recovery from one node' => sub {
@@ -81,5 +82,29 @@ subtest 'recovery from one node' => sub {
     must($cluster, 'snapshot', 'create', 'fourth', 'd/');
     fill('last');
     is(count_at('fourth', 'newer'), 200, 'new snapshots work');
+};
+
+subtest 'recovery without the catalog and some partitions' => sub {
+    $cluster->destroy;
+    $cluster = Cairn::Cluster->new(nodes => 6, args => [ '--partitions', '16', '--replicas', '1' ]);
+    fill('old');
+    must($cluster, 'history', 'keep', 'd/', '--for', '1h');
+    must($cluster, 'snapshot', 'create', 'named', 'd/');
+    fill('new');
+    my ($control) = grep { !$_->{group} } @{ json_of($cluster, 'partition', 'list') };
+    my %has_catalog = map { $_->{node} => 1 } @{ $control->{replicas} };
+    my ($n) = grep { !$has_catalog{"n$_"} } $cluster->nodes;
+    my ($key) = grep { $cluster->primary_of($_) == $n } map {"d/$_"} 1 .. 40;
+    $cluster->stop($_) for $cluster->nodes;
+    my ($exit, $out, $err) = run_command([ bin('cairnd'), 'recover', $cluster->folder($n), '--accept-loss' ]);
+    is($exit, 0, "n$n is recovered") or diag $out, $err;
+    $cluster->start($n);
+    $cluster->wait_ready;
+    my $snapshot = wait_until('the catalog', sub { (snapshots())[0] });
+    like($snapshot->{name}, qr/^recovered-/, 'the snapshot has a new name');
+    ok($snapshot->{incomplete}, 'and is marked as incomplete');
+    is(must($cluster, 'get', '--at', $snapshot->{name}, $key), 'old', 'its surviving part can be read');
+    like(fails($cluster, 'scan', 'd/', '--at', $snapshot->{name}), qr/ERR_NO_HISTORY/, 'but it never looks whole');
+    is(json_of($cluster, 'history', 'list')->[0]{prefix}, 'd/', 'the rule is back');
 };
 done_testing;

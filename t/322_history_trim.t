@@ -1,12 +1,12 @@
 #!/usr/bin/perl
-# Shows that history is trimmed by age, by size and on a full store, that named snapshots never are,
-# that a cluster with nothing to trim proposes nothing, and that a wrong clock trims nothing.
+# Shows that history is trimmed by age and by size, that named snapshots never are, that a
+# cluster with nothing to trim proposes nothing, and that a wrong clock trims nothing.
 use strict;
 use warnings;
 use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
-use Cairn::HistoryAdmin qw(must fails json_of counter total iso_date);
+use Cairn::HistoryAdmin qw(must fails json_of total iso_date);
 
 sub rule { my ($cluster, $prefix) = @_; return (grep { $_->{prefix} eq $prefix } @{ json_of($cluster, 'history', 'list') })[0] }
 sub lines { my ($prefix, $count, $value) = @_; return { input => join '', map { "$prefix$_\t$value\n" } 1 .. $count } }
@@ -64,10 +64,14 @@ subtest 'the only clock jumps' => sub {
     let_trim($cluster);
     is(must($cluster, 'get', '--at', $date, 'k'), 'before', 'a jump by a day trims nothing');
     my $during = iso_date(time);
+    must($cluster, 'history', 'keep', 'future', '--for', '1h');
+    must($cluster, 'put', 'future', 'x');
     $cluster->clock_offset(1, 0);
     wait_until('the skew to be seen', sub { fails($cluster, 'get', '--at', $during, 'k') });
     like(fails($cluster, 'get', '--at', $during, 'k'), qr/a wrong clock .* use an earlier date, a named snapshot/,
         'dates since the jump are refused');
+    must($cluster, 'history', 'keep', 'future', '--for', '1ms');
+    ok(wait_until('trimming', sub { rule($cluster, 'future')->{bytes} == 0 }), 'a change that is dated tomorrow ages too');
     must($cluster, 'snapshot', 'create', 'skewed');
     must($cluster, 'put', 'k', 'after');
     $cluster->stop(1);
@@ -76,28 +80,5 @@ subtest 'the only clock jumps' => sub {
     like(fails($cluster, 'get', '--at', $during, 'k'), qr/a wrong clock/, 'also after a restart');
     is(must($cluster, 'get', '--at', 'skewed', 'k'), 'during', 'snapshots still work');
     is(must($cluster, 'get', '--at', 'now', 'k'), 'after', 'and so does now');
-};
-
-subtest 'a full store' => sub {
-    my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--partitions', '16', '--map-bytes', '32MiB',
-        '--flush-bytes', '2MiB', '--overlay-bytes', '8MiB', '--log-bytes', '16MiB', '--flush-idle-ms', '100' ]);
-    my $put = sub { my $input = lines(@_); wait_until('room', sub { !fails($cluster, 'mput', $input) }) };
-    must($cluster, 'history', 'keep', 'f/', '--for', '1h');
-    $put->('f/', 30, 'a' x 100_000);
-    must($cluster, 'snapshot', 'create', 'kept', 'f/');
-    $put->('f/', 30, $_ x 100_000) for 'b' .. 'p';
-    cmp_ok(counter($cluster, 1, 'history_trims_for_space'), '>', 0, 'writing more than fits trims history');
-    like($cluster->log_text(1), qr/event=history_trimmed_for_space/, 'the log says so');
-    cmp_ok(rule($cluster, 'f/')->{bytes}, '>', 3 << 20, 'but not all of it');
-    is(must($cluster, 'get', '--at', 'kept', 'f/1'), 'a' x 100_000, 'and no snapshot');
-
-    must($cluster, 'history', 'stop', 'f/');
-    my $count = 0;
-    wait_until('the store to be full', sub { fails($cluster, 'mput', lines('g/' . $count++ . '/', 30, 'x' x 100_000)) =~ /ERR_STORE_FULL/
-        && counter($cluster, 1, 'history_bytes') < 4 << 20 });
-    is(fails($cluster, 'snapshot', 'create', 'full', 'g/'), '', 'a full store can take a snapshot');
-    is(fails($cluster, 'del', '--prefix', 'g/'), '', 'and deletes');
-    is(fails($cluster, 'snapshot', 'remove', 'full'), '', 'and the removal of the snapshot');
-    ok($put->('f/', 30, 'z' x 100_000), 'which makes room');
 };
 done_testing;

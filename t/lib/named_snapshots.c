@@ -7,6 +7,8 @@
  *       it continues until SIGTERM.
  *   named_snapshots ENDPOINTS many NAME COUNT DISTINCT
  *       Submits COUNT creations with DISTINCT different names, many at a time, and counts the results.
+ *   named_snapshots ENDPOINTS link KEY NAME
+ *       Makes NAME a hard link to KEY.
  *
  * It prints one line of NAME=NUMBER pairs. */
 #include <signal.h>
@@ -193,6 +195,28 @@ static int run_many(const char *endpoints, const char *stem, size_t count, size_
     return 0;
 }
 
+static void linked(void *arg, struct cairn_result *result)
+{
+    need(NULL, result->status, "link");
+    *(uint64_t *)arg = result->meta.size;
+}
+
+static int run_link(const char *endpoints, const char *key, const char *name)
+{
+    struct cairn *cairn = connect_to(endpoints);
+    struct cairn_linking linking = {
+        .key = key, .key_size = strlen(key), .name = name, .name_size = strlen(name)
+    };
+    uint64_t count = 0;
+    need(cairn, cairn_submit_link(cairn, &linking, linked, &count), "link");
+    while (count == 0) {
+        cairn_run(cairn, 100 * 1000);
+    }
+    printf("links=%lu\n", count);
+    cairn_close(cairn);
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -202,10 +226,13 @@ int main(int argc, char **argv)
     if (argc == 5 && strcmp(argv[2], "strict") == 0) {
         return run_strict(argv[1], argv[3], strtoul(argv[4], NULL, 10));
     }
+    if (argc == 5 && strcmp(argv[2], "link") == 0) {
+        return run_link(argv[1], argv[3], argv[4]);
+    }
     if (argc == 6 && strcmp(argv[2], "many") == 0) {
         return run_many(argv[1], argv[3], strtoul(argv[4], NULL, 10), strtoul(argv[5], NULL, 10));
     }
-    fprintf(stderr,
-            "usage: named_snapshots ENDPOINTS strict NAME COUNT | many NAME COUNT DISTINCT\n");
+    fprintf(stderr, "usage: named_snapshots ENDPOINTS strict NAME COUNT | many NAME COUNT DISTINCT "
+                    "| link KEY NAME\n");
     return 2;
 }

@@ -1,0 +1,59 @@
+#!/usr/bin/perl
+# Shows that a full store or a full disk trims history first and never a named snapshot, and that
+# deletes and the administration of snapshots go on. The disk is a tmpfs.
+use strict;
+use warnings;
+use Test::More;
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(wait_until);
+use Cairn::HistoryAdmin qw(must fails json_of counter total);
+
+sub rule { my ($cluster, $prefix) = @_; return (grep { $_->{prefix} eq $prefix } @{ json_of($cluster, 'history', 'list') })[0] }
+sub lines { my ($prefix, $count, $value) = @_; return { input => join '', map { "$prefix$_\t$value\n" } 1 .. $count } }
+
+subtest 'a full store' => sub {
+    my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16', '--map-bytes', '32MiB',
+        '--flush-bytes', '2MiB', '--overlay-bytes', '8MiB', '--log-bytes', '16MiB', '--flush-idle-ms', '100' ]);
+    my $put = sub { my $input = lines(@_); wait_until('room', sub { !fails($cluster, 'mput', $input) }) };
+    must($cluster, 'history', 'keep', 'f/', '--for', '1h');
+    $put->('f/', 30, 'a' x 100_000);
+    must($cluster, 'snapshot', 'create', 'kept', 'f/');
+    $put->('f/', 30, $_ x 100_000) for 'b' .. 'p';
+    cmp_ok(total($cluster, 'history_trims_for_space'), '>', 0, 'writing more than fits trims history');
+    like(join('', map { $cluster->log_text($_) } $cluster->nodes), qr/event=history_trimmed_for_space/, 'the log says so');
+    cmp_ok(rule($cluster, 'f/')->{bytes}, '>', 3 << 20, 'but not all of it');
+    is(must($cluster, 'get', '--at', 'kept', 'f/1'), 'a' x 100_000, 'and no snapshot');
+
+    must($cluster, 'history', 'stop', 'f/');
+    my $count = 0;
+    wait_until('the store to be full', sub { fails($cluster, 'mput', lines('g/' . $count++ . '/', 30, 'x' x 100_000)) =~ /ERR_STORE_FULL/
+        && counter($cluster, 1, 'history_bytes') < 4 << 20 });
+    is(fails($cluster, 'snapshot', 'create', 'full', 'g/'), '', 'a full store can take a snapshot');
+    is(fails($cluster, 'del', '--prefix', 'g/'), '', 'and deletes');
+    is(fails($cluster, 'snapshot', 'remove', 'full'), '', 'and the removal of the snapshot');
+    ok($put->('f/', 30, 'z' x 100_000), 'which makes room');
+};
+
+SKIP: {
+    my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp');
+    my $is_mounted = system("mount -t tmpfs -o size=220m tmpfs $disk 2>/dev/null") == 0;
+    my $cluster = $is_mounted && Cairn::Cluster->new(standalone => 1, folder => $disk, start => 0,
+        args => [ '--partitions', '16', '--flush-idle-ms', '100', '--flush-bytes', '16MiB', '--reserve-bytes', '16MiB' ]);
+    eval {
+        $cluster->start(1);
+        $cluster->wait_ready;
+        must($cluster, 'history', 'keep', 'f/', '--for', '1h');
+        for my $value ('a' .. 'z') {
+            my $input = lines('f/', 3, $value x 1_000_000);
+            wait_until('room', sub { !fails($cluster, 'mput', $input) }, 60);
+            must($cluster, 'snapshot', 'create', 'kept') if $value eq 'a';
+        }
+        cmp_ok(counter($cluster, 1, 'history_trims_for_space'), '>', 0, 'a disk takes more versions than fit');
+        ok(must($cluster, 'get', '--at', 'kept', 'f/1') eq 'a' x 1_000_000, 'and keeps the snapshot');
+        1;
+    } or fail($@) if $is_mounted;
+    $cluster->destroy, system('umount', '-l', $disk) if $is_mounted;
+    rmdir $disk;
+    skip 'cannot mount a tmpfs', 2 if !$is_mounted;
+}
+done_testing;
