@@ -3,7 +3,7 @@
  * The stored form, with sizes in bytes. A position or a prefix is preceded by its size in 2 bytes:
  *   generation 8, bytes 8, newest 8, gap 8 + 8, end of the sweep 8, start of the next sweep 8,
  *   rule count 4, hold count 4, position of the sweep
- *   each rule: keep_us 8, max_bytes 8, prefix, bytes 8, position
+ *   each rule: keep_us 8, max_bytes 8, prefix, bytes 8, shared bytes 8, position
  *   each hold: id 8, time 8, prefix, bytes 8, time of installation 8 */
 #include "store/history_table.h"
 
@@ -392,7 +392,7 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
     for (size_t i = 0; i < table->rule_count; i++) {
         const struct table_rule *rule = &table->rules[i];
         size +=
-            ITEM_HEAD_BYTES + rule->state.rule.prefix.size + 8 + SIZE_BYTES + rule->trimmed.size;
+            ITEM_HEAD_BYTES + rule->state.rule.prefix.size + 16 + SIZE_BYTES + rule->trimmed.size;
     }
     for (size_t i = 0; i < table->hold_count; i++) {
         size += ITEM_HEAD_BYTES + table->holds[i].state.hold.prefix.size + 16;
@@ -411,6 +411,7 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
         const struct history_rule_state *state = &table->rules[i].state;
         at = write_u64(write_u64(at, state->rule.keep_us), state->rule.max_bytes);
         at = write_u64(write_sized(at, state->rule.prefix), state->bytes);
+        at = write_u64(at, state->shared_bytes);
         at = write_sized(at, history_position_span(&table->rules[i].trimmed));
     }
     for (size_t i = 0; i < table->hold_count; i++) {
@@ -428,6 +429,7 @@ static bool unpack_items(struct builder *builder, struct reader *reader, size_t 
     for (size_t i = 0; i < rules; i++) {
         struct table_rule rule = { .state.rule = read_rule(reader) };
         rule.state.bytes = reader_u64(reader);
+        rule.state.shared_bytes = reader_u64(reader);
         history_position_copy(read_sized(reader, HISTORY_POSITION_BYTES_MAX), &rule.trimmed);
         if (rule.trimmed.size < HISTORY_STAMP_BYTES || !add_rule(builder, &rule)) {
             return false;
@@ -485,6 +487,7 @@ uint64_t history_table_digest(const struct history_table *table)
     digest = hash_key(digest + table->sweep.next_after, history_position_span(&table->sweep.at));
     for (size_t i = 0; i < table->rule_count; i++) {
         const struct table_rule *rule = &table->rules[i];
+        digest = hash_u64(digest) + rule->state.shared_bytes;
         digest = hash_key(digest + rule->state.bytes, history_position_span(&rule->trimmed));
     }
     for (size_t i = 0; i < table->hold_count; i++) {
@@ -684,6 +687,7 @@ void history_rules_charge(const struct history_cover *cover, struct span positio
     {
         if (rule_needs(scope->rule, position)) {
             scope->rule->state.bytes += (uint64_t)bytes;
+            scope->rule->state.shared_bytes += cover->last ? (uint64_t)bytes : 0;
         }
     }
 }

@@ -35,6 +35,7 @@ struct history_rule_state {
     struct history_rule rule;
     uint64_t since; /* the earliest time that this rule can answer */
     uint64_t bytes; /* of the changes that it keeps, with the chunks that they replaced */
+    uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
 };
 
 struct history_hold_state {

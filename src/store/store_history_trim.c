@@ -147,7 +147,8 @@ static bool cover_has_rule(const struct history_cover *cover, const struct table
 
 /* Advances rule->trimmed with each entry, so that the rule does not count as needing it. */
 static int collect_trimmed(struct step *step, struct table_rule *rule,
-                           const struct history_step *asked, uint64_t *bytes, struct err *err)
+                           const struct history_step *asked, uint64_t *bytes,
+                           uint64_t *shared_bytes, struct err *err)
 {
     int rc = 0;
     while (rc == 0 && !step_is_full(step) && (asked->number == 0 || *bytes < asked->number)) {
@@ -161,6 +162,7 @@ static int collect_trimmed(struct step *step, struct table_rule *rule,
         history_position_copy(change->position, &rule->trimmed);
         if (cover_has_rule(&cover, rule)) {
             *bytes += history_entry_cost(&found.entry);
+            *shared_bytes += cover.last ? history_entry_cost(&found.entry) : 0;
             rc = step_add(
                 step, &found,
                 history_rules_need(&cover, change->position) || is_held(&cover, &found.entry), err);
@@ -183,12 +185,13 @@ int history_apply_trim(struct store_replica *replica, uint64_t index,
     if (rc != 0) {
         return rc;
     }
-    uint64_t bytes = 0;
-    rc = collect_trimmed(&step, rule, asked, &bytes, err);
+    uint64_t bytes = 0, shared_bytes = 0;
+    rc = collect_trimmed(&step, rule, asked, &bytes, &shared_bytes, err);
     rc = rc == 0 ? step_reserve(&step, err) : rc;
     if (rc == 0) {
-        CHECK(bytes <= rule->state.bytes);
+        CHECK(bytes <= rule->state.bytes && shared_bytes <= rule->state.shared_bytes);
         rule->state.bytes -= bytes;
+        rule->state.shared_bytes -= shared_bytes;
         rule->state.since = history_position_time(history_position_span(&rule->trimmed));
         result->version = bytes;
         rc = step_remove(&step, err);
