@@ -6,7 +6,7 @@ use warnings;
 use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
-use Cairn::HistoryAdmin qw(must fails json_of total iso_date);
+use Cairn::HistoryAdmin qw(must fails json_of total drive iso_date);
 
 sub rule { my ($cluster, $prefix) = @_; return (grep { $_->{prefix} eq $prefix } @{ json_of($cluster, 'history', 'list') })[0] }
 sub lines { my ($prefix, $count, $value) = @_; return { input => join '', map { "$prefix$_\t$value\n" } 1 .. $count } }
@@ -39,6 +39,12 @@ subtest 'by age and by size' => sub {
     wait_until('the limit to hold', sub { rule($cluster, 'size/')->{bytes} <= 200 << 10 });
     like(fails($cluster, 'get', '--at', $dates[0], 'size/hot'), qr/ERR_NO_HISTORY/, 'beyond the size the oldest go');
     is(must($cluster, 'get', '--at', $dates[-6], 'size/hot'), 'o' x 20_000, 'one key can use the whole limit');
+
+    must($cluster, 'put', 'elsewhere/file', 'x');
+    drive($cluster, 'link', 'elsewhere/file', 'elsewhere/link');
+    must($cluster, 'put', 'elsewhere/link', $_ x 100_000) for 'a' .. 'e';
+    let_trim($cluster);
+    is(must($cluster, 'get', '--at', $dates[-6], 'size/hot'), 'o' x 20_000, 'hard links elsewhere do not count');
 
     ok(wait_until('a quiet second', sub {
         my @before = map { total($cluster, $_) } 'proposals', 'requests_forwarded';

@@ -165,8 +165,8 @@ struct history_sizer {
     HistoryCatalog *limited; /* the rules that have a limit, in `arena`; NULL while idle */
     struct arena arena;
     struct survey survey;
-    uint64_t total_bytes; /* of the last measurement */
-    bool has_progressed;  /* it differs from the one before */
+    uint64_t mark;       /* a sum over the last measurement */
+    bool has_progressed; /* it differs from the one before */
     size_t turn;
 };
 
@@ -249,6 +249,8 @@ enum { TRIM_PARTS = 1024 }; /* the unit of StepRequest.parts */
 
 /* Returns NULL if out of memory. */
 struct blob *history_make_command(const struct request_host *host, const struct history_step *step);
+/* The size that is shown for a rule and counts against its limit. */
+uint64_t history_rule_bytes(const struct history_rule_state *rule);
 /* Adds the results of a MEASURE to the catalog that was its payload. */
 void history_add_usage(HistoryCatalog *catalog, const struct survey *survey);
 void history_pause_init(struct history_admin *admin);

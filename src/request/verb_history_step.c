@@ -236,6 +236,14 @@ static void push(struct step_work *work)
 
 /* --- MEASURE */
 
+/* Every rule also keeps all linked inodes and extended attributes. They may belong to any key, so
+ * counting them would let writes elsewhere use up the rule's limit and trim its own versions. */
+uint64_t history_rule_bytes(const struct history_rule_state *rule)
+{
+    bool is_their_rule = span_has_prefix(span_of_string(INTERNAL_PREFIX), rule->rule.prefix);
+    return is_their_rule ? rule->bytes : rule->bytes - rule->shared_bytes;
+}
+
 static bool make_usage(struct step_work *work)
 {
     StepResponse *out = &work->response;
@@ -272,7 +280,7 @@ static void measure_rules(struct step_work *work, struct store_replica *store)
         uint64_t oldest, wall_us;
         struct err err;
         out->rule_since[i] = since > out->rule_since[i] ? since : out->rule_since[i];
-        out->rule_bytes[i] += is_found ? found->bytes : 0;
+        out->rule_bytes[i] += is_found ? history_rule_bytes(found) : 0;
         if (is_found && found->bytes > 0 && found->rule.max_bytes > 0 &&
             store_history_oldest(store, at, &oldest, &wall_us, &err) == 0 &&
             oldest < out->rule_oldest[i]) {
@@ -346,7 +354,7 @@ static void trim(struct step_work *work, struct replica *replica)
         cover(work, replica_group(replica));
         return;
     }
-    step.number = found->bytes / TRIM_PARTS * work->asked->parts + 1;
+    step.number = history_rule_bytes(found) / TRIM_PARTS * work->asked->parts + 1;
     write_part(work, replica, history_make_command(work->request->host, &step));
 }
 

@@ -302,7 +302,7 @@ static uint64_t mark_sizes(const struct request_host *host)
         struct replica *replica = find_primary(host, group);
         const struct history_rule_state *rule;
         for (size_t i = 0; replica && (rule = store_history_rule(replica_store(replica), i)); i++) {
-            mark += rule->rule.max_bytes > 0 ? rule->bytes * (2 * (i + group) + 1) : 0;
+            mark += rule->rule.max_bytes > 0 ? history_rule_bytes(rule) * (2 * (i + group) + 1) : 0;
         }
     }
     return mark;
@@ -368,11 +368,11 @@ static void measured(struct survey *survey)
     for (size_t i = 0; i < limited->n_rules; i++) {
         const HistoryRule *next = limited->rules[(sizer->turn + i) % limited->n_rules];
         rule = !rule && next->bytes > next->max_bytes && next->oldest != UINT64_MAX ? next : rule;
-        total += next->bytes;
+        total += next->bytes + next->oldest;
     }
     sizer->turn++;
-    sizer->has_progressed = total != sizer->total_bytes;
-    sizer->total_bytes = total;
+    sizer->has_progressed = total != sizer->mark;
+    sizer->mark = total;
     if (!rule) {
         stop_sizing(sizer);
         return;
