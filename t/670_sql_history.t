@@ -152,6 +152,23 @@ subtest 'undo' => sub {
     fails(["SELECT cairn_undo_transaction('nonsense')"], qr/22023/, 'a malformed id');
 };
 
+subtest 'every kind of write has its claim, and purged versions are marked' => sub {
+    is(sql(<<'END'), '', 'a bulk load, a large value and a single write');
+SELECT cairn_history_keep('raw/', '1 hour');
+CREATE FOREIGN TABLE raw (key text, value text) SERVER cairn OPTIONS (prefix 'raw/');
+CREATE ROLE "Jürgen"; GRANT ALL ON raw TO PUBLIC; SET ROLE "Jürgen";
+INSERT INTO raw SELECT i, repeat('x', 1000000) FROM generate_series(1, 10) i;
+INSERT INTO raw VALUES ('large', repeat('x', 9000000));
+INSERT INTO raw VALUES ('secret', 'leaked');
+UPDATE raw SET value = 'changed' WHERE key = 'secret';
+END
+    is(sql("SELECT claim, count(*), sum(length((data).value)) FROM cairn_history(NULL::raw) GROUP BY claim"),
+        "role:J\xc3\xbcrgen|13|19000013", 'all have the role');
+    is(($cluster->cairn(qw(history purge raw/secret)))[0], 0, 'a secret is purged');
+    is(sql("SELECT data, purged FROM cairn_history(NULL::raw, prefix => 'secret')", "SELECT cairn_history_stop('raw/')"),
+        "(secret,)|t\n(secret,changed)|f\n", 'its version has no value');
+};
+
 subtest 'a timeout ends each call, and leaves nothing open' => sub {
     my $session = $postgres->session;
     $session->ask("$ROWS; SET statement_timeout = '100ms';");
