@@ -103,7 +103,7 @@ void survey_stop(struct survey *survey)
     request_origin_gone(&survey->self);
     if (survey->request) {
         survey->request->survey = NULL;
-        survey->request->deadline_us = 0;
+        survey->request->deadline_us = env_now_us(survey->env);
     }
     *survey = (struct survey){ .done = survey->done, .timer = survey->timer };
 }
