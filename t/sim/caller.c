@@ -243,6 +243,11 @@ size_t caller_swap_frame_bytes(struct caller *caller, size_t bytes)
     return before;
 }
 
+void caller_set_log_page(struct caller *caller, uint32_t bytes)
+{
+    caller->core->log_page_bytes = bytes;
+}
+
 bool caller_is_connected(const struct caller *caller)
 {
     bool is_connected = false;

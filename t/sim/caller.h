@@ -49,6 +49,8 @@ size_t caller_open_requests(const struct caller *caller);
 void caller_tell_open(const struct caller *caller, struct logger *logger);
 /* Sets the size above which its transactions are staged, and returns the previous size. */
 size_t caller_swap_frame_bytes(struct caller *caller, size_t bytes);
+/* Sets the size of the pages of its logs of changes; 0: as in production. */
+void caller_set_log_page(struct caller *caller, uint32_t bytes);
 /* Whether a node has greeted it. */
 bool caller_is_connected(const struct caller *caller);
 /* All its connections break, with whatever is under way on them. */

@@ -1,7 +1,7 @@
 /* The simulator's command: runs seeds, each in a process of its own, and sums up.
  *
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
- *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks]
+ *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
  *   sim --self-test
  *
@@ -309,7 +309,7 @@ static int usage(void)
         stderr,
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
         "           [--cpu SECONDS] [--patience SECONDS] [--bias "
-        "none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks]\n"
+        "none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation]\n"
         "       sim --self-test\n");

@@ -39,6 +39,9 @@ void report_add(struct report *report, const struct world_report *run, double cp
     for (int i = 0; i < MEM_KINDS; i++) {
         report->starved[i] += run->starved[i];
     }
+    for (int i = 0; i < CHECKED_KINDS; i++) {
+        report->history[i] += run->history[i];
+    }
     report->calls += run->calls;
     report->ok += run->ok;
     report->refused += run->refused;
@@ -162,6 +165,33 @@ static void print_refused(const struct report *report)
     printf("\n");
 }
 
+static void print_history(const struct report *report)
+{
+    static const char *const names[CHECKED_KINDS] = {
+        [CHECKED_WRITES] = "acknowledged changes",
+        [CHECKED_GETS] = "gets",
+        [CHECKED_SCANS] = "scans",
+        [CHECKED_UNDER_RULES] = "reads that a rule guaranteed",
+        [CHECKED_AT_SNAPSHOTS] = "reads at named snapshots",
+        [CHECKED_LARGE] = "old large values",
+        [CHECKED_LINKED] = "old linked inodes",
+        [CHECKED_MISSING] = "reads without history",
+        [CHECKED_PURGED] = "reads of purged values",
+        [CHECKED_PURGES] = "purges",
+        [CHECKED_SNAPSHOTS] = "named snapshots",
+        [CHECKED_LOG_ENTRIES] = "log entries",
+        [CHECKED_DIFFS] = "differences",
+        [CHECKED_UNDOS] = "undos",
+        [CHECKED_UNDONE_KEYS] = "undone keys",
+        [CHECKED_CONFLICTS] = "conflicts",
+    };
+    printf("history checked:");
+    for (int i = 0; i < CHECKED_KINDS; i++) {
+        printf("%s %lu %s", i ? "," : "", report->history[i], names[i]);
+    }
+    printf("\n");
+}
+
 void report_print(const struct report *report)
 {
     double simulated = (double)report->virtual_us / 1e6;
@@ -185,6 +215,9 @@ void report_print(const struct report *report)
            report->calls, simulated > 0 ? (double)report->calls / simulated : 0, report->ok,
            report->refused, report->unknown, report->nothing, report->undecided, report->uploads,
            report->chunks);
+    if (report->history[CHECKED_WRITES] > 0) {
+        print_history(report);
+    }
     printf("simulated: %.0f seconds, the shortest run %.1f\n", simulated,
            (double)report->shortest_us / 1e6);
     printf("determinism: %lu runs repeated, trace hashes compared\n", report->checked_twice);

@@ -29,6 +29,7 @@ enum {
     SCAN_PAGES_TYPICAL = 20, /* each page has a deadline of its own */
     TRANSACTION_MS = 6 * 1000,
     CALM_TRANSACTION_US = 8 * 1000 * 1000, /* W3, where others hold the keys */
+    CALM_STEPS_US = 20 * 1000 * 1000,      /* W3, for an undo that has to start again and again */
     REST_US = 50 * 1000,  /* how often one who rests looks whether the lull is over */
     THINK_LEAST_US = 500, /* of one whose answer came when its next question was due */
 };
@@ -52,6 +53,7 @@ static const struct workload_module *const modules[WORKLOAD_COUNT] = {
     [WORKLOAD_LOOK] = &workload_look,
     [WORKLOAD_RANGES] = &workload_ranges,
     [WORKLOAD_RENAMES] = &workload_renames,
+    [WORKLOAD_HISTORY] = &workload_history,
 };
 
 const char *workload_name(enum workload_kind kind)
@@ -174,7 +176,7 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
     const struct workload *workload = session->part->workload;
     enum workload_kind kind = session->part->kind;
     bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES ||
-                         kind == WORKLOAD_RENAMES;
+                         kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
 }
@@ -264,6 +266,11 @@ static void end_call(struct session *session, const char *what, uint64_t calm_us
 static void judge_status(struct session *session, enum cairn_verb verb, int status)
 {
     struct workload *workload = session->part->workload;
+    if (session->part->kind == WORKLOAD_HISTORY &&
+        (status == ERR_NO_HISTORY || status == ERR_PURGED || status == ERR_SNAPSHOT_LOST)) {
+        workload->stats.nothing++; /* that workload knows when these are right */
+        return;
+    }
     if (status == ERR_SNAPSHOT_LOST && session->reads_snapshot &&
         (workload->is_rotten || !session->is_snapshot_calm || !must_succeed(session))) {
         workload->stats.nothing++; /* nodes that held it may have ended */
@@ -664,6 +671,34 @@ void session_look(struct session *session, struct span key,
     submitted(session);
 }
 
+/* --- Calls that modules submit */
+
+uint64_t session_begin(struct session *session)
+{
+    struct workload *workload = session->part->workload;
+    begin_call(session, (uint64_t)workload->config.timeout_ms * 1000 * SCAN_PAGES_TYPICAL);
+    session->reads_snapshot = false;
+    workload->stats.calls++;
+    return caller_now_us(session->caller);
+}
+
+void session_submitted(struct session *session)
+{
+    submitted(session);
+}
+
+void session_end(struct session *session, const char *what, int status)
+{
+    struct workload *workload = session->part->workload;
+    /* Such a call may write, and other clients may get to its keys first every time. */
+    session->is_calm =
+        session->is_calm && session->flush_waits == workload->flush_waits && status != ERR_ABORTED;
+    end_call(session, what, CALM_STEPS_US);
+    judge_status(session, CAIRN_PUT, status);
+    schedule_note(workload->schedule, (uint64_t)-status);
+    think(session);
+}
+
 static bool has_to_rest(const struct session *session)
 {
     const struct workload *workload = session->part->workload;
@@ -847,6 +882,7 @@ void workload_init(struct workload *workload, const struct workload_config *conf
     workload->random = random_stream(config->seed, 0x3017);
     workload->chunked = random_stream(config->seed, 0x3018);
     list_init(&workload->puts);
+    workload->squeezed_us = UINT64_MAX;
     workload->violated = violated;
     workload->ctx = ctx;
     workload->network = network;
@@ -939,9 +975,10 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
     enum workload_kind kind;
     bool has_drawn = workload->config.mix & ((1u << WORKLOAD_DRAWN) - 1);
     /* Later workloads are left out where possible, so that recorded seeds keep their traces. */
-    uint32_t bound = has_drawn                          ? WORKLOAD_DRAWN
-                     : workload->parts[WORKLOAD_RANGES] ? WORKLOAD_COUNT
-                                                        : WORKLOAD_RANGES;
+    uint32_t bound = has_drawn                           ? WORKLOAD_DRAWN
+                     : workload->parts[WORKLOAD_HISTORY] ? WORKLOAD_COUNT
+                     : workload->parts[WORKLOAD_RANGES]  ? WORKLOAD_HISTORY
+                                                         : WORKLOAD_RANGES;
     do {
         kind = (enum workload_kind)random_below(&workload->random, bound);
     } while (!workload->parts[kind]);

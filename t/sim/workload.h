@@ -33,6 +33,7 @@ enum workload_kind {
     WORKLOAD_LOOK,   /* looks at folders in which keys come and go, in some runs */
     WORKLOAD_RANGES, /* transactions with range conditions, amid other writers of the ranges */
     WORKLOAD_RENAMES, /* creates amid renames of their directories; runs beside WORKLOAD_RANGES */
+    WORKLOAD_HISTORY, /* reads of the past, named snapshots and undo */
     WORKLOAD_COUNT
 };
 const char *workload_name(enum workload_kind kind);
@@ -58,14 +59,38 @@ struct workload_config {
     bool judges_early; /* the same workloads: that none ends early, which holds under more faults */
     uint64_t stops_until_us; /* WORKLOAD_LOCKS stops clients' processes until then; 0: never */
     uint32_t chunk_bytes; /* puts go as large values (session_content.h) in chunks of that size; 0: none does */
+    bool keeps_all_keys;  /* WORKLOAD_HISTORY has a rule for the keys of all workloads */
     uint32_t break_per_mille; /* of the calls: the client's connections break right after it */
 };
 
+/* What WORKLOAD_HISTORY has checked; report.c has the names. */
+enum history_check {
+    CHECKED_WRITES,
+    CHECKED_GETS,
+    CHECKED_SCANS,
+    CHECKED_UNDER_RULES,
+    CHECKED_AT_SNAPSHOTS,
+    CHECKED_LARGE,
+    CHECKED_LINKED,
+    CHECKED_MISSING,
+    CHECKED_PURGED,
+    CHECKED_PURGES,
+    CHECKED_SNAPSHOTS,
+    CHECKED_LOG_ENTRIES,
+    CHECKED_DIFFS,
+    CHECKED_UNDOS,
+    CHECKED_UNDONE_KEYS,
+    CHECKED_CONFLICTS,
+    CHECKED_KINDS
+};
+
 struct workload_stats {
+    uint64_t history[CHECKED_KINDS];
     uint64_t calls, ok, refused, absent, unknown, nothing, scans, entries;
     uint64_t longest_us;
 };
 
+struct ledger;
 struct session;
 struct part;
 
@@ -94,7 +119,10 @@ struct workload {
     uint64_t calm_since_us; /* from then on every call must succeed, and soon; 0: trouble is allowed */
     bool is_troubled;       /* ... but for those that are under way now: a fault has begun that nobody can know of yet */
     uint64_t flush_waits;   /* grows while a long flush holds writes back (workload_note_flush) */
+    bool is_watched;        /* watchers run, and their checks cannot follow hard links */
     bool is_rotten;         /* some disk holds what is damaged: a snapshot may need it at any time, and is lost then */
+    struct ledger *ledger;  /* NULL without WORKLOAD_HISTORY, which owns it */
+    uint64_t squeezed_us;   /* since then, a full disk may have trimmed history; UINT64_MAX: never */
     uint32_t undecided;
     struct workload_probe {
         struct caller *caller;

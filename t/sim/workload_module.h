@@ -90,6 +90,12 @@ void session_scan(struct session *session, const struct cairn_scan_options *opti
 /* What stands under the key and below it. found: only with status 0; other ones may come at any time. */
 void session_look(struct session *session, struct span key,
                   void (*heard)(struct session *session, int status, const struct cairn_look *found));
+/* For a call that the module submits itself, and that may consist of many requests. Call
+ * session_begin first; it returns the client's clock. Call session_submitted after each submission,
+ * and session_end with the result. The session then thinks, so its next call must wait for `ask`. */
+uint64_t session_begin(struct session *session);
+void session_submitted(struct session *session);
+void session_end(struct session *session, const char *what, int status);
 /* The next place in the real order of calls and replies. */
 uint64_t session_place(struct session *session);
 /* What a status means: LINEAR_OK, _ABSENT, _REFUSED, _UNKNOWN or _NOTHING. */
@@ -125,6 +131,7 @@ bool value_read(struct span key, struct span bytes, struct value *out);
 extern const struct workload_module workload_register, workload_recreate, workload_multi,
     workload_large, workload_set, workload_counter, workload_append, workload_scan,
     workload_consistency, workload_txn, workload_bank, workload_expiry, workload_moves,
-    workload_locks, workload_kept, workload_look, workload_ranges, workload_renames;
+    workload_locks, workload_kept, workload_look, workload_ranges, workload_renames,
+    workload_history;
 
 #endif

@@ -10,6 +10,7 @@
  *   world_faults.c  what strikes
  *   world_disks.c   the same, of disks that lose what they held
  *   world_members.c a node that comes and goes
+ *   world_history.c the ledger of runs with history
  *   world_judge.c   what must be true
  *
  * Swarm testing (Groce et al. 2012): each run draws which faults may strike at all, and how often;
@@ -33,6 +34,7 @@
 
 enum {
     FORM_MAX_US = 30 * SECOND_US,
+    HISTORY_MAX_US = 60 * SECOND_US, /* until history that nothing needs is trimmed */
     CHUNKS_MAX_US = 60 * SECOND_US,  /* uploads that were left alone, and rounds of a few notes */
     ANSWERS_MAX_US = 20 * SECOND_US, /* clients' deadlines are shorter */
     LEFT_MAX_US =
@@ -115,7 +117,7 @@ const char *world_bias_name(enum world_bias bias)
     static const char *const names[BIAS_COUNT] = {
         "none",    "reigns",    "leaders", "images", "scans",   "disks", "cutoff", "logs",
         "txns",    "snapshots", "watches", "expiry", "chunks",  "kept",  "looks",  "restarts",
-        "members", "handovers", "leaps",   "pins",   "rejoins", "ranges"
+        "members", "handovers", "leaps",   "pins",   "rejoins", "ranges", "history"
     };
     return names[bias];
 }
@@ -829,6 +831,12 @@ static void live(struct world *world)
     expect(world,
            world_run_until(world, schedule->now_us + FOLLOWED_MAX_US, world_are_links_listed),
            "a node keeps its link to a node that was removed");
+    if (world->workload.parts[WORKLOAD_HISTORY]) {
+        expect(world,
+               world_run_until(world, schedule->now_us + HISTORY_MAX_US + world_images_max_us(world),
+                               world_is_history_freed),
+               "history that no rule or snapshot needs is not trimmed");
+    }
     expect(
         world,
         world_run_until(world, schedule->now_us + world_images_max_us(world), world_has_converged),
@@ -878,6 +886,7 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->refused = world->workload.stats.refused;
     report->unknown = world->workload.stats.unknown;
     report->nothing = world->workload.stats.nothing;
+    memcpy(report->history, world->workload.stats.history, sizeof report->history);
     report->elections = world->checker.elections;
     report->committed = world->checker.committed;
     report->images = world->checker.images;

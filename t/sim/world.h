@@ -69,6 +69,7 @@ enum world_bias {
     BIAS_PINS,  /* by option only: primaries resign while they are pinned for a read snapshot */
     BIAS_REJOINS, /* by option only: one node misses the guest's removal, and is down until it joins again */
     BIAS_RANGES, /* by option, and in some runs beside others: range conditions, with the faults of any run */
+    BIAS_HISTORY, /* by option, and in some runs beside others: history, with the faults of any run */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
@@ -114,6 +115,7 @@ struct world_report {
     uint64_t log_percent_max; /* of its budget that any log took */
     uint64_t flushes_hung; /* until the log was full, so that primaries were to be handed over */
     uint64_t uploads, chunks; /* of large values: that were begun; that are there in the end */
+    uint64_t history[CHECKED_KINDS];
     uint32_t nodes;
 };
 

@@ -23,6 +23,9 @@ enum {
     LOOK_PERCENT = 10,     /* the same of WORKLOAD_LOOK */
     RANGES_PERCENT = 10,   /* ... WORKLOAD_RANGES, from RANGES_SEED on */
     RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
+    HISTORY_PERCENT = 15,  /* ... WORKLOAD_HISTORY, from RANGES_SEED on */
+    HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
+    HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
@@ -69,6 +72,22 @@ static void allow_only(struct world *world, uint64_t faults)
 {
     for (int i = 0; i < FAULT_COUNT; i++) {
         world->may_strike[i] = faults >> i & 1;
+    }
+}
+
+/* A short run with the faults of any other, and more wrong clocks. */
+static void bend_history(struct world *world, struct random *draw)
+{
+    static const uint32_t others[] = { 1U << WORKLOAD_TXN, 1U << WORKLOAD_EXPIRY,
+                                       1U << WORKLOAD_LOCKS,
+                                       1U << WORKLOAD_RANGES | 1U << WORKLOAD_RENAMES };
+    world->mix = random_percent(draw, 80) ? 0 : others[random_below(draw, 4)];
+    world->mix |= 1U << WORKLOAD_HISTORY;
+    world->may_strike[FAULT_CLOCK_JUMP] |= random_percent(draw, 30);
+    world->may_strike[FAULT_DISK_FULL] &= random_percent(draw, 40); /* it voids all retention */
+    world->fault_interval_us = (uint32_t)random_between(draw, 100000, 2ULL * SECOND_US);
+    if (!world->options->fault_seconds) {
+        world->trouble_us = random_between(draw, 8, 20) * SECOND_US;
     }
 }
 
@@ -264,6 +283,9 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix &= ~(1u << WORKLOAD_LARGE); /* the log's segments may be too small for it */
         world->mix |= 1u << WORKLOAD_RANGES | 1u << WORKLOAD_RENAMES;
         return;
+    case BIAS_HISTORY:
+        bend_history(world, draw);
+        return;
     default:
         return;
     }
@@ -366,6 +388,9 @@ static uint32_t draw_rate(struct world *world)
                       world->bias == BIAS_IMAGES || world->bias == BIAS_WATCHES;
     uint64_t most = random_between(draw, RATE_LEAST, RATE_MOST);
     uint64_t rate = random_between(draw, fills_logs ? most / 2 : RATE_LEAST, most);
+    if (world->bias == BIAS_HISTORY) {
+        return HISTORY_RATE;
+    }
     return (uint32_t)(world->scans_large ? rate / SCANS_LARGE_FACTOR : rate);
 }
 
@@ -376,10 +401,14 @@ static void draw_watchers(struct world *world)
     world->watch_bytes = 1ull << random_between(&draw, 12, world->bias == BIAS_WATCHES ? 14 : 20);
     bool has_only_restarts = world->bias == BIAS_RESTARTS;
     world->watch_bytes = has_only_restarts ? 8 << 20 : world->watch_bytes;
+    if (world->workload.parts[WORKLOAD_HISTORY]) {
+        world->watch_bytes = HISTORY_RING_BYTES;
+    }
     if (!random_percent(&draw, WATCHERS_PERCENT) && world->bias != BIAS_WATCHES && !has_only_restarts &&
         world->bias != BIAS_EXPIRY) {
         return;
     }
+    world->workload.is_watched = true;
     world->watchers = watchers_new(&(struct watchers_config){ .schedule = &world->schedule,
                                                               .network = &world->network,
                                                               .logger = &world->logger,
@@ -433,6 +462,7 @@ static void init_workload(struct world *world)
     bool may_stop = (world->mix & ~(1u << WORKLOAD_EXPIRY | 1u << WORKLOAD_LOCKS)) == 0;
     bool is_chunked =
         is_known && (world->bias == BIAS_CHUNKS ||
+                     (world->bias == BIAS_HISTORY && random_percent(&rare, 50)) ||
                      (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT)));
     world->chunk_bytes = is_chunked ? (uint32_t)random_between(&rare, 100, 500) : 0;
     world->mix |= is_chunked && world->bias == BIAS_NONE ? 1u << WORKLOAD_MOVES : 0;
@@ -447,6 +477,12 @@ static void init_workload(struct world *world)
         world->mix |= 1u << WORKLOAD_RANGES | 1u << WORKLOAD_RENAMES;
         may_stop = false;
     }
+    struct random history = shape_stream(world, 11); /* likewise */
+    if (world->bias == BIAS_NONE && is_known && like >= RANGES_SEED && !world_program.live &&
+        random_percent(&history, HISTORY_PERCENT)) {
+        world->mix |= 1U << WORKLOAD_HISTORY;
+        may_stop = false;
+    }
     struct random *draw = &world->draw;
     struct workload_config config = {
         .seed = world->options->seed,
@@ -454,7 +490,7 @@ static void init_workload(struct world *world)
         .mix = world->mix,
         .clients = (uint32_t)random_between(draw, 2, 5),
         .sessions = (uint32_t)random_between(draw, 10, 30),
-        .rate = draw_rate(world) / (is_chunked ? CHUNKS_FACTOR : 1),
+        .rate = draw_rate(world) / (is_chunked && world->bias != BIAS_HISTORY ? CHUNKS_FACTOR : 1),
         .grain_us = world->grain_us,
         .burst_us = random_percent(draw, 30) ? 0 : (uint32_t)random_between(draw, 2000, 30000),
         .timeout_ms = (uint32_t)random_between(draw, 1000, 6000),
@@ -468,6 +504,7 @@ static void init_workload(struct world *world)
         .judges_early = judges_early(world),
         .stops_until_us = may_stop ? BEGIN_US + world->trouble_us : 0,
         .chunk_bytes = world->chunk_bytes,
+        .keeps_all_keys = world->bias == BIAS_HISTORY && world->mix != 1U << WORKLOAD_HISTORY,
         .break_per_mille = random_percent(draw, 70) ? 0 : (uint32_t)random_below(draw, 50),
         .company_percent = random_percent(draw, 50) ? 0 : (uint32_t)random_between(draw, 10, 100),
     };
@@ -493,7 +530,8 @@ void world_init(struct world *world)
         world_program.bend(world);
     }
     if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS ||
-        world->bias == BIAS_PINS) {
+        world->bias == BIAS_PINS ||
+        (world->bias == BIAS_HISTORY && random_percent(&world->draw, 30))) {
         world->grain_us = 0;
         draw_slow_ways(world);
     }

@@ -34,6 +34,9 @@ static void on_observe(void *ctx, uint32_t group, uint64_t index, uint64_t term,
     if (node->world->watchers && node->server) {
         watchers_applied(node->world->watchers, server_node(node->server), group, index);
     }
+    if (node->world->workload.parts[WORKLOAD_HISTORY] && node->server) {
+        world_note_applied(node, group, index, payload);
+    }
 }
 
 static void on_observe_turn(void *ctx, uint32_t group)
@@ -225,6 +228,10 @@ static void run_relief(struct schedule_event *event)
 
 void world_fill_disk(struct world_node *node)
 {
+    struct workload *workload = &node->world->workload;
+    if (workload->squeezed_us == UINT64_MAX) {
+        workload->squeezed_us = workload->schedule->now_us;
+    }
     node->was_filled = true;
     disk_set_capacity(node->disk,
                       disk_used(node->disk) +

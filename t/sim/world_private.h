@@ -123,6 +123,7 @@ struct world {
     uint32_t chunk_bytes; /* see workload.h */
     uint32_t grain_us; /* of every loop, see env_sim.h */
     uint64_t trouble_us;
+    uint64_t clocks_noted_us; /* world_history.c */
     struct schedule_event strike, heal_links;
     struct {
         struct world_node *behind; /* lacks what came since */
@@ -318,6 +319,14 @@ bool world_are_replicas_whole(struct world *world);
 bool world_has_group_to_wait(const struct world *world, bool or_soon);
 /* All replicas are, behind what was committed when it was asked (compare_from). */
 bool world_are_compared(struct world *world);
+
+/* --- world_history.c: for runs with WORKLOAD_HISTORY */
+
+/* Call when a running node has applied an entry. */
+void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
+                        struct span payload);
+/* No replica has old versions or journal entries left. */
+bool world_is_history_freed(struct world *world);
 
 /* --- world_chunks.c */
 

@@ -1,0 +1,69 @@
+/* The world's part in runs with the history workload. It feeds the ledger, and checks at the end
+ * that the space of history is freed. */
+#include "sim/world_private.h"
+
+#include "base/hlc.h"
+#include "sim/ledger.h"
+#include "store/store_history.h"
+
+enum { CLOCKS_EVERY_US = 20 * 1000 };
+
+static void note_clocks(struct world *world)
+{
+    struct workload *workload = &world->workload;
+    uint64_t time = workload->ledger->newest_time, now_us = world->schedule.now_us;
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        struct world_node *node = &world->nodes[i];
+        if (node->server) {
+            struct env *env = &node->env->env;
+            uint64_t own =
+                hlc_now(&server_node(node->server)->hlc, env_wall_us(env), env_now_us(env));
+            time = own > time ? own : time;
+        }
+    }
+    ledger_note_clock(workload->ledger, time, now_us);
+    world->clocks_noted_us = now_us;
+}
+
+void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
+                        struct span payload)
+{
+    struct world *world = node->world;
+    struct replica *replica = node_find_replica(server_node(node->server), group);
+    const struct pointers *changes = &world->workload.ledger->changes;
+    size_t known = changes->count;
+    const char *problem =
+        ledger_note_entry(world->workload.ledger, replica, index, payload, world->schedule.now_us);
+    for (; world->options->trace && known < changes->count; known++) {
+        const struct ledger_change *change = changes->items[known];
+        LOG_DEBUG(
+            &world->logger,
+            "ledger: %s commit=%016lx-%u kind=%d version=%lu size=%zu sum=%08x mode=%o claim=%s",
+            ledger_name(change->key->name), change->commit.time, change->commit.partition,
+            change->kind, change->version, change->value.size, change->value_sum,
+            change->attributes.mode, change->claim);
+    }
+    if (problem) {
+        checker_fail(&world->checker, "history: entry %lu of group %u is wrong: %s", index, group,
+                     problem);
+    }
+    if (world->schedule.now_us >= world->clocks_noted_us + CLOCKS_EVERY_US) {
+        note_clocks(world);
+    }
+}
+
+bool world_is_history_freed(struct world *world)
+{
+    if (!world_is_formed(world)) {
+        return false;
+    }
+    for (uint32_t group = 1; group < world->checker.group_count; group++) {
+        for (uint32_t i = 0; i < world->node_count; i++) {
+            struct replica *replica = node_find_replica(server_node(world->nodes[i].server), group);
+            if (replica && store_history_bytes(replica_store(replica)) > 0) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
