@@ -329,8 +329,13 @@ static void written_attributes(const struct command *command, const struct prese
                                struct attributes *out)
 {
     if (command->type == COMMAND_PUT) {
-        attributes_for_put(present->exists ? &present->attributes : NULL, &command->attributes,
-                           out);
+        /* The owner of a hard link is its inode's number, which a file must not inherit. */
+        bool replaces_link = attributes_are_name(&present->attributes) &&
+                             (command->attributes.mask & ATTRIBUTE_MODE) &&
+                             !attributes_are_name(&command->attributes) &&
+                             command->feature_level >= LEVEL_0_2;
+        attributes_for_put(present->exists && !replaces_link ? &present->attributes : NULL,
+                           &command->attributes, out);
     } else {
         attributes_for_setattr(&present->attributes, present->time, &command->attributes, out);
     }
