@@ -29,7 +29,7 @@ enum {
     SCAN_PAGES_TYPICAL = 20, /* each page has a deadline of its own */
     TRANSACTION_MS = 6 * 1000,
     CALM_TRANSACTION_US = 8 * 1000 * 1000, /* W3, where others hold the keys */
-    CALM_STEPS_US = 20 * 1000 * 1000,      /* W3, for an undo that has to start again and again */
+    CALM_STEPS_US = 40 * 1000 * 1000,      /* W3, for an undo that has to start again and again */
     REST_US = 50 * 1000,  /* how often one who rests looks whether the lull is over */
     THINK_LEAST_US = 500, /* of one whose answer came when its next question was due */
 };
@@ -411,7 +411,8 @@ void session_call(struct session *session, const struct cairn_request *asked, si
     draw_company(session, requests, count);
     /* the deadline of many counts from the last progress */
     begin_call(session, (uint64_t)workload->config.timeout_ms * 1000 * count);
-    session->bound_us *= content_may_put(session) ? CHUNKS_PATIENCE : 1;
+    bool has_steps = content_may_put(session) || session->part->kind == WORKLOAD_HISTORY; /* links */
+    session->bound_us *= has_steps ? CHUNKS_PATIENCE : 1;
     session->reads_snapshot = asked->consistency == CAIRN_SNAPSHOT;
     session->heard = heard;
     session->count = count;

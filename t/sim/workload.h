@@ -122,7 +122,7 @@ struct workload {
     bool is_watched;        /* watchers run, and their checks cannot follow hard links */
     bool is_rotten;         /* some disk holds what is damaged: a snapshot may need it at any time, and is lost then */
     struct ledger *ledger;  /* NULL without WORKLOAD_HISTORY, which owns it */
-    uint64_t squeezed_us;   /* since then, a full disk may have trimmed history; UINT64_MAX: never */
+    uint64_t squeezed_us;   /* since then, history may be trimmed early; UINT64_MAX: never */
     uint32_t undecided;
     struct workload_probe {
         struct caller *caller;

@@ -22,6 +22,7 @@
 
 enum {
     LONG_SHARED_BYTES = 480, /* long keys differ only after this many bytes */
+    UNDOS_IN_FLIGHT = 2,     /* more would mostly abort each other */
     FINAL_READS = 4,         /* at random times, by each session */
 };
 
@@ -174,7 +175,8 @@ static void history_ask(struct session *session)
         past_ask_diff(session);
     } else if (draw < 39) {
         past_ask_policy(session);
-    } else if (draw < 41 && past->has_undos && past->ledger->changes.count > 0) {
+    } else if (draw < 41 && past->has_undos && past->undos_in_flight < UNDOS_IN_FLIGHT &&
+               past->ledger->changes.count > 0) {
         past_ask_undo(session);
     } else {
         past_ask_write(session);

@@ -58,6 +58,7 @@ struct past {
     uint64_t now_time;                  /* the latest answer to "now"; 0: none */
     uint64_t values;                    /* how many were made */
     size_t final_snapshot, final_purge; /* the next ones to read at the end */
+    uint32_t undos_in_flight;
     uint32_t final_slot;
     bool is_listed; /* the final LIST has been answered */
 };

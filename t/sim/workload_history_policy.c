@@ -98,7 +98,9 @@ static void hear_rule(struct session *session, void *call,
     if (rule->slot->is_set && report->rule_count != 1) {
         past_fail(past_of(session), call, "a KEEP reports %zu rules", report->rule_count);
     } else if (rule->slot->is_set) {
-        rule->since = report->rules[0].since;
+        /* It is 0 if some partition did not answer in time. */
+        uint64_t since = report->rules[0].since;
+        rule->since = since != 0 ? since : past_of(session)->ledger->newest_time;
     }
 }
 

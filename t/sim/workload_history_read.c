@@ -210,7 +210,10 @@ void past_judge_reads(struct past *past)
 {
     for (size_t i = 0; i < past->reads.count; i++) {
         const struct read *read = past->reads.items[i];
-        judge_records(past, read);
+        /* Scans without values do not verify checksums, in the present either. */
+        if (read->has_values || read->range.is_key || !past->part->workload->is_rotten) {
+            judge_records(past, read);
+        }
         judge_status(past, read);
         if (read->range.is_key && read->count > 0) {
             count_get(past, read);

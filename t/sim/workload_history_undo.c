@@ -16,7 +16,11 @@
 #include "base/mem.h"
 #include "client/features/undo.h"
 
-enum { DEFAULT_MODE = 0644 };
+enum {
+    DEFAULT_MODE = 0644,
+    STEP_MS = 6000,  /* as for other transactions, whose keys others may hold */
+    STEPS_MAX = 100, /* in all its attempts */
+};
 
 struct undo_call {
     struct past_call call;
@@ -34,6 +38,7 @@ static void on_undone(void *arg, int status, struct cairn_undo_report *report)
     struct session *session = arg;
     if (session->caller->core) {
         struct undo_call *undo = past_end(session, status);
+        past_of(session)->undos_in_flight--;
         undo->conflict_count = report ? report->conflict_count : 0;
         if (report && report->commit_count > 0) {
             undo->commit = report->commits[0];
@@ -57,7 +62,9 @@ void past_ask_undo(struct session *session)
     struct cairn_undo_options *options = &undo->options;
     uint64_t kind = past_draw(past, 100);
     snprintf(undo->claim, sizeof undo->claim, "undo:%u", (unsigned)past->undos.count);
+    past->undos_in_flight++;
     options->claim = undo->claim;
+    options->timeout_ms = STEP_MS;
     options->on_conflict = (enum cairn_on_conflict)past_draw(past, 3);
     options->is_dry_run = past_draw(past, 10) == 0;
     if (kind < 35) {
@@ -71,6 +78,7 @@ void past_ask_undo(struct session *session)
         *(undo->range.is_key ? &options->key_size : &options->prefix_size) = undo->range.text.size;
     }
     uint64_t now_us = session_begin(session);
+    session->bound_us += 1000ULL * STEP_MS * STEPS_MAX;
     int status = core_undo(session->caller->core, options, on_undone, session, now_us, NULL);
     CHECK(status == 0);
     session_submitted(session);
@@ -123,7 +131,8 @@ static bool restores(const struct ledger_change *state, const struct ledger_chan
     switch (ledger_difference(old, state)) {
     case CAIRN_LOG_ATTRIBUTES:
         return (old->attributes.mode | state->attributes.mode) == DEFAULT_MODE &&
-               (old->attributes.mode == 0 || state->attributes.mode == 0);
+               (old->attributes.mode == 0 || state->attributes.mode == 0) &&
+               old->attributes.uid == state->attributes.uid;
     case CAIRN_LOG_DELETE:
         return old->attributes.expires_at_us != 0;
     case CAIRN_LOG_CREATE:
@@ -192,6 +201,13 @@ static void judge_other_key(struct past *past, const struct undo_call *undo,
     }
 }
 
+/* The condition on an absent key holds again if the key is created and deleted during the undo. */
+static bool came_and_went(const struct undo_call *undo, const struct plan *plan)
+{
+    return plan->conflict->decided_us >= undo->call.begin_us &&
+           plan->written->previous->version == 0 && plan->conflict->previous->version == 0;
+}
+
 /* H10, H11 */
 static void judge_written(struct past *past, const struct undo_call *undo, const struct plan *plan)
 {
@@ -204,7 +220,8 @@ static void judge_written(struct past *past, const struct undo_call *undo, const
     } else if (!plan->first || !restores(written, plan->first->previous)) {
         past_fail(past, &undo->call, "%s writes a wrong state to %s at %016lx", undo->claim, name,
                   written->commit.time);
-    } else if (plan->conflict && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
+    } else if (plan->conflict && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE &&
+               !came_and_went(undo, plan)) {
         past_fail(past, &undo->call, "%s overwrites a change by others to %s, commit %016lx",
                   undo->claim, name, plan->conflict->commit.time);
     }
@@ -279,6 +296,9 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
         may_conflict =
             may_conflict || key->was_link ||
             (plan.first && plan.first->next && plan.first->next->decided_us <= call->end_us);
+        /* A rename during the undo may be in its log, and not in its read snapshot. */
+        may_conflict |= plan.may_be_renamed && plan.first->decided_us >= call->begin_us &&
+                        plan.first->decided_us <= call->end_us;
         if (key->was_link) {
             continue; /* H13 judges these */
         }

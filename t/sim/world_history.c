@@ -8,6 +8,29 @@
 
 enum { CLOCKS_EVERY_US = 20 * 1000 };
 
+void world_excuse_trimming(struct world *world)
+{
+    if (world->workload.squeezed_us == UINT64_MAX) {
+        world->workload.squeezed_us = world->schedule.now_us;
+    }
+}
+
+/* A running node ignores a jump of most clocks. One that starts afterwards cannot know of it. */
+static void note_majority(struct world *world)
+{
+    uint32_t ahead = 0;
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        ahead += world->nodes[i].env->wall_offset_us > SECOND_US;
+    }
+    if (world->boots_when_ahead == 0 && 2 * ahead > world->node_count) {
+        world->boots_when_ahead = world->boots_noted;
+    }
+    world->boots_noted = world->report->boots;
+    if (world->boots_when_ahead != 0 && world->boots_noted > world->boots_when_ahead) {
+        world_excuse_trimming(world);
+    }
+}
+
 static void note_clocks(struct world *world)
 {
     struct workload *workload = &world->workload;
@@ -49,6 +72,7 @@ void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
     }
     if (world->schedule.now_us >= world->clocks_noted_us + CLOCKS_EVERY_US) {
         note_clocks(world);
+        note_majority(world);
     }
 }
 

@@ -228,10 +228,7 @@ static void run_relief(struct schedule_event *event)
 
 void world_fill_disk(struct world_node *node)
 {
-    struct workload *workload = &node->world->workload;
-    if (workload->squeezed_us == UINT64_MAX) {
-        workload->squeezed_us = workload->schedule->now_us;
-    }
+    world_excuse_trimming(node->world);
     node->was_filled = true;
     disk_set_capacity(node->disk,
                       disk_used(node->disk) +

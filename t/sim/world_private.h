@@ -123,7 +123,9 @@ struct world {
     uint32_t chunk_bytes; /* see workload.h */
     uint32_t grain_us; /* of every loop, see env_sim.h */
     uint64_t trouble_us;
-    uint64_t clocks_noted_us; /* world_history.c */
+    /* world_history.c: when it last read the clocks, the number of starts then, and that number when
+     * most clocks were first ahead (0: never). */
+    uint64_t clocks_noted_us, boots_noted, boots_when_ahead;
     struct schedule_event strike, heal_links;
     struct {
         struct world_node *behind; /* lacks what came since */
@@ -325,6 +327,8 @@ bool world_are_compared(struct world *world);
 /* Call when a running node has applied an entry. */
 void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
                         struct span payload);
+/* From now on, rules guarantee no retention. Harmless in other runs. */
+void world_excuse_trimming(struct world *world);
 /* No replica has old versions or journal entries left. */
 bool world_is_history_freed(struct world *world);
 
