@@ -35,6 +35,7 @@ struct log_merge {
     size_t started, pending;
     struct stream *current; /* its head was returned last */
     uint64_t since;
+    uint64_t returned_time; /* of the entry that was returned last; 0: none yet */
     struct hashtab lapsed; /* hashes of the prefixes in JournalResponse.lapsed */
     int status;
 };
@@ -245,6 +246,11 @@ static int take_page(struct stream *stream, struct span packed)
         return status;
     }
     route_learn(merge->core, stream->page->hint);
+    /* With `since` 0, trimming may overtake the reader. That must not leave a hole in the log. */
+    if (merge->returned_time != 0 && stream->page->since >= merge->returned_time) {
+        core_set_error(merge->core, ERR_NO_HISTORY, "the history was trimmed while it was read");
+        return ERR_NO_HISTORY;
+    }
     merge->since = stream->page->since > merge->since ? stream->page->since : merge->since;
     return place(stream);
 }
@@ -323,6 +329,7 @@ int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry
         if ((*entry)->ticket.len > 0) {
             note_ticket(merge->core, *entry);
         }
+        merge->returned_time = (*entry)->time;
         return 1;
     }
     return merge->status;
