@@ -74,8 +74,10 @@ static int find_since(const Cairn__V1__JournalRequest *asked, const struct log_k
     }
     if (!is_complete) {
         return err_set(err, ERR_NO_HISTORY, "%s",
-                       earliest == UINT64_MAX ? "no history rule covers these keys"
-                                              : "the history of these keys begins later");
+                       earliest == UINT64_MAX
+                           ? "no history rule covers all of these keys (list the prefixes that are "
+                             "kept with: cairn history list)"
+                           : "the history of these keys begins later (see: cairn history list)");
     }
     if (*since < asked->until && store_history_has_gap(store, *since, asked->until)) {
         return err_set(err, ERR_NO_HISTORY, "a recovery may have lost changes in that period");
