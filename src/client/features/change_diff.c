@@ -349,6 +349,11 @@ static int judge_results(struct core_diff *diff)
             diff->phase == PHASE_METADATA && diff->key_at <= BATCH_KEYS) {
             return restart_with_snapshot(diff);
         }
+        if (diff->phase == PHASE_VALUES &&
+            (results[0].status == ERR_PURGED || results[1].status == ERR_PURGED)) {
+            pair->kind = CAIRN_LOG_UPDATE; /* it was written, and cannot be compared */
+            continue;
+        }
         for (size_t side = 0; side < 2; side++) {
             int status = results[side].status;
             if (status != 0 && (status != ERR_NOT_FOUND || diff->phase == PHASE_VALUES)) {
