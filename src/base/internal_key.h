@@ -18,6 +18,10 @@
  *        9    1 TICKET_READ, TICKET_WRITE or both
  *       10   16 signature
  *
+ * A *past ticket* has the rights TICKET_PAST. It allows reading the record as of one commit time:
+ *       10    8 commit time
+ *       18    8 signature
+ *
  * A ticket is a node's signed statement of a user's permissions on one internal record. Nodes
  * (request/tickets.c) and clients (client/features/ticket_cache.c) classify keys with
  * internal_key_parse, and must agree on these forms. The functions allocate nothing; a key that
@@ -56,6 +60,7 @@ enum {
     TICKETS_MAX = 32768, /* in one request */
     TICKET_READ = 1,
     TICKET_WRITE = 2,
+    TICKET_PAST = 8,
 };
 
 /* Whether the key lies in one of the three directories. */
@@ -80,6 +85,12 @@ static inline bool internal_id_equal(struct internal_id a, struct internal_id b)
 static inline struct internal_id ticket_id(const uint8_t ticket[TICKET_BYTES])
 {
     return (struct internal_id){ (enum internal_kind)ticket[0], get_u64(ticket + 1) };
+}
+
+/* Returns the commit time of a past ticket, and 0 for any other. */
+static inline uint64_t ticket_time(const uint8_t ticket[TICKET_BYTES])
+{
+    return ticket[TICKET_RIGHTS_AT] == TICKET_PAST ? get_u64(ticket + TICKET_SIGNATURE_AT) : 0;
 }
 
 #endif

@@ -238,10 +238,6 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].is_staged = question->is_staged;
         call->operations[0].space = (uint8_t)question->space;
         call->operations[0].group = question->group;
-        if (question->past_time != 0) {
-            call->operations[0].consistency = CORE_PAST;
-            call->operations[0].max_staleness_ms = question->past_time;
-        }
         call->done_one = done;
         call->arg = arg;
         if (id) {

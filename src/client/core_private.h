@@ -377,6 +377,12 @@ static inline bool operation_reads_snapshot(const struct operation *operation)
     return operation->consistency >= CAIRN_SNAPSHOT;
 }
 
+/* Returns the commit time as of which the operation reads, or 0 for the present. */
+static inline uint64_t operation_past_time(const struct operation *operation)
+{
+    return operation->consistency == CORE_PAST ? operation->max_staleness_ms : 0;
+}
+
 /* Returns the snapshot of such an operation, for further reads on its behalf. */
 static inline struct cairn_snapshot operation_snapshot(const struct operation *operation)
 {
@@ -400,8 +406,7 @@ struct core_question {
     bool is_stale_read;
     struct span key, value;
     const char *claim; /* with CORE_TXN */
-    uint32_t group;     /* with CORE_LOG */
-    uint64_t past_time; /* with CORE_LOG: at which missing tickets are read; 0: the present */
+    uint32_t group;    /* with CORE_LOG */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);

@@ -255,7 +255,8 @@ struct request_meta {
     uint8_t ticket[TICKET_BYTES];
 };
 Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
-                                   const struct record *record, struct request_meta *room);
+                                   const struct record *record, uint64_t past_time,
+                                   struct request_meta *room);
 
 /* --- verb_history_admin.c */
 

@@ -25,7 +25,10 @@
  *       users draw later. Contents and sessions have 64 bits.
  *   T4  A session is written only by its creator. Another user can delete it only at a version that
  *       a node has seen to be older than SESSION_STALE_US.
- *   T5  A user who may only read a file changes only its own locks (request/lock_change.h). */
+ *   T5  A user who may only read a file changes only its own locks (request/lock_change.h).
+ *   T6  A record of the past yields only a past ticket, for the time at which it was read. A get of
+ *       the past accepts only the past ticket for its time. So neither an old name nor a new one
+ *       shows what the internal record held while it belonged to others. */
 #include "request/tickets.h"
 
 #include <stdlib.h>
@@ -48,6 +51,7 @@ enum {
 struct proof {
     struct internal_id id;
     unsigned rights;
+    uint64_t time; /* of a past ticket; otherwise 0 */
 };
 
 /* The rights that a request has proved with its tickets. It lives in the request's arena. */
@@ -56,7 +60,7 @@ struct shown {
     struct span batch; /* valid only while the request's permissions are being checked */
     uint64_t changes;  /* of struct access when the tickets were verified */
     size_t count;
-    struct proof proofs[]; /* sorted; each id occurs once */
+    struct proof proofs[]; /* sorted by id and time; each pair occurs once */
 };
 
 static const struct rights_user *user_of(const struct request *request)
@@ -79,8 +83,9 @@ static unsigned granted(const struct request *request, struct span key)
 
 /* --- Signatures */
 
-/* `version` is 0 except in a ticket for another user's stale session. The input has a fixed size
- * and the hash is truncated, so a signature cannot be extended to a longer input. */
+/* `version` is 0 except in a ticket for another user's stale session; a past ticket has its time in
+ * that place. The input has a fixed size and the hash is truncated, so a signature cannot be
+ * extended to a longer input. */
 static ProtobufCBinaryData sign(const struct request *request, struct proof proof, uint64_t version,
                                 uint8_t ticket[TICKET_BYTES])
 {
@@ -95,10 +100,13 @@ static ProtobufCBinaryData sign(const struct request *request, struct proof proo
     at += TICKET_SIGNATURE_AT;
     /* A mount keeps its session when the user's grants change. */
     put_u64(at, proof.id.kind == INTERNAL_SESSION ? 0 : user->grants_mark);
-    put_u64(at + 8, version);
+    put_u64(at + 8, proof.rights == TICKET_PAST ? proof.time : version);
     memcpy(at + 16, user->name, strnlen(user->name, LIMIT_NAME_BYTES));
     secret_hash(span_of(input, sizeof input), hash);
     memcpy(ticket + TICKET_SIGNATURE_AT, hash, TICKET_BYTES - TICKET_SIGNATURE_AT);
+    if (proof.rights == TICKET_PAST) {
+        put_u64(ticket + TICKET_SIGNATURE_AT, proof.time);
+    }
     return (ProtobufCBinaryData){ TICKET_BYTES, ticket };
 }
 
@@ -118,9 +126,10 @@ static bool is_valid(const struct request *request, const uint8_t *ticket, struc
 
 static int compare_proofs(const void *left, const void *right)
 {
-    struct internal_id a = ((const struct proof *)left)->id, b = ((const struct proof *)right)->id;
-    return a.kind != b.kind ? (int)a.kind - (int)b.kind
-                            : (a.number > b.number) - (a.number < b.number);
+    const struct proof *a = left, *b = right;
+    int order = (int)a->id.kind - (int)b->id.kind;
+    order = order ? order : (a->id.number > b->id.number) - (a->id.number < b->id.number);
+    return order ? order : (a->time > b->time) - (a->time < b->time);
 }
 
 /* The internal record that a write creates, or INTERNAL_NONE. The write fails if the number is in
@@ -147,10 +156,10 @@ static size_t find_implied(const struct request *request, struct span batch, str
     struct batch_item item;
     size_t count = 0;
     while (batch_next(&batch, &item)) {
-        struct proof proof = { created_by(request, &item), TICKET_ALL };
+        struct proof proof = { created_by(request, &item), TICKET_ALL, 0 };
         if (item.kind == BATCH_DELETE && item.attributes.mask != 0 &&
             granted(request, item.key) == TICKET_ALL) {
-            proof = (struct proof){ internal_xattrs_of(&item.attributes), PROOF_MOVED };
+            proof = (struct proof){ internal_xattrs_of(&item.attributes), PROOF_MOVED, 0 };
         }
         if (proof.id.kind == INTERNAL_CONTENT || proof.id.kind == INTERNAL_XATTR_LIST) {
             if (out) {
@@ -167,7 +176,7 @@ static void sort_proofs(struct shown *shown)
     size_t kept = 0;
     qsort(shown->proofs, shown->count, sizeof *shown->proofs, compare_proofs);
     for (size_t i = 0; i < shown->count; i++) {
-        if (kept > 0 && internal_id_equal(shown->proofs[kept - 1].id, shown->proofs[i].id)) {
+        if (kept > 0 && compare_proofs(&shown->proofs[kept - 1], &shown->proofs[i]) == 0) {
             shown->proofs[kept - 1].rights |= shown->proofs[i].rights;
         } else {
             shown->proofs[kept++] = shown->proofs[i];
@@ -201,7 +210,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
     shown->count = find_implied(request, batch, shown->proofs);
     for (size_t at = 0; at < tickets.len; at += TICKET_BYTES) {
         const uint8_t *ticket = tickets.data + at;
-        struct proof proof = { ticket_id(ticket), ticket[TICKET_RIGHTS_AT] };
+        struct proof proof = { ticket_id(ticket), ticket[TICKET_RIGHTS_AT], ticket_time(ticket) };
         if (is_valid(request, ticket, proof, 0)) {
             shown->proofs[shown->count++] = proof;
         }
@@ -211,16 +220,25 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
     return 0;
 }
 
-static unsigned proved(const struct request *request, struct internal_id id)
+/* Returns NULL if the request has no tickets, or the users have changed since their check. */
+static const struct shown *shown_by(const struct request *request)
 {
     const struct shown *shown = request->shown;
-    const struct proof wanted = { .id = id };
-    if (!shown || shown->changes != request_owner(request)->access.changes) {
-        return 0;
-    }
+    return shown && shown->changes == request_owner(request)->access.changes ? shown : NULL;
+}
+
+static unsigned proved_at(const struct request *request, struct internal_id id, uint64_t time)
+{
+    const struct shown *shown = shown_by(request);
+    const struct proof wanted = { .id = id, .time = time };
     const struct proof *proof =
-        bsearch(&wanted, shown->proofs, shown->count, sizeof wanted, compare_proofs);
+        shown ? bsearch(&wanted, shown->proofs, shown->count, sizeof wanted, compare_proofs) : NULL;
     return proof ? proof->rights : 0;
+}
+
+static unsigned proved(const struct request *request, struct internal_id id)
+{
+    return proved_at(request, id, 0);
 }
 
 /* --- Checking permissions */
@@ -264,10 +282,32 @@ bool tickets_may_read(const struct request *request, struct span key)
            (rights_on(request, key) & TICKET_READ);
 }
 
+bool tickets_may_read_past(const struct request *request, struct span key, uint64_t time)
+{
+    return rights_allow(user_of(request), RIGHTS_READ, key) ||
+           (proved_at(request, internal_key_parse(key), time) & TICKET_PAST);
+}
+
+uint64_t tickets_log_end(const struct request *request, struct span key)
+{
+    if (tickets_may_read(request, key)) {
+        return UINT64_MAX;
+    }
+    const struct shown *shown = shown_by(request);
+    struct internal_id id = internal_key_parse(key);
+    for (size_t i = shown ? shown->count : 0; i > 0; i--) {
+        const struct proof *proof = &shown->proofs[i - 1];
+        if (proof->rights == TICKET_PAST && internal_id_equal(proof->id, id)) {
+            return proof->time + 1; /* the commit that ended the reference is the name's own */
+        }
+    }
+    return 0;
+}
+
 /* T4. */
 static bool deletes_stale_session(const struct request *request, const struct batch_item *write)
 {
-    struct proof proof = { internal_key_parse(write->key), TICKET_READ };
+    struct proof proof = { internal_key_parse(write->key), TICKET_READ, 0 };
     return write->kind == BATCH_DELETE && write->condition == BATCH_IF_VERSION && request->shown &&
            request->shown->tickets.size == TICKET_BYTES &&
            is_valid(request, request->shown->tickets.data, proof, write->version);
@@ -428,11 +468,12 @@ static bool needs_tickets(struct request *request)
 }
 
 ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
-                                  const struct record *record, uint8_t room[TICKET_BYTES])
+                                  const struct record *record, uint64_t past_time,
+                                  uint8_t room[TICKET_BYTES])
 {
     static const ProtobufCBinaryData none;
     struct proof proof = { .id = internal_key_parse(key) };
-    if (proof.id.kind == INTERNAL_SESSION) {
+    if (proof.id.kind == INTERNAL_SESSION && past_time == 0) {
         bool is_stale =
             hlc_to_us(record->time) + SESSION_STALE_US <= hlc_to_us(request_time(request->host));
         proof.rights = TICKET_READ;
@@ -446,7 +487,12 @@ ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
     if (proof.id.kind == INTERNAL_NONE || !needs_tickets(request)) {
         return none;
     }
-    proof.rights = file_rights(request, key); /* T1 */
+    proof.time = past_time;
+    if (past_time == 0) {
+        proof.rights = file_rights(request, key); /* T1 */
+    } else if (tickets_may_read_past(request, key, past_time)) {
+        proof.rights = TICKET_PAST; /* T6 */
+    }
     return proof.rights != 0 ? sign(request, proof, 0, room) : none;
 }
 
@@ -464,6 +510,6 @@ void tickets_note_write(struct request *request, const struct batch_item *write)
 ProtobufCBinaryData tickets_issue_created(struct request *request, uint8_t room[TICKET_BYTES])
 {
     return request->created.kind != INTERNAL_NONE && needs_tickets(request)
-               ? sign(request, (struct proof){ request->created, TICKET_ALL }, 0, room)
+               ? sign(request, (struct proof){ request->created, TICKET_ALL, 0 }, 0, room)
                : (ProtobufCBinaryData){ 0 };
 }

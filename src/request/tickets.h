@@ -24,9 +24,13 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
  * user's rights (T2 in tickets.c). Returns 0 or ERR_NO_MEMORY. */
 int tickets_take_renames(struct request *request, struct span *batch);
 
-/* Whether the user may read a key, by a grant or by a ticket. This function, the next two and
+/* Whether the user may read a key, by a grant or by a ticket. This function, the next four and
  * tickets_note_write may be called only if request_is_judged is true. */
 bool tickets_may_read(const struct request *request, struct span key);
+/* The same for the key as it was at a commit time. */
+bool tickets_may_read_past(const struct request *request, struct span key, uint64_t time);
+/* Returns the latest commit time of the key's changes that the user may see; 0 if there is none. */
+uint64_t tickets_log_end(const struct request *request, struct span key);
 /* Whether the user may make this write to an internal key on which it has no grant. */
 bool tickets_allow_write(const struct request *request, const struct batch_item *write);
 /* Whether the user may store these attributes, which can refer to internal records. */
@@ -35,9 +39,11 @@ bool tickets_allow_references(const struct request *request, const struct batch_
 /* Whether a delete of this key has to leave an empty record (T3 in tickets.c). */
 bool tickets_keep_record(const struct request *request, struct span key);
 
-/* The ticket to send with a record that the user has read, in `room`; empty if none is due. */
+/* The ticket to send with a record that the user has read, in `room`; empty if none is due.
+ * `past_time` is the commit time as of which it was read, or 0 for the present. */
 ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
-                                  const struct record *record, uint8_t room[TICKET_BYTES]);
+                                  const struct record *record, uint64_t past_time,
+                                  uint8_t room[TICKET_BYTES]);
 /* Notes a write that was allowed. If it creates an internal record, then
  * tickets_issue_created returns the ticket, to be sent only when the write has succeeded. */
 void tickets_note_write(struct request *request, const struct batch_item *write);

@@ -118,7 +118,8 @@ static bool judge_alone(struct request *request)
 /* --- Answering */
 
 Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
-                                   const struct record *record, struct request_meta *room)
+                                   const struct record *record, uint64_t past_time,
+                                   struct request_meta *room)
 {
     Cairn__V1__Meta *meta = &room->meta;
     cairn__v1__meta__init(meta);
@@ -128,7 +129,7 @@ Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
     if (record->attributes.mask != 0) {
         attributes_message_pack(&record->attributes, &room->attributes);
         meta->attributes = &room->attributes;
-        meta->ticket = tickets_issue(request, key, record, room->ticket);
+        meta->ticket = tickets_issue(request, key, record, past_time, room->ticket);
     }
     return meta;
 }
@@ -206,7 +207,8 @@ static void answer_single(struct request *request)
     if (kv_is_read(operation)) {
         Cairn__V1__GetResponse response = CAIRN__V1__GET_RESPONSE__INIT;
         struct request_meta meta;
-        response.meta = request_make_meta(request, operation->key, &operation->record, &meta);
+        response.meta = request_make_meta(request, operation->key, &operation->record,
+                                          kv_past_time(operation), &meta);
         response.hint = &hint;
         response.staleness_ms = operation->staleness_ms;
         struct conn_piece piece = { operation->record.value, NULL };
@@ -255,8 +257,8 @@ static OperationResult *make_result(const struct operation *operation, struct mu
     }
     *piece = (struct conn_piece){ { NULL, 0 }, NULL };
     if (operation->has_record) {
-        out->meta =
-            request_make_meta(operation->request, operation->key, &operation->record, &room->meta);
+        out->meta = request_make_meta(operation->request, operation->key, &operation->record,
+                                      kv_past_time(operation), &room->meta);
         out->version = operation->record.version;
         out->time = operation->record.time;
         if (operation->kind == CAIRN__V1__OPERATION__KIND__GET) {

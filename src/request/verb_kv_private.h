@@ -31,6 +31,12 @@ static inline bool kv_is_past_read(const struct operation *operation)
     return operation->consistency == CAIRN__V1__CONSISTENCY__PAST && kv_is_read(operation);
 }
 
+/* Returns the commit time as of which the operation reads, or 0 for the present. */
+static inline uint64_t kv_past_time(const struct operation *operation)
+{
+    return kv_is_past_read(operation) ? operation->max_staleness_ms : 0;
+}
+
 static inline bool kv_is_weak_read(const struct operation *operation)
 {
     return kv_is_read(operation) && (operation->consistency == CAIRN__V1__CONSISTENCY__LEASE ||

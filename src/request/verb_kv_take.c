@@ -193,6 +193,16 @@ static int judge_write(struct request *request, const Operation *from, struct sp
     return request_judge_write(request, &write);
 }
 
+static int judge_read(struct request *request, const struct operation *operation)
+{
+    if (!kv_is_past_read(operation) || !request_is_judged(request)) {
+        return request_judge_read(request, operation->key);
+    }
+    return tickets_may_read_past(request, operation->key, kv_past_time(operation))
+               ? 0
+               : request_deny(request, "read", operation->key);
+}
+
 /* What every operation has; kind, key and consistency are filled. `from` may be NULL for a read.
  * False: it is bad, or was (status), and done with that error. */
 static bool begin_operation(struct request *request, struct operation *operation,
@@ -210,7 +220,7 @@ static bool begin_operation(struct request *request, struct operation *operation
         operation->text = status == ERR_UNSUPPORTED ? past_level_text : NULL;
     }
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {
-        status = kv_is_read(operation) || !from ? request_judge_read(request, operation->key)
+        status = kv_is_read(operation) || !from ? judge_read(request, operation)
                                                 : judge_write(request, from, value);
     }
     if (status != 0) {

@@ -19,6 +19,7 @@ struct log_reading {
     struct request *request;
     Cairn__V1__JournalRequest *asked;
     struct log_keys keys;
+    uint64_t shown_until; /* for one key: the user may not see later changes */
     enum log_state state;
     struct replica *replica; /* while LOG_READING */
     struct replica_read read;
@@ -42,9 +43,11 @@ static bool is_internal_scope(const Cairn__V1__JournalRequest *asked)
 /* Returns 0, or ERR_DENIED if the user may see none of the keys. */
 static int judge_keys(struct request *request)
 {
-    const struct log_reading *log = request->log;
+    struct log_reading *log = request->log;
     if (log->keys.key.size > 0) {
-        return request_judge_read(request, log->keys.key);
+        log->shown_until =
+            request_is_judged(request) ? tickets_log_end(request, log->keys.key) : UINT64_MAX;
+        return log->shown_until != 0 ? 0 : request_deny(request, "read", log->keys.key);
     }
     return !request_is_judged(request) || is_internal_scope(log->asked) ||
                    rights_list_some(request->origin->principal->user, log->keys.from)
@@ -67,7 +70,8 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
         bool is_forwarded = request->origin && request->origin->is_node;
         return !asked->is_commit || is_forwarded || !may_list(request, entry->key);
     }
-    return request->log->keys.key.size > 0 || may_list(request, entry->key);
+    return request->log->keys.key.size > 0 ? entry->time <= request->log->shown_until
+                                           : may_list(request, entry->key);
 }
 
 /* Returns false if out of memory. */
@@ -84,8 +88,8 @@ static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
     uint8_t *room = request_try_alloc(request, TICKET_BYTES);
     if (room) {
         attributes_message_unpack(entry->old_attributes, &old.attributes);
-        entry->ticket =
-            tickets_issue(request, span_of(entry->key.data, entry->key.len), &old, room);
+        entry->ticket = tickets_issue(request, span_of(entry->key.data, entry->key.len), &old,
+                                      entry->time - 1, room);
     }
     return room != NULL;
 }

@@ -47,7 +47,7 @@ static bool find(struct request *request, struct store_replica *store, struct sp
     }
     int status = store_get(store, key, &record, &err);
     if (status == 0) {
-        *meta = request_make_meta(request, key, &record, room);
+        *meta = request_make_meta(request, key, &record, 0, room);
     }
     return status == 0 || status == ERR_NOT_FOUND;
 }

@@ -332,6 +332,9 @@ static void check_history_of_keys(void)
             "delete k/a role:bob; create k/b role:bob; create k/c role:bob; ", "of a transaction");
     is_text(log_of(prefix_since("k/", before_rule - 1)), "ERR_NO_HISTORY", "not before the rule");
     is_text(log_of(prefix_since("other", 0)), "ERR_NO_HISTORY", "nor without one");
+    is_text(log_of(prefix_since("", 0)), "ERR_NO_HISTORY", "nor for more than the rule's prefix");
+    is(strstr(cairn_last_error(cairn), "cairn history list") != NULL, true,
+       "which says what to do");
 
     is_text(diff_of("k/", start, 0), "delete k/a; create k/b; create k/c; ", "a diff up to now");
     is_text(diff_of("k/", commit.time, start), "create k/a; delete k/b; delete k/c; ", "backwards");
@@ -477,6 +480,15 @@ static void check_links(void)
     is_text(log_of(prefix_since("f/", middle)),
             "delete f/b; update f/a*; attributes f/x*; attributes f/y*; ",
             "and so has a prefix's, with the extended attributes");
+    struct cairn_log_options newest = prefix_since("f/", 0);
+    newest.newest_first = true;
+    newest.limit = 1;
+    is_text(log_of(newest), "attributes f/y*; ", "a limit counts them too");
+    newest.limit = 6;
+    is_text(log_of(newest),
+            "attributes f/y*; attributes f/x*; update f/a*; delete f/b; update f/b* uid:1; "
+            "update f/a* uid:1; ",
+            "on both sides of a key's own change");
     is_text(diff_of("f/", start, 0), "update f/a; delete f/b; attributes f/x; attributes f/y; ",
             "a diff sees both");
 
@@ -578,6 +590,70 @@ static void check_users(const char *endpoints, const char *root, const char *ann
     reopen(endpoints, ann);
     is(count_log((struct cairn_log_options){ .commit = last }, &last), 1,
        "and found from its transaction alone");
+}
+
+/* Stores the key of the inode to which a hard link refers. */
+static void find_inode(const char *link, char key[CAIRN_CONTENT_KEY_BYTES])
+{
+    struct cairn_request get = request_of(CAIRN_GET_META, link, NULL);
+    struct cairn_result result;
+    get.attributes.form = CAIRN_NAME;
+    must(cairn_call(cairn, &get, &result));
+    cairn_content_key(&result.meta, key);
+    cairn_result_free(&result);
+}
+
+/* One handle does all that ann does, so it has every ticket that she can get. */
+static void check_files_that_left(const char *endpoints, const char *root, const char *ann)
+{
+    const char *list = ".cairn-xattrs/00000300/";
+    char left[CAIRN_CONTENT_KEY_BYTES], came[CAIRN_CONTENT_KEY_BYTES],
+        gone[CAIRN_CONTENT_KEY_BYTES];
+    reopen(endpoints, root);
+    put("u/bob/left", "1");
+    make_link("u/bob/left", "u/ann/left");
+    put_with_list("u/ann/listed", 0x300, list);
+    put("u/bob/came", "secret");
+    make_link("u/bob/came", "u/bob/gone");
+    erase("u/bob/gone");
+    put("u/bob/gone", "secret");
+    make_link("u/bob/gone", "u/bob/gone2");
+    find_inode("u/bob/left", left);
+    find_inode("u/bob/came", came);
+    find_inode("u/bob/gone", gone);
+    uint64_t shared = now();
+    put("u/bob/left", "2");
+    erase("u/ann/left");
+    erase("u/ann/listed");
+    put("u/bob/left", "secret");
+    put(list, "secret");
+    erase("u/bob/gone");
+    erase("u/bob/gone2");
+    put("u/bob/came", "public");
+    make_link("u/bob/came", "u/ann/came");
+    uint64_t private = now();
+
+    reopen(endpoints, ann);
+    is_text(get_at("u/ann/left", shared), "1", "a name that has left can be read in the past");
+    is_text(get_at("u/ann/listed", shared), "text", "also one with extended attributes");
+    is_text(get_at(list, shared), "list", "and so can those");
+    is_text(log_of(key_since("u/ann/left", shared)),
+            "update u/ann/left* root; delete u/ann/left root; ", "its log ends when it left");
+    struct cairn_commit last;
+    is(count_log(key_since(left, shared), &last), 1, "and so does the log of its inode");
+    const char *records[] = { left, list };
+    for (size_t i = 0; i < 2; i++) {
+        is_text(get_at(records[i], private), "ERR_DENIED", "the later past is denied");
+        is(call(request_of(CAIRN_GET, records[i], NULL)), CAIRN_DENIED, "and the present");
+        is(call(request_of(CAIRN_PUT, records[i], "x")), CAIRN_DENIED, "and a write");
+    }
+    is(call(request_of(CAIRN_GET, "u/ann/came", NULL)), 0, "a file that has arrived can be read");
+    is_text(get_at(came, private), "public", "also as it was since then");
+    is_text(get_at(came, shared), "ERR_DENIED", "but not as it was before");
+    struct cairn_request create = request_of(CAIRN_PUT, gone, "mine");
+    create.condition = CAIRN_IF_ABSENT;
+    must(call(create));
+    is_text(get_at(gone, shared), "ERR_DENIED", "reusing an inode's number does not open its past");
 }
 
 /* --- old */
@@ -687,6 +763,7 @@ int main(int argc, char **argv)
         check_large_values();
     } else if (strcmp(mode, "users") == 0 && argc == 5) {
         check_users(argv[1], argv[3], argv[4]);
+        check_files_that_left(argv[1], argv[3], argv[4]);
     } else if (strcmp(mode, "old") == 0) {
         check_old_cluster();
     } else if (strcmp(mode, "open") == 0) {

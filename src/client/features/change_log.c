@@ -192,7 +192,6 @@ static int find_links(struct core_log *log)
 
 static int start_merge(struct core_log *log)
 {
-    log->options.ticket_time = log->links ? log_links_ticket_time(log->links) : 0;
     log->merge = log_merge_new(log->core, &log->options);
     int status =
         log->merge ? log_merge_add(log->merge, log->scope, log->key, NULL, false) : ERR_NO_MEMORY;

@@ -64,6 +64,7 @@ struct log_links *log_links_new(struct core *core, const struct log_merge_option
         links->options = *options;
         links->options.request.has_by = links->options.request.folds = false;
         links->options.request.newest_first = true;
+        links->options.limit = 0;
         links->scope = scope;
         links->key = key;
         links->phase = is_of_key(links) ? PHASE_HOLDERS : PHASE_CHANGED;
@@ -234,6 +235,12 @@ static struct cairn_snapshot snapshot_at(uint64_t time)
     return (struct cairn_snapshot){ .id = time, .is_past = true };
 }
 
+/* Returns 0 for the present. */
+static uint64_t time_of_holders(const struct log_links *links)
+{
+    return links->reads_present ? 0 : links->options.request.until;
+}
+
 static void on_scanned(void *arg, int status)
 {
     struct log_links *links = arg;
@@ -306,7 +313,7 @@ static struct cairn_request read_meta(const struct log_links *links, struct span
 static int find_holders(struct log_links *links)
 {
     if (is_of_key(links)) {
-        struct cairn_snapshot snapshot = snapshot_at(log_links_ticket_time(links));
+        struct cairn_snapshot snapshot = snapshot_at(time_of_holders(links));
         struct cairn_request get = read_meta(links, links->key, &snapshot);
         int status =
             core_submit(links->core, &get, on_holder, links, links->core->now_us, &links->request);
@@ -361,7 +368,7 @@ static void on_inodes(void *arg, struct cairn_result *results, size_t count)
         status = results[i].status;
         if (status == 0 && matters(links, id)) {
             status = share_referrers(links, links->batch[i], id);
-        } else if (status == ERR_NOT_FOUND || status == ERR_NO_HISTORY) {
+        } else if (status == ERR_NOT_FOUND || status == ERR_NO_HISTORY || status == ERR_DENIED) {
             status = 0; /* with gaps, the link may not have existed at the time that was read */
         }
     }
@@ -377,7 +384,7 @@ static uint64_t time_of_inode(const struct log_links *links, const struct log_re
     for (const struct log_referrer *at = inode->referrers; at; at = at->next) {
         end = at->end > end ? at->end : end;
     }
-    return end == UINT64_MAX                           ? log_links_ticket_time(links)
+    return end == UINT64_MAX                           ? time_of_holders(links)
            : period->allows_gaps && period->since != 0 ? period->since
                                                        : end - 1;
 }
@@ -439,11 +446,6 @@ int log_links_try(struct log_links *links)
 }
 
 /* --- The result */
-
-uint64_t log_links_ticket_time(const struct log_links *links)
-{
-    return links->reads_present ? 0 : links->options.request.until;
-}
 
 static bool was_changed_while_referred(const struct log_record *record)
 {

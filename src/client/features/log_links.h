@@ -37,8 +37,6 @@ void log_links_free(struct log_links *links);
  * options->moved is called. */
 int log_links_try(struct log_links *links);
 
-/* After the search: the `ticket_time` for a merge that reads the records. */
-uint64_t log_links_ticket_time(const struct log_links *links);
 /* After the search: adds the streams of the records whose changes matter. Each has its struct
  * log_record as the tag, except in the log of a commit. Returns 0, ERR_LIMIT or ERR_NO_MEMORY. */
 int log_links_add_streams(const struct log_links *links, struct log_merge *merge);

@@ -10,6 +10,7 @@
 enum {
     PAGES_BYTES = 4 << 20, /* packed, of all streams together, unless PAGE_BYTES_MIN is more */
     PAGE_BYTES_MIN = 1 << 10,
+    ENTRY_BYTES = 128,  /* what an entry typically counts in a page */
     REQUESTS_MAX = 256, /* in flight */
 };
 
@@ -173,6 +174,9 @@ static int ask(struct stream *stream)
     struct log_merge *merge = stream->merge;
     struct core *core = merge->core;
     size_t share = PAGES_BYTES / merge->count;
+    if (merge->options.limit != 0 && merge->options.limit < share / ENTRY_BYTES) {
+        share = merge->options.limit * ENTRY_BYTES;
+    }
     Cairn__V1__JournalRequest request = merge->options.request;
     request.group = stream->group;
     request.scope = stream->scope;
@@ -191,7 +195,6 @@ static int ask(struct stream *stream)
     bool is_key = stream->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY;
     struct core_question question = { .verb = CORE_LOG,
                                       .group = stream->group,
-                                      .past_time = merge->options.ticket_time,
                                       .key = span_of(stream->key, is_key ? stream->key_size : 0),
                                       .value = span_of(packed, size),
                                       .timeout_ms = merge->options.timeout_ms };
@@ -294,7 +297,7 @@ static void note_ticket(struct core *core, const Cairn__V1__JournalEntry *entry)
     Cairn__V1__Meta meta = CAIRN__V1__META__INIT;
     meta.attributes = entry->old_attributes;
     meta.ticket = entry->ticket;
-    tickets_note_meta(core, span_of(entry->key.data, entry->key.len), &meta);
+    tickets_note_meta(core, span_of(entry->key.data, entry->key.len), &meta, entry->time - 1);
 }
 
 int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry, const void **tag)

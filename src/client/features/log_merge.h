@@ -12,8 +12,8 @@ struct log_merge;
 struct log_merge_options {
     /* Everything but group, scope, key, after and page_bytes. `by` must outlive the merge. */
     Cairn__V1__JournalRequest request;
-    uint64_t ticket_time; /* at which a missing ticket is read from its source; 0: the present */
-    uint32_t timeout_ms;  /* of each page */
+    uint64_t limit;      /* how many entries will be taken, which bounds a page; 0: all */
+    uint32_t timeout_ms; /* of each page */
     /* Called from a step when log_merge_try, which has returned ERR_BUSY, can continue. It may free
      * the merge. */
     void (*moved)(void *arg);

@@ -605,8 +605,7 @@ static void link_content(struct linking *linking, const struct cairn_meta *name)
     }
 }
 
-/* Returns a random inode number, if possible one whose key lies in the same partition as `key`. */
-static uint64_t choose_number(struct core *core, struct span key)
+uint64_t name_choose_number(struct core *core, struct span key)
 {
     uint64_t number = 0;
     size_t partition = core->topology ? topology_locate(core->topology, key) : 0;
@@ -624,7 +623,7 @@ static uint64_t choose_number(struct core *core, struct span key)
 /* Makes the first hard link of a file: moves its value to a new inode and writes both links. */
 static void link_file(struct linking *linking, const struct cairn_result *file)
 {
-    uint64_t number = choose_number(linking->core, linking->key);
+    uint64_t number = name_choose_number(linking->core, linking->key);
     struct name_key content = name_key_of(number, "");
     const struct cairn_attributes *attributes = &file->meta.attributes;
     uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;

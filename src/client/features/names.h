@@ -37,4 +37,7 @@ bool txn_names_is_ours(const struct txn_names *names, size_t failed);
 /* May be called at any time. Accepts NULL. */
 void txn_names_free(struct txn_names *names);
 
+/* Returns a random inode number, if possible one whose key lies in the same partition as `key`. */
+uint64_t name_choose_number(struct core *core, struct span key);
+
 #endif

@@ -109,7 +109,7 @@ static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *resp
     if (response->key) {
         result->has_key = true;
         exchange_take_meta(response->key, &result->key);
-        tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key);
+        tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key, 0);
     }
     if (response->marker) {
         result->has_marker = true;
@@ -117,7 +117,7 @@ static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *resp
         uint8_t marker[LIMIT_KEY_BYTES + 1];
         memcpy(marker, lookup->key, lookup->key_size);
         marker[lookup->key_size] = '/';
-        tickets_note_meta(lookup->core, span_of(marker, lookup->key_size + 1), response->marker);
+        tickets_note_meta(lookup->core, span_of(marker, lookup->key_size + 1), response->marker, 0);
     }
 }
 

@@ -1128,7 +1128,8 @@ static void entry_for_caller(struct core_scan *scan, const struct scan_page_entr
     entry->key = from->key.data;
     entry->key_size = from->key.size;
     entry_meta(from, &entry->meta);
-    tickets_note_record(scan->core, from->key, &entry->meta.attributes);
+    tickets_note_record(scan->core, from->key, &entry->meta.attributes,
+                        (uint8_t)scan->consistency == CORE_PAST ? scan->max_staleness_ms : 0);
     if (from->flags & SCAN_PAGE_VALUE) {
         entry->value = from->value.data;
         entry->value_size = from->value.size;

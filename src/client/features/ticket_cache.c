@@ -12,6 +12,10 @@
  * linked inode, and that of a lock table (its lock place) may be either of them. So a chain of
  * sources always ends.
  *
+ * A read of the past needs a past ticket for exactly its time, so each time has an entry of its
+ * own. If its source does not yield the ticket, the record's present and latest sources may. The
+ * log of a record is sent with the present ticket and the latest past one.
+ *
  * The least recently used entries are evicted: beyond ENTRIES_KEPT if they have not been used for
  * ENTRY_IDLE_US, and beyond ENTRIES_MAX in any case. A mount keeps those of its open files in use
  * (file_access.h). If there is no memory for an entry, the node denies the request. */
@@ -28,9 +32,14 @@ enum {
     ENTRY_IDLE_US = 600 * 1000 * 1000,
 };
 
+/* The entry at this time has no source and no ticket, and only names the latest past entry. */
+static const uint64_t time_of_index = UINT64_MAX;
+
 struct entry {
     struct list node; /* in tickets->by_use */
     struct internal_id id;
+    uint64_t time;   /* the commit time as of which the source referred to it; 0: the present */
+    uint64_t latest; /* at time_of_index */
     uint64_t used_us;
     uint64_t visit; /* number of the last visit that reached this entry */
     uint8_t *source;
@@ -51,9 +60,9 @@ struct tickets {
 
 /* --- The table */
 
-static uint64_t hash_id(struct internal_id id)
+static uint64_t hash_id(struct internal_id id, uint64_t time)
 {
-    return id.number ^ (uint64_t)id.kind << 60;
+    return id.number ^ (uint64_t)id.kind << 60 ^ (time != 0 ? hash_u64(time) : 0);
 }
 
 static struct span source_of(const struct entry *entry)
@@ -61,11 +70,23 @@ static struct span source_of(const struct entry *entry)
     return span_of(entry->source, entry->source_size);
 }
 
+static struct entry *find_at(const struct tickets *tickets, struct internal_id id, uint64_t time)
+{
+    struct entry *entry = tickets && id.kind != INTERNAL_NONE
+                              ? hashtab_find(&tickets->by_id, hash_id(id, time))
+                              : NULL;
+    return entry && internal_id_equal(entry->id, id) && entry->time == time ? entry : NULL;
+}
+
 static struct entry *find(const struct tickets *tickets, struct internal_id id)
 {
-    struct entry *entry =
-        tickets && id.kind != INTERNAL_NONE ? hashtab_find(&tickets->by_id, hash_id(id)) : NULL;
-    return entry && internal_id_equal(entry->id, id) ? entry : NULL;
+    return find_at(tickets, id, 0);
+}
+
+static struct entry *find_latest(const struct tickets *tickets, struct internal_id id)
+{
+    const struct entry *index = find_at(tickets, id, time_of_index);
+    return index ? find_at(tickets, id, index->latest) : NULL;
 }
 
 static void clear_source(struct tickets *tickets, struct entry *entry)
@@ -82,7 +103,7 @@ static void clear_source(struct tickets *tickets, struct entry *entry)
 static void forget(struct tickets *tickets, struct entry *entry)
 {
     clear_source(tickets, entry);
-    hashtab_take(&tickets->by_id, hash_id(entry->id));
+    hashtab_take(&tickets->by_id, hash_id(entry->id, entry->time));
     list_remove(&entry->node);
     mem_free(entry);
 }
@@ -94,9 +115,9 @@ static void use(struct core *core, struct entry *entry)
     list_append(&core->tickets->by_use, &entry->node);
 }
 
-static void make_room(struct tickets *tickets, struct internal_id id, uint64_t now_us)
+static void make_room(struct tickets *tickets, uint64_t hash, uint64_t now_us)
 {
-    struct entry *colliding = hashtab_find(&tickets->by_id, hash_id(id));
+    struct entry *colliding = hashtab_find(&tickets->by_id, hash);
     if (colliding) {
         forget(tickets, colliding);
     }
@@ -110,7 +131,7 @@ static void make_room(struct tickets *tickets, struct internal_id id, uint64_t n
 }
 
 /* NULL if there is no memory. */
-static struct entry *find_or_add(struct core *core, struct internal_id id)
+static struct entry *find_or_add(struct core *core, struct internal_id id, uint64_t time)
 {
     if (!core->tickets) {
         core->tickets = MEM_TRY_NEW(core->gate, struct tickets);
@@ -121,9 +142,9 @@ static struct entry *find_or_add(struct core *core, struct internal_id id)
         core->tickets->are_needed = core->token || core->user;
     }
     struct tickets *tickets = core->tickets;
-    struct entry *entry = find(tickets, id);
+    struct entry *entry = find_at(tickets, id, time);
     if (!entry) {
-        make_room(tickets, id, core->now_us);
+        make_room(tickets, hash_id(id, time), core->now_us);
         entry = hashtab_try_reserve(&tickets->by_id, core->gate)
                     ? MEM_TRY_NEW(core->gate, struct entry)
                     : NULL;
@@ -131,7 +152,8 @@ static struct entry *find_or_add(struct core *core, struct internal_id id)
             return NULL;
         }
         entry->id = id;
-        hashtab_put(&tickets->by_id, hash_id(id), entry);
+        entry->time = time;
+        hashtab_put(&tickets->by_id, hash_id(id, time), entry);
     }
     use(core, entry);
     return entry;
@@ -158,13 +180,18 @@ void tickets_fini(struct core *core)
 
 /* --- Learning */
 
-/* Records the source of `id`. A source must be of a lower kind, which rules out cycles. */
-static void note_source(struct core *core, struct internal_id id, struct span source)
+/* A source must be of a lower kind, which rules out cycles. */
+void tickets_note_source(struct core *core, struct internal_id id, struct span source,
+                         uint64_t time)
 {
-    if (id.kind <= internal_key_parse(source).kind) {
+    if (id.kind <= internal_key_parse(source).kind || time == time_of_index) {
         return;
     }
-    struct entry *entry = find_or_add(core, id);
+    struct entry *index = time != 0 ? find_or_add(core, id, time_of_index) : NULL;
+    if (index && time > index->latest) {
+        index->latest = time;
+    }
+    struct entry *entry = find_or_add(core, id, time);
     if (!entry || span_equal(source_of(entry), source)) {
         return;
     }
@@ -176,18 +203,20 @@ static void note_source(struct core *core, struct internal_id id, struct span so
     }
     memcpy(entry->source, source.data, source.size);
     entry->source_size = source.size;
-    if (id.kind == INTERNAL_XATTR_LIST && hashtab_try_reserve(&tickets->by_source, core->gate)) {
+    if (id.kind == INTERNAL_XATTR_LIST && time == 0 &&
+        hashtab_try_reserve(&tickets->by_source, core->gate)) {
         hashtab_put(&tickets->by_source, hash_bytes(source.data, source.size), entry);
     }
 }
 
 /* Returns whether the attributes refer to an internal record. */
-static bool note_references(struct core *core, struct span key, const struct attributes *attributes)
+static bool note_references(struct core *core, struct span key, const struct attributes *attributes,
+                            uint64_t time)
 {
     struct internal_id id = internal_content_of(attributes);
     id = id.kind != INTERNAL_NONE ? id : internal_xattrs_of(attributes);
     if (id.kind != INTERNAL_NONE) {
-        note_source(core, id, key);
+        tickets_note_source(core, id, key, time);
     }
     return id.kind != INTERNAL_NONE;
 }
@@ -196,8 +225,9 @@ static bool note_references(struct core *core, struct span key, const struct att
  * kept. */
 static void note_ticket(struct core *core, ProtobufCBinaryData ticket)
 {
-    struct entry *entry =
-        ticket.len == TICKET_BYTES ? find_or_add(core, ticket_id(ticket.data)) : NULL;
+    struct entry *entry = ticket.len == TICKET_BYTES
+                              ? find_or_add(core, ticket_id(ticket.data), ticket_time(ticket.data))
+                              : NULL;
     if (!entry) {
         return;
     }
@@ -211,19 +241,20 @@ static void note_ticket(struct core *core, ProtobufCBinaryData ticket)
 }
 
 void tickets_note_record(struct core *core, struct span key,
-                         const struct cairn_attributes *attributes)
+                         const struct cairn_attributes *attributes, uint64_t time)
 {
     if (attributes->mask != 0) {
         struct attributes own = attributes_of_caller(attributes);
-        note_references(core, key, &own);
+        note_references(core, key, &own, time);
     }
 }
 
-void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta)
+void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta,
+                       uint64_t time)
 {
     struct attributes attributes = { 0 };
     attributes_message_unpack(meta->attributes, &attributes);
-    if (note_references(core, key, &attributes) && core->tickets) {
+    if (note_references(core, key, &attributes, time) && core->tickets) {
         core->tickets->are_needed = false; /* unless a ticket came */
     }
     note_ticket(core, meta->ticket);
@@ -234,11 +265,11 @@ void tickets_note_stored(struct core *core, const struct operation *operation)
     struct span batch = operation->value;
     struct batch_item item;
     if (operation->verb != CORE_TXN) {
-        tickets_note_record(core, operation->key, &operation->attributes);
+        tickets_note_record(core, operation->key, &operation->attributes, 0);
         return;
     }
     while (!operation->is_staged && batch_next(&batch, &item)) {
-        note_references(core, item.key, &item.attributes);
+        note_references(core, item.key, &item.attributes, 0);
     }
 }
 
@@ -254,7 +285,7 @@ void core_note_lock_place(struct core *core, struct span place, uint64_t now_us)
 {
     char table[INTERNAL_KEY_BYTES];
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    note_source(core, internal_key_parse(internal_key_of_place(place, table)), place);
+    tickets_note_source(core, internal_key_parse(internal_key_of_place(place, table)), place, 0);
 }
 
 void core_cache_access(struct core *core, struct span key, uint64_t now_us)
@@ -287,6 +318,9 @@ struct visit {
     bool was_denied;
     bool is_starved;
     struct span lock_place;
+    /* Of a fetch: the operation that needs the tickets, and where its sources are read. */
+    const struct operation *operation;
+    struct cairn_snapshot snapshot;
 };
 
 static void visit_entry(struct visit *visit, struct entry *entry)
@@ -319,12 +353,33 @@ static void visit_key(struct visit *visit, struct span key, const struct attribu
     }
 }
 
+/* A fetch also visits the other sources, which it reads at the time of the get. */
+static void visit_past_get(struct visit *visit, struct internal_id id, uint64_t time)
+{
+    struct tickets *tickets = visit->core->tickets;
+    struct entry *entry = find_at(tickets, id, time);
+    visit_entry(visit, entry);
+    if (visit->operation && (!entry || visit->was_denied)) {
+        visit_entry(visit, find(tickets, id));
+        visit_entry(visit, find_latest(tickets, id));
+    }
+}
+
 static void visit_operation(struct visit *visit, const struct operation *operation)
 {
     struct span batch = operation->value;
     struct batch_item item;
-    if ((operation->verb <= CAIRN_SETATTR && operation->space != CAIRN__V1__SPACE__CHUNKS) ||
-        operation->verb == CORE_LOG) {
+    if (operation->verb == CORE_LOG) {
+        struct internal_id id = internal_key_parse(operation->key);
+        visit_entry(visit, find(visit->core->tickets, id));
+        visit_entry(visit, find_latest(visit->core->tickets, id));
+        return;
+    }
+    if (operation_past_time(operation) != 0) {
+        visit_past_get(visit, internal_key_parse(operation->key), operation_past_time(operation));
+        return;
+    }
+    if (operation->verb <= CAIRN_SETATTR && operation->space != CAIRN__V1__SPACE__CHUNKS) {
         struct attributes attributes = attributes_of_caller(&operation->attributes);
         visit_key(visit, operation->key, &attributes, operation->is_write);
         return;
@@ -397,16 +452,31 @@ bool tickets_need_one_frame(struct span batch)
 
 /* --- Fetching */
 
+/* A source is read as of the same time as the operation. A log has no such time, and reads each
+ * source as of the time of its entry. */
 static void add_read(struct visit *visit, struct entry *entry)
 {
-    if (entry->source_size > 0 && (visit->was_denied || !entry->has_ticket)) {
-        struct cairn_request read = { .verb = CAIRN_GET_META,
-                                      .key = entry->source,
-                                      .key_size = entry->source_size,
-                                      .attributes.form = CAIRN_NAME };
-        entry->is_doubted = visit->was_denied;
-        append(visit, &read, sizeof read);
+    const struct operation *operation = visit->operation;
+    bool is_log = operation->verb == CORE_LOG;
+    bool is_own = is_log || entry->time == operation_past_time(operation);
+    if (entry->source_size == 0 || (is_own && entry->has_ticket && !visit->was_denied)) {
+        return;
     }
+    struct cairn_request read = { .verb = CAIRN_GET_META,
+                                  .key = entry->source,
+                                  .key_size = entry->source_size,
+                                  .attributes.form = CAIRN_NAME,
+                                  .consistency = (enum cairn_consistency)operation->consistency,
+                                  .timeout_ms = (uint32_t)(operation->timeout_us / 1000) };
+    if (is_log && entry->time != 0) {
+        visit->snapshot = (struct cairn_snapshot){ .id = entry->time, .is_past = true };
+    }
+    if (is_log ? entry->time != 0 : operation_reads_snapshot(operation)) {
+        read.consistency = CAIRN_SNAPSHOT;
+        read.snapshot = &visit->snapshot;
+    }
+    entry->is_doubted = is_own ? visit->was_denied : entry->is_doubted;
+    append(visit, &read, sizeof read);
 }
 
 /* The answers have already stored their tickets. The node decides whether those suffice. */
@@ -417,7 +487,7 @@ static void fetched(void *arg, struct cairn_result *results, size_t count)
     operation->fetch.id = 0;
     for (size_t i = 0; i < count; i++) {
         int status = results[i].status;
-        if (!err_is_answer(status) && status != ERR_DENIED) {
+        if (!err_is_answer(status) && status != ERR_DENIED && status != ERR_NO_HISTORY) {
             operation_finish(core, operation,
                              operation->may_have_happened ? ERR_UNKNOWN_OUTCOME : status);
             return;
@@ -435,23 +505,17 @@ bool tickets_fetch(struct core *core, struct operation *operation, bool was_deni
         !(was_denied || tickets->are_needed)) {
         return false;
     }
-    struct visit visit = {
-        .core = core, .meet = add_read, .meets_replaced = !was_denied, .was_denied = was_denied
-    };
+    struct visit visit = { .core = core,
+                           .meet = add_read,
+                           .meets_replaced = !was_denied,
+                           .was_denied = was_denied,
+                           .snapshot = operation_snapshot(operation),
+                           .operation = operation };
     *has_tried = true;
     begin_visit(tickets);
     visit_operation(&visit, operation);
     struct cairn_request *reads = (struct cairn_request *)(void *)tickets->out.data;
     size_t count = tickets->out.size / sizeof *reads;
-    const struct cairn_snapshot snapshot = operation_snapshot(operation);
-    for (size_t i = 0; i < count; i++) {
-        reads[i].timeout_ms = (uint32_t)(operation->timeout_us / 1000);
-        reads[i].consistency = (enum cairn_consistency)operation->consistency;
-        if (operation_reads_snapshot(operation)) {
-            reads[i].consistency = CAIRN_SNAPSHOT;
-            reads[i].snapshot = &snapshot;
-        }
-    }
     if (count == 0 || core_submit_many(core, reads, count, fetched, operation, core->now_us,
                                        &operation->fetch.id) != 0) {
         return false;

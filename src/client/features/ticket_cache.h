@@ -15,11 +15,16 @@
 
 void tickets_fini(struct core *core);
 
+/* In the next three functions, `time` is a commit time, or 0 for the present.
+ * The record under `source` is expected to refer to `id`. */
+void tickets_note_source(struct core *core, struct internal_id id, struct span source,
+                         uint64_t time);
 /* The record under `key` has these attributes. Remembers the key if they refer to a record. */
 void tickets_note_record(struct core *core, struct span key,
-                         const struct cairn_attributes *attributes);
+                         const struct cairn_attributes *attributes, uint64_t time);
 /* The same for a node's answer to a get or a lookup, which may carry a ticket. */
-void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta);
+void tickets_note_meta(struct core *core, struct span key, const Cairn__V1__Meta *meta,
+                       uint64_t time);
 /* A write has succeeded. The keys under which it has stored references become their sources. */
 void tickets_note_stored(struct core *core, const struct operation *operation);
 /* Stores the ticket from the response to a write. `ticket` may be empty. */

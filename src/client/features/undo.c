@@ -19,6 +19,8 @@
  * U4  A record that is already as it was is not written, so an undo can be repeated.
  *
  * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
+#include <stdlib.h>
+
 #include "client/features/undo_private.h"
 
 enum { ATTEMPTS_MAX = 16 };
@@ -97,6 +99,7 @@ static void undo_free(struct undo *undo)
     undo_plan_fini(&undo->plan);
     hashtab_fini(&undo->copies_by_source);
     arena_fini(&undo->arena);
+    free(undo->rules);
     mem_free(undo->commits);
     mem_free(undo->earlier);
     mem_free(undo);

@@ -2,8 +2,9 @@
  * memory does not grow with their size. An undo in parts uses one load for each part, and never
  * splits a group.
  *
- * A small load is sent in one frame. That saves round trips, and is the only way in which a user who
- * is no administrator may move a large value (request/verb_txn.c) or refer to a new attribute list. */
+ * A small load is sent in one frame. That saves round trips, and is the only way in which a user
+ * who is no administrator may move a large value (request/verb_txn.c) or refer to a new internal
+ * record. */
 #include <stdlib.h>
 
 #include "base/reference.h"
@@ -80,6 +81,11 @@ int undo_measure(struct undo *undo)
     undo->write_count = 0;
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
+        /* A dry run does not read the value, but must fail like the real one. */
+        if (undo->options.is_dry_run && needs_value(record) && record->is_purged &&
+            !record->is_as_needed) {
+            return undo_fail(undo, ERR_PURGED, record->key);
+        }
         if (record->write != UNDO_NOTHING) {
             undo->write_count++;
             values += value_bytes(undo, record);
@@ -162,7 +168,7 @@ static struct cairn_request write_of(const struct undo_record *record,
 static int judge_limit(struct undo *undo, int status)
 {
     bool needs_frame =
-        (status == ERR_LIMIT && undo->copies) || (status == ERR_DENIED && undo->has_new_lists);
+        (status == ERR_LIMIT && undo->copies) || (status == ERR_DENIED && undo->has_new_numbers);
     if (!needs_frame || undo->has_small_parts) {
         return status;
     }
@@ -307,7 +313,7 @@ static bool choose_part(struct undo *undo)
     undo->part_end = undo->part_begin;
     for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
         bytes += work_of(undo, records[end - 1]);
-        needs_frame |= is_copied(records[end - 1]) || records[end - 1]->is_new_list;
+        needs_frame |= is_copied(records[end - 1]) || records[end - 1]->is_renumbered;
         if (undo->is_split && undo->part_end > undo->part_begin &&
             (bytes > most || end - undo->part_begin > PART_WRITES)) {
             break;

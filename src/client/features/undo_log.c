@@ -5,6 +5,7 @@
  * to a transaction's keys, to the outside key of a rename, or to the internal records of deleted
  * files. Those records read a log of their own, if their current version does not settle it. */
 #include "base/internal_key.h"
+#include "client/features/ticket_cache.h"
 #include "client/features/undo_private.h"
 
 enum { SHARED_LOG_RECORDS_MIN = 32 };
@@ -28,6 +29,8 @@ static void note_selected(const struct undo *undo, struct undo_record *record,
         /* A rename's entry at its other key may have come first. */
         record->time = record->is_outside && record->time < before ? record->time : before;
         record->is_selected = true;
+        record->is_purged = entry->is_purged;
+        record->is_created = entry->kind == CAIRN_LOG_CREATE;
         record->is_outside = false;
     }
     record->is_deleted = entry->kind == CAIRN_LOG_DELETE;
@@ -127,7 +130,10 @@ static int note_internal(struct undo *undo, struct undo_record *record,
     int status = undo_add(undo, key, &internal);
     if (status == 0 && internal->role != UNDO_COUNT) {
         note_selected(undo, internal, entry);
-        internal->referrer = internal->referrer ? internal->referrer : record;
+        if (!internal->referrer) {
+            internal->referrer = record;
+            tickets_note_source(undo->core, internal_key_parse(key), record->key, internal->time);
+        }
     }
     return status;
 }
@@ -205,9 +211,22 @@ int undo_read_log(struct undo *undo)
 
 /* --- The logs of single records */
 
+/* Any writer can create an inode under a free number. The old content must not be put into it. */
+static void note_reuse(struct undo_record *inode)
+{
+    inode->is_detached = true;
+    inode->has_current = false;
+    inode->current = (struct cairn_meta){ 0 };
+    inode->current_target = NULL;
+}
+
 static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry)
 {
     struct undo_record *record = undo_find(undo, span_of(entry->key, entry->key_size));
+    if (record && record->may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
+        entry->commit.time > record->needed_time) {
+        note_reuse(record);
+    }
     if (!record || !record->needs_log || entry->commit.time <= record->own_until) {
         return 0;
     }
@@ -272,7 +291,7 @@ int undo_read_own_logs(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
         struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->needs_log) {
+        if (!record->needs_log && !record->may_be_reused) {
             continue;
         }
         struct cairn_log_options options = { .key = record->key.data,

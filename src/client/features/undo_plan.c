@@ -5,6 +5,7 @@
  * 3. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
  *    the keys that refer to them, and says for each key what the report shows. */
 #include "base/internal_key.h"
+#include "client/features/names.h"
 #include "client/features/undo_private.h"
 
 /* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
@@ -229,6 +230,48 @@ static void count_references(struct undo_plan *plan, enum undo_role role)
     }
 }
 
+/* Makes `copy`, which has a new number, stand for the old state of an internal record. */
+static void renumber(struct undo *undo, const struct undo_record *old, struct undo_record *copy)
+{
+    copy->source = old->source;
+    copy->time = old->time;
+    copy->old = old->old;
+    copy->has_old = old->has_old;
+    copy->old_target = old->old_target;
+    copy->is_renumbered = undo->has_new_numbers = true;
+}
+
+static int add_new_inode(struct undo *undo, struct undo_record *link, struct undo_record *old)
+{
+    uint64_t number = name_choose_number(undo->core, link->key);
+    int status = undo_add(undo, span_of_string(name_key_of(number, "").text), &old->replacement);
+    if (status != 0) {
+        return status;
+    }
+    renumber(undo, old, old->replacement);
+    old->replacement->referrer = link;
+    return undo_add(undo, span_of_string(name_key_of(number, NAME_COUNT).text),
+                    &old->replacement->counter);
+}
+
+/* A link that returns to a detached inode gets a copy of it instead, which its other restored links
+ * share. */
+static int replace_detached_inode(struct undo *undo, struct undo_record *link)
+{
+    struct undo_record *old = link->old_target;
+    if (link->write != UNDO_PUT || !old || old->role != UNDO_INODE || !old->is_detached) {
+        return 0;
+    }
+    int status = old->replacement ? 0 : add_new_inode(undo, link, old);
+    if (status == 0) {
+        uint64_t number = name_read_number(old->replacement->key);
+        link->old.attributes.uid = (uint32_t)(number >> 32);
+        link->old.attributes.gid = (uint32_t)number;
+        link->old_target = old->replacement;
+    }
+    return status;
+}
+
 static int plan_inode(struct undo *undo, struct undo_record *inode)
 {
     struct undo_record *counter = inode->counter;
@@ -255,7 +298,8 @@ static bool needs_new_list(const struct undo_record *record)
 {
     const struct undo_record *list = final_target(record);
     return list && list->role == UNDO_XATTRS && list != record->current_target &&
-           (list->references > 1 || (!is_gone(list) && list->reference_change > 0));
+           (list->is_detached || list->references > 1 ||
+            (!is_gone(list) && list->reference_change > 0));
 }
 
 /* Gives the record a copy of its old list under a new number. If that is taken, the put fails. */
@@ -274,11 +318,7 @@ static int add_new_list(struct undo *undo, struct undo_record *record)
     if (status != 0) {
         return status;
     }
-    list->source = old->source;
-    list->time = old->time;
-    list->old = old->old;
-    list->has_old = old->has_old;
-    list->is_new_list = undo->has_new_lists = true;
+    renumber(undo, old, list);
     list->write = UNDO_PUT;
     list->references = 1;
     undo_join(list, record);
@@ -328,6 +368,12 @@ int undo_complete_plan(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
     int status = 0;
+    for (size_t i = 0; i < plan->count && status == 0; i++) {
+        status = replace_detached_inode(undo, plan->records[i]);
+    }
+    if (status != 0) {
+        return status;
+    }
     count_references(plan, UNDO_KEY);
     for (size_t i = 0; i < plan->count && status == 0; i++) {
         status = plan->records[i]->role == UNDO_INODE ? plan_inode(undo, plan->records[i]) : 0;

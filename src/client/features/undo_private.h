@@ -37,6 +37,8 @@ struct undo_record {
     bool is_outside;      /* it is known only as the other key of a rename */
     bool is_needed;       /* restore it if it is gone, because a restored record needs it */
     bool is_deleted;      /* the last selected change has deleted it */
+    bool is_purged;       /* the value that the first selected change replaced has been purged */
+    bool is_created;      /* the first selected change has created it */
     bool has_conflict;    /* another change follows the first selected one */
     bool is_touched;      /* of a marker: others have changed only its attributes */
     bool needs_log;       /* its own log must still be read */
@@ -54,8 +56,14 @@ struct undo_record {
     uint64_t needed_time; /* when the record that needs this one had its restored state */
     bool is_as_needed;    /* `time` is that time, not the one before its selected changes */
     bool is_read;
-    bool is_target; /* the old or current state of some record refers to it */
-    bool is_hidden; /* the user may not read it */
+    bool is_target;         /* the old or current state of some record refers to it */
+    bool is_hidden;         /* the user may not read it */
+    bool is_current_target; /* the current state of some record refers to it */
+    bool may_be_reused;     /* of an inode: its log must tell whether its number was reused */
+    /* Only old records refer to it, and it is out of the user's reach or its number was reused. */
+    bool is_detached;
+    bool lacks_past_name; /* of an internal record: no known key referred to it at `time` */
+    bool is_searched;     /* the past has been searched for such a key */
     bool has_old, has_current;
     struct cairn_meta old, current;
     struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */
@@ -71,7 +79,7 @@ struct undo_record {
     bool is_wanted;              /* of a group's root: some member would be written */
     bool has_keys;               /* of a marker: keys remain below it */
     bool is_committed;           /* of a group's root */
-    bool is_new_list;            /* an attribute list that gets a new number */
+    bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
     bool is_reported;            /* of an internal record: a key stands for it in the report */
     uint32_t references; /* of an internal record: how many records refer to it after the undo */
     int64_t reference_change;   /* of an internal record: references added minus those removed */
@@ -79,6 +87,7 @@ struct undo_record {
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
     struct undo_copy *copy;
+    struct undo_record *replacement; /* of a detached inode: its copy */
 };
 
 /* A large value that has been copied to a temporary key. It outlives a plan. */
@@ -103,6 +112,7 @@ struct undo_plan {
     struct undo_record **records;
     size_t count, capacity;
     struct undo_pair pair;
+    bool has_searched_links;
 };
 
 /* Streams a large value from `from` into `to`, or compares the two. */
@@ -137,6 +147,8 @@ struct undo {
     bool has_entries;    /* some log has returned an entry */
     enum undo_role role; /* of the records that are being read */
     struct core_scan *scan;
+    uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
+    struct cairn_history_report *rules; /* NULL until the past is searched */
     struct core_txn *txn;
     struct undo_stream stream;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
@@ -152,7 +164,7 @@ struct undo {
     /* Positions in plan.records, which then begins with the records that are written. */
     size_t write_count, part_begin, part_end, batch_end;
     uint64_t item_bytes; /* an upper bound for all writes together */
-    bool has_new_lists;
+    bool has_new_numbers;
     bool is_split;
     bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;
@@ -234,6 +246,9 @@ int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
 /* Parts of steps, with the same results. undo_read_own_logs uses undo->at. */
 int undo_read_own_logs(struct undo *undo);
 int undo_read_shared_log(struct undo *undo);
+/* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
+bool undo_choose_search(struct undo *undo);
+int undo_search_names(struct undo *undo);
 /* Compares the large values of two results, which it uses only in the first call. */
 int undo_compare_large(struct undo *undo, const struct cairn_result *old,
                        const struct cairn_result *current, bool *is_same);

@@ -10,7 +10,7 @@
 #include "client/features/names.h"
 #include "client/features/undo_private.h"
 
-enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SHARED_LOG, LOGS_AFTER };
+enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
 enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
 
 static bool is_restorable(const struct undo_record *record)
@@ -67,7 +67,10 @@ static int add_target(struct undo *undo, struct undo_record *record, const struc
     struct undo_record *target = *out;
     target->referrer = target->referrer ? target->referrer : record;
     target->is_target = true;
-    target->is_read = target->is_read && !target->is_hidden; /* now there is a ticket */
+    target->is_current_target |= meta == &record->current;
+    if (target->is_hidden || (target->is_detached && target->is_current_target)) {
+        target->is_read = false; /* now there is a ticket */
+    }
     target->is_hidden = false;
     return id.kind == INTERNAL_CONTENT
                ? undo_add(undo, span_of_string(name_key_of(id.number, NAME_COUNT).text),
@@ -165,9 +168,13 @@ static int take_current(struct undo *undo, struct undo_record *record,
     record->has_current = result->status == 0;
     record->current = record->has_current ? result->meta : (struct cairn_meta){ 0 };
     record->links = record->role == UNDO_COUNT ? cairn_link_count(result) : 0;
+    record->is_detached = result->status == ERR_DENIED && record->role != UNDO_KEY &&
+                          (record->is_target || record->role == UNDO_COUNT);
+    if (record->is_detached) {
+        return 0;
+    }
     /* There is no ticket for the internal record of a file that has come and gone. */
-    bool is_optional = record->role == UNDO_KEY ? record->is_outside || !record->is_selected
-                                                : record->role != UNDO_COUNT && !record->is_target;
+    bool is_optional = record->role != UNDO_KEY || record->is_outside || !record->is_selected;
     if (result->status == ERR_DENIED && is_optional) {
         record->is_hidden = true;
         record->has_conflict = record->is_outside;
@@ -189,8 +196,18 @@ static int take_old(struct undo *undo, struct undo_record *record,
         record->is_read = record->is_hidden || !read_elsewhere(record);
         return 0;
     }
-    if (!err_is_answer(result->status)) {
+    /* An internal record has no old state for the user unless a key referred to it at that time. */
+    bool is_nameless = result->status == ERR_DENIED && record->role != UNDO_KEY;
+    if (is_nameless && undo_is_selective(undo) && !record->is_created && !record->is_searched) {
+        record->lacks_past_name = true;
+        return 0;
+    }
+    bool is_unreferred = is_nameless && (record->is_created || undo->options.commit.time == 0);
+    if (!err_is_answer(result->status) && !is_unreferred) {
         return undo_fail(undo, result->status, record->source);
+    }
+    if (is_unreferred && !record->is_created) {
+        record->is_selected = false;
     }
     if (!record->has_old && record->is_needed && !record->is_as_needed &&
         record->needed_time != record->time) {
@@ -281,12 +298,16 @@ static void find_doubts(struct undo *undo)
         struct undo_record *record = undo->plan.records[i];
         bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
         record->needs_log = record->own_until != 0 && !is_sure && !record->is_hidden;
+        record->may_be_reused = record->role == UNDO_INODE && record->is_needed &&
+                                record->has_current && !record->is_current_target;
     }
 }
 
 static int run_stage(struct undo *undo)
 {
     switch (undo->stage) {
+    case SEARCH:
+        return undo_search_names(undo);
     case CHOOSE_ROLE:
         undo->role = find_unread_role(undo);
         return 0;
@@ -307,11 +328,14 @@ int undo_read_records(struct undo *undo)
             return status;
         }
         undo->at = 0;
-        if (undo->stage == CHOOSE_ROLE && undo->role == UNDO_ROLES) {
+        if (undo->stage == CHOOSE_ROLE && undo->role > UNDO_INODE && undo_choose_search(undo)) {
+            undo->stage = SEARCH;
+        } else if (undo->stage == CHOOSE_ROLE && undo->role == UNDO_ROLES) {
             find_doubts(undo);
             undo->stage = SHARED_LOG;
         } else {
-            undo->stage = undo->stage == READ ? CHOOSE_ROLE : undo->stage + 1;
+            undo->stage =
+                undo->stage == READ || undo->stage == SEARCH ? CHOOSE_ROLE : undo->stage + 1;
         }
     }
 }

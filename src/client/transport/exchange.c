@@ -543,7 +543,7 @@ static bool operation_answer(struct core *core, struct operation *operation,
     result->meta.size = outcome->size;
     if (outcome->meta) {
         exchange_take_meta(outcome->meta, &result->meta);
-        tickets_note_meta(core, operation->key, outcome->meta);
+        tickets_note_meta(core, operation->key, outcome->meta, operation_past_time(operation));
     } else if (outcome->status == 0 && operation->is_write) {
         tickets_note_stored(core, operation);
     }

@@ -107,8 +107,8 @@ static struct request *ask(const char *user, const uint8_t *ticket)
 static void issue(const char *user, struct attributes attributes, uint8_t ticket[TICKET_BYTES])
 {
     const struct record record = { .attributes = attributes };
-    assert_int_equal(tickets_issue(ask(user, NULL), span_of_string("a/file"), &record, ticket).len,
-                     TICKET_BYTES);
+    struct span key = span_of_string("a/file");
+    assert_int_equal(tickets_issue(ask(user, NULL), key, &record, 0, ticket).len, TICKET_BYTES);
 }
 
 static struct batch_item put(const char *key, struct attributes attributes)
@@ -241,6 +241,32 @@ static void an_old_client_moves_only_its_own_references(void **state)
     assert_false(may_rename("b/old", BATCH_IF_PRESENT, hard_link));
 }
 
+static void a_past_ticket_reads_only_its_own_time(void **state)
+{
+    const struct record link = { .attributes = hard_link }, inode = { .attributes = with_list };
+    struct span content = span_of_string(content_key);
+    uint8_t ticket[TICKET_BYTES], next[TICKET_BYTES];
+    tickets_issue(ask("alice", NULL), span_of_string("a/file"), &link, 1000, ticket);
+    struct request *request = ask("alice", ticket);
+    assert_true(tickets_may_read_past(request, content, 1000));
+    assert_false(tickets_may_read_past(request, content, 999));
+    assert_false(tickets_may_read_past(request, content, 1001));
+    assert_false(may_read(request, content_key));
+    struct batch_item write = put(content_key, (struct attributes){ 0 });
+    struct batch_item relink = put("a/new", hard_link);
+    assert_false(tickets_allow_write(request, &write));
+    assert_false(tickets_allow_references(request, &relink));
+    assert_int_equal(tickets_log_end(request, content), 1001);
+    assert_int_equal(tickets_issue(request, content, &inode, 1000, next).len, TICKET_BYTES);
+    assert_int_equal(ticket_time(next), 1000);
+    assert_int_equal(tickets_issue(request, content, &inode, 0, next).len, 0);
+
+    put_u64(ticket + TICKET_SIGNATURE_AT, 2000);
+    assert_false(tickets_may_read_past(ask("alice", ticket), content, 2000));
+    issue("alice", hard_link, ticket);
+    assert_false(tickets_may_read_past(ask("alice", ticket), content, 1000));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -251,6 +277,7 @@ int main(void)
         TEST(an_altered_ticket_proves_nothing),
         TEST(a_ticket_is_bound_to_its_user_and_grants),
         TEST(an_old_client_moves_only_its_own_references),
+        TEST(a_past_ticket_reads_only_its_own_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
