@@ -1,6 +1,7 @@
-/* The log of changes (cairn_log_open). It passes through three phases:
+/* The log of changes (cairn_log_open). It passes through four phases:
  *
  *   PERIOD    Fixes `until`, so that all partitions report the same transactions.
+ *   WINDOW    If only the newest entries are wanted, finds how far back they can lie.
  *   LINKS     Finds the internal records that belong to the keys (log_links.h).
  *   ENTRIES   Merges the journals of the keys and of those records (log_merge.h).
  *
@@ -10,7 +11,7 @@
 #include "client/features/log_links.h"
 #include "client/features/pending_fetch.h"
 
-enum phase { PHASE_PERIOD, PHASE_LINKS, PHASE_ENTRIES };
+enum phase { PHASE_PERIOD, PHASE_WINDOW, PHASE_LINKS, PHASE_ENTRIES };
 
 struct core_log {
     struct core *core;
@@ -18,7 +19,9 @@ struct core_log {
     Cairn__V1__JournalRequest__Scope scope;
     struct span key; /* or the prefix; in key_bytes */
     bool shows_internal;
-    uint64_t limit, given;
+    uint64_t given;
+    uint64_t counted;     /* in WINDOW */
+    uint64_t links_since; /* changes of internal records up to this time cannot be reported */
     enum phase phase;
     int status;
     uint64_t request; /* of PERIOD */
@@ -78,7 +81,8 @@ static void take_options(struct core_log *log, const struct cairn_log_options *o
     log->options.timeout_ms = options->timeout_ms;
     log->options.moved = moved;
     log->options.arg = log;
-    log->limit = options->limit;
+    log->options.limit = options->limit;
+    log->links_since = request->since;
 }
 
 static int open_log(struct core *core, const struct cairn_log_options *options, bool is_raw,
@@ -178,6 +182,39 @@ static int starve(struct core_log *log)
     return ERR_NO_MEMORY;
 }
 
+/* Counts `limit` entries of the keys themselves. Changes of internal records can only displace
+ * them, so the log ends no earlier than they do. */
+static int find_window(struct core_log *log)
+{
+    const struct log_merge_options *options = &log->options;
+    if (options->limit == 0 || !options->request.newest_first || options->request.allows_gaps ||
+        log->shows_internal) {
+        return 0;
+    }
+    if (!log->merge) {
+        log->merge = log_merge_new(log->core, options);
+        if (!log->merge || log_merge_add(log->merge, log->scope, log->key, NULL, false) != 0) {
+            return starve(log);
+        }
+    }
+    const Cairn__V1__JournalEntry *entry;
+    const void *tag;
+    int status;
+    while ((status = log_merge_try(log->merge, &entry, &tag)) == 1) {
+        log->counted += !internal_key_is_inside(span_of(entry->key.data, entry->key.len));
+        if (log->counted == options->limit) {
+            log->links_since = entry->time - 1;
+            break;
+        }
+    }
+    if (status < 0) {
+        return status;
+    }
+    log_merge_free(log->merge);
+    log->merge = NULL;
+    return 0;
+}
+
 static int find_links(struct core_log *log)
 {
     bool is_whole_commit = log->options.request.is_commit && log->key.size == 0;
@@ -185,7 +222,9 @@ static int find_links(struct core_log *log)
         return 0;
     }
     if (!log->links) {
-        log->links = log_links_new(log->core, &log->options, log->scope, log->key);
+        struct log_merge_options options = log->options;
+        options.request.since = log->links_since;
+        log->links = log_links_new(log->core, &options, log->scope, log->key);
     }
     return log->links ? log_links_try(log->links) : starve(log);
 }
@@ -267,11 +306,14 @@ static int advance(struct core_log *log)
     if (log->status != 0 || log->has_next) {
         return log->status ? log->status : 1;
     }
-    if (log->limit != 0 && log->given == log->limit) {
+    if (log->options.limit != 0 && log->given == log->options.limit) {
         return 0;
     }
     int status = 0;
     if (log->phase == PHASE_PERIOD && (status = fix_period(log)) == 0) {
+        log->phase = PHASE_WINDOW;
+    }
+    if (log->phase == PHASE_WINDOW && (status = find_window(log)) == 0) {
         log->phase = PHASE_LINKS;
     }
     if (log->phase == PHASE_LINKS && (status = find_links(log)) == 0) {
