@@ -642,8 +642,9 @@ bool store_plan_reserve(struct store_replica *replica, const struct store_planne
         if (planned[i].history) {
             state_count += store_history_changes(planned[i].history, &state_bytes);
         }
-        bytes +=
-            planned[i].command.key.size + (planned[i].entry.blob ? 0 : planned[i].entry.value.size);
+        /* A new node gets room for a small value, even if a blob holds that value now. */
+        size_t value_size = planned[i].entry.value.size;
+        bytes += planned[i].command.key.size + (value_size <= OVERLAY_VALUE_MAX ? value_size : 0);
     }
     bytes = overlay_room_for_many(replica->active, count, bytes, &pieces);
     state_bytes += state_count * (STORE_STATE_KEY_BYTES + STATE_SMALL_VALUE_BYTES);
