@@ -4,8 +4,8 @@
  *       Each has its kind, version, sizes, author and, for a rename, the other key.
  *   H8  A difference has exactly the keys whose value or mode differs between its two times.
  *
- * Both fail for lack of history only where a read may (H4). If a call ends at "now", it must be
- * right for some time that is after all commits before the call. */
+ * Both fail for lack of history only where a read may (H4). "Now" must be after all commits
+ * that were decided before the call. */
 #include "sim/workload_history.h"
 
 #include "base/check.h"
@@ -336,25 +336,50 @@ static void judge_log(struct past *past, const struct log_call *log)
 
 /* --- Judging differences */
 
-/* Returns a key about which the answer is wrong if it ends at `to`, or NULL. */
-static const struct ledger_key *find_wrong_key(struct past *past, const struct diff_call *diff,
-                                               uint64_t to)
+/* Whether `seen`, or its absence if it is NULL, is right for a difference that ends at `to`. */
+static bool is_right(struct past *past, const struct diff_call *diff, const struct ledger_key *key,
+                     const struct diff_seen *seen, uint64_t to)
 {
+    const struct ledger_change *before = ledger_file_at(past->ledger, key, diff->from);
+    const struct ledger_change *after = ledger_file_at(past->ledger, key, to);
+    enum cairn_log_kind kind =
+        past_range_has(diff->range, key) ? ledger_difference(before, after) : 0;
+    return !seen ? kind == 0
+                 : seen->kind == kind && seen->from_version == (before ? before->version : 0) &&
+                       seen->to_version == (after ? after->version : 0);
+}
+
+/* The present may come from a read snapshot, which need not be the state at any one commit time. So
+ * each key may show any state that it had during the call. */
+static bool is_right_now(struct past *past, const struct diff_call *diff,
+                         const struct ledger_key *key, const struct diff_seen *seen)
+{
+    const struct pointers *changes = &past->ledger->changes;
+    for (size_t i = 0; i < changes->count; i++) {
+        const struct ledger_change *change = changes->items[i];
+        if (change->decided_us >= diff->call.begin_us && change->decided_us <= diff->call.end_us &&
+            (is_right(past, diff, key, seen, change->commit.time) ||
+             is_right(past, diff, key, seen, change->commit.time - 1))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns a key about which the answer is wrong, or NULL. */
+static const struct ledger_key *find_wrong_key(struct past *past, const struct diff_call *diff)
+{
+    uint64_t to = diff->to ? diff->to : find_least_now(past, &diff->call);
     size_t at = 0;
     for (size_t i = 0; i < PAST_KEYS; i++) {
         const struct ledger_key *key = past->keys[i];
-        const struct ledger_change *before = ledger_file_at(past->ledger, key, diff->from);
-        const struct ledger_change *after = ledger_file_at(past->ledger, key, to);
-        enum cairn_log_kind kind =
-            past_range_has(diff->range, key) ? ledger_difference(before, after) : 0;
         const struct diff_seen *seen =
             at < diff->count && diff->seen[at].key == key ? &diff->seen[at] : NULL;
         if (at == diff->count && diff->call.status != 0) {
             return NULL;
         }
-        if ((seen ? seen->kind : 0) != kind ||
-            (seen && (seen->from_version != (before ? before->version : 0) ||
-                      seen->to_version != (after ? after->version : 0)))) {
+        if (!is_right(past, diff, key, seen, to) &&
+            (diff->to != 0 || !is_right_now(past, diff, key, seen))) {
             return key;
         }
         at += seen != NULL;
@@ -366,15 +391,7 @@ static const struct ledger_key *find_wrong_key(struct past *past, const struct d
 static void judge_diff(struct past *past, const struct diff_call *diff)
 {
     const struct past_call *call = &diff->call;
-    uint64_t to = diff->to ? diff->to : find_least_now(past, call);
-    const struct ledger_key *wrong = find_wrong_key(past, diff, to);
-    for (size_t i = 0; wrong && diff->to == 0 && i < past->ledger->changes.count; i++) {
-        const struct ledger_change *change = past->ledger->changes.items[i];
-        if (change->commit.time > to && change->decided_us <= call->end_us &&
-            !find_wrong_key(past, diff, change->commit.time)) {
-            wrong = NULL;
-        }
-    }
+    const struct ledger_key *wrong = find_wrong_key(past, diff);
     if (wrong) {
         past_fail(past, call, "the difference from %016lx to %016lx is wrong about %s", diff->from,
                   diff->to, ledger_name(wrong->name));

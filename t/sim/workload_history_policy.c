@@ -17,6 +17,7 @@ enum {
     LONG_KEEP_S = 600, /* longer than any run, and shorter than the jumps of clocks */
     SHORT_KEEP_MAX_S = 8,
     KEEP_TRUSTED_PERCENT = 85, /* monotonic clocks may be a tenth fast */
+    REQUEST_MS = 6000, /* it needs all primaries, and some may be changing */
     SNAPSHOTS_ALIVE = 5,
 };
 
@@ -59,6 +60,7 @@ static void submit(struct session *session, struct cairn_history_request request
                    struct span prefix, heard_fn *heard)
 {
     ((struct past_session *)session->own)->heard = heard;
+    request.timeout_ms = REQUEST_MS;
     request.prefix = prefix.data;
     request.prefix_size = prefix.size;
     uint64_t now_us = session_begin(session);

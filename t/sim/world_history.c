@@ -2,6 +2,8 @@
  * that the space of history is freed. */
 #include "sim/world_private.h"
 
+#include <stdlib.h>
+
 #include "base/hlc.h"
 #include "sim/ledger.h"
 #include "store/store_history.h"
@@ -15,18 +17,17 @@ void world_excuse_trimming(struct world *world)
     }
 }
 
-/* A running node ignores a jump of most clocks. One that starts afterwards cannot know of it. */
-static void note_majority(struct world *world)
+/* Retention holds beside one clock that has jumped. A single node has no other clock to compare its
+ * own with after a restart. */
+static void note_jumps(struct world *world)
 {
-    uint32_t ahead = 0;
+    bool has_started = world->report->boots > world->boots_noted;
     for (uint32_t i = 0; i < world->machine_count; i++) {
-        ahead += world->nodes[i].env->wall_offset_us > SECOND_US;
-    }
-    if (world->boots_when_ahead == 0 && 2 * ahead > world->node_count) {
-        world->boots_when_ahead = world->boots_noted;
+        world->jumped |= (uint32_t)(llabs(world->nodes[i].env->wall_offset_us) > SECOND_US) << i;
     }
     world->boots_noted = world->report->boots;
-    if (world->boots_when_ahead != 0 && world->boots_noted > world->boots_when_ahead) {
+    if (__builtin_popcount(world->jumped) > 1 ||
+        (world->node_count == 1 && world->jumped != 0 && has_started)) {
         world_excuse_trimming(world);
     }
 }
@@ -72,7 +73,7 @@ void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
     }
     if (world->schedule.now_us >= world->clocks_noted_us + CLOCKS_EVERY_US) {
         note_clocks(world);
-        note_majority(world);
+        note_jumps(world);
     }
 }
 

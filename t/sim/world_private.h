@@ -123,9 +123,9 @@ struct world {
     uint32_t chunk_bytes; /* see workload.h */
     uint32_t grain_us; /* of every loop, see env_sim.h */
     uint64_t trouble_us;
-    /* world_history.c: when it last read the clocks, the number of starts then, and that number when
-     * most clocks were first ahead (0: never). */
-    uint64_t clocks_noted_us, boots_noted, boots_when_ahead;
+    /* world_history.c: when it last read the clocks, and the number of starts by then. */
+    uint64_t clocks_noted_us, boots_noted;
+    uint32_t jumped; /* a bit for each node whose wall clock has been wrong */
     struct schedule_event strike, heal_links;
     struct {
         struct world_node *behind; /* lacks what came since */
