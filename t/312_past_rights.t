@@ -44,6 +44,7 @@ END
 
 is(shell('cd $ANN/.cairn-snap/s; cat linked listed gone; a linked listed gone'), "old\nold\nold\noldoldold",
     'the snapshot has the old content and attributes');
+is(shell('sort -u $ANN/.cairn-history/{linked,listed}/*'), "old\n", 'and so have the versions');
 is(as_ann(qw(scan shared/linked --at s)) =~ tr/\t//, 2, 'a scan follows the links');
 is(join(' ', map { $_->{kind} } @{ json('--token-file', "$folder/ann", qw(log shared/linked --since s)) }),
     'delete', 'the log does not have the later changes');
