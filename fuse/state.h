@@ -79,11 +79,13 @@ struct mount {
         bool has_returned; /* to the inode of that turn */
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
-    /* The inode that each thread has looked up last (lookup.c). */
+    /* The inodes that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
-        uint64_t number, us, name_hash, parent;
-        char name[MAPPING_NAME_MAX + 1];
+        struct looked_up {
+            uint64_t number, us, name_hash, parent;
+            char name[MAPPING_NAME_MAX + 1];
+        } last, before; /* `before` has another name: the kernel may look one up twice */
         /* A refusal that may have ended only a revalidation, and the turn for op_expect_retry. */
         uint64_t refused_hash, refused_turn;
     } last_lookups[LAST_LOOKUPS];

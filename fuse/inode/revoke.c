@@ -7,7 +7,9 @@
  *     for another mount in the same position. So no wait for a name outlasts the name's timeout.
  * R3  A waiter is called only when everything before it in the queue is complete.
  * R4  rename(2) holds that lock from its first lookup on. So once a name has expired, no rename in
- *     progress has taken it from the kernel's cache, however long its caller was stopped. */
+ *     progress has taken it from the kernel's cache, however long its caller was stopped.
+ * R5  After a rename by this mount, the dentry keeps its old name until the caller runs again, and
+ *     then takes its timeout along. The new name's expiry comes after that, and so ends both. */
 #include "revoke.h"
 
 #include <errno.h>
@@ -70,6 +72,9 @@ static void name_expired(void *arg, int error)
     struct inode *inode = inode_find(&revocation->revocations->mount->inodes, revocation->named);
     if (inode != NULL && inode->expiring_us == revocation->sent_us) {
         inode->expired_us = clock_now_us();
+        if (!inode->has_former_name && inode->stale_until_us > inode->expired_us) {
+            inode->stale_until_us = inode->expired_us; /* R5 */
+        }
         inode->has_former_name = false; /* R4 */
     }
     if (!list_is_linked(&revocation->link)) {
@@ -120,14 +125,17 @@ void revoke_lost_name(struct inode_table *table, struct inode *inode)
     }
 }
 
-void revoke_wrong_name(struct revocations *revocations, struct inode *inode, uint64_t parent,
-                       const char *name)
+void revoke_moved_name(struct revocations *revocations, struct inode *inode,
+                       const struct inode *parent, const char *name)
 {
     inode->stale_until_us = inode->told_until_us;
     inode->expiring_us = inode->expired_us = 0;
-    inode->has_former_name = true;
-    revoke_attributes(revocations, inode->number, inode->told_until_us);
-    expire(revocations->mount, parent, name, inode, 0);
+    if (clock_now_us() < inode->told_until_us) {
+        revoke_attributes(revocations, inode->number, inode->told_until_us);
+        expire(revocations->mount, parent->number, name, inode, 0);
+    } else {
+        inode->expiring_us = inode->expired_us = clock_now_us();
+    }
 }
 
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),

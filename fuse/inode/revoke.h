@@ -27,9 +27,9 @@ void revoke_name(struct revocations *revocations, uint64_t parent, const char *n
                  uint64_t until_us);
 /* Notes that the inode's name no longer leads to it, and expires the name if that is still due. */
 void revoke_lost_name(struct inode_table *table, struct inode *inode);
-/* The same for a name that the kernel has given to the inode by mistake. */
-void revoke_wrong_name(struct revocations *revocations, struct inode *inode, uint64_t parent,
-                       const char *name);
+/* Before the reply to a rename that gives the inode's dentry this name (R5). */
+void revoke_moved_name(struct revocations *revocations, struct inode *inode,
+                       const struct inode *parent, const char *name);
 
 /* Returns true if all revocations so far are complete. Otherwise calls `done` once they are. */
 bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),

@@ -82,15 +82,16 @@ static void revoke_absence(struct cache *cache, struct cache_entry *entry, enum 
     cache->negative_count--;
 }
 
-static void revoke_absences_below(struct cache *cache, const struct cache_entry *directory,
-                                  enum drop_cause cause)
+/* Others may create these names at once, and their recalls find no entry. So they must wait for
+ * these revocations, even if this mount's write is the cause. */
+static void revoke_absences_below(struct cache *cache, const struct cache_entry *directory)
 {
     LIST_FOR_SAFE(link, &cache->negatives)
     {
         struct cache_entry *entry = container_of(link, struct cache_entry, negative);
         if (entry->size > directory->size && entry->name[directory->size] == '/' &&
             memcmp(entry->name, directory->name, directory->size) == 0) {
-            revoke_absence(cache, entry, cause);
+            revoke_absence(cache, entry, DROP_EVICTED);
         }
     }
 }
@@ -103,7 +104,7 @@ void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_caus
         *changed_us(cache, entry) = now_us;
     }
     if (entry->state.has_below) {
-        revoke_absences_below(cache, entry, cause); /* G4 */
+        revoke_absences_below(cache, entry); /* G4 */
     }
     if (list_is_linked(&entry->negative)) {
         revoke_absence(cache, entry, cause);

@@ -55,14 +55,19 @@ static bool is_by_descriptor(const struct inode *inode, enum caller_gave gave)
     return gave == CALLER_GAVE_DESCRIPTOR || (gave == CALLER_IS_HIDDEN && inode->listings > 0);
 }
 
+/* When the caller's last lookup returned the inode; or 0. */
+static uint64_t looked_up_us(const struct op *op, const struct inode *inode)
+{
+    const struct last_lookup *own = op_last_lookup(op);
+    return own->thread == op->thread && own->last.number == inode->number ? own->last.us : 0;
+}
+
 /* Since when the caller's path walk has certainly not used a cached name of the inode; or 0. Its one
  * retry may have gone to a directory further up. */
 static uint64_t walked_afresh_us(struct op *op, const struct inode *inode)
 {
-    const struct last_lookup *last = op_last_lookup(op);
-    bool is_fresh = last->thread == op->thread && last->number == inode->number &&
-                    op_is_retry(op, 0) && last->us > op_refused_us(op, 0);
-    return is_fresh ? last->us : op_refused_us(op, inode->turn);
+    uint64_t us = looked_up_us(op, inode);
+    return op_is_retry(op, 0) && us > op_refused_us(op, 0) ? us : op_refused_us(op, inode->turn);
 }
 
 /* Passes self->error on, or ESTALE if the kernel may have come by an outdated name. */
@@ -102,6 +107,11 @@ static void conclude(struct op *op, struct refresh *self, int error)
         return;
     }
     op->awaited = self;
+    /* A directory has one dentry, so a caller that is back from a lookup has replaced the old one. */
+    if (inode->is_directory && inode->expiring_us != 0 && op->started_us < inode->stale_until_us &&
+        looked_up_us(op, inode) > inode->expiring_us) {
+        inode->stale_until_us = op->started_us;
+    }
     /* A request may have waited for a stopped mount, so a missing file has no time limit. */
     uint64_t walked_us = is_missing && !inode->is_directory && !op_is_retry(op, 0)
                              ? op_refused_us(op, 0)

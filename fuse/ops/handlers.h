@@ -6,10 +6,12 @@
 
 /* lookup.c */
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
-/* For the name that a rename or rmdir is about to remove. Sets name->known from the caller's last
- * lookup, in case that inode has been followed elsewhere since. */
+/* For the name that a call is about to remove, and the source of a rename (or NULL). Sets `known`
+ * from the caller's last lookups, in case those inodes have been followed elsewhere since. */
 struct name;
-void lookup_recall(struct op *op, struct name *name);
+void lookup_recall(struct op *op, struct name *name, struct name *source);
+/* A rename gets ESTALE, and its retry must be allowed to look up the directory with this turn. */
+void lookup_expect_retry(struct op *op, uint64_t turn);
 /* For any other request of a thread whose LOOKUP was refused: its system call has restarted. */
 void lookup_notice_retry(struct op *op);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);

@@ -14,7 +14,6 @@
 #include "reply.h"
 
 enum {
-    HELD_US = 500 * 1000, /* between the last lookup of a rename or rmdir and its request */
     RETRY_WITHIN_US = 1000 * 1000,
     CALLER_BUSY_US = 300, /* until /proc is read again */
 };
@@ -22,6 +21,7 @@ enum {
 struct lookup {
     struct op op;
     struct name name;
+    uint64_t turn; /* of the inode table, at the start */
     /* For the second of two hard links. */
     struct name *first; /* NULL unless it is read again; it holds its directory */
     bool is_renamed;
@@ -43,31 +43,53 @@ static uint64_t hash_name(const struct name *name)
     return hash_bytes(name->text, strlen(name->text)) + name->directory->number;
 }
 
-void lookup_recall(struct op *op, struct name *name)
+/* The caller's slot, which is cleared if another thread had it. */
+static struct last_lookup *own_lookups(const struct op *op)
 {
-    struct last_lookup *last = op_last_lookup(op);
-    if (last->thread == fuse_req_ctx(op->request)->pid) {
-        if (name->known == 0 && last->name_hash == hash_name(name) &&
-            op->started_us < last->us + HELD_US) {
-            name->known = last->number;
-        }
-        last->number = 0;
+    struct last_lookup *own = op_last_lookup(op);
+    if (own->thread != op->thread) {
+        *own = (struct last_lookup){ .thread = op->thread };
     }
+    return own;
+}
+
+static void recall(const struct looked_up *looked_up, struct name *name)
+{
+    if (name != NULL && looked_up->number != 0 && looked_up->name_hash == hash_name(name)) {
+        name->known = looked_up->number;
+    }
+}
+
+void lookup_recall(struct op *op, struct name *name, struct name *source)
+{
+    struct last_lookup *own = own_lookups(op);
+    recall(&own->last, name);
+    recall(&own->before, source);
+    recall(&own->last, source);
+    own->last.number = own->before.number = 0;
 }
 
 static void lookup_reply(struct op *op, struct inode *inode)
 {
-    pid_t caller = fuse_req_ctx(op->request)->pid;
+    pid_t caller = op->thread;
     const struct name *name = &OP_STATE(struct lookup, op)->name;
-    *op_last_lookup(op) = (struct last_lookup){ .thread = caller,
-                                             .number = inode->number,
-                                             .us = clock_now_us(),
-                                             .name_hash = hash_name(name),
-                                             .parent = name->directory->number };
-    memcpy(op_last_lookup(op)->name, name->text, sizeof name->text);
+    struct last_lookup *own = own_lookups(op);
+    if (own->last.name_hash != hash_name(name)) {
+        own->before = own->last;
+    }
+    own->last = (struct looked_up){ .number = inode->number,
+                                    .us = clock_now_us(),
+                                    .name_hash = hash_name(name),
+                                    .parent = name->directory->number };
+    memcpy(own->last.name, name->text, sizeof name->text);
+    own->refused_hash = 0;
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(op->mount, inode, caller, &meta);
-    reply_lookup(op, inode, has_view || inode->has_meta ? &meta : NULL);
+    /* The reply may revalidate a dentry that another lookup has moved since the request. */
+    bool may_have_moved =
+        inode->is_directory && inode->lookups > 0 && inode->turn > OP_STATE(struct lookup, op)->turn;
+    (may_have_moved ? reply_entry : reply_lookup)(op, inode,
+                                                  has_view || inode->has_meta ? &meta : NULL);
 }
 
 /* Replies with a file that exists only on this host so far, if there is one. */
@@ -88,13 +110,17 @@ static bool lookup_local(struct lookup *self)
  * file is given a second inode. A directory cannot have two, so its lookup is refused, which makes
  * the kernel start the call again. */
 
-/* When the caller got the inode from its previous lookup, under another name; or 0. */
+/* The caller's last lookup of another name. */
+static const struct looked_up *other_lookup(const struct lookup *self)
+{
+    const struct last_lookup *own = own_lookups(&self->op);
+    return own->last.name_hash != hash_name(&self->name) ? &own->last : &own->before;
+}
+
+/* When the caller got the inode from that lookup; or 0. */
 static uint64_t held_since_us(const struct lookup *self, const struct inode *inode)
 {
-    const struct last_lookup *last = op_last_lookup(&self->op);
-    bool is_held = last->thread == self->op.thread && last->number == inode->number &&
-                   last->name_hash != hash_name(&self->name);
-    return is_held ? last->us : 0;
+    return other_lookup(self)->number == inode->number ? other_lookup(self)->us : 0;
 }
 
 static bool needs_twin(const struct lookup *self, const struct inode *file)
@@ -133,10 +159,8 @@ static bool may_rename(const struct op *op)
 static void refuse(struct lookup *self, const struct inode *directory)
 {
     struct op *op = &self->op;
-    struct last_lookup *last = op_last_lookup(op);
+    struct last_lookup *last = own_lookups(op);
     struct inode *parent = self->name.directory;
-    last->number = last->thread == op->thread ? last->number : 0;
-    last->thread = op->thread;
     last->refused_hash = hash_name(&self->name);
     last->refused_turn = directory->turn;
     if (op->thread == 0 && self->name.known == 0) {
@@ -147,11 +171,17 @@ static void refuse(struct lookup *self, const struct inode *directory)
     op_fail(op, ESTALE);
 }
 
+void lookup_expect_retry(struct op *op, uint64_t turn)
+{
+    op_expect_retry(op, turn);
+    op_is_retry(op, turn); /* no GETATTR may pass by it, since that can belong to a new call */
+}
+
 void lookup_notice_retry(struct op *op)
 {
     struct last_lookup *last = op_last_lookup(op);
     if (last->thread == op->thread && last->refused_hash != 0) {
-        op_expect_retry(op, last->refused_turn);
+        lookup_expect_retry(op, last->refused_turn);
         last->refused_hash = 0;
     }
 }
@@ -168,8 +198,8 @@ static void lookup_fail(struct lookup *self, int error)
     if (known != NULL && known->is_directory && known->id != 0 && known->turn <= self->name.turn) {
         inode_displace(table, known); /* the kernel drops its dentry too */
     }
-    if (op_last_lookup(&self->op)->name_hash == hash_name(&self->name)) {
-        op_last_lookup(&self->op)->number = 0;
+    if (op_last_lookup(&self->op)->last.name_hash == hash_name(&self->name)) {
+        op_last_lookup(&self->op)->last.number = 0;
     }
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
@@ -196,12 +226,6 @@ static void lookup_bind(struct op *op, int error)
         return;
     }
     if (inode->is_directory) {
-        /* A directory has one dentry, which moves to this name unless the lookup only revalidates
-         * another inode. The table may not show that, so the old name must have expired too. */
-        if ((self->name.known == 0 || self->name.known == inode->number) &&
-            inode->expired_us != 0 && clock_now_us() < inode->stale_until_us) {
-            inode->stale_until_us = clock_now_us();
-        }
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }
@@ -238,7 +262,7 @@ static void first_found(struct op *op, int error)
 static bool judge_second_link(struct lookup *self)
 {
     struct op *op = &self->op;
-    const struct last_lookup *last = op_last_lookup(op);
+    const struct looked_up *last = other_lookup(self);
     struct inode *directory = inode_find(&op->mount->inodes, last->parent);
     enum caller_gave gave = caller_gave(op->thread);
     self->is_renamed = gave == CALLER_RENAMES;
@@ -278,6 +302,7 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
 {
     struct lookup *self = OP_START(struct lookup, request, lookup_finish);
     struct mount *mount = self->op.mount;
+    self->turn = mount->inodes.turn;
     int error = name_init(&self->name, mount, parent, text);
     if (error != 0) {
         op_fail(&self->op, error);

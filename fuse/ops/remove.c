@@ -181,7 +181,7 @@ void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init(&self->name, self->op.mount, parent, name);
     if (error == 0) {
-        lookup_recall(&self->op, &self->name); /* its other links must not seem renamed */
+        lookup_recall(&self->op, &self->name, NULL); /* its other links must not seem renamed */
     }
     unlink_enter(&self->op, error);
 }
@@ -269,7 +269,7 @@ void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init(&self->name, self->op.mount, parent, name);
     if (!op_failed(&self->op, error)) {
-        lookup_recall(&self->op, &self->name);
+        lookup_recall(&self->op, &self->name, NULL);
         const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
         self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);
         op_find_name(&self->op, &self->name, rmdir_found);

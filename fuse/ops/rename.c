@@ -87,14 +87,6 @@ static void rename_finish(struct op *op)
     side_fini(&self->to, op->mount);
 }
 
-static bool has_failed(struct op *op, int error)
-{
-    if (error != 0) {
-        op_fail(op, error);
-    }
-    return error != 0;
-}
-
 static void again(struct rename *self)
 {
     struct op *op = &self->op;
@@ -132,14 +124,8 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
         return;
     }
     inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
-    /* The dentry takes its timeout along, and escapes an expiry that waits for the directory. */
-    inode->expiring_us = inode->expired_us = 0;
-    inode->stale_until_us = cache_is_granted(inode) ? clock_now_us() : 0;
+    revoke_moved_name(&mount->revocations, inode, to->name.directory, to->name.text);
     inode->has_former_name = false;
-    if (cache_is_granted(inode)) { /* under the lease of its old name */
-        revoke_attributes(&mount->revocations, inode->number, inode->told_until_us);
-        revoke_name(&mount->revocations, inode->parent->number, inode->name, 0);
-    }
 }
 
 /* The kernel is about to move its dentry, with the timeout, although another file was found. */
@@ -147,7 +133,8 @@ static void correct_kernel(struct mount *mount, const struct side *from, const s
 {
     struct inode *inode = inode_find(&mount->inodes, from->name.known);
     if (inode != NULL && inode != from->inode && cache_is_granted(inode)) {
-        revoke_wrong_name(&mount->revocations, inode, to->name.directory->number, to->name.text);
+        revoke_moved_name(&mount->revocations, inode, to->name.directory, to->name.text);
+        inode->has_former_name = true;
     }
 }
 
@@ -181,7 +168,7 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
         conflicted(self);
         return;
     }
-    if (has_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {
+    if (op_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {
         return;
     }
     struct inode *dropped = name_mistaken(&self->to.name, op->mount, self->to.inode);
@@ -245,7 +232,7 @@ static void send_plan(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
     struct side *from = &self->from, *to = &self->to;
-    if (has_failed(op, error)) {
+    if (op_failed(op, error)) {
         return;
     }
     if (from->tree.count == 0 || (is_exchange(self) && to->tree.count == 0) || is_outdated(from) ||
@@ -260,7 +247,7 @@ static void send_plan(struct op *op, int error)
     uint64_t ancestors[INODE_DEPTH_MAX];
     const struct cairn_range *ranges[2];
     error = plan_init(&plan, op->mount, &from->tree, &to->tree, is_exchange(self));
-    if (!has_failed(op, error)) {
+    if (!op_failed(op, error)) {
         struct cairn_transaction transaction = { .checks = &check, .ranges = ranges };
         if (!is_exchange(self)) {
             plan_replacement(self, &plan, &links);
@@ -362,7 +349,7 @@ static void read_side(struct rename *self, struct side *side)
 static void parent_kept(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
-    if (!has_failed(op, error)) {
+    if (!op_failed(op, error)) {
         read_side(self, &self->to);
     }
 }
@@ -436,7 +423,8 @@ static int check_kernel(struct rename *self)
         op_is_retry(op, 0)) {
         return 0;
     }
-    op_expect_retry(op, 0);
+    lookup_expect_retry(op, self->from.inode != NULL ? self->from.inode->turn : 0);
+    lookup_expect_retry(op, self->to.inode != NULL ? self->to.inode->turn : 0);
     return ESTALE;
 }
 
@@ -461,7 +449,7 @@ static void take_inode(struct side *side, struct mount *mount)
 
 static void yielded(struct op *op, int error)
 {
-    if (!has_failed(op, error)) {
+    if (!op_failed(op, error)) {
         again(OP_STATE(struct rename, op));
     }
 }
@@ -489,7 +477,7 @@ static void target_found(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
     const struct name *target = &self->to.name;
-    if (has_failed(op, error) || yields(op, &self->from.name) || yields(op, target)) {
+    if (op_failed(op, error) || yields(op, &self->from.name) || yields(op, target)) {
         return;
     }
     take_inode(&self->to, op->mount);
@@ -498,7 +486,7 @@ static void target_found(struct op *op, int error)
         op_fail(op, 0); /* POSIX leaves both links in place */
         return;
     }
-    if (has_failed(op, check_names(self)) || has_failed(op, check_kernel(self))) {
+    if (op_failed(op, check_names(self)) || op_failed(op, check_kernel(self))) {
         return;
     }
     struct inode *mistaken = name_mistaken(target, op->mount, self->to.inode);
@@ -518,7 +506,7 @@ static void target_found(struct op *op, int error)
 static void source_found(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
-    if (has_failed(op, error)) {
+    if (op_failed(op, error)) {
         return;
     }
     take_inode(&self->from, op->mount);
@@ -537,7 +525,7 @@ static void attempt(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
     struct name *source = &self->from.name;
-    if (has_failed(op, error)) {
+    if (op_failed(op, error)) {
         return;
     }
     if (self->attempts == 0 && name_guess(source, op->mount) &&
@@ -577,7 +565,7 @@ static void source_paused(struct op *op, int error)
 static void enter(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
-    if (!has_failed(op, error) && !op_await_rename(op, self->from.name.directory, enter) &&
+    if (!op_failed(op, error) && !op_await_rename(op, self->from.name.directory, enter) &&
         !op_await_rename(op, self->to.name.directory, enter)) {
         pause_side(op, &self->from, source_paused);
     }
@@ -590,8 +578,9 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
     const struct mapping_target *target = &self->to.name.found.target;
     self->flags = flags;
     int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
-    if (error == 0) {
-        lookup_recall(&self->op, &self->to.name);
+    int source_error = name_init(&self->from.name, self->op.mount, parent, name);
+    if (error == 0 && source_error == 0) {
+        lookup_recall(&self->op, &self->to.name, &self->from.name);
     }
     const struct inode *known = inode_find(&self->op.mount->inodes, self->to.name.known);
     self->had_unstored =
@@ -600,6 +589,5 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
         (error == 0 && (target->kind == MAPPING_PIECE || target->key_size == 0))) {
         error = EINVAL;
     }
-    enter(&self->op,
-          error != 0 ? error : name_init(&self->from.name, self->op.mount, parent, name));
+    enter(&self->op, error != 0 ? error : source_error);
 }

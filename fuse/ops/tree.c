@@ -153,11 +153,16 @@ void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step
     scan_fetched(op, 0);
 }
 
+static bool is_own_marker(const struct tree *tree, const struct tree_item *item)
+{
+    return item->key_size == tree->base.key_size + 1 && key_is_marker(&item->meta);
+}
+
 uint64_t tree_directory_id(const struct tree *tree)
 {
     for (size_t i = 0; i < tree->count && i < 2 && !tree->is_implicit; i++) {
         const struct tree_item *item = tree->items[i];
-        if (item->key_size == tree->base.key_size + 1 && key_is_marker(&item->meta)) {
+        if (is_own_marker(tree, item)) {
             return cairn_file_id(item->bytes, item->key_size, &item->meta);
         }
     }
@@ -373,7 +378,7 @@ int plan_init(struct plan *plan, const struct mount *mount, const struct tree *f
         j += order >= 0;
         if (order < 0) {
             plan_move(plan, from, a, to, NULL);
-        } else if (!is_exchange && (order > 0 || (to->range != NULL && !key_is_marker(&b->meta)))) {
+        } else if (!is_exchange && (order > 0 || (to->range != NULL && !is_own_marker(to, b)))) {
             return ENOTEMPTY;
         } else if (!is_exchange) {
             plan_move(plan, from, a, to, b);

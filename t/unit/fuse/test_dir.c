@@ -276,6 +276,26 @@ static void test_offsets_come_back(void **state)
     assert_null(name_at(world, 20000, &is_directory));
 }
 
+static void test_discarded_entries_are_read_again_from_a_checkpoint(void **state)
+{
+    struct world *world = *state;
+    struct fake_cairn_counts before, after;
+    bool is_directory;
+    char expected[64];
+    fill(world, 12000);
+    open_dir(world, "d");
+    for (uint64_t offset = 0; offset < 12000; offset++) {
+        if (offset == 11900) {
+            dir_discard(world->dir, offset);
+            fake_cairn_counts(world->cairn, &before);
+        }
+        snprintf(expected, sizeof expected, "%06d", (int)offset);
+        assert_string_equal(name_at(world, offset, &is_directory), expected);
+    }
+    fake_cairn_counts(world->cairn, &after);
+    assert_in_range(after.scan_entries - before.scan_entries, 100, 5000);
+}
+
 /* What is deleted or made while a listing is under way doesn't move what is still to come. */
 static void test_changes_behind_the_reader_move_nothing(void **state)
 {
@@ -423,6 +443,7 @@ int main(void)
         TEST(test_a_prefix_mount),
         TEST(test_a_big_subdirectory_is_not_walked),
         TEST(test_offsets_come_back),
+        TEST(test_discarded_entries_are_read_again_from_a_checkpoint),
         TEST(test_offsets_survive_deletions),
         TEST(test_changes_behind_the_reader_move_nothing),
         TEST(test_rewinding_shows_what_is_new),
