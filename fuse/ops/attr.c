@@ -12,10 +12,12 @@
 #include "open_files.h"
 #include "reply.h"
 
+enum { REFRESHES_MAX = 32 }; /* of a symbolic link that keeps being replaced */
+
 struct attr {
     struct op op;
     struct refresh refresh;
-    bool is_refreshed;
+    unsigned refreshes;
 };
 
 static void attr_finish(struct op *op)
@@ -146,13 +148,11 @@ static void readlink_answered(struct op *op, struct cairn_result *result)
     if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
         op_fail(op, data_errno(result->status));
     } else if (result->status == 0 && S_ISLNK(meta_type(&result->meta)) &&
-               (self->is_refreshed ||
-                inode_is_file(&op->mount->inodes, self->refresh.inode, &result->meta))) {
+               inode_is_file(&op->mount->inodes, self->refresh.inode, &result->meta)) {
         readlink_reply(op, result->value, result->value_size);
-    } else if (self->is_refreshed) {
+    } else if (self->refreshes++ == REFRESHES_MAX) {
         op_fail(op, ESTALE);
     } else {
-        self->is_refreshed = true;
         op_refresh_inode(op, &self->refresh, readlink_read);
     }
 }

@@ -67,6 +67,11 @@ static void link_answered(void *arg, struct cairn_result *result)
 {
     struct link *self = arg;
     op_end_wait(&self->op);
+    if (result->status == CAIRN_EXISTS && !op_is_retry(&self->op, 0)) {
+        op_expect_retry(&self->op, 0); /* that may be another directory's entry: look it up */
+        op_fail(&self->op, ESTALE);
+        return;
+    }
     if (result->status != 0) {
         op_fail(&self->op, link_errno(result->status));
         return;
