@@ -73,7 +73,7 @@ subtest 'as of' => sub {
         "UPDATE users SET n = 1 WHERE id = 1", 'DELETE FROM users WHERE id = 1', 'TRUNCATE users', 'SELECT * FROM users FOR SHARE';
     fails(['DELETE FROM users_then'], qr/25006.*option "as_of"/s, 'a table with the option is read-only');
     fails(["SET cairn.as_of = 'missing'", $ROWS], qr/42704/, 'an unknown snapshot');
-    fails(["SET cairn.as_of = '1 week ago'", $ROWS], qr/22023/, 'a malformed point, set before the library is loaded');
+    fails(["SET cairn.as_of = 'last week'", $ROWS], qr/22023/, 'a malformed point, set before the library is loaded');
     fails(["SET cairn.as_of = '2001-01-01'", $ROWS], qr/55C02/, 'a time before the history');
 };
 

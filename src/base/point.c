@@ -55,6 +55,18 @@ static bool parse_ago(char *text, struct point *out)
     return true;
 }
 
+/* A URL's query turns the '+' of "12:00:00+01:00" into a space, unless it was written as %2B. */
+static bool parse_date_from_url(const char *text, struct date *out)
+{
+    char copy[POINT_TEXT_BYTES_MAX + 1];
+    char *space = strrchr(memcpy(copy, text, strlen(text) + 1), ' ');
+    if (!space || !memchr(copy, ':', (size_t)(space - copy))) {
+        return false;
+    }
+    *space = '+';
+    return date_parse(copy, out);
+}
+
 bool point_parse(const char *text, struct point *out)
 {
     char copy[POINT_TEXT_BYTES_MAX + 1];
@@ -74,7 +86,7 @@ bool point_parse(const char *text, struct point *out)
         *out = (struct point){ POINT_NAME, 0 };
         return size <= POINT_NAME_BYTES_MAX && strspn(text, LETTERS DIGITS "._-") == size;
     }
-    if (date_parse(text, &date)) {
+    if (date_parse(text, &date) || parse_date_from_url(text, &date)) {
         int64_t time_us = date_to_us(&date);
         *out = (struct point){ POINT_DATE, time_us > 0 ? (uint64_t)time_us : 0 };
         return true;

@@ -114,12 +114,14 @@ bool units_parse_bytes(const char *text, uint64_t *out)
 bool units_parse_ms(const char *text, uint64_t plain_ms, uint64_t *out)
 {
     enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, DAY = 24 * HOUR };
+    enum { WEEK = 7 * DAY };
     const struct unit units[] = {
         { "", plain_ms },      { "ms", 1 },        { "msec", 1 },        { "s", SECOND },
         { "sec", SECOND },     { "secs", SECOND }, { "second", SECOND }, { "seconds", SECOND },
         { "m", MINUTE },       { "min", MINUTE },  { "mins", MINUTE },   { "minute", MINUTE },
         { "minutes", MINUTE }, { "h", HOUR },      { "hour", HOUR },     { "hours", HOUR },
         { "d", DAY },          { "day", DAY },     { "days", DAY },
+        { "w", WEEK },         { "week", WEEK },   { "weeks", WEEK },
     };
     return parse_quantity(text, units, COUNT(units), out);
 }

@@ -29,11 +29,13 @@ static void forms_are_parsed(void **state)
         { "2026-03-01", POINT_DATE, NOON_US - 720 * MINUTE_US },
         { "2026-03-01 13:00:00.25+01", POINT_DATE, NOON_US + 250000 },
         { "2026-03-01 06:30:00-05:30", POINT_DATE, NOON_US },
+        { "2026-03-01T13:00:00 01:00", POINT_DATE, NOON_US }, /* a + in a URL */
         { "1969-12-31", POINT_DATE, 0 },
         { "10m", POINT_AGO, 10 * MINUTE_US },
         { "10m ago", POINT_AGO, 10 * MINUTE_US },
         { "10 minutes ago", POINT_AGO, 10 * MINUTE_US },
         { "1.5h", POINT_AGO, 90 * MINUTE_US },
+        { "1 week ago", POINT_AGO, MINUTE_US * 60 * 24 * 7 },
         { "6629c1a04e7d3000-17", POINT_COMMIT, 0x6629c1a04e7d3000 },
         { "6629c1a04e7d3000-0~", POINT_COMMIT, 0x6629c1a04e7d2fff },
         { "a629c1a04e7d3000-1", POINT_COMMIT, 0xa629c1a04e7d3000 },
