@@ -7,6 +7,12 @@
 const char *api_history_detail(const struct cairn *cairn, int code, char out[API_DETAIL_BYTES])
 {
     const char *text = cairn_last_error(cairn);
+    const char *colon = strstr(text, ": ");
+
+    /* The standard texts of these codes speak of keys, but this is about a snapshot or a rule. */
+    if (colon && (code == ERR_NOT_FOUND || code == ERR_EXISTS)) {
+        text = colon + 2;
+    }
     size_t size = strnlen(text, API_DETAIL_BYTES - 1);
 
     /* Other messages may name the addresses of nodes. */
@@ -22,15 +28,21 @@ const char *api_history_detail(const struct cairn *cairn, int code, char out[API
     return out;
 }
 
-void api_fail_history(struct api_call *call, int code)
+/* Ends the call with `code`, and with the library's message for `status`. */
+static void fail_as(struct api_call *call, int status, int code)
 {
     char detail[API_DETAIL_BYTES];
 
-    if (api_history_detail(call->cairn, code, detail)) {
+    if (api_history_detail(call->cairn, status, detail)) {
         api_refuse(call, code, "%s", detail);
     } else {
         api_fail(call, code);
     }
+}
+
+void api_fail_history(struct api_call *call, int code)
+{
+    fail_as(call, code, code);
 }
 
 static void resolved(void *arg, int status, struct cairn_history_report *report)
@@ -38,7 +50,7 @@ static void resolved(void *arg, int status, struct cairn_history_report *report)
     struct api_call *call = arg;
 
     if (status) {
-        api_fail_history(call, api_point_error(status));
+        fail_as(call, status, api_point_error(status));
         return;
     }
     *call->resolved_time = report->time;

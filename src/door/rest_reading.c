@@ -27,8 +27,7 @@ static void resolved(void *arg, int status, struct cairn_history_report *report)
     }
     free(report);
     if (status || !exchange->carrier) {
-        status = api_point_error(status);
-        exchange_fail(exchange, status ? status : ERR_CANCELLED,
+        exchange_fail(exchange, status ? api_point_error(status) : ERR_CANCELLED,
                       api_history_detail(cairn, status, detail));
     } else {
         exchange->handler->run(exchange);

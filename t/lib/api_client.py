@@ -209,7 +209,7 @@ def history(p, a, b, c):
     check("is listed at another node", p in [rule["prefix"] for rule in b.call("history/rules")["rules"]])
     a.call("txn", writes=[{"key": p + name, "value": "1"} for name in "abcde"])
     check("a named snapshot", b.call("snapshots/create", name=front, prefix=p)["prefix"], p)
-    refused("its name is taken", "ERR_EXISTS", "", c.call, "snapshots/create", name=front, prefix=p)
+    refused("its name is taken", "ERR_EXISTS", "named", c.call, "snapshots/create", name=front, prefix=p)
     check("it is listed", front in [one["name"] for one in c.call("snapshots")["snapshots"]])
     b.call("txn", writes=[{"key": p + "a", "value": "22"}, {"key": p + "b", "delete": True}, {"key": p + "f", "value": "2"}])
 
