@@ -43,7 +43,7 @@ subtest 'appends' => sub {
     is(drive($cluster, 'append', 'logs/large', 9 * MIB, 500, 500), '', 'so can those of a large value');
     cmp_ok(used($cluster), '<', 18 * MIB, 'which share its chunks and its tail');
 
-    must($cluster, 'history', 'keep', 'logs/', '--for', '1ms');
+    must($cluster, 'history', 'keep', 'logs/', '--for', '1ms', '--force');
     must($cluster, 'del', $_) for 'logs/small', 'logs/large';
     shrinks_to($cluster, 1, 'after the retention time all space is back');
 };

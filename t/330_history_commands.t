@@ -51,7 +51,7 @@ is(cairn(qw(ls c/ --at first)), "c/a\nc/b\n", 'ls --at');
 is(cairn(qw(mget c/b --at first)), "c/b\tkeep\n", 'mget --at');
 is(contents(qw(c/b --at first)), 'c/b=keep', 'scan --at');
 refused('a key that did not exist', 3, qr/c\/n/, qw(get c/n --at first));
-refused('an unknown snapshot', 3, qr/cairn snapshot list/, qw(get c/a --at second));
+refused('an unknown snapshot', 7, qr/cairn snapshot list/, qw(get c/a --at second));
 refused('a time before the rule', 7, qr/no history/, qw(get c/a --at 1d));
 
 is(cairn(qw(diff c/ first)), "update      c/a\ndelete      c/b\ncreate      c/n\n", 'diff');

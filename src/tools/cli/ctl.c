@@ -55,6 +55,9 @@ int ctl_fail_last(struct ctl *ctl, int code)
                         is_about_it ? text : plain);
     }
     if (code == CAIRN_NO_HISTORY) {
+        ctl->lacks_history = true;
+    }
+    if (code == CAIRN_NO_HISTORY && !(is_about_it && strstr(text, "cairn history list"))) {
         return ctl_fail(code, "%s; `cairn history list` and `cairn snapshot list` show what is kept",
                         is_about_it ? text : plain);
     }
@@ -65,7 +68,7 @@ int ctl_fail_key(struct ctl *ctl, int code, const void *key, size_t key_size)
 {
     bool is_about_key = code == CAIRN_NOT_FOUND || code == CAIRN_EXISTS ||
                         code == CAIRN_CONDITION_FAILED || code == CAIRN_DENIED ||
-                        code == CAIRN_FENCED;
+                        code == CAIRN_FENCED || code == CAIRN_PURGED;
     if (!is_about_key) {
         return ctl_fail_last(ctl, code);
     }
@@ -554,7 +557,11 @@ static int run(struct ctl *ctl, const struct parse *parse)
         ctl_warn_of_variables();
     }
     ctl_find_cluster(ctl, options);
-    return ctl->command->run(ctl);
+    exit_code = ctl->command->run(ctl);
+    if (ctl->lacks_history) {
+        past_explain(ctl);
+    }
+    return exit_code;
 }
 
 int main(int argc, char **argv)

@@ -62,6 +62,7 @@ struct ctl {
     enum ctl_output output;
     struct cairn_snapshot *snapshot; /* NULL: none */
     struct cairn *cairn; /* opened at first use */
+    bool lacks_history;  /* a read has failed with ERR_NO_HISTORY; see past_explain */
 };
 
 static inline bool ctl_is_json(const struct ctl *ctl)

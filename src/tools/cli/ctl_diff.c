@@ -17,10 +17,10 @@ struct comparison {
     uint64_t count;
 };
 
-/* Copies the key's value on one side to a memory file. An absent key gives an empty file. Clears
- * *is_text if the value is not text. Returns 0 or an exit code. */
+/* Copies the key's value on one side to a memory file. An absent key gives an empty file. If the value
+ * cannot be shown, sets *omitted to the reason. Returns 0 or an exit code. */
 static int fetch_side(struct comparison *comparison, const struct cairn_diff_entry *entry, int side,
-                      int fd, bool *is_text)
+                      int fd, const char **omitted)
 {
     const struct cairn_snapshot *snapshot = comparison->sides[side];
     struct cairn_request get = { .verb = CAIRN_GET,
@@ -30,10 +30,12 @@ static int fetch_side(struct comparison *comparison, const struct cairn_diff_ent
                                  .snapshot = snapshot };
     struct cairn_result result;
     int exit_code = 0, status = cairn_call(comparison->ctl->cairn, &get, &result);
-    if (status != 0 && status != CAIRN_NOT_FOUND) {
+    if (status == CAIRN_PURGED) {
+        *omitted = "purged";
+    } else if (status != 0 && status != CAIRN_NOT_FOUND) {
         exit_code = ctl_fail_key(comparison->ctl, status, entry->key, entry->key_size);
     } else if (status == 0 && memchr(result.value, 0, result.value_size)) {
-        *is_text = false;
+        *omitted = "binary";
     } else if (status == 0 &&
                write(fd, result.value, result.value_size) != (ssize_t)result.value_size) {
         exit_code = ctl_fail(CAIRN_FAILED, "cannot buffer a value: %s", strerror(errno));
@@ -65,17 +67,20 @@ static int run_diff(const int fds[2], struct buf *hunks)
 }
 
 static int compare_lines(struct comparison *comparison, const struct cairn_diff_entry *entry,
-                         struct buf *hunks, bool *is_text)
+                         struct buf *hunks, const char **omitted)
 {
-    *is_text = entry->from.size <= TEXT_BYTES_MAX && entry->to.size <= TEXT_BYTES_MAX;
+    if (entry->from.size > TEXT_BYTES_MAX || entry->to.size > TEXT_BYTES_MAX) {
+        *omitted = "above 8 MiB";
+        return 0;
+    }
     int fds[2] = { memfd_create("from", 0), memfd_create("to", 0) };
     int exit_code = fds[0] < 0 || fds[1] < 0
                         ? ctl_fail(CAIRN_FAILED, "cannot buffer a value: %s", strerror(errno))
                         : 0;
-    for (int side = 0; side < 2 && exit_code == 0 && *is_text; side++) {
-        exit_code = fetch_side(comparison, entry, side, fds[side], is_text);
+    for (int side = 0; side < 2 && exit_code == 0 && !*omitted; side++) {
+        exit_code = fetch_side(comparison, entry, side, fds[side], omitted);
     }
-    if (exit_code == 0 && *is_text) {
+    if (exit_code == 0 && !*omitted) {
         exit_code = run_diff(fds, hunks);
     }
     for (int side = 0; side < 2; side++) {
@@ -102,12 +107,15 @@ static void print_hunks(struct span hunks)
     }
 }
 
-static void print_text(const struct cairn_diff_entry *entry, struct span hunks, bool is_text)
+static void print_text(const struct cairn_diff_entry *entry, struct span hunks, const char *omitted)
 {
     char key[PAST_KEY_TEXT_BYTES];
     ctl_escape(entry->key, entry->key_size, key, sizeof key);
-    printf("%-10s  %s%s\n", cairn_log_kind_name(entry->kind), key,
-           is_text ? "" : "  (binary, or above 8 MiB)");
+    printf("%-10s  %s", cairn_log_kind_name(entry->kind), key);
+    if (omitted) {
+        printf("  (%s)", omitted);
+    }
+    putchar('\n');
     if (hunks.size > 0) {
         bool is_new = entry->kind == CAIRN_LOG_CREATE, is_gone = entry->kind == CAIRN_LOG_DELETE;
         printf("--- %s%s\n", is_new ? "/dev/null" : "a/", is_new ? "" : key);
@@ -130,10 +138,10 @@ static int show(struct comparison *comparison, const struct cairn_diff_entry *en
 {
     struct ctl *ctl = comparison->ctl;
     struct buf hunks = { 0 };
-    bool is_text = true;
+    const char *omitted = NULL;
     bool has_lines = ctl_flag(ctl, "unified") && entry->kind != CAIRN_LOG_ATTRIBUTES &&
                      (entry->from.size > 0 || entry->to.size > 0);
-    int exit_code = has_lines ? compare_lines(comparison, entry, &hunks, &is_text) : 0;
+    int exit_code = has_lines ? compare_lines(comparison, entry, &hunks, &omitted) : 0;
     if (exit_code == 0 && ctl_is_json(ctl)) {
         json_t *object = json_pack("{s:s}", "kind", cairn_log_kind_name(entry->kind));
         ctl_json_bytes(object, "key", entry->key, entry->key_size);
@@ -142,9 +150,12 @@ static int show(struct comparison *comparison, const struct cairn_diff_entry *en
         if (hunks.size > 0) {
             ctl_json_bytes(object, "diff", hunks.data, hunks.size);
         }
+        if (omitted) {
+            json_object_set_new(object, "diff_omitted", json_string(omitted));
+        }
         past_json_add(ctl, object, &comparison->count);
     } else if (exit_code == 0) {
-        print_text(entry, buf_span(&hunks), is_text);
+        print_text(entry, buf_span(&hunks), omitted);
     }
     buf_fini(&hunks);
     return exit_code;

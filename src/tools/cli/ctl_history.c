@@ -1,12 +1,12 @@
-/* `cairn history …` and `cairn snapshot …`: retention rules, purging, and named snapshots. Each
- * command is one request to cairn_history_call. */
+/* `cairn history …` and `cairn snapshot …`: retention rules and named snapshots. Purging is in
+ * ctl_purge.c. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/units.h"
 #include "tools/cli/ctl_past.h"
 
-enum { DURATION_BYTES = 24 };
+enum { DURATION_BYTES = 24, LIMITS_BYTES = DURATION_BYTES + UNITS_TEXT_BYTES + 8 };
 
 static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
 {
@@ -20,11 +20,6 @@ static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
     }
     snprintf(out, DURATION_BYTES, "%" PRIu64 "%s", us / 1000 / units[at].ms, units[at].name);
     return out;
-}
-
-static const char *format_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])
-{
-    return size == 0 ? "(all keys)" : ctl_escape(prefix, size, out, PAST_KEY_TEXT_BYTES);
 }
 
 static json_t *date_json(uint64_t time_us)
@@ -66,38 +61,95 @@ static struct cairn_history_request request_for(enum cairn_history_verb verb, co
 
 /* --- Rules */
 
-int ctl_history_keep(struct ctl *ctl)
+/* Formats "30d" or "30d, up to 1 GiB". */
+static const char *format_limits(uint64_t keep_us, uint64_t max_bytes, char out[LIMITS_BYTES])
 {
-    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
+    char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES];
+    snprintf(out, LIMITS_BYTES, "%s%s%s", format_duration(keep_us, kept),
+             max_bytes ? ", up to " : "", max_bytes ? units_format_bytes(max_bytes, size) : "");
+    return out;
+}
+
+static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
+{
     const char *duration = ctl_option(ctl, "for"), *bytes = ctl_option(ctl, "bytes");
     uint64_t keep_ms;
-    if (!duration) {
-        return ctl_usage("say how long to keep old versions, such as --for 30d");
+    /* Elsewhere a plain number means seconds, but here people mean days. */
+    if (!duration || !units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0) {
+        return ctl_usage("say how long to keep old versions, with a unit, such as --for 30d, 12h "
+                         "or 52w; `cairn history stop` removes a rule");
     }
     if (!ctl_parse_life_ms("--for", duration, &keep_ms) ||
-        (bytes && !ctl_parse_bytes("--bytes", bytes, &request.max_bytes))) {
+        (bytes && !ctl_parse_bytes("--bytes", bytes, &request->max_bytes))) {
         return CTL_USAGE_EXIT;
     }
-    if (keep_ms == 0 || (bytes && request.max_bytes == 0)) {
-        return ctl_usage("--for and --bytes must be above 0; `cairn history stop` removes a rule");
-    }
-    request.keep_us = keep_ms * 1000;
-    struct cairn_history_report *report;
-    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    request->keep_us = keep_ms * 1000;
+    return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
+}
+
+/* Copies the limits and the size of the rule that `request` changes; all zero if there is none. */
+static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
+                     struct cairn_history_rule *out)
+{
+    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *catalog;
+    *out = (struct cairn_history_rule){ 0 };
+    int status = cairn_history_call(ctl_open(ctl), &list, &catalog);
     if (status != 0) {
         return ctl_fail_last(ctl, status);
     }
-    for (size_t i = 0; i < report->rule_count; i++) {
-        const struct cairn_history_rule *rule = &report->rules[i];
-        char prefix[PAST_KEY_TEXT_BYTES], kept[DURATION_BYTES], size[UNITS_TEXT_BYTES];
-        if (ctl_is_json(ctl)) {
-            ctl_print_json(rule_json(rule), ctl->output == CTL_JSON);
-            continue;
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        if (span_equal(span_of(rule->prefix, rule->prefix_size),
+                       span_of(request->prefix, request->prefix_size))) {
+            *out = (struct cairn_history_rule){ .keep_us = rule->keep_us,
+                                                .max_bytes = rule->max_bytes,
+                                                .bytes = rule->bytes };
         }
-        printf("keeping the history of %s for %s%s%s\n",
-               format_prefix(rule->prefix, rule->prefix_size, prefix),
-               format_duration(rule->keep_us, kept), rule->max_bytes ? ", up to " : "",
-               rule->max_bytes ? units_format_bytes(rule->max_bytes, size) : "");
+    }
+    free(catalog);
+    return 0;
+}
+
+/* Trimming begins at once, so a typing error such as 1M for a month could not be corrected. */
+static bool may_discard(const struct cairn_history_rule *old,
+                        const struct cairn_history_request *request)
+{
+    bool is_smaller = request->max_bytes != 0 && request->max_bytes != old->max_bytes &&
+                      request->max_bytes < old->bytes;
+    return is_smaller || (old->bytes > 0 && request->keep_us < old->keep_us);
+}
+
+int ctl_history_keep(struct ctl *ctl)
+{
+    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
+    struct cairn_history_rule old;
+    char room[PAST_KEY_TEXT_BYTES], before[LIMITS_BYTES], after[LIMITS_BYTES];
+    int exit_code = read_limits(ctl, &request);
+    exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old);
+    if (exit_code) {
+        return exit_code;
+    }
+    const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
+    format_limits(old.keep_us, old.max_bytes, before);
+    format_limits(request.keep_us, request.max_bytes, after);
+    if (may_discard(&old, &request) && !ctl_flag(ctl, "force")) {
+        return ctl_fail(CAIRN_CONDITION_FAILED,
+                        "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
+                        "once; add --force to do that",
+                        prefix, before, after);
+    }
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl->cairn, &request, &report);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    if (ctl_is_json(ctl) && report->rule_count > 0) {
+        ctl_print_json(rule_json(&report->rules[0]), ctl->output == CTL_JSON);
+    } else if (old.keep_us != 0 && strcmp(before, after) != 0) {
+        printf("keeping the history of %s for %s (before: %s)\n", prefix, after, before);
+    } else {
+        printf("keeping the history of %s for %s\n", prefix, after);
     }
     free(report);
     return 0;
@@ -110,11 +162,10 @@ static void print_rules(const struct cairn_history_report *report)
         const struct cairn_history_rule *rule = &report->rules[i];
         char prefix[PAST_KEY_TEXT_BYTES], kept[DURATION_BYTES], since[PAST_DATE_BYTES];
         char limit[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
-        /* Rounded up, so that the date can be given to --at. */
         printf("%8s %10s %10s  %-20s  %s\n", format_duration(rule->keep_us, kept),
                rule->max_bytes ? units_format_bytes(rule->max_bytes, limit) : "-",
-               units_format_bytes(rule->bytes, used), past_date(rule->since_us + 999999, since),
-               format_prefix(rule->prefix, rule->prefix_size, prefix));
+               units_format_bytes(rule->bytes, used), past_date_since(rule->since_us, since),
+               past_prefix(rule->prefix, rule->prefix_size, prefix));
     }
 }
 
@@ -146,7 +197,7 @@ int ctl_history_stop(struct ctl *ctl)
     struct cairn_history_request request = request_for(CAIRN_HISTORY_STOP, ctl->argv[0]);
     struct cairn_history_report *report;
     char room[PAST_KEY_TEXT_BYTES];
-    const char *prefix = format_prefix(request.prefix, request.prefix_size, room);
+    const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
     int status = cairn_history_call(ctl_open(ctl), &request, &report);
     if (status == CAIRN_NOT_FOUND) {
         return ctl_fail(status, "there is no rule for %s; `cairn history list` shows the rules",
@@ -163,80 +214,6 @@ int ctl_history_stop(struct ctl *ctl)
     } else {
         printf("removed the rule for %s\n", prefix);
     }
-    return 0;
-}
-
-/* --- Purging */
-
-/* Where a purged value may survive, besides named snapshots and the key's current value. */
-static const struct {
-    const char *name, *text;
-} remains[] = {
-    { "other_keys", "other keys: copies, and the other names of a renamed file (`cairn log KEY` "
-                    "shows renames); purge those too" },
-    { "backups", "backups and exports" },
-    { "disk", "the nodes' write-ahead logs and free disk pages, until they are overwritten" },
-    { "absent_nodes", "nodes that are down, until they have caught up, and removed nodes" },
-};
-enum { REMAINS_COUNT = sizeof remains / sizeof *remains };
-
-static void print_purge_json(const struct ctl *ctl, const struct cairn_history_report *report,
-                             bool exists)
-{
-    json_t *object = json_object(), *snapshots = json_array(), *places = json_array();
-    for (size_t i = 0; i < report->snapshot_count; i++) {
-        json_array_append_new(snapshots, json_string(report->snapshots[i].name));
-    }
-    for (size_t i = 0; i < REMAINS_COUNT; i++) {
-        json_array_append_new(places, json_string(remains[i].name));
-    }
-    ctl_json_bytes(object, "key", ctl->argv[0], strlen(ctl->argv[0]));
-    json_object_set_new(object, "purged", json_integer((json_int_t)report->purged));
-    json_object_set_new(object, "has_current_value", json_boolean(exists));
-    json_object_set_new(object, "snapshots", snapshots);
-    json_object_set_new(object, "may_remain_in", places);
-    ctl_print_json(object, ctl->output == CTL_JSON);
-}
-
-static void print_purge(const char *key, const struct cairn_history_report *report, bool exists)
-{
-    printf("purged %" PRIu64 " old version%s of ", report->purged, past_plural(report->purged));
-    ctl_print_escaped(key, strlen(key));
-    puts("\n\nCopies may remain in:");
-    if (exists) {
-        puts("  - the current value; replace or delete it, and then purge again");
-    }
-    for (size_t i = 0; i < report->snapshot_count; i++) {
-        const char *name = report->snapshots[i].name;
-        printf("  - the snapshot %s; run `cairn snapshot remove %s`, and then purge again\n", name,
-               name);
-    }
-    for (size_t i = 0; i < REMAINS_COUNT; i++) {
-        printf("  - %s\n", remains[i].text);
-    }
-    puts("\nIf the value was a secret, treat it as disclosed and change it.");
-}
-
-int ctl_history_purge(struct ctl *ctl)
-{
-    const char *key = ctl->argv[0];
-    struct cairn_history_request request = request_for(CAIRN_HISTORY_PURGE, key);
-    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
-    struct cairn_history_report *report;
-    struct cairn_result current;
-    int status = cairn_history_call(ctl_open(ctl), &request, &report);
-    if (status != 0) {
-        return ctl_fail_last(ctl, status);
-    }
-    /* If the read fails, it is safer to report that the key may exist. */
-    bool exists = cairn_call(ctl->cairn, &get, &current) != CAIRN_NOT_FOUND;
-    cairn_result_free(&current);
-    if (ctl_is_json(ctl)) {
-        print_purge_json(ctl, report, exists);
-    } else {
-        print_purge(key, report, exists);
-    }
-    free(report);
     return 0;
 }
 
@@ -263,7 +240,7 @@ int ctl_snapshot_create(struct ctl *ctl)
             ctl_print_json(snapshot_json(snapshot), ctl->output == CTL_JSON);
         } else {
             printf("created the snapshot %s of %s\n", snapshot->name,
-                   format_prefix(snapshot->prefix, snapshot->prefix_size, prefix));
+                   past_prefix(snapshot->prefix, snapshot->prefix_size, prefix));
         }
     }
     free(report);
@@ -288,7 +265,7 @@ static void print_snapshots(const struct cairn_history_report *report)
         printf("%-*s  %-20s  %-*s %10s  %s%s\n", name_width, snapshot->name,
                past_date(snapshot->created_us, date), user_width,
                past_author(snapshot->user, "", user), units_format_bytes(snapshot->bytes, used),
-               format_prefix(snapshot->prefix, snapshot->prefix_size, prefix),
+               past_prefix(snapshot->prefix, snapshot->prefix_size, prefix),
                snapshot->is_incomplete ? "  (incomplete: a recovery lost part of it)" : "");
     }
 }

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/hlc.h"
 #include "client/features/undo.h"
 #include "tools/cli/ctl_past.h"
 
@@ -39,6 +40,7 @@ struct listing {
     struct past_scope scope;
     bool shows_all;
     uint64_t count;
+    uint64_t since;             /* the commit time at which the listed period begins */
     struct cairn_commit headed; /* the transaction whose heading was printed last */
     struct burst burst;
 };
@@ -254,28 +256,68 @@ static int read_options(struct ctl *ctl, struct cairn_log_options *options)
     return exit_code ? exit_code : read_time(ctl, "until", &options->until);
 }
 
-static int list(struct listing *listing, const struct cairn_log_options *options)
+/* Shows the changes in (after, options->until]. */
+static int read_log(struct listing *listing, const struct cairn_log_options *options,
+                    uint64_t after)
 {
-    struct ctl *ctl = listing->ctl;
     struct cairn_log *log;
     struct cairn_log_entry entry;
-    int status = cairn_log_open(ctl_open(ctl), options, &log);
+    int status = cairn_log_open(ctl_open(listing->ctl), options, &log);
     if (status != 0) {
         return status;
     }
     while ((status = cairn_log_next(log, &entry)) == 1) {
-        show(listing, &entry);
+        if (entry.commit.time > after) {
+            show(listing, &entry);
+        }
     }
+    listing->since = cairn_log_since(log);
     cairn_log_close(log);
+    return status;
+}
+
+static void explain_nothing(const struct listing *listing, const struct cairn_log_options *options)
+{
+    char date[PAST_DATE_BYTES];
+    fprintf(stderr, "cairn: no changes%s", options->key_size > 0 ? " of this key" : "");
+    if (options->since == 0 && options->commit.time == 0) {
+        fprintf(stderr, " since its history begins, at %s",
+                past_date_since(hlc_to_us(listing->since), date));
+    }
+    fputs(options->key_size > 0 ? "; for a directory, end it with /\n" : "\n", stderr);
+    past_explain_author(options->by);
+}
+
+/* If the history begins after --since, the kept changes are still what the user wants to see. The
+ * command fails after them, because a script must know that the list is not complete. */
+static int list(struct listing *listing, const struct cairn_log_options *options)
+{
+    struct ctl *ctl = listing->ctl;
+    int status = read_log(listing, options, 0);
+    bool is_short = status == CAIRN_NO_HISTORY && options->since != 0 && listing->count == 0;
+    if (is_short) {
+        struct cairn_log_options kept = *options;
+        kept.since = 0;
+        status = read_log(listing, &kept, options->since);
+    }
     end_burst(listing);
-    if (status == 0 || listing->count > 0) {
+    if ((status == 0 && !is_short) || listing->count > 0) {
         past_json_end(ctl, listing->count);
     }
-    if (status == 0 && listing->count == 0 && !ctl_is_json(ctl)) {
-        fprintf(stderr, "cairn: no changes%s\n",
-                options->key_size > 0 ? " of this key; for a directory, end it with /" : "");
+    fflush(stdout);
+    if (status != 0) {
+        return past_fail(ctl, status, &listing->scope);
     }
-    return status;
+    if (is_short) {
+        char date[PAST_DATE_BYTES];
+        return ctl_fail(CAIRN_NO_HISTORY,
+                        "no history is kept before %s, so earlier changes are not shown",
+                        past_date_since(hlc_to_us(listing->since), date));
+    }
+    if (listing->count == 0 && !ctl_is_json(ctl)) {
+        explain_nothing(listing, options);
+    }
+    return 0;
 }
 
 int ctl_log(struct ctl *ctl)
@@ -300,7 +342,7 @@ int ctl_log(struct ctl *ctl)
     listing->ctl = ctl;
     listing->scope = scope;
     listing->shows_all = shows_all;
-    int status = list(listing, &options);
+    exit_code = list(listing, &options);
     free(listing);
-    return status ? past_fail(ctl, status, &scope) : 0;
+    return exit_code;
 }

@@ -13,8 +13,9 @@ int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
     char shown[100];
     *out = (struct past_point){ 0 };
     int status = cairn_history_call(ctl_open(ctl), &request, &report);
-    if (status == CAIRN_NOT_FOUND) {
-        return ctl_fail(status, "there is no snapshot \"%s\"; `cairn snapshot list` shows them",
+    if (status == CAIRN_NOT_FOUND) { /* whose exit code would tell a script that a key is absent */
+        return ctl_fail(CAIRN_NO_HISTORY,
+                        "there is no snapshot \"%s\"; `cairn snapshot list` shows them",
                         ctl_escape(when, strlen(when), shown, sizeof shown));
     }
     if (status != 0) {
@@ -67,13 +68,105 @@ bool past_scope_has(const struct past_scope *scope, struct span key)
 int past_fail(struct ctl *ctl, int status, const struct past_scope *scope)
 {
     int exit_code = ctl_fail_last(ctl, status);
-    if (scope->key.size > 0 && (status == CAIRN_NO_HISTORY || status == CAIRN_DENIED)) {
-        char shown[PAST_KEY_TEXT_BYTES];
-        ctl_escape(scope->key.data, scope->key.size, shown, sizeof shown);
+    char shown[PAST_KEY_TEXT_BYTES];
+    struct cairn_commit commit;
+    bool is_key_wrong =
+        scope->key.size > 0 &&
+        (status == CAIRN_DENIED || (status == CAIRN_NO_HISTORY && !past_is_kept(ctl, scope->key)));
+    if (!is_key_wrong) {
+        return exit_code;
+    }
+    ctl_escape(scope->key.data, scope->key.size, shown, sizeof shown);
+    if (cairn_commit_parse(shown, &commit)) {
+        fprintf(stderr,
+                "cairn: %s was taken as a key; for the transaction, run `cairn log --transaction "
+                "ID` or `cairn undo ID`\n",
+                shown);
+    } else {
         fprintf(stderr, "cairn: %s was taken as one key; for a directory, write %s/\n", shown,
                 shown);
     }
     return exit_code;
+}
+
+struct cairn_history_report *past_catalog(struct ctl *ctl)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *report;
+    return cairn_history_call(ctl_open(ctl), &request, &report) == 0 ? report : NULL;
+}
+
+bool past_is_kept(struct ctl *ctl, struct span keys)
+{
+    struct cairn_history_report *catalog = past_catalog(ctl);
+    bool is_kept = !catalog;
+    for (size_t i = 0; !is_kept && i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        is_kept = span_has_prefix(keys, span_of(rule->prefix, rule->prefix_size));
+    }
+    free(catalog);
+    return is_kept;
+}
+
+static void explain_snapshot(const struct ctl *ctl, const struct cairn_named_snapshot *snapshot)
+{
+    struct span prefix = span_of(snapshot->prefix, snapshot->prefix_size);
+    bool is_named = false, is_inside = prefix.size == 0;
+    char shown[PAST_KEY_TEXT_BYTES];
+    for (size_t i = 0; i < ctl->given_count; i++) {
+        const char *value = ctl->given[i].value;
+        is_named = is_named || (value && strcmp(value, snapshot->name) == 0);
+    }
+    for (int i = 0; i < ctl->argc; i++) {
+        is_named = is_named || strcmp(ctl->argv[i], snapshot->name) == 0;
+        is_inside = is_inside || span_has_prefix(span_of_string(ctl->argv[i]), prefix);
+    }
+    if (is_named && !is_inside) {
+        fprintf(stderr, "cairn: the snapshot %s has only the keys that begin with %s\n",
+                snapshot->name, past_prefix(prefix.data, prefix.size, shown));
+    } else if (is_named && snapshot->is_incomplete) {
+        fprintf(stderr, "cairn: a recovery lost part of the snapshot %s\n", snapshot->name);
+    }
+}
+
+static bool overlaps_argument(const struct ctl *ctl, struct span prefix)
+{
+    for (int i = 0; i < ctl->argc; i++) {
+        struct span argument = span_of_string(ctl->argv[i]);
+        if (span_has_prefix(argument, prefix) || span_has_prefix(prefix, argument)) {
+            return true;
+        }
+    }
+    return ctl->argc == 0;
+}
+
+void past_explain(struct ctl *ctl)
+{
+    enum { RULES_SHOWN = 5 };
+    struct cairn_history_report *catalog = past_catalog(ctl);
+    for (size_t i = 0; catalog && i < catalog->snapshot_count; i++) {
+        explain_snapshot(ctl, &catalog->snapshots[i]);
+    }
+    for (size_t i = 0, shown = 0; catalog && i < catalog->rule_count && shown < RULES_SHOWN; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        char prefix[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES];
+        if (overlaps_argument(ctl, span_of(rule->prefix, rule->prefix_size))) {
+            fprintf(stderr, "cairn: the rule for %s reaches back to %s\n",
+                    past_prefix(rule->prefix, rule->prefix_size, prefix),
+                    past_date_since(rule->since_us, date));
+            shown++;
+        }
+    }
+    free(catalog);
+}
+
+void past_explain_author(const char *by)
+{
+    if (by && !strchr(by, ':')) {
+        fputs("cairn: --by selected an authenticated user; for a claim, which the log shows in "
+              "parentheses, include its kind, as in login:ann or uid:1000\n",
+              stderr);
+    }
 }
 
 const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES])
@@ -94,6 +187,16 @@ const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES])
     ctl_format_time((int64_t)time_us, out);
     memcpy(strchr(out, '.'), "Z", 2);
     return out;
+}
+
+const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES])
+{
+    return past_date(time_us + 999999, out);
+}
+
+const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])
+{
+    return size == 0 ? "(all keys)" : ctl_escape(prefix, size, out, PAST_KEY_TEXT_BYTES);
 }
 
 void past_print_word(const char *text)

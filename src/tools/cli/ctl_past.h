@@ -38,11 +38,23 @@ struct past_scope past_scope_of(const struct ctl *ctl, const char *argument);
 bool past_scope_has(const struct past_scope *scope, struct span key);
 /* Reports the handle's last error, with advice that fits the scope. */
 int past_fail(struct ctl *ctl, int status, const struct past_scope *scope);
+/* After ERR_NO_HISTORY, prints what is kept of the keys and snapshots that the command names. */
+void past_explain(struct ctl *ctl);
+/* After an empty result, prints a hint if `by` may be a claim without its kind. `by` may be NULL. */
+void past_explain_author(const char *by);
+/* Returns the rules and snapshots, to be freed with free(3), or NULL if they cannot be read. */
+struct cairn_history_report *past_catalog(struct ctl *ctl);
+/* Whether a rule covers the key or prefix. Also true if the rules cannot be read. */
+bool past_is_kept(struct ctl *ctl, struct span keys);
 
 /* Formats "ann (uid:1000)", escaped for a terminal. Returns `out`. */
 const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES]);
 /* Formats a date to the second, in a form that is also a valid WHEN. Returns `out`. */
 const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES]);
+/* Formats the date at which history begins. It is rounded up, so that it can be read. */
+const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES]);
+/* Returns the escaped prefix, or "(all keys)". */
+const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES]);
 /* Prints text as one word of a shell command. */
 void past_print_word(const char *text);
 /* Adds the members "transaction", "user" and "claim". */

@@ -442,6 +442,7 @@ const struct ctl_command ctl_commands[] = {
             { "for", 0, "DURATION", "keep a version this long after it was replaced (required)" },
             { "bytes", 0, "SIZE",
               "remove the oldest versions beyond this size, such as 1GiB (default: no limit)" },
+            { "force", 0, NULL, "lower a rule's limits even if that discards history" },
         },
         .details =
             "Creates or changes the rule for PREFIX ('' for all keys). From then on, every change "
@@ -537,7 +538,8 @@ const struct ctl_command ctl_commands[] = {
             "The argument is a prefix if it is empty or ends in /. Each transaction is shown with "
             "its date, the id that `cairn undo` takes, and the authenticated user. A claim in "
             "parentheses is the client's own, unverified statement: a login name, a uid or an SQL "
-            "role. JSON output is never abridged.",
+            "role. JSON output is never abridged.\n\n"
+            "If the history begins after --since, the command shows what is kept and exits with 7.",
         .examples = { "cairn log config/", "cairn log --by alice --since 2h config/db" },
     },
     {
@@ -583,7 +585,8 @@ const struct ctl_command ctl_commands[] = {
             "Restores values, modes, owners, times, links and extended attributes in one "
             "transaction, which can itself be undone while a rule keeps the keys. A rename is "
             "reversed at both keys, even if one is outside PREFIX. Locks and expired keys are not "
-            "restored.\n\n"
+            "restored. Of a transaction, only the keys that have history and that you may read are "
+            "undone.\n\n"
             "With TRANSACTION or --by, a key that others have changed since is a conflict. The "
             "command then changes nothing, names the conflicts and exits with 4. With --to alone, "
             "it undoes everyone's changes.\n\n"

@@ -11,8 +11,8 @@ static int read_target(struct ctl *ctl, const struct past_scope *scope,
 {
     const char *when = ctl_option(ctl, "to");
     if (!when && !cairn_commit_parse(ctl->argv[0], &options->commit)) {
-        return ctl_usage("give a transaction id from `cairn log`, or a key or prefix with --to "
-                         "WHEN, such as --to 10m");
+        return ctl_usage("give a transaction id as `cairn log` prints it (without ~), or a key or "
+                         "prefix with --to WHEN, such as --to 10m");
     }
     if (!when) {
         return options->by ? ctl_usage("--by needs a key or prefix, and --to") : 0;
@@ -56,18 +56,7 @@ static void show_progress(void *arg, uint64_t done, uint64_t total)
 /* An undo to a named snapshot needs no rule, but without one the replaced values are not kept. */
 static bool is_undoable(struct ctl *ctl, const struct cairn_undo_options *options)
 {
-    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
-    struct cairn_history_report *report;
-    if (options->to == 0 || cairn_history_call(ctl->cairn, &request, &report) != 0) {
-        return true;
-    }
-    bool is_kept = false;
-    for (size_t i = 0; i < report->rule_count && !is_kept; i++) {
-        is_kept = span_has_prefix(span_of_string(ctl->argv[0]),
-                                  span_of(report->rules[i].prefix, report->rules[i].prefix_size));
-    }
-    free(report);
-    return is_kept;
+    return options->to == 0 || past_is_kept(ctl, span_of_string(ctl->argv[0]));
 }
 
 static void print_json(const struct ctl *ctl, const struct cairn_undo_options *options,
@@ -225,6 +214,15 @@ int ctl_undo(struct ctl *ctl)
         }
         print_conflicts(report);
         print_commits(report);
+    }
+    fflush(stdout);
+    if (report && status == 0 && options.to == 0) {
+        /* The journal does not record how many keys a transaction wrote elsewhere. */
+        fputs("cairn: if the transaction also wrote keys that have no history or that you may not "
+              "read, those are not undone\n",
+              stderr);
+    } else if (report && status == 0 && report->item_count == 0) {
+        past_explain_author(options.by);
     }
     exit_code = status ? fail(ctl, status, &options, report) : 0;
     free(report);
