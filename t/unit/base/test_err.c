@@ -39,7 +39,9 @@ static void every_line_of_the_table_is_sound(void **state)
         assert_in_range(info->exit_code, 1, 7);
         assert_true(info->errno_value > 0);
         assert_int_equal(info->exit_code == 6, info->code == ERR_UNKNOWN_OUTCOME);
-        assert_int_equal(info->exit_code == 7, info->code == ERR_TOO_OLD);
+        assert_int_equal(info->exit_code == 7,
+                         info->code == ERR_TOO_OLD || info->code == ERR_NO_HISTORY ||
+                             info->code == ERR_PURGED);
         for (size_t k = 0; k < i; k++) {
             assert_int_not_equal(codes[k], codes[i]);
         }
