@@ -134,7 +134,7 @@ uint64_t past_draw_time(struct past *past, struct past_range *range)
         return past->now_time;
     }
     if (kind >= 88 || !change) { /* most partitions have no entry that late */
-        return past->ledger->newest_time + hlc_from_us(past_draw(past, 3000));
+        return past->ledger->newest_time + hlc_from_us(past_draw(past, kind % 2 ? 3000 : 100000));
     }
     if (kind >= 75) {
         return change->commit.time - past_draw(past, hlc_from_us(200000));

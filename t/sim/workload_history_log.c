@@ -344,6 +344,10 @@ static bool is_right(struct past *past, const struct diff_call *diff, const stru
     const struct ledger_change *after = ledger_file_at(past->ledger, key, to);
     enum cairn_log_kind kind =
         past_range_has(diff->range, key) ? ledger_difference(before, after) : 0;
+    if (seen && seen->kind == CAIRN_LOG_UPDATE && before && after && before != after &&
+        past_may_be_purged(past, &diff->call, (struct past_range){ key->name, true })) {
+        kind = CAIRN_LOG_UPDATE; /* a purged value counts as different */
+    }
     return !seen ? kind == 0
                  : seen->kind == kind && seen->from_version == (before ? before->version : 0) &&
                        seen->to_version == (after ? after->version : 0);

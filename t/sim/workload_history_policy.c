@@ -17,7 +17,7 @@ enum {
     LONG_KEEP_S = 600, /* longer than any run, and shorter than the jumps of clocks */
     SHORT_KEEP_MAX_S = 8,
     KEEP_TRUSTED_PERCENT = 85, /* monotonic clocks may be a tenth fast */
-    REQUEST_MS = 6000, /* it needs all primaries, and some may be changing */
+    REQUEST_MS = 6000,         /* it needs all primaries, and some may be changing */
     SNAPSHOTS_ALIVE = 5,
 };
 
@@ -299,7 +299,7 @@ void past_ask_policy(struct session *session)
         } else {
             ask_keep(session, slot);
         }
-    } else if (kind < 65 && past_draw(past, SNAPSHOTS_ALIVE) + 1 < alive) {
+    } else if (kind < 65 && past_draw(past, SNAPSHOTS_ALIVE) + 1 < alive && snapshot) {
         ask_remove(session, snapshot);
     } else if (kind < 65) {
         ask_create(session);
@@ -337,7 +337,7 @@ bool past_ask_cleanup(struct session *session)
         ask_about(session, CAIRN_HISTORY_LIST, NULL, hear_list);
         return true;
     }
-    if (draw_alive(past, &snapshot) > 0) {
+    if (draw_alive(past, &snapshot) > 0 && snapshot) {
         ask_remove(session, snapshot);
         return true;
     }

@@ -297,7 +297,8 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
             may_conflict || key->was_link ||
             (plan.first && plan.first->next && plan.first->next->decided_us <= call->end_us);
         /* A rename during the undo may be in its log, and not in its read snapshot. */
-        may_conflict |= plan.may_be_renamed && plan.first->decided_us >= call->begin_us &&
+        may_conflict |= plan.first && plan.may_be_renamed &&
+                        plan.first->decided_us >= call->begin_us &&
                         plan.first->decided_us <= call->end_us;
         if (key->was_link) {
             continue; /* H13 judges these */

@@ -43,7 +43,8 @@ static struct replica *find_replica(struct world *world, uint32_t group)
 
 bool world_are_chunks_freed(struct world *world)
 {
-    if (!world_is_formed(world)) {
+    /* Under a rule, an expiry adds an old version that keeps its chunks until it is trimmed. */
+    if (!world_is_formed(world) || !world_is_history_freed(world)) {
         return false;
     }
     for (uint32_t group = 1; group < world->checker.group_count; group++) {

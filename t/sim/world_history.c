@@ -17,17 +17,21 @@ void world_excuse_trimming(struct world *world)
     }
 }
 
-/* Retention holds beside one clock that has jumped. A single node has no other clock to compare its
+/* Retention holds beside one clock that is wrong. A single node has no other clock to compare its
  * own with after a restart. */
-static void note_jumps(struct world *world)
+static void note_wrong_clocks(struct world *world)
 {
     bool has_started = world->report->boots > world->boots_noted;
     for (uint32_t i = 0; i < world->machine_count; i++) {
-        world->jumped |= (uint32_t)(llabs(world->nodes[i].env->wall_offset_us) > SECOND_US) << i;
+        struct env_sim *env = world->nodes[i].env;
+        int64_t error_us =
+            (int64_t)(env_now_us(&env->env) - world->schedule.now_us) + env->wall_offset_us;
+        world->wrong_clocks |= (uint32_t)(llabs(error_us) > SECOND_US || env->wall_stop_us != 0)
+                               << i;
     }
     world->boots_noted = world->report->boots;
-    if (__builtin_popcount(world->jumped) > 1 ||
-        (world->node_count == 1 && world->jumped != 0 && has_started)) {
+    if (__builtin_popcount(world->wrong_clocks) > 1 ||
+        (world->node_count == 1 && world->wrong_clocks != 0 && has_started)) {
         world_excuse_trimming(world);
     }
 }
@@ -73,7 +77,7 @@ void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
     }
     if (world->schedule.now_us >= world->clocks_noted_us + CLOCKS_EVERY_US) {
         note_clocks(world);
-        note_jumps(world);
+        note_wrong_clocks(world);
     }
 }
 

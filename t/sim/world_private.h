@@ -125,7 +125,7 @@ struct world {
     uint64_t trouble_us;
     /* world_history.c: when it last read the clocks, and the number of starts by then. */
     uint64_t clocks_noted_us, boots_noted;
-    uint32_t jumped; /* a bit for each node whose wall clock has been wrong */
+    uint32_t wrong_clocks; /* a bit for each node whose wall clock has been wrong */
     struct schedule_event strike, heal_links;
     struct {
         struct world_node *behind; /* lacks what came since */
