@@ -17,6 +17,7 @@
  * U3  The records of a group (the keys of a rename, a file and its changed internal records) are
  *     written together or not at all.
  * U4  A record that is already as it was is not written, so an undo can be repeated.
+ * U5  Nothing old goes into an internal record whose number may have been reused (undo_reuse.c).
  *
  * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
 #include <stdlib.h>

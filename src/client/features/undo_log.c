@@ -211,21 +211,12 @@ int undo_read_log(struct undo *undo)
 
 /* --- The logs of single records */
 
-/* Any writer can create an inode under a free number. The old content must not be put into it. */
-static void note_reuse(struct undo_record *inode)
-{
-    inode->is_detached = true;
-    inode->has_current = false;
-    inode->current = (struct cairn_meta){ 0 };
-    inode->current_target = NULL;
-}
-
 static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry)
 {
     struct undo_record *record = undo_find(undo, span_of(entry->key, entry->key_size));
     if (record && record->may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
-        entry->commit.time > record->needed_time) {
-        note_reuse(record);
+        entry->commit.time > record->same_since) {
+        record->is_recreated = true;
     }
     if (!record || !record->needs_log || entry->commit.time <= record->own_until) {
         return 0;
@@ -287,6 +278,14 @@ static void assume_change(struct undo_record *record)
     }
 }
 
+static uint64_t own_log_since(const struct undo *undo, const struct undo_record *record)
+{
+    uint64_t since = record->own_until ? record->own_until : undo->options.to;
+    return record->may_be_reused && (!record->needs_log || record->same_since < since)
+               ? record->same_since
+               : since;
+}
+
 int undo_read_own_logs(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
@@ -296,15 +295,16 @@ int undo_read_own_logs(struct undo *undo)
         }
         struct cairn_log_options options = { .key = record->key.data,
                                              .key_size = record->key.size,
-                                             .since = record->own_until ? record->own_until
-                                                                        : undo->options.to };
+                                             .since = own_log_since(undo, record) };
         int status = undo->log ? 0 : open_raw_log(undo, options);
         status = status ? status : drain(undo, note_own_entry);
-        if (is_unreadable(status)) {
-            assume_change(record);
-        } else if (status != 0) {
+        if (status != 0 && !is_unreadable(status)) {
             return status;
         }
+        if (status != 0 && record->needs_log) {
+            assume_change(record);
+        }
+        record->may_be_reused &= status != 0 || record->is_recreated;
         record->needs_log = false;
     }
     return 0;

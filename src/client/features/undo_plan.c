@@ -8,12 +8,6 @@
 #include "client/features/names.h"
 #include "client/features/undo_private.h"
 
-/* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
-static bool is_gone(const struct undo_record *record)
-{
-    return !record->has_current || (record->role == UNDO_XATTRS && record->current.size == 0);
-}
-
 /* Returns the write that undoes the record's selected changes. The existence of an inode follows
  * from its links alone. */
 static enum undo_write choose_write(const struct undo_record *record)
@@ -27,9 +21,9 @@ static enum undo_write choose_write(const struct undo_record *record)
     }
     if (record->role == UNDO_XATTRS) {
         if (!has_old || record->old.size == 0) {
-            return is_gone(record) ? UNDO_NOTHING : UNDO_DELETE;
+            return undo_is_gone(record) ? UNDO_NOTHING : UNDO_DELETE;
         }
-        return record->is_same_value || is_gone(record) ? UNDO_NOTHING : UNDO_PUT;
+        return record->is_same_value || undo_is_gone(record) ? UNDO_NOTHING : UNDO_PUT;
     }
     if (!has_old) {
         return record->has_current ? UNDO_DELETE : UNDO_NOTHING;
@@ -58,13 +52,12 @@ static enum cairn_log_kind action_of(const struct undo_record *record, enum undo
 
 static void judge_record(struct undo_record *record)
 {
-    record->write = choose_write(record);
     if (record->is_touched && record->write != UNDO_NOTHING && record->has_current &&
         record->has_old && !record->is_as_needed) {
         record->has_conflict = true; /* its mode or owner may be another author's */
     }
     /* What happened to the internal records of a deleted file does not keep it from returning. */
-    if (record->role != UNDO_KEY && is_gone(record)) {
+    if (record->role != UNDO_KEY && undo_is_gone(record)) {
         record->has_conflict = false;
     }
     if (record->partner && undo_is_link(&record->old)) {
@@ -82,6 +75,10 @@ int undo_judge(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
     undo_sort_by_key(plan);
+    for (size_t i = 0; i < plan->count; i++) {
+        plan->records[i]->write = choose_write(plan->records[i]);
+    }
+    undo_avoid_reused(undo);
     for (size_t i = 0; i < plan->count; i++) {
         judge_record(plan->records[i]);
     }
@@ -297,9 +294,12 @@ static int plan_inode(struct undo *undo, struct undo_record *inode)
 static bool needs_new_list(const struct undo_record *record)
 {
     const struct undo_record *list = final_target(record);
-    return list && list->role == UNDO_XATTRS && list != record->current_target &&
-           (list->is_detached || list->references > 1 ||
-            (!is_gone(list) && list->reference_change > 0));
+    if (!list || list->role != UNDO_XATTRS || record->write == UNDO_NOTHING) {
+        return false;
+    }
+    return list->is_detached || (list != record->current_target &&
+                                 (list->may_be_reused || list->references > 1 ||
+                                  (!undo_is_gone(list) && list->reference_change > 0)));
 }
 
 /* Gives the record a copy of its old list under a new number. If that is taken, the put fails. */
@@ -337,9 +337,9 @@ static void plan_xattrs(const struct undo *undo, struct undo_record *list)
     bool is_restored =
         list->reference_change > 0 || (list->is_selected && !list->is_as_needed && !is_skipped);
     if (list->reference_change < 0 && list->references == 0) {
-        list->write = is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
-    } else if (is_gone(list) && (list->references > 0 || !list->is_target) && is_restored &&
-               list->old.size > 0) {
+        list->write = undo_is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
+    } else if (undo_is_gone(list) && (list->references > 0 || !list->is_target) && is_restored &&
+               list->old.size > 0 && !list->is_detached) {
         list->write = UNDO_PUT;
     }
 }
@@ -369,7 +369,10 @@ int undo_complete_plan(struct undo *undo)
     struct undo_plan *plan = &undo->plan;
     int status = 0;
     for (size_t i = 0; i < plan->count && status == 0; i++) {
-        status = replace_detached_inode(undo, plan->records[i]);
+        struct undo_record *record = plan->records[i];
+        /* The write of a detached record has served to find conflicts. Its copy takes it over. */
+        record->write = record->is_detached ? UNDO_NOTHING : record->write;
+        status = replace_detached_inode(undo, record);
     }
     if (status != 0) {
         return status;

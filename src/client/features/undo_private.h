@@ -59,8 +59,11 @@ struct undo_record {
     bool is_target;         /* the old or current state of some record refers to it */
     bool is_hidden;         /* the user may not read it */
     bool is_current_target; /* the current state of some record refers to it */
-    bool may_be_reused;     /* of an inode: its log must tell whether its number was reused */
-    /* Only old records refer to it, and it is out of the user's reach or its number was reused. */
+    /* Of an internal record: nothing proves yet that its number has meant the same file ever since
+     * `same_since`. Its log may still prove that. */
+    bool may_be_reused, is_recreated;
+    uint64_t same_since;
+    /* Its old state can return only under a new number: it is out of reach, or may be reused. */
     bool is_detached;
     bool lacks_past_name; /* of an internal record: no known key referred to it at `time` */
     bool is_searched;     /* the past has been searched for such a key */
@@ -230,6 +233,27 @@ static inline bool undo_is_link(const struct cairn_meta *meta)
     return meta->attributes.form == CAIRN_NAME;
 }
 
+/* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
+static inline bool undo_is_gone(const struct undo_record *record)
+{
+    return !record->has_current || (record->role == UNDO_XATTRS && record->current.size == 0);
+}
+
+static inline bool undo_is_restorable(const struct undo_record *record)
+{
+    return record->is_selected || record->is_needed;
+}
+
+/* Returns the time of the record's `old`. A record that only refers to a changed one is read for
+ * its ticket and for the report. */
+static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_record *record)
+{
+    if (undo_is_restorable(record) || record->role != UNDO_KEY) {
+        return record->time;
+    }
+    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
+}
+
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
 int undo_read_log(struct undo *undo);      /* undo_log.c */
@@ -261,6 +285,14 @@ int undo_check_source(struct undo *undo, const struct undo_record *record,
 int undo_limit_to_frames(struct undo *undo);
 /* Whether a record with own_until is still as its last selected change left it. */
 bool undo_is_as_left(const struct undo_record *record);
+
+/* --- undo_reuse.c */
+
+/* Sets may_be_reused where the records that were read do not rule it out. */
+void undo_suspect_reuse(struct undo *undo);
+/* Detaches the records that may be reused and that the plan's writes would change or refer to, and
+ * adds the writes that move their files to new numbers. */
+void undo_avoid_reused(struct undo *undo);
 
 /* --- undo_report.c */
 

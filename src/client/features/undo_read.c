@@ -13,11 +13,6 @@
 enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
 enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
 
-static bool is_restorable(const struct undo_record *record)
-{
-    return record->is_selected || record->is_needed;
-}
-
 bool undo_is_as_left(const struct undo_record *record)
 {
     if (record->is_deleted || !record->has_current) {
@@ -134,7 +129,7 @@ static int expand(struct undo *undo, struct undo_record *record)
         return status;
     }
     status = add_target(undo, record, &record->old, &record->old_target);
-    if (status == 0 && record->old_target && is_restorable(record)) {
+    if (status == 0 && record->old_target && undo_is_restorable(record)) {
         need_target(undo, record);
     }
     bool is_created = record->role == UNDO_KEY && record->is_selected && !record->has_current;
@@ -218,15 +213,6 @@ static int take_old(struct undo *undo, struct undo_record *record,
     return 0;
 }
 
-/* A record that only refers to a changed one is read for its ticket and for the report. */
-static uint64_t time_to_read(const struct undo *undo, const struct undo_record *record)
-{
-    if (is_restorable(record) || record->role != UNDO_KEY) {
-        return record->time;
-    }
-    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
-}
-
 static int take_batch(struct undo *undo)
 {
     int status = 0;
@@ -257,8 +243,8 @@ static int ask_batch(struct undo *undo, enum cairn_verb verb)
         const struct undo_record *record = undo->batch[i];
         room->requests[2 * i] = undo_get(undo, record->role == UNDO_COUNT ? CAIRN_GET : verb,
                                          record->key, 0, &room->snapshots[2 * i]);
-        room->requests[2 * i + 1] = undo_get(undo, verb, record->source, time_to_read(undo, record),
-                                             &room->snapshots[2 * i + 1]);
+        room->requests[2 * i + 1] = undo_get(
+            undo, verb, record->source, undo_old_time(undo, record), &room->snapshots[2 * i + 1]);
     }
     int status = undo_ask(undo, room->requests, 2 * undo->batch_count);
     mem_free(room);
@@ -298,9 +284,8 @@ static void find_doubts(struct undo *undo)
         struct undo_record *record = undo->plan.records[i];
         bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
         record->needs_log = record->own_until != 0 && !is_sure && !record->is_hidden;
-        record->may_be_reused = record->role == UNDO_INODE && record->is_needed &&
-                                record->has_current && !record->is_current_target;
     }
+    undo_suspect_reuse(undo);
 }
 
 static int run_stage(struct undo *undo)
