@@ -285,8 +285,19 @@ static bool leaves_note(const struct write_key *key)
         return false;
     }
     origin = key->newest->origin;
-    return origin != key && !is_hard_link(origin) && origin->bytes[origin->size - 1] != '/' &&
+    return origin != key && origin->bytes[origin->size - 1] != '/' &&
            key->bytes[key->size - 1] != '/';
+}
+
+/* The note of a hard link serves only history. Under the file's id, it would replace the note that
+ * leads to the linked inode. */
+static uint64_t note_id(const struct write_key *key)
+{
+    const struct write_key *origin = key->newest->origin;
+    struct cairn_meta without_id = { .version = origin->move->stored.version };
+
+    return is_hard_link(origin) ? cairn_file_id(origin->bytes, origin->size, &without_id)
+                                : key->move->id;
 }
 
 void move_list(struct connection *connection, struct cairn_transaction *transaction,
@@ -307,7 +318,7 @@ void move_list(struct connection *connection, struct cairn_transaction *transact
     transaction->move_count = count;
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         if (leaves_note(key)) {
-            *moves++ = (struct cairn_move){ .id = key->move->id,
+            *moves++ = (struct cairn_move){ .id = note_id(key),
                                             .from = key->newest->origin->bytes,
                                             .from_size = key->newest->origin->size,
                                             .to = key->bytes,

@@ -135,6 +135,15 @@ shell('mv p/gone out/gone; echo later >> out/gone');
 ($exit, $out) = attempt('undo', last_transaction('w/p/gone'));
 like($out, qr/^conflict +w\/out\/gone/m, 'a later change there is a conflict');
 
+shell('mkdir p/l out/l; echo linked > p/l/a; ln p/l/a p/l/b; ln p/l/a out/l/c');
+$point = snapshot();
+shell('mv p/l/a out/l/a; mv out/l/c p/l/c');
+($undo) = @{ json(qw(undo w/p/ --to), $point)->{transactions} };
+is(shell('stat -c %n:%h p/l/* out/l/*'), "p/l/a:3\np/l/b:3\nout/l/c:3\n",
+    'the rename of a hard link out of the prefix or into it is reversed at both keys');
+cairn('undo', $undo);
+is(shell('stat -c %n:%h p/l/* out/l/*'), "p/l/b:3\np/l/c:3\nout/l/a:3\n", 'and that can be undone');
+
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user revoke ann --write w/));
 $point = snapshot();

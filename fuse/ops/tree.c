@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/file_id.h"
 #include "base/hash.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/meta.h"
@@ -271,11 +272,13 @@ static struct cairn_request *plan_put(struct plan *plan, const struct tree *from
     /* Keys that end in a slash make a directory's note, so a file "%E" gets none. */
     bool is_marker = key_is_marker(&item->meta);
     bool has_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
-    if (has_note && is_stored(item) && !meta_is_name(&item->meta) &&
-        is_marker == (item->bytes[item->key_size - 1] == '/') &&
+    if (has_note && is_stored(item) && is_marker == (item->bytes[item->key_size - 1] == '/') &&
         is_marker == (key[put->key_size - 1] == '/')) {
+        /* The note of a hard link serves only history. Under the file's id, it would replace the
+         * note that leads to the linked inode. */
+        struct span old_key = span_of(item->bytes, item->key_size);
         plan->moves[plan->move_count++] = (struct cairn_move){
-            .id = put->id,
+            .id = meta_is_name(&item->meta) ? file_id_derive(old_key, item->meta.version) : put->id,
             .from = item->bytes,
             .from_size = item->key_size,
             .to = key,

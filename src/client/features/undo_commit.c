@@ -189,7 +189,8 @@ static int add(struct undo *undo, const struct cairn_request *write)
 
 static int add_move(struct undo *undo, const struct undo_record *from, const struct undo_record *to)
 {
-    uint64_t id = from->current.id;
+    /* Under the file's id, the note of a link would replace the one that leads to its inode. */
+    uint64_t id = undo_is_link(&from->current) ? 0 : from->current.id;
     struct cairn_move move = { .id = id ? id : file_id_derive(from->key, from->current.version),
                                .from = from->key.data,
                                .from_size = from->key.size,

@@ -98,24 +98,6 @@ static int note_rename(struct undo *undo, struct undo_record *record,
     return 0;
 }
 
-/* The rename of a hard link leaves no note. It is a transaction that deletes one key and writes one
- * other. Whether the deleted key was a link is known once it has been read. */
-static void note_pair(struct undo *undo, struct undo_record *record,
-                      const struct cairn_log_entry *entry)
-{
-    struct undo_pair *pair = &undo->plan.pair;
-    if (pair->commit.time != entry->commit.time ||
-        pair->commit.partition != entry->commit.partition) {
-        *pair = (struct undo_pair){ .commit = entry->commit };
-    }
-    if (++pair->count <= 2) {
-        *(entry->kind == CAIRN_LOG_DELETE ? &pair->deleted : &pair->written) = record;
-    }
-    if (pair->deleted && pair->written) {
-        pair->deleted->partner = pair->count == 2 ? pair->written : NULL;
-    }
-}
-
 /* The entry is about the linked inode or the extended attributes of the record. */
 static int note_internal(struct undo *undo, struct undo_record *record,
                          const struct cairn_log_entry *entry)
@@ -156,9 +138,6 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return 0; /* link counts are computed, not restored */
     }
     note_selected(undo, record, entry);
-    if (record->role == UNDO_KEY) {
-        note_pair(undo, record, entry);
-    }
     return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
 }
 

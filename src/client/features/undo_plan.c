@@ -60,9 +60,6 @@ static void judge_record(struct undo_record *record)
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
         record->has_conflict = false;
     }
-    if (record->partner && undo_is_link(&record->old)) {
-        undo_join(record, record->partner);
-    }
     if (record->current_target && record->current_target->is_selected) {
         undo_join(record, record->current_target);
     }

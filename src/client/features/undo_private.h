@@ -47,7 +47,6 @@ struct undo_record {
     uint64_t own_us;      /* for an outside key: the date of that change */
     struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
     struct undo_record *returns_to; /* where its file was before a rename across the boundary */
-    struct undo_record *partner;    /* the only other key of the transaction that deleted it */
     struct undo_change other;       /* the latest change by others */
 
     /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
@@ -101,20 +100,12 @@ struct undo_copy {
     bool may_exist, is_stored, is_used;
 };
 
-/* The first two keys of the transaction whose entries are being read. */
-struct undo_pair {
-    struct cairn_commit commit;
-    size_t count;
-    struct undo_record *deleted, *written;
-};
-
 /* The records of one attempt. */
 struct undo_plan {
     struct arena arena;
     struct hashtab by_key;
     struct undo_record **records;
     size_t count, capacity;
-    struct undo_pair pair;
     bool has_searched_links;
 };
 
