@@ -150,6 +150,8 @@ $point = snapshot();
 shell('rm $B/p/run');
 is((attempt(qw(--user ann undo w/p/ --to), $point))[0], (attempt(qw(--user ann put w/x 1)))[0],
     'an undo needs the right to write');
+like((attempt(qw(--user ann undo -n w/p/ --to), $point))[2], qr{permission denied: w/p/(run)? },
+    'a dry run names a key that the user may not write');
 shell('cd $B; rm -r p out');
 is(cairn(qw(ls -R .cairn-links/)), '', 'no linked inode outlives its links');
 is($_->unmount, 0, 'unmounted') for values %mounts;

@@ -55,9 +55,9 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot, undo_read_log,     undo_read_records, undo_compare,
-    undo_judge,    undo_keep_markers, close_snapshot,    undo_complete_plan,
-    undo_measure,  undo_copy_values,  undo_commit,       undo_drop_copies,
+    open_snapshot,     undo_read_log,  undo_read_records,  undo_compare, undo_judge,
+    undo_keep_markers, close_snapshot, undo_complete_plan, undo_measure, undo_check_grants,
+    undo_copy_values,  undo_commit,    undo_drop_copies,
 };
 enum { STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
@@ -163,7 +163,7 @@ void undo_resume(void *arg)
             return;
         }
         bool is_over = steps[undo->step] == undo_commit ||
-                       (steps[undo->step] == undo_measure && undo->options.is_dry_run);
+                       (steps[undo->step] == undo_check_grants && undo->options.is_dry_run);
         if (status == 0 && !is_over) {
             go_to(undo, undo->step + 1);
             continue;

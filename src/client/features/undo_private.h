@@ -254,6 +254,7 @@ int undo_judge(struct undo *undo);         /* undo_plan.c */
 int undo_keep_markers(struct undo *undo);  /* undo_plan.c */
 int undo_complete_plan(struct undo *undo); /* undo_plan.c */
 int undo_measure(struct undo *undo);       /* undo_commit.c */
+int undo_check_grants(struct undo *undo);  /* undo_grants.c */
 int undo_copy_values(struct undo *undo);   /* undo_copy.c */
 int undo_commit(struct undo *undo);        /* undo_commit.c */
 int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
