@@ -47,9 +47,11 @@ struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *dire
     };
 }
 
-/* Times before 1970 are negative, their nanoseconds are not. */
+/* Times before 1970 are negative, their nanoseconds are not. The epoch is stored as 1, because 0
+ * means "the time of the write" (ops/attr.c). */
 static struct timespec timespec_of(uint64_t us)
 {
+    us = us == 1 ? 0 : us;
     int64_t whole = (int64_t)us / 1000000, rest = (int64_t)us % 1000000;
     whole -= rest < 0 ? 1 : 0;
     rest += rest < 0 ? 1000000 : 0;
