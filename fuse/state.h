@@ -60,6 +60,7 @@ struct mount {
                                       operation that it failed */
     uint64_t resumed_us; /* when the process ran again after it was stopped; or 0 */
     struct list dir_times; /* names/dir_time.c */
+    struct op_queue dir_time_waiters;
     struct outage outage;
     /* statfs.c */
     struct client_capacity capacity;

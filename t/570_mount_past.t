@@ -108,6 +108,16 @@ subtest 'mkdir and rmdir' => sub {
     is(error_of(sub { stat "$root/d/.cairn-snap/0s" }), 'ENODATA', 'a time without history is an error');
 };
 
+subtest 'directories at the top of a snapshot' => sub {
+    write_bytes("$root/d/was-file", 'file');
+    is(sh("cd $root/d; mkdir sub; touch sub/1 sub/2; touch -d \@0 f; mkdir .cairn-snap/top; "
+        . "stat -c %y . sub >$local/times; cd .cairn-snap/top; stat -c %y . sub | diff - $local/times"),
+        '', 'a snapshot has the times that directories got just before it');
+    is(sh("stat -c %.9Y $root/d/f $root/d/.cairn-snap/top/f"), "0.000000000\n" x 2, 'the epoch is exact');
+    is(sh("cd $root/d; rm was-file; mkdir was-file; ls -A was-file/.cairn-snap/top"), '',
+        'a directory that was a file is empty');
+};
+
 subtest 'a large directory, and odd keys' => sub {
     my $lines = join '', map { qq({"key":"big/$_","value":"$_"}\n) } 1 .. 6000;
     my @odd   = ('odd/a', 'odd/a/b', 'odd//x', 'odd/..', 'odd/' . 'n' x 300);

@@ -62,6 +62,10 @@ is(as($ANN, 'mkdir open/.cairn-snap/hers'), '', 'which the owner has');
 is(as($BOB, 'rmdir open/.cairn-snap/hers'), 'denied', 'and so does its removal');
 is(as($ANN, 'rmdir open/.cairn-snap/hers'), '', 'which the owner may do');
 
+is(as($ANN, 'mkdir -m 1777 sticky; mkdir sticky/.cairn-snap/t; rmdir sticky/.cairn-snap/t'), '',
+    'the owner of a sticky directory may do both');
+is(as($BOB, 'mkdir sticky/.cairn-snap/t'), 'denied', 'others cannot create what they could not remove');
+
 is(as($ANN, 'mkdir again; printf x >again/hers; rm -r again'), '', 'Ann removes a directory');
 is(as($BOB, 'mkdir again; printf x >again/his; ls again/.cairn-history'), "his\n",
     'Bob creates one with that name, and does not see her names');

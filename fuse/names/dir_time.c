@@ -25,6 +25,7 @@ struct dir_time {
     struct mount *mount;
     struct inode *inode; /* a reference */
     uint64_t due_us;
+    uint64_t began_us, previous_us; /* when the last two delayed writes began; or 0 */
     uid_t writer; /* who changed the entries last */
     bool is_pending, is_busy;
     unsigned attempts;
@@ -52,6 +53,7 @@ static void marker_read(void *arg, struct cairn_result *result)
 {
     struct dir_time *self = arg;
     self->is_busy = false;
+    op_queue_wake(&self->mount->dir_time_waiters);
     if (self->turn != self->inode->turn) {
         self->is_pending = true;
     } else if (result->status == 0 &&
@@ -66,6 +68,7 @@ static void written(void *arg, struct cairn_result *result)
     struct dir_time *self = arg;
     struct inode *inode = self->inode;
     self->is_busy = false;
+    op_queue_wake(&self->mount->dir_time_waiters);
     if (result->status == 0) {
         uint64_t modified_us = inode->modified_us != self->modified_us ? inode->modified_us : 0;
         self->sent.version = result->meta.version;
@@ -153,6 +156,8 @@ static void write_pending(struct dir_time *self)
 {
     if (self->is_pending && !self->is_busy) {
         self->attempts = 0;
+        self->previous_us = self->began_us;
+        self->began_us = clock_now_us();
         write_time(self);
     }
 }
@@ -177,14 +182,16 @@ uint64_t dir_time_tick(struct mount *mount, uint64_t now_us)
     return UINT64_MAX;
 }
 
-bool dir_time_finish(struct mount *mount)
+bool dir_time_flush(struct mount *mount, uint64_t before_us)
 {
     bool is_busy = false;
     LIST_FOR(link, &mount->dir_times)
     {
         struct dir_time *self = container_of(link, struct dir_time, link);
-        write_pending(self);
-        is_busy |= self->is_busy;
+        if (self->began_us < before_us) {
+            write_pending(self);
+        }
+        is_busy |= self->is_busy && self->previous_us < before_us;
     }
     return is_busy;
 }

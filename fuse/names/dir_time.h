@@ -15,7 +15,8 @@ void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer);
 void dir_time_created(struct mount *mount, struct inode *directory);
 /* Starts the writes that are due, and returns when the next one is (monotonic) or UINT64_MAX. */
 uint64_t dir_time_tick(struct mount *mount, uint64_t now_us);
-/* Starts all remaining writes. Returns whether any is under way. */
-bool dir_time_finish(struct mount *mount);
+/* Starts the writes for the changes made before a monotonic time, or for all with UINT64_MAX.
+ * Returns whether any is under way. If so, wait in mount->dir_time_waiters and call it again. */
+bool dir_time_flush(struct mount *mount, uint64_t before_us);
 
 #endif

@@ -79,7 +79,7 @@ int mount_timeout_ms(const struct mount *mount)
 
 bool mount_commit_all(struct mount *mount)
 {
-    bool is_writing = dir_time_finish(mount);
+    bool is_writing = dir_time_flush(mount, UINT64_MAX);
     return writeback_finish(mount) || is_writing ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }

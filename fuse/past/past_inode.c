@@ -95,6 +95,9 @@ void past_inode_describe(const struct mount *mount, struct past_inode *inode,
     if (inode->kind == PAST_FILES) {
         /* The listing has names from all times, whatever the directory's mode was then. */
         inode->stat.st_mode &= S_IFDIR | S_IRUSR | S_IXUSR | S_IXGRP | S_IXOTH;
+    } else if (inode->kind == PAST_SNAPSHOTS && (inode->stat.st_mode & S_ISVTX)) {
+        /* A snapshot appears as the directory owner's, so other users could not remove theirs. */
+        inode->stat.st_mode &= ~(mode_t)(S_IWGRP | S_IWOTH);
     }
 }
 

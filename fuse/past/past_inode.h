@@ -34,6 +34,7 @@ struct past_inode {
     uint64_t parent_ino;
     struct stat stat;
     uint32_t xattr_id;
+    bool was_absent; /* of a point: the directory did not exist at `time` */
     /* Of a point or a version: the directories above it as they were at `time`. */
     struct past_rights *above;
     size_t above_count;

@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/names/dir_time.h"
 #include "fuse/op/errors.h"
 #include "past.h"
 #include "past_handlers.h"
@@ -259,6 +260,7 @@ static void describe_top(const struct mount *mount, struct past_inode *inode, si
     past_inode_key(mount, inode, &prefix);
     bool is_marker = first != NULL && key_size == prefix.key_size && key_is_marker(first);
     past_inode_describe(mount, inode, is_marker ? first : NULL);
+    inode->was_absent = first == NULL;
 }
 
 static void top_probed(struct op *op, int error)
@@ -485,11 +487,23 @@ static void snapshot_created(struct op *op, int status)
     }
 }
 
+/* The snapshot must have the directory times that this mount has shown. */
+static void create_snapshot(struct op *op, int error)
+{
+    if (error != 0) {
+        op_fail(op, error);
+    } else if (dir_time_flush(op->mount, op->started_us)) {
+        op_queue_wait(op, &op->mount->dir_time_waiters, OP_UNTIL_KILLED, create_snapshot);
+    } else {
+        change_snapshot(op, CAIRN_HISTORY_SNAPSHOT_CREATE, snapshot_created);
+    }
+}
+
 void past_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct op *op = lookup_start(request, parent, name);
     if (op != NULL) {
-        change_snapshot(op, CAIRN_HISTORY_SNAPSHOT_CREATE, snapshot_created);
+        create_snapshot(op, 0);
     }
 }
 

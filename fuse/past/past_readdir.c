@@ -186,7 +186,9 @@ static void reply_records(struct op *op, int error)
          (found = dir_peek(self->listing->dir, &at, &listed)) == 1 && add(self, listed->name, NULL);
          at++) {
         self->offset = at + DOTS;
-        if (!is_top || !mount_hides(mount, mount->inodes.root, listed->name)) {
+        /* If a file had the directory's name then, the listing has it as "%V". */
+        if (!self->loading.base.inode->was_absent &&
+            (!is_top || !mount_hides(mount, mount->inodes.root, listed->name))) {
             add_record(self, listed);
         }
     }

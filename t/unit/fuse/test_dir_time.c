@@ -96,7 +96,7 @@ static void test_many_names_cost_one_write(void **state)
     assert_int_equal(after.setattrs - before.setattrs, 1);
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
     assert_true(shown_us("d") > recorded_us("d/"));
-    while (dir_time_finish(&mount)) {
+    while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
     }
     uint64_t recorded = recorded_us("d/");
@@ -110,7 +110,7 @@ static void test_a_late_write_keeps_the_ctime(void **state)
     dir_time_created(&mount, directory);
     dir_time_touch(&mount, directory, 0);
     directory->modified_us -= 500 * 1000;
-    while (dir_time_finish(&mount)) {
+    while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
     }
     struct cairn_result record = call(CAIRN_GET_META, "d/", 0);
@@ -125,7 +125,7 @@ static void test_a_time_that_another_host_sets_stays(void **state)
     work();
     dir_time_touch(&mount, look_up("d"), 0);
     call(CAIRN_SETATTR, "d/", 2000000);
-    while (dir_time_finish(&mount)) {
+    while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
     }
     assert_int_equal(recorded_us("d/"), 2000000);
@@ -133,7 +133,7 @@ static void test_a_time_that_another_host_sets_stays(void **state)
 
 static void finish_all(void)
 {
-    while (dir_time_finish(&mount)) {
+    while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
     }
 }
@@ -205,7 +205,7 @@ static void test_directories_without_a_record_get_none(void **state)
     assert_int_equal(fake_cairn_keys(mount.cairn), 1);
     assert_true(shown_us("users") > 1000000);
     assert_true(mount_mtime_us(&mount, mount.inodes.root, NULL) > 1000000);
-    assert_false(dir_time_finish(&mount));
+    assert_false(dir_time_flush(&mount, UINT64_MAX));
 }
 
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
