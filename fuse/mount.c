@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/mount.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
 #include <syslog.h>
@@ -495,6 +496,11 @@ static void unmount(struct daemon *daemon)
                "umount twice\"",
                daemon->mountpoint);
         return;
+    }
+    /* The time in may_end has run out. A blocked notifier thread keeps the device open, so closing
+     * it would not fail the requests that the thread waits for. Only root may force that. */
+    if (device != 0 && !notifier_is_idle(daemon->mount.notifier)) {
+        umount2(daemon->mountpoint, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW);
     }
     fuse_session_unmount(daemon->session);
 }

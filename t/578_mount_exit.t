@@ -1,0 +1,64 @@
+#!/usr/bin/perl
+# SIGTERM ends a mount during an outage, although a kernel invalidation is waiting for a directory's
+# lock behind operations that each take the whole timeout. The blocked thread keeps the FUSE
+# connection open. Unless the kernel lets it be killed there, the daemon must abort the connection.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(wait_until);
+use Cairn::Mount qw(read_bytes);
+use POSIX ();
+use Test::More;
+
+plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
+
+my $cluster = Cairn::Cluster->new(nodes => 1, args => ['--partitions', 16]);
+my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=1s');
+my $other   = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,timeout=30s');
+my ($node)  = $cluster->nodes;
+my $pid     = $mount->pid;
+my $home    = POSIX::getcwd();
+
+sub in_child {
+    my $child = fork // die "fork: $!";
+    POSIX::_exit($_[0]->() ? 0 : 1) if $child == 0;
+    return $child;
+}
+
+sub is_blocked { return read_bytes("/proc/$_[0]/stat") =~ /\) [DS] / }
+sub is_notifying { return grep { read_bytes($_) =~ /\) D / } glob "/proc/$pid/task/*/stat" }
+
+# The kernel caches a name for less than a second, so a slow machine may need several attempts.
+my @callers;
+for my $attempt (1 .. 5) {
+    mkdir $other->path($_) or die "mkdir: $!" for $attempt, "$attempt/x";
+    chdir $mount->path($attempt) or die "chdir: $!";
+    stat for ('.', 'x') x 20;
+    kill 'STOP', $pid;
+    @callers = map { my $name = $_; in_child(sub { mkdir $name }) } 1 .. 5;
+    chdir $home or die "chdir: $!";
+    push @callers, in_child(sub { rmdir $other->path($attempt, 'x') });
+    wait_until('the callers to wait', sub { @callers == grep { is_blocked($_) } @callers });
+    select undef, undef, undef, 0.1;    # for the recall, which the stopped mount cannot confirm
+    $cluster->pause($node);
+    kill 'CONT', $pid;
+    for (1 .. 20) { is_notifying() or select undef, undef, undef, 0.01 }
+    last if is_notifying() || $attempt == 5;
+    $cluster->resume($node);
+    waitpid $_, 0 for @callers;
+}
+note is_notifying() ? 'an invalidation is blocked' : 'no invalidation is blocked';
+
+# Through a second mount point, a failed test can still abort the connection.
+my $spare = "$mount->{folder}/spare";
+mkdir $spare or die "mkdir: $!";
+is(system('mount', '-c', '--bind', $mount->root, $spare), 0, 'a second mount point');
+kill 'TERM', $pid;
+is(eval { $mount->reap } // $@, 0, 'the daemon exits');
+system("umount -c -f $spare 2>/dev/null || umount -c -l $spare");
+rmdir $spare;
+
+$cluster->resume($node);
+is(waitpid($_, 0), $_, 'and so does a caller') for @callers;
+is($other->unmount, 0, 'the other mount ends well');
+done_testing;
