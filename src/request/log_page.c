@@ -2,6 +2,7 @@
  * journal, whether or not they match, so that a rare match does not hold up the node's loop. */
 #include "request/log_page.h"
 
+#include "base/date.h"
 #include "store/store_history.h"
 #include "wire/attributes_message.h"
 
@@ -72,12 +73,15 @@ static int find_since(const Cairn__V1__JournalRequest *asked, const struct log_k
         is_complete = is_key ? store_history_covers_key(store, keys->key, *since)
                              : store_history_covers(store, keys->from, keys->to, *since);
     }
+    if (!is_complete && earliest == UINT64_MAX) {
+        return err_set(err, ERR_NO_HISTORY,
+                       "no history rule covers all of these keys (list the prefixes that are "
+                       "kept with: cairn history list)");
+    }
     if (!is_complete) {
-        return err_set(err, ERR_NO_HISTORY, "%s",
-                       earliest == UINT64_MAX
-                           ? "no history rule covers all of these keys (list the prefixes that are "
-                             "kept with: cairn history list)"
-                           : "the history of these keys begins later (see: cairn history list)");
+        char date[DATE_TEXT_BYTES];
+        return err_set(err, ERR_NO_HISTORY, "the history of these keys begins at %s or later",
+                       date_format(hlc_to_us(earliest) + 999999, date));
     }
     if (*since < asked->until && store_history_has_gap(store, *since, asked->until)) {
         return err_set(err, ERR_NO_HISTORY, "a recovery may have lost changes in that period");
