@@ -415,10 +415,20 @@ int connection_sqlstate(int status)
     return MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]);
 }
 
+/* The library's message often begins with the error's general text, which is our errmsg. */
+static char *last_reason(struct connection *connection, const char *general)
+{
+    const char *last = cairn_last_error(connection->handle);
+    size_t size = strlen(general);
+    bool repeats = strncmp(last, general, size) == 0 && strncmp(last + size, ": ", 2) == 0;
+
+    return pstrdup(repeats ? last + size + 2 : last);
+}
+
 void connection_raise(struct connection *connection, int status, const char *detail)
 {
     const struct cairn_error_info *info = cairn_error(status);
-    char *last = pstrdup(cairn_last_error(connection->handle));
+    char *last = last_reason(connection, info->text);
     bool is_unreachable =
         status == CAIRN_CONNECT || status == CAIRN_UNAVAILABLE || status == CAIRN_TIMEOUT;
 

@@ -328,7 +328,8 @@ Datum cairn_fdw_undo(PG_FUNCTION_ARGS)
     if (PG_ARGISNULL(TABLE)) {
         history_required(fcinfo, TABLE, "relation");
     }
-    history_table_open(PG_GETARG_OID(TABLE), history_text(fcinfo, PREFIX), &source);
+    /* A prefix from a subquery that found nothing must not mean the whole table. */
+    history_table_open(PG_GETARG_OID(TABLE), history_required(fcinfo, PREFIX, "prefix"), &source);
     for (size_t i = 0; i < lengthof(needed); i++) {
         AclResult acl = pg_class_aclcheck(source.table->relid, GetUserId(), needed[i]);
 

@@ -149,6 +149,9 @@ subtest 'undo' => sub {
     is($claim, 'role:ann', 'the undo has an author');
     is(sql("SELECT count(*) FROM cairn_undo_transaction('$id')", $ROWS), "2\n$NOW", 'and can be undone');
     is(sql("SELECT count(*) FROM cairn_undo('users', 'first')", $ROWS), "5\n$THEN", 'everything since a snapshot');
+    fails(["SELECT cairn_undo('users', 'first', prefix => NULL)"], qr/22004.*"prefix"/, 'a null prefix is not the whole table');
+    fails(["SELECT cairn_log('users', '1d')"], qr/DETAIL:  (?!no history is kept).*begins at \d{4}-\d\d-\d\dT/,
+        'the error for a time before the history says when it begins');
     fails(["SELECT cairn_undo_transaction('nonsense')"], qr/22023/, 'a malformed id');
 };
 
