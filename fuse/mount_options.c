@@ -45,7 +45,8 @@ const char mount_options_usage[] =
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
     "  -h, -V           print this help, or the version\n"
     "\n"
-    "Exit codes: 0 mounted; 1 failed; 2 invalid option; 5 the cluster cannot be reached.\n"
+    "Exit codes: 0 mounted; 1 failed; 2 invalid option; 5 the cluster cannot be reached;\n"
+    "others as in `cairn help`.\n"
     "When mount(8) runs it as mount.cairn: 1 invalid option, 32 not mounted.\n";
 
 static bool fail(char *error, const char *format, ...) __attribute__((format(printf, 2, 3)));
