@@ -73,6 +73,25 @@ void as_of_explain(const struct table *table, ExplainState *es)
 
 /* --- Points */
 
+/* True for a date in ISO's order without a "T", and for a timestamp in any other DateStyle. Those
+ * have a year, a space and a time. Neither an age nor a name has all three. */
+static bool is_postgres_date(const char *point)
+{
+    const size_t year_size = strlen("2026"), date_size = strlen("2026-03-01");
+    bool has_year = false;
+
+    if (strspn(point, "0123456789") == year_size && point[year_size] == '-') {
+        return strlen(point) <= date_size || point[date_size] != 'T';
+    }
+    for (const char *at = point; *at != '\0'; at++) {
+        bool begins_field = at == point || at[-1] == ' ' || at[-1] == '/' || at[-1] == '.';
+
+        has_year |= begins_field && strspn(at, "0123456789") == year_size &&
+                    (at[year_size] == ' ' || at[year_size] == '/');
+    }
+    return has_year && strchr(point, ' ') != NULL && strchr(point, ':') != NULL;
+}
+
 /* A date in PostgreSQL's own form is read in the session's time zone, and converted to ISO 8601. */
 static const char *normalize(const char *point)
 {
@@ -80,8 +99,7 @@ static const char *normalize(const char *point)
     fsec_t microseconds;
     Datum time;
 
-    if (strspn(point, "0123456789") != strlen("2026") || point[strlen("2026")] != '-' ||
-        (strlen(point) > strlen("2026-03-01") && point[strlen("2026-03-01")] == 'T')) {
+    if (!is_postgres_date(point)) {
         return point;
     }
     time = DirectFunctionCall3(timestamptz_in, CStringGetDatum(point), ObjectIdGetDatum(InvalidOid),

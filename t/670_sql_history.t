@@ -152,6 +152,8 @@ subtest 'undo' => sub {
     fails(["SELECT cairn_undo('users', 'first', prefix => NULL)"], qr/22004.*"prefix"/, 'a null prefix is not the whole table');
     fails(["SELECT cairn_log('users', '1d')"], qr/DETAIL:  (?!no history is kept).*begins at \d{4}-\d\d-\d\dT/,
         'the error for a time before the history says when it begins');
+    is(sql("SET DateStyle = '$_'", "SET TimeZone = 'Asia/Tokyo'", "SELECT count(*) FROM cairn_undo('users', now()::text)"),
+        0, "a timestamp in DateStyle $_") for 'ISO', 'German', 'SQL, DMY', 'SQL, MDY', 'Postgres';
     fails(["SELECT cairn_undo_transaction('nonsense')"], qr/22023/, 'a malformed id');
 };
 
