@@ -58,6 +58,8 @@ enum {
     /* A swap that could not be made for want of space, or a sender that is damaged, is tried again
        after. */
     RETRY_US = 5 * 1000 * 1000,
+    /* Followers ask for a damaged replica's snapshot with every heartbeat. */
+    WARN_GAP_US = 10 * 1000 * 1000,
     /* Between giving up one that is received for want of room, and the next: so long its removal may take. */
     CROWDED_US = 1000 * 1000,
     /* Then none is begun for so long: all that arrived of it was for nothing. */
@@ -110,6 +112,7 @@ struct images {
     uint64_t
         given_up_us; /* when one that was sent was given up for the pages that it kept; 0: never */
     uint64_t yielded_us; /* when one that was received was given up for want of room; 0: never */
+    uint64_t warn_at_us; /* when a snapshot that cannot be opened may be logged again */
 };
 
 struct images *images_new(struct node *node)
@@ -269,7 +272,10 @@ void images_want(struct images *images, struct replica *replica, const struct ra
         sending_make_room(images);
     }
     if (status != 0 || is_too_old) {
-        if (status != 0 && status != ERR_BUSY && status != ERR_NOT_FOUND) {
+        uint64_t now_us = env_now_us(node->env);
+        if (status != 0 && status != ERR_BUSY && status != ERR_NOT_FOUND &&
+            now_us >= images->warn_at_us) {
+            images->warn_at_us = now_us + WARN_GAP_US;
             LOG_WARN(node->logger, "part=%u cannot open a replica snapshot: %s",
                      replica_group(replica), err.text);
         }

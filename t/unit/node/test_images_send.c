@@ -307,6 +307,11 @@ static void one_that_is_refused_is_scrubbed(void **state)
     assert_true(side_is_offering(side, 5));
 }
 
+static void count_line(void *count, enum logger_level level, const char *line)
+{
+    ++*(unsigned *)count;
+}
+
 /* It says so and is closed; the store knows that the replica is damaged. */
 static void one_that_cannot_be_read_is_closed(void **state)
 {
@@ -318,7 +323,14 @@ static void one_that_cannot_be_read_is_closed(void **state)
     assert_int_equal(answered_status(side), ERR_CORRUPT);
     assert_true(store_replica_is_damaged(side->partitions[1].store));
     side->partitions[1].offered_id = 0;
-    side_want(side, 1);
+    unsigned warnings = 0;
+    struct logger before = side->store.logger;
+    side->store.logger = (struct logger){ .level = LOGGER_WARN, .write = count_line, .ctx = &warnings };
+    for (int i = 0; i < 100; i++) {
+        side_want(side, 1);
+    }
+    side->store.logger = before;
+    assert_int_equal(warnings, 1);
     assert_false(side_is_offering(side, 1));
     side_want(side, 5);
     assert_true(side_is_offering(side, 5));
