@@ -1634,7 +1634,8 @@ struct cairn_named_snapshot {
 };
 
 /* LIST reports all rules and snapshots. KEEP reports its rule. SNAPSHOT_CREATE reports its
- * snapshot, and so does RESOLVE for a name. PURGE reports the snapshots that still hold a value. */
+ * snapshot, and so does RESOLVE for a name, but without `bytes` and `is_incomplete`. PURGE reports
+ * the snapshots that still hold a value. */
 struct cairn_history_report {
     const struct cairn_history_rule *rules;
     size_t rule_count;
