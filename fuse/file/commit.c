@@ -18,7 +18,8 @@
  * verified afterwards, under a lease from the cache. If it is gone, the file is deleted again.
  *
  * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
- * take it for another client's change, and appends nothing twice.
+ * take it for another client's change, and appends nothing twice. If that put was to create the
+ * file, the next commit first locates the file by its id: another host may have renamed it.
  */
 #include "task.h"
 
@@ -54,6 +55,44 @@ static bool has_bytes_to_store(const struct data *data)
     return data->changes.kind != DATA_CLEAN || data->is_created;
 }
 
+static void new_file_located(struct data *data)
+{
+    struct task *task = data->task;
+    if (task->is_gone) {
+        task->is_gone = task->has_moved = false;
+        send(data);
+    } else if (data_is_blank(data) && data->unknown[data->unknown_count - 1].size == 0) {
+        struct cairn_meta found = data->inode->meta;
+        data_yield(data, &found);
+        send(data);
+    } else {
+        data->is_created = false;
+        read_rival(data);
+    }
+}
+
+static void fenced(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    if (result->status == CAIRN_NOT_FOUND || result->status == CAIRN_CONDITION_FAILED) {
+        task_locate(data, data->inode, new_file_located);
+    } else {
+        task_end(data, data_errno(result->status));
+    }
+}
+
+/* Finds out whether a put with an unknown outcome has created the file. That put may still be on
+ * its way, so a write whose condition cannot hold goes first. Unless an older write is unanswered,
+ * that raises the session's lowest number, and the partition refuses the put (store/session.h). */
+static void seek_new_file(struct data *data)
+{
+    struct cairn_request fence = { .verb = CAIRN_SETATTR,
+                                   .condition = CAIRN_IF_VERSION,
+                                   .version = UINT64_MAX,
+                                   .attributes.mask = CAIRN_ATTR_MODE };
+    task_submit(data, fence, fenced);
+}
+
 void commit_start(struct data *data)
 {
     /* A new file must not bring back a directory that was removed since the open. */
@@ -67,7 +106,11 @@ void commit_start(struct data *data)
     } else if (!needs_base(data) && data->inode->meta.version > data->meta.version) {
         data->meta = data->inode->meta;
     }
-    send(data);
+    if (data->is_created && !data->is_exclusive && data->unknown_count > 0) {
+        seek_new_file(data);
+    } else {
+        send(data);
+    }
 }
 
 /* --- Sending */

@@ -797,6 +797,61 @@ static void test_several_unknown_appends_are_not_doubled(void **state)
     assert_stored(world, "log", "1\nmine\nmine\nmine\n");
 }
 
+static void create_log_with_unknown_outcome(struct world *world, const char *text, bool is_applied)
+{
+    create(world, "log", false);
+    assert_int_equal(append_text(world, text), 0);
+    fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, is_applied);
+    assert_int_equal(commit(world), EIO);
+}
+
+static void test_an_unknown_create_is_followed_past_a_successor(void **state)
+{
+    struct world *world = *state;
+    create_log_with_unknown_outcome(world, "mine\n", true);
+    put(world->other, "log", "mine\ntheirs\n");
+    rename_theirs(world, "log", "log.1", true);
+    put(world->other, "log", "new\n");
+    assert_int_equal(append_text(world, "more\n"), 0);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log.1", "mine\ntheirs\nmore\n");
+    assert_stored(world, "log", "new\n");
+}
+
+static void test_an_unknown_create_is_not_repeated_under_a_free_name(void **state)
+{
+    struct world *world = *state;
+    create_log_with_unknown_outcome(world, "mine\n", true);
+    rename_theirs(world, "log", "log.1", true);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log.1", "mine\n");
+    assert_stored(world, "log", NULL);
+}
+
+static void test_an_unknown_create_of_a_blank_file_erases_nothing(void **state)
+{
+    struct world *world = *state;
+    create(world, "log", true);
+    fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+    assert_int_equal(commit(world), EIO);
+    put(world->other, "log", "theirs\n");
+    rename_theirs(world, "log", "log.1", true);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log.1", "theirs\n");
+    assert_stored(world, "log", NULL);
+}
+
+static void test_an_unknown_create_without_effect_is_repeated(void **state)
+{
+    struct world *world = *state;
+    create_log_with_unknown_outcome(world, "mine\n", false);
+    put(world->other, "log", "theirs\n");
+    rename_theirs(world, "log", "log.1", true);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log.1", "theirs\n");
+    assert_stored(world, "log", "mine\n");
+}
+
 static void test_an_unknown_outcome_overtaken_is_stale(void **state)
 {
     struct world *world = *state;
@@ -1040,6 +1095,10 @@ int main(void)
         TEST(test_an_unknown_outcome_is_found_out),
         TEST(test_an_unknown_append_is_not_doubled),
         TEST(test_several_unknown_appends_are_not_doubled),
+        TEST(test_an_unknown_create_is_followed_past_a_successor),
+        TEST(test_an_unknown_create_is_not_repeated_under_a_free_name),
+        TEST(test_an_unknown_create_of_a_blank_file_erases_nothing),
+        TEST(test_an_unknown_create_without_effect_is_repeated),
         TEST(test_an_unknown_outcome_overtaken_is_stale),
         TEST(test_a_silent_cluster_ends_in_an_error),
         TEST(test_attributes_go_with_the_bytes),
