@@ -76,7 +76,8 @@ void file_looked_up(struct op *op, struct inode *inode, op_step step)
     if (data != NULL) {
         data_note_version(data);
     }
-    if (data_is_held(data) && data->is_outdated) {
+    /* Data without any description may belong to an OPEN that is about to add a reader. */
+    if (data != NULL && data->writers == 0 && !data_is_changed(data) && data->is_outdated) {
         op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
         data_request(data, DATA_REFRESH, refreshed, op);
     } else {

@@ -41,7 +41,7 @@ bool file_defer_attributes(struct mount *mount, struct inode *inode, pid_t calle
 struct inode *file_find_local(struct mount *mount, struct inode *directory, const char *name,
                               pid_t caller);
 /* A lookup has found inode->meta for an open file. Detaches the inode if its readers keep an older
- * version. */
+ * version. An OPEN in progress gets the newer version, or counts as such a reader. */
 void file_looked_up(struct op *op, struct inode *inode, op_step step);
 
 /* Zeroed: nothing is kept. */
