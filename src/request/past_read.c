@@ -58,6 +58,20 @@ bool past_is_final(struct replica *replica, uint64_t time, struct span from, str
            !store_range_is_locked(store, from, to, last_prepared_before(store, time));
 }
 
+/* A node that is not connected may have given out a later time than any that this node has heard,
+ * for example before all nodes restarted. */
+static bool has_heard_all_clocks(const struct request_host *host)
+{
+    const struct topology *topology = host->groups->topology;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct peer_link *link = peer_links_find(host->links, topology->nodes[i].id);
+        if (link && !link->peer.conn) {
+            return false;
+        }
+    }
+    return true;
+}
+
 int past_hasten(const struct request *request, struct replica *replica, uint64_t time)
 {
     const struct request_host *host = request->host;
@@ -65,7 +79,7 @@ int past_hasten(const struct request *request, struct replica *replica, uint64_t
     if (time > now) { /* P3 */
         bool is_far = hlc_to_us(time - now) > AHEAD_US_MAX;
         bool has_waited = env_now_us(host->env) - request->started_us >= FUTURE_AWAITED_US;
-        return is_far && has_waited ? ERR_USAGE : 0;
+        return is_far && has_waited && has_heard_all_clocks(host) ? ERR_USAGE : 0;
     }
     if (store_replica_time(replica_store(replica)) < time &&
         request_has_majority(host, replica_group(replica))) {
