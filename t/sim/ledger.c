@@ -336,7 +336,9 @@ enum cairn_log_kind ledger_difference(const struct ledger_change *from,
         return existed ? CAIRN_LOG_DELETE : exists ? CAIRN_LOG_CREATE : 0;
     }
     const struct attributes *a = &from->attributes, *b = &to->attributes;
-    bool is_same = a->mode == b->mode && a->uid == b->uid && a->gid == b->gid;
+    const uint32_t compared = ATTRIBUTE_MODE | ATTRIBUTE_UID | ATTRIBUTE_GID;
+    bool is_same = (a->mask & compared) == (b->mask & compared) && a->mode == b->mode &&
+                   a->uid == b->uid && a->gid == b->gid;
     return !span_equal(from->value, to->value) ? CAIRN_LOG_UPDATE
            : is_same                           ? 0
                                                : CAIRN_LOG_ATTRIBUTES;
