@@ -17,8 +17,8 @@ use Cairn::Mount qw(error_of names read_bytes write_bytes);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
+$cluster->wait_settled;    # first, so that the mount never learns a primary that is about to move
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d']);
-$cluster->wait_settled;
 
 sub counters {
     my %sum;
