@@ -49,6 +49,7 @@ static int note_other(struct undo *undo, struct undo_record *record,
                       const struct cairn_log_entry *entry)
 {
     if (!record->is_selected || entry->kind == CAIRN_LOG_EXPIRE) {
+        record->own_version = undo->options.by ? 0 : record->own_version;
         return 0;
     }
     if (undo_is_marker(record) && entry->kind == CAIRN_LOG_ATTRIBUTES &&

@@ -68,8 +68,26 @@ static void judge_record(struct undo_record *record)
     }
 }
 
+/* Whether the log shows a key that the read snapshot lacks. The condition that the key is absent
+ * would hold again if another user deleted it, and that conflict would go unnoticed. */
+static bool is_snapshot_behind_log(const struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (record->role == UNDO_KEY && record->is_selected && !record->is_outside &&
+            !record->has_conflict && !record->is_hidden && record->own_version != 0 &&
+            !record->has_current) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int undo_judge(struct undo *undo)
 {
+    if (undo->options.by && is_snapshot_behind_log(undo)) {
+        return UNDO_STALE;
+    }
     struct undo_plan *plan = &undo->plan;
     undo_sort_by_key(plan);
     for (size_t i = 0; i < plan->count; i++) {

@@ -43,7 +43,7 @@ struct undo_record {
     bool is_touched;      /* of a marker: others have changed only its attributes */
     bool needs_log;       /* its own log must still be read */
     uint64_t own_until;   /* for a transaction or an outside key: the last selected commit time */
-    uint64_t own_version; /* for a transaction: the version that it has left */
+    uint64_t own_version; /* the version that the last selected change has left, or 0 */
     uint64_t own_us;      /* for an outside key: the date of that change */
     struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
     struct undo_record *returns_to; /* where its file was before a rename across the boundary */
